@@ -48,7 +48,7 @@ def start(options, label):
     kind, dpdk = LABELS[label]
     binary = options.nats if kind == "nats" else options.ringbus
     own = "" if kind == "nats" else "shards: 1\n"
-    return network.Server(binary, kind, config=own, dpdk=dpdk)
+    return network.Cabled(binary, kind, config=own, dpdk=dpdk)
 
 
 def frames_between(before, after):

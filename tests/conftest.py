@@ -1,13 +1,18 @@
 """Options, selection and fixtures of the tests in tests/features (docs/testing.md)."""
 
+import fcntl
 import os
 import pathlib
 import subprocess
+import sys
 import tempfile
 
 import pytest
 
-from harness import ROOT, TESTS, checks, replicas, timing
+pytest.register_assert_rewrite("harness")  # before its first import
+sys.dont_write_bytecode = False  # rewriting takes seconds, so the workers share its result in __pycache__
+
+from harness import ROOT, TESTS, checks, compare, replicas, timing
 from harness import server as servers
 from run import PYTEST_PARTS
 
@@ -38,8 +43,21 @@ def pytest_configure(config):
         timing.CHECKS, timing.GATE = "all", False
     if options.replicas:
         replicas.begin()
+    for name in ("CI", "BUILD_NUMBER"):  # with these pytest compares and prints the values of a failure whole, also megabytes
+        os.environ.pop(name, None)
     checks.RECORD = options.record
+    compare.NKEY_TOOL = os.path.join(os.path.dirname(options.server), "tests/support/nkey_tool")
     servers.stop_servers_at_exit()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector):
+    """One worker rewrites a module's assertions while the others wait for it."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with open(collector.path, "rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 def is_selected(item, options):
@@ -61,7 +79,7 @@ def no_crash():
     """A server that crashes fails its test, whatever the test catches."""
     yield
     crashes, servers.crashes[:] = servers.crashes[:], []
-    checks.expect(not crashes, "\n".join(crashes))
+    assert not crashes, "\n".join(crashes)
 
 
 @pytest.fixture(scope="session")

@@ -14,7 +14,6 @@ import threading
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(TESTS))
 from harness import server as servers
-from harness.checks import expect
 
 HUB = 'leafnodes { listen: "127.0.0.1:7422", tls { cert_file: "%s/server-wild.pem", key_file: "%s/server-wild-key.pem" } }'
 
@@ -45,5 +44,5 @@ with tempfile.TemporaryDirectory() as root:
     for host in ("file", "dns"):
         pathlib.Path(root, "edge.conf").write_text('listen: "127.0.0.1:-1"\nleafnodes { remotes: [{ url: "tls://%s.example.org:7422" }] }' % host)
         with servers.Server(sys.argv[1], config=HUB % (root, root)), servers.Server("chroot", base_args=[root, "/ringbus", "-c", "/edge.conf"]) as edge:
-            expect(edge.wait_line(lambda line: "Leafnode connection created" in line), edge.log())
+            assert edge.wait_line(lambda line: "Leafnode connection created" in line), edge.log()
             print(edge.log())

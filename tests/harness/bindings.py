@@ -3,7 +3,6 @@
 import json
 
 from harness import leaves, timing
-from harness.checks import expect
 from harness.superclusters import request
 
 NAMES = "ABC"  # each server has them all
@@ -44,5 +43,5 @@ def comes_to_answer(client, subject, good):
     def answered():
         asked.append(request(client, subject, count=0))
         return any(map(good, answers()))
-    expect(timing.until(answered), "%s at %s: %s" % (subject, client.node.name, answers()[-3:]))
+    assert timing.until(answered), "%s at %s: %s" % (subject, client.node.name, answers()[-3:])
     return answers()

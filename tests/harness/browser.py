@@ -9,7 +9,7 @@ import subprocess
 import tempfile
 
 from harness import timing
-from harness.checks import Failed, Skipped
+from harness.checks import Skipped
 
 FLAGS = ("--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars", "--remote-debugging-pipe", "--no-first-run",
          "--disable-background-networking", "--disable-component-update", "--no-proxy-server",
@@ -62,7 +62,7 @@ class Browser:
             ready = select.select([self.process.stdout], [], [], timing.LIMIT)[0]
             data = os.read(self.process.stdout.fileno(), 1 << 20) if ready else b""
             if not data:
-                raise Failed("chromium does not answer")
+                raise AssertionError("chromium does not answer")
             self.buffer += data
         message, _, self.buffer = self.buffer.partition(b"\0")
         return json.loads(message)
@@ -76,20 +76,20 @@ class Browser:
                 self.complaints.append(json.dumps(message["params"])[:400])
             elif message.get("id") == self.count:
                 if "error" in message:
-                    raise Failed("%s: %s" % (method, message["error"]))
+                    raise AssertionError("%s: %s" % (method, message["error"]))
                 return message["result"]
 
     def value(self, expression):
         """What a JavaScript expression gives in the page."""
         result = self.call("Runtime.evaluate", expression=expression, returnByValue=True)
         if "exceptionDetails" in result:
-            raise Failed("%s: %s" % (expression, result["result"].get("description")))
+            raise AssertionError("%s: %s" % (expression, result["result"].get("description")))
         return result["result"].get("value")
 
     def wait(self, expression):
         """Returns when the expression is true."""
         if not timing.until(lambda: self.value(expression)):
-            raise Failed("never true: %s\n%s\n%s" % (expression, self.value("document.body.innerText"), self.complaints))
+            raise AssertionError("never true: %s\n%s\n%s" % (expression, self.value("document.body.innerText"), self.complaints))
 
     def open(self, url, width, dark=False):
         """Loads a page anew; a screen below 500 pixels is a phone's."""

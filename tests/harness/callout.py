@@ -3,8 +3,6 @@
 import re
 
 from harness import tokens
-from harness.checks import expect
-from harness.operators import same
 from harness.tokens import UNLIMITED
 
 REQUESTS = "$SYS.REQ.USER.AUTH"
@@ -20,13 +18,13 @@ class Service:
 
     def take(self):
         """The "nats" of the next request, with its reply subject as "reply"."""
-        expect(self.client.wait(lambda client: client.got.get("auth")), "the service gets no request")
+        assert self.client.wait(lambda client: client.got.get("auth")), "the service gets no request"
         _, reply, body = self.client.got["auth"].pop(0)
         if self.xkey:
             headers, _, box = body.partition("\r\n\r\n")
             body = self.xkey.open(box.encode("latin-1"), re.search(r"Nats-Server-Xkey: (\w+)", headers).group(1)).decode()
         claims = tokens.claims_of(body)
-        same((claims["aud"], claims["iss"]), ("nats-authorization-request", claims["nats"]["server_id"]["id"]))
+        assert (claims["aud"], claims["iss"]) == ("nats-authorization-request", claims["nats"]["server_id"]["id"])
         return claims["nats"] | {"reply": reply}
 
     def token(self, request, signer=None, top=(), **nats):
@@ -52,11 +50,3 @@ system_account: SYS
 authorization { timeout: "%s", auth_callout { issuer: %s, account: AUTH, auth_users: [auth]
 %s } }
 """ % (timeout, issuers, more)
-
-
-class Password:
-    def __init__(self, name):
-        self.name = name
-
-    def login(self, nonce):
-        return {"user": self.name, "pass": self.name}

@@ -4,24 +4,19 @@ import json
 import os
 import unittest
 
-from harness import TESTS
+from harness import TESTS, timing
 from harness import server as servers
 
 EXPECTED = TESTS / "interop/expected"
 RECORD = False  # --record
 
 
-class Failed(Exception):
-    """What a test found wrong."""
+class Fatal(Exception):
+    """A failure that also ends a wait which takes a failed assertion for "not yet"."""
 
 
 class Skipped(unittest.SkipTest):
     """Why a test does not apply. pytest counts it as a skip."""
-
-
-def expect(condition, text):
-    if not condition:
-        raise Failed(text)
 
 
 def comparable(value):
@@ -41,17 +36,24 @@ def write_recording(title, records):
         file.write("{\n%s\n}\n" % ",\n".join(lines))
 
 
-def difference(want, got, path=""):
-    """Where two documents differ first; None when they are the same."""
+def differences(want, got, path=""):
+    """A text for each place where two documents differ."""
     if want == got:
-        return None
+        return []
+    parts = []
     if isinstance(want, dict) and isinstance(got, dict):
-        key = next(key for key in [*want, *got] if key not in want or key not in got or want[key] != got[key])
-        return difference(want.get(key, "(nothing)"), got.get(key, "(nothing)"), "%s/%s" % (path, key))
-    if isinstance(want, list) and isinstance(got, list) and len(want) == len(got):
-        at = next(at for at in range(len(want)) if want[at] != got[at])
-        return difference(want[at], got[at], "%s/%s" % (path, want[0] if at and isinstance(want[0], str) else at))
-    return "at %s\n  recorded: %.2000r\n  found:    %.2000r" % (path or "/", want, got)
+        parts = [(key, want.get(key, "(nothing)"), got.get(key, "(nothing)")) for key in {**want, **got}]
+    elif isinstance(want, list) and isinstance(got, list) and len(want) == len(got):
+        is_member = len(want) == 2 and isinstance(want[0], str)  # of an object whose order counts
+        parts = [(want[0] if at and is_member else at, *pair) for at, pair in enumerate(zip(want, got))]
+    return ([text for key, one, other in parts for text in differences(one, other, "%s/%s" % (path, key))]
+            or ["at %s\n  recorded: %.2000r\n  found:    %.2000r" % (path or "/", want, got)])
+
+
+def expect_same(want, got):
+    """`want` is what nats-server did."""
+    if found := differences(want, got):
+        raise AssertionError("\n".join(["%d differences from the recording:" % len(found), *found[:60]]))
 
 
 def expect_recorded(title, name, observed):
@@ -62,5 +64,22 @@ def expect_recorded(title, name, observed):
     if RECORD:
         write_recording(title, dict(sorted(({key: records[key] for key in records.keys() - want.keys()} | got).items())))
         return
-    expect(want, "nothing is recorded for " + name)
-    expect(want == got, "it differs from nats-server %s" % difference(want, got))
+    assert want, "nothing is recorded for " + name
+    expect_same(want, got)
+
+
+def until(what, condition, seconds=timing.LIMIT, not_yet=AssertionError):
+    """The first value of `condition` that is true. The exceptions `not_yet` count as false."""
+    seen = None
+
+    def look():
+        nonlocal seen
+        try:
+            seen = condition()
+        except not_yet as error:
+            seen = error
+            return None
+        return seen
+    value = timing.until(look, seconds)
+    assert value, "waited in vain for %s; last: %s" % (what, seen)
+    return value

@@ -1,7 +1,7 @@
 """Clients of a cluster that lose their servers, and what each may rely on; used by js_cluster.py and js_matrix.py.
 
   Writer  numbered messages with ids, many at a time; without an answer one is sent again, perhaps through another server
-  Reader  a consumer of them with explicit acks, each of which is confirmed
+  Puller  a consumer of them with explicit acks, each of which is confirmed
   Keys    a KV bucket, one put after the other, half of them with the revision that they replace
   Jobs    a work queue: what was acknowledged is gone, and nothing else
 
@@ -15,8 +15,9 @@ import random
 import threading
 import time
 
-from harness import natsclient, timing
+from harness import timing
 from harness.jetstream import Js, Message
+from harness.natsclient import Client
 
 S = 1_000_000_000
 FLIGHT = 24
@@ -28,33 +29,14 @@ NOT_FOUND = 10037
 LOGINS = {stream: {"user": user, "pass": user} for stream, user in (("LOG", "a"), ("QUEUE", "a"), ("KV_k", "b"))}
 
 
-class Wrong(Exception):
-    """A promise that was not kept."""
-
-
-def expect(condition, text, *values):
-    if not condition:
-        raise Wrong(text % values)
-
-
-class At:
-    """A server's address, as Js wants it."""
-
-    def __init__(self, address):
-        self.address = address
-
-    def client(self):
-        return natsclient.Client(self.address, seconds=1.0)
-
-
 def connect(address, **login):
     """None: nobody is there."""
     try:
-        js = Js(At(address), **login)
+        js = Js(None, Client(address, seconds=1.0), **login)
     except (OSError, ValueError):
         return None
     if js.client.error or js.client.info is None or "PONG" not in js.said:
-        js.client.sock.close()
+        js.client.close()
         return None
     return js
 
@@ -65,7 +47,7 @@ def is_answer(inbox):
 
 def document_of(js, inbox):
     one = js.take(is_answer(inbox), 20)
-    expect(one is not None and one.body, "a message that is asked for: no answer")
+    assert one is not None and one.body, "a message that is asked for: no answer"
     return json.loads(one.body)
 
 
@@ -87,7 +69,7 @@ def read_leader(js, stream, chunk=500):
         for seq, inbox in asked.items():
             document = document_of(js, inbox)
             code = document.get("error", {}).get("err_code", 0)
-            expect(code in (0, NOT_FOUND), "%s: message %d: %s", stream, seq, document)
+            assert code in (0, NOT_FOUND), "%s: message %d: %s" % (stream, seq, document)
             if code == 0:
                 found[seq] = stored(document["message"])
     return found
@@ -114,7 +96,7 @@ class Part(threading.Thread):
 
     def leave(self):
         if self.js is not None:
-            self.js.client.sock.close()
+            self.js.client.close()
             self.js = None
 
     def attach(self):
@@ -141,7 +123,7 @@ class Part(threading.Thread):
             while not self.ending:
                 if self.attach():
                     self.work()
-        except Wrong as wrong:
+        except AssertionError as wrong:
             self.problem = "%s while working: %s" % (self.stream, wrong)
         except Exception as error:  # pylint: disable=broad-except # told with the round
             self.problem = "%s while working: %r" % (self.stream, error)
@@ -164,7 +146,7 @@ class Part(threading.Thread):
         """Repeats a step until it returns true."""
         limit = time.monotonic() + timing.LIMIT
         while not (self.attach() and step()):
-            expect(time.monotonic() < limit, "%s: %s; %s", self.stream, text, self.hint)
+            assert time.monotonic() < limit, "%s: %s; %s" % (self.stream, text, self.hint)
             timing.pause(0.01)
 
     def work(self):
@@ -222,7 +204,7 @@ class Writer(Part):
             timing.pause(0.01)
             return
         seq = document["seq"]
-        expect(self.acked.get(seq, number) == number, "log: %d and %d were both acknowledged as %d", number, self.acked.get(seq, 0), seq)
+        assert self.acked.get(seq, number) == number, "log: %d and %d were both acknowledged as %d" % (number, self.acked.get(seq, 0), seq)
         self.acked[seq] = number
         self.done()
 
@@ -243,19 +225,17 @@ class Writer(Part):
         first, bodies = min(there, default=1 << 60), {}
         for seq, (subject, headers, body) in there.items():
             number = int(body.split()[1])
-            expect(number not in bodies, "%s: message %d is at %d and at %d", where, number, bodies.get(number, 0), seq)
+            assert number not in bodies, "%s: message %d is at %d and at %d" % (where, number, bodies.get(number, 0), seq)
             bodies[number] = seq
-            expect(body == body_of(number) and headers.get("Nats-Msg-Id") == "id-%d" % number and subject == "log.%d" % (number % 17),
-                   "%s: %d is damaged: %s %s %r", where, seq, subject, headers, body[:40])
-            expect(self.acked.get(seq) == number, "%s: %d at %d was never acknowledged there", where, number, seq)
+            assert body == body_of(number) and headers.get("Nats-Msg-Id") == "id-%d" % number and subject == "log.%d" % (number % 17), \
+                "%s: %d is damaged: %s %s %r" % (where, seq, subject, headers, body[:40])
+            assert self.acked.get(seq) == number, "%s: %d at %d was never acknowledged there" % (where, number, seq)
         for seq, number in self.acked.items():
-            expect(seq < first or seq in there, "%s: message %d, acknowledged as %d, is missing (%d to %d are there)", where, number, seq,
-                   first, max(there, default=0))
-        expect(len(there) == min(LOG_KEEPS, len(self.acked)), "%s: %d messages are there, %d were acknowledged", where, len(there),
-               len(self.acked))
+            assert seq < first or seq in there, "%s: message %d, acknowledged as %d, is missing (%d to %d are there)" % (where, number, seq, first, max(there, default=0))
+        assert len(there) == min(LOG_KEEPS, len(self.acked)), "%s: %d messages are there, %d were acknowledged" % (where, len(there), len(self.acked))
 
 
-class Reader(Part):
+class Puller(Part):
     """Deliveries are counted by the consumer: one after a confirmed ack has a number above all that may have been given out before."""
 
     stream = "LOG"
@@ -300,8 +280,8 @@ class Reader(Part):
 
     def take(self, one):
         count, seq, number = (int(token) for token in one.reply.split(".")[4:7])
-        expect(number <= self.confirmed.get(seq, number), "consumer: %d was delivered again (%d times, as %d), its ack was confirmed before %d",
-               seq, count, number, self.confirmed.get(seq, 0))
+        assert number <= self.confirmed.get(seq, number), \
+            "consumer: %d was delivered again (%d times, as %d), its ack was confirmed before %d" % (seq, count, number, self.confirmed.get(seq, 0))
         self.seen.add(seq)
         inbox = self.js.inbox()
         self.acks[inbox] = seq
@@ -329,7 +309,7 @@ class Reader(Part):
 
     def check(self, there, where):
         missing = [seq for seq in there if seq not in self.seen]
-        expect(not missing, "consumer: %d messages were never delivered, %s first", len(missing), missing[:3])
+        assert not missing, "consumer: %d messages were never delivered, %s first" % (len(missing), missing[:3])
 
 
 class Keys(Part):
@@ -347,12 +327,12 @@ class Keys(Part):
         document = self.ask(key, value, {"Nats-Expected-Last-Subject-Sequence": self.last.get(key, 0)} if compare else None)
         code = 0 if document is None else document.get("error", {}).get("err_code", 0)
         if document is not None and document.get("seq"):
-            expect(document["seq"] > self.last.get(key, 0), "kv: revision %d of %s after %d", document["seq"], key, self.last.get(key, 0))
+            assert document["seq"] > self.last.get(key, 0), "kv: revision %d of %s after %d" % (document["seq"], key, self.last.get(key, 0))
             self.last[key] = document["seq"]
             self.acked[document["seq"]] = (key, value)
             self.done()
         elif code == 10071:
-            expect(compare and key in self.maybe, "kv: %s has not revision %d: %s", key, self.last.get(key, 0), document)
+            assert compare and key in self.maybe, "kv: %s has not revision %d: %s" % (key, self.last.get(key, 0), document)
         elif code != 503:
             self.maybe.setdefault(key, set()).add(value)
         timing.pause(0.002)
@@ -361,12 +341,11 @@ class Keys(Part):
         of_key = {}
         for seq, (key, _, value) in there.items():
             of_key.setdefault(key, []).append(seq)
-            expect(self.acked.get(seq, (key, value)) == (key, value), "%s: revision %d is %s %s, acknowledged was %s", where, seq, key, value,
-                   self.acked.get(seq))
-            expect(seq in self.acked or value in self.maybe.get(key, ()), "%s: nobody put %s at %d", where, value, seq)
+            assert self.acked.get(seq, (key, value)) == (key, value), "%s: revision %d is %s %s, acknowledged was %s" % (where, seq, key, value, self.acked.get(seq))
+            assert seq in self.acked or value in self.maybe.get(key, ()), "%s: nobody put %s at %d" % (where, value, seq)
         for seq, (key, value) in self.acked.items():
             newer = sum(other > seq for other in of_key.get(key, ()))
-            expect(seq in there or newer >= HISTORY, "%s: revision %d of %s (%s) is missing: %s", where, seq, key, value, of_key.get(key))
+            assert seq in there or newer >= HISTORY, "%s: revision %d of %s (%s) is missing: %s" % (where, seq, key, value, of_key.get(key))
 
     def forget(self, there):
         for seq, (key, _, _) in there.items():
@@ -419,10 +398,10 @@ class Jobs(Part):
     def check(self, there, where):
         jobs = {int(body.split()[1]): seq for seq, (_, _, body) in there.items()}
         for job in jobs:
-            expect(job not in self.gone, "%s: job %d is there, its ack was confirmed", where, job)
-            expect(self.waiting.get(job) == jobs[job], "%s: job %d is at %d, acknowledged was %s", where, job, jobs[job], self.waiting.get(job))
+            assert job not in self.gone, "%s: job %d is there, its ack was confirmed" % (where, job)
+            assert self.waiting.get(job) == jobs[job], "%s: job %d is at %d, acknowledged was %s" % (where, job, jobs[job], self.waiting.get(job))
         for job, seq in self.waiting.items():
-            expect(job in jobs or job in self.maybe, "%s: job %d (acknowledged as %d) is missing", where, job, seq)
+            assert job in jobs or job in self.maybe, "%s: job %d (acknowledged as %d) is missing" % (where, job, seq)
 
     def forget(self, there):
         jobs = {int(body.split()[1]) for _, _, body in there.values()}

@@ -22,7 +22,7 @@ import traceback
 
 from harness import server as servers
 from harness import timing
-from harness.checks import Failed, Skipped
+from harness.checks import Skipped
 
 NEW_MOUNTS, NEW_USERS, NEW_NETWORK = 0x20000, 0x10000000, 0x40000000  # flags of unshare(2)
 CLIENTS = 9
@@ -62,7 +62,7 @@ def in_own_network(work):
         except Skipped as why:
             outcome = why
         except BaseException:
-            outcome = Failed(traceback.format_exc())
+            outcome = AssertionError(traceback.format_exc())
         servers.kill_running()
         outcomes.put(outcome)
 
@@ -70,7 +70,7 @@ def in_own_network(work):
     outcomes, process = context.Queue(), context.Process(target=child)
     process.start()
     timing.until(lambda: not outcomes.empty() or not process.is_alive(), math.inf)
-    outcome = Failed("its process has ended without a result") if outcomes.empty() else outcomes.get()
+    outcome = AssertionError("its process has ended without a result") if outcomes.empty() else outcomes.get()
     process.join()
     if outcome is not None:
         raise outcome
@@ -153,13 +153,13 @@ def set_immutable(path, immutable):
         os.close(file)
 
 
-class Node(servers.Server):
-    """One server: its store, on a file system of its own where that may be mounted, outlives its process."""
+class Isolated(servers.Server):
+    """A server in one of the namespaces. Its store, on a file system of its own where that may be mounted, outlives its process."""
 
     def __init__(self, net, binary, number, count, directory, jetstream="", shards=None):
-        self.net, self.number, self.name = net, number, "n%d" % number
-        self.directory = os.path.join(directory, self.name)
-        self.store = os.path.join(self.directory, "disk")
+        self.net, self.number, name = net, number, "n%d" % number
+        self.folder = os.path.join(directory, name)
+        self.store = os.path.join(self.folder, "disk")
         self.ballast = os.path.join(self.store, "ballast")
         self.data = os.path.join(self.store, "store")
         self.past, self.environment, self.frozen = [], [], False
@@ -176,10 +176,11 @@ accounts {
   A { jetstream: enabled, users: [{user: a, password: a}] }
   B { jetstream: enabled, users: [{user: b, password: b}] }
 }
-""" % (self.name, shards or number, self.store, jetstream, address(number), routes))
+""" % (name, shards or number, self.store, jetstream, address(number), routes))
+        self.name = name
 
     def mount(self):
-        image = os.path.join(self.directory, "image")
+        image = os.path.join(self.folder, "image")
         with open(image, "wb") as file:
             file.truncate(DISK_BYTES)
         try:
@@ -195,17 +196,7 @@ accounts {
 
     def spawn(self):
         self.past += self.lines[-2000:]
-        self.lines = []
         return super().spawn()
-
-    def wait_ready(self):
-        if not self.wait_line(lambda line: servers.READY in line, READY_SECONDS):
-            servers.kill_hung(self.process)
-            raise servers.ServerError("%s did not become ready:\n%s" % (self.name, self.log()[-3000:]))
-
-    def kill(self):
-        """SIGKILL; also of one that is suspended."""
-        self.stop(signal.SIGKILL)
 
     def suspend(self, does):
         self.process.send_signal(signal.SIGSTOP if does else signal.SIGCONT)
@@ -261,14 +252,14 @@ accounts {
             if time.monotonic() > limit:
                 raise servers.ServerError("%s: its disk stays busy" % self.name)
             timing.pause(0.05)
-        subprocess.run(["mount", "-o", "loop", os.path.join(self.directory, "image"), self.store], check=True)
+        subprocess.run(["mount", "-o", "loop", os.path.join(self.folder, "image"), self.store], check=True)
 
     def set_clock(self, offset):
         """The time of day, such as "+1d". The first call counts from the next start, later ones within a second."""
         found = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
         if not found:
             raise Skipped("libfaketime is not installed")
-        path = os.path.join(self.directory, "clock")
+        path = os.path.join(self.folder, "clock")
         with open(path + ".new", "w", encoding="ascii") as file:
             file.write(offset + "\n")
         os.replace(path + ".new", path)
@@ -276,7 +267,7 @@ accounts {
                             "DONT_FAKE_MONOTONIC=1", "FAKETIME_FORCE_MONOTONIC_FIX=0"]
 
     def keep_log(self):
-        with open(os.path.join(self.directory, "log"), "w", encoding="utf-8") as file:
+        with open(os.path.join(self.folder, "log"), "w", encoding="utf-8") as file:
             file.write("\n".join([*self.past, *self.lines]))
 
     def end(self):

@@ -9,17 +9,14 @@ import time
 
 from harness import cluster_load as load
 from harness import js_cluster, timing
-from harness.cluster_load import expect
 
 STREAM = "LOG"
 
 
 def wait(question, text, *values, seconds=timing.LIMIT):
     """Asks until the answer is true; that answer."""
-    limit = time.monotonic() + seconds
-    while not (answer := question()):
-        expect(time.monotonic() < limit, "after %d s: " + text, seconds, *values)
-        timing.pause(0.02)
+    answer = timing.until(question, seconds)
+    assert answer, "after %d s: %s" % (seconds, text % values)
     return answer
 
 
@@ -36,7 +33,7 @@ def copy_tree(source, target):
     subprocess.run(["cp", "-a", "--sparse=always", source, target], check=True)
 
 
-class Scene(js_cluster.Cluster):
+class Scene(js_cluster.Rig):
     """`acked` is what the stream has promised: {sequence: body}."""
 
     def __init__(self, options, directory, seed):
@@ -78,9 +75,6 @@ class Scene(js_cluster.Cluster):
             if other is not node and directions != "out":
                 self.net.cut(other.number, node.number)
 
-    def said(self, node, text):
-        wait(lambda: text in node.log(), "the log of %s does not say %r", node.name, text)
-
     # ---- messages
 
     def send(self, js, number):
@@ -93,7 +87,7 @@ class Scene(js_cluster.Cluster):
         """The answer; an acknowledgement is a promise."""
         answer = document(js.take(load.is_answer(inbox), seconds))
         if answer.get("seq"):
-            expect(self.acked.setdefault(answer["seq"], body_of(number)) == body_of(number), "two messages were acknowledged as %d", answer["seq"])
+            assert self.acked.setdefault(answer["seq"], body_of(number)) == body_of(number), "two messages were acknowledged as %d" % (answer["seq"],)
         return answer
 
     def offer(self, js, seconds):
@@ -120,8 +114,8 @@ class Scene(js_cluster.Cluster):
         """The replica that leads has what was promised."""
         there = {seq: body for seq, (_, _, body) in self.read(STREAM).items()}
         wrong = [seq for seq, body in self.acked.items() if there.get(seq) != body]
-        expect(not wrong, "%s: %d of %d acknowledged messages are missing or changed, first %s", where, len(wrong), len(self.acked), wrong[:3])
-        expect(len(set(there.values())) == len(there), "%s: a message is there twice", where)
+        assert not wrong, "%s: %d of %d acknowledged messages are missing or changed, first %s" % (where, len(wrong), len(self.acked), wrong[:3])
+        assert len(set(there.values())) == len(there), "%s: a message is there twice" % (where,)
 
     def verify(self):
         """All is whole: each replica votes, leads in turn, takes a message, and has what was promised."""
@@ -142,7 +136,7 @@ class Scene(js_cluster.Cluster):
 
     def copy(self, node):
         """A backup of a server whose process is gone or suspended."""
-        path = os.path.join(node.directory, "backup")
+        path = os.path.join(node.folder, "backup")
         copy_tree(node.data, path)
         return path
 
@@ -155,12 +149,12 @@ class Scene(js_cluster.Cluster):
         for path in glob.glob(node.data + "/**/*.seg", recursive=True):
             if find(path, b"<message ") is not None:
                 return sorted(glob.glob(os.path.join(os.path.dirname(path), pattern)))
-        raise load.Wrong("%s has no segment with messages" % node.name)
+        raise AssertionError("%s has no segment with messages" % node.name)
 
     def flip(self, paths, seq):
         """One bit of this message, in each of the files that has it."""
         places = [(path, find(path, self.acked[seq].encode())) for path in paths]
-        expect(any(at is not None for _, at in places), "message %d is in none of %s", seq, paths)
+        assert any(at is not None for _, at in places), "message %d is in none of %s" % (seq, paths)
         for path, at in places:
             if at is not None:
                 flip_bit(path, at + 50)

@@ -3,7 +3,6 @@
 import urllib.parse
 
 from harness import prom, timing
-from harness.checks import expect
 
 OF_THIS_MACHINE = {"disk_low"}  # a test does not choose its disk
 
@@ -31,8 +30,8 @@ def expect_findings(node, wanted, ignored=OF_THIS_MACHINE):
         return (found.keys() == wanted.keys() and all(part in found[key]["cause"] and found[key]["advice"] for key, part in wanted.items())
                 and in_metrics(node, ignored) == sorted(wanted))
 
-    if not timing.until(agree):
-        expect(False, "wanted %s\nfound %s\nin metrics %s" % (wanted, {key: one["cause"] for key, one in findings(node, ignored).items()}, in_metrics(node, ignored)))
+    assert timing.until(agree), \
+        "wanted %s\nfound %s\nin metrics %s" % (wanted, {key: one["cause"] for key, one in findings(node, ignored).items()}, in_metrics(node, ignored))
 
 
 def all_rows(node, limit, **query):
@@ -41,8 +40,8 @@ def all_rows(node, limit, **query):
     while True:
         tables = [data["table"] for data in whole(node, limit=limit, after=after, **query).values() if "table" in data]
         page = sorted((row for table in tables for row in table["rows"]), key=lambda row: row["order"], reverse=bool(query.get("desc")))[:limit]
-        expect(sum(table["before"] for table in tables) == len(rows), "the page after %d rows counts others before it" % len(rows))
+        assert sum(table["before"] for table in tables) == len(rows), "the page after %d rows counts others before it" % len(rows)
         if not page:
-            expect(sum(table["matched"] for table in tables) == len(rows), "not all rows are on a page")
+            assert sum(table["matched"] for table in tables) == len(rows), "not all rows are on a page"
             return rows
         rows, after = rows + page, page[-1]["order"]

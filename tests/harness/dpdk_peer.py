@@ -1,111 +1,35 @@
-"""A NATS client that is quick enough for ten thousand messages, over any kind of socket."""
+"""Clients of a server on a DPDK port, and the traffic between them."""
 
-import json
 import os
 import random
 import socket
 import threading
 
-from harness import server as servers
 from harness import timing, wsclient
-from harness.checks import expect
+from harness.natsclient import Client
 
 
-class Peer:
-    """One connection, logged in. `link`: what has sendall() and recv(); default: a new TCP connection to `address`."""
+def dial(address, link=None, tls=None, seconds=20.0, **fields):
+    """A strict client, logged in. `link`: what has sendall() and recv(); default: a new TCP connection to `address`."""
+    client = Client(address, tls, seconds=seconds, sock=link, strict=True)
+    client.hello(headers=True, **fields)
+    client.drain()
+    return client
 
-    def __init__(self, address, link=None, tls=None, seconds=20.0, **fields):
-        self.link = link or servers.connect(address, seconds)
-        self.buffer, self.at = b"", 0
-        self.info = json.loads(self.line()[5:])
-        if tls is not None:
-            self.link = tls.wrap_socket(self.link, server_hostname="localhost")
-        self.send(b"CONNECT " + json.dumps({"verbose": False, "headers": True, **fields}).encode() + b"\r\n")
-        self.flush()
 
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *unused):
-        self.close()
-
-    def close(self):
-        self.link.close()
-
-    def fill(self):
-        data = self.link.recv(1 << 18)
-        if not data:
-            raise ConnectionError("the server closed")
-        self.buffer = self.buffer[self.at:] + data
-        self.at = 0
-
-    def line(self):
-        while (end := self.buffer.find(b"\r\n", self.at)) < 0:
-            self.fill()
-        line, self.at = self.buffer[self.at:end], end + 2
-        return line
-
-    def take(self, count):
-        while len(self.buffer) - self.at < count:
-            self.fill()
-        data, self.at = self.buffer[self.at:self.at + count], self.at + count
-        return data
-
-    def send(self, data):
-        self.link.sendall(data)
-
-    def publish(self, subject, payload, reply="", header=b""):
-        if header:
-            self.send(b"HPUB %s %s %d %d\r\n%s%s\r\n" % (subject.encode(), reply.encode(), len(header), len(header + payload), header, payload))
-        else:
-            self.send(b"PUB %s %s %d\r\n%s\r\n" % (subject.encode(), reply.encode(), len(payload), payload))
-
-    def subscribe(self, subject, sid=1):
-        self.send(b"SUB %s %d\r\n" % (subject.encode(), sid))
-        self.flush()
-
-    def flush(self):
-        """Returns when the server has done all that was asked for; there must be no message under way."""
-        self.send(b"PING\r\n")
-        while (line := self.line()) != b"PONG":
-            if line.startswith(b"-ERR"):
-                raise ConnectionError(line.decode())
-
-    def drain(self):
-        """Reads all messages up to the answer of a PING."""
-        self.send(b"PING\r\n")
-        while (line := self.line()) != b"PONG":
-            if line.startswith(b"MSG "):
-                self.take(int(line.split()[-1]) + 2)
-
-    def receive(self):
-        """The next message: subject, reply, headers with payload."""
-        while True:
-            line = self.line()
-            words = line.split()
-            if line.startswith((b"MSG ", b"HMSG ")):
-                size = int(words[-1])
-                counts = 1 if line.startswith(b"MSG ") else 2
-                reply = words[3] if len(words) == 4 + counts else b""
-                return words[1].decode(), reply.decode(), self.take(size + 2)[:-2]
-            if line == b"PING":
-                self.send(b"PONG\r\n")
-            elif line.startswith(b"-ERR"):
-                raise ConnectionError(line.decode())
-
-    def request(self, subject, payload=b"", header=b""):
-        """The answer's payload."""
-        inbox = "_INBOX.%d.%d" % (os.getpid(), id(self))
-        self.send(b"SUB %s 99\r\nUNSUB 99 1\r\n" % inbox.encode())
-        self.publish(subject, payload, inbox, header)
-        return self.receive()[2]
+def reply_to(client, subject, body=b"", headers=None):
+    """The payload of the answer, which is the next message."""
+    inbox = "_INBOX.%d.%d" % (os.getpid(), id(client))
+    client.send(b"SUB %s 99\r\nUNSUB 99 1\r\n" % inbox.encode())
+    client.pub(subject, body, inbox, headers)
+    return client.message().body
 
 
 class WebSocketLink:
-    """A WebSocket connection as peer.py wants it."""
+    """A WebSocket connection as the socket of a Client."""
 
     def __init__(self, address):
-        self.client = wsclient.Client(address[1], host=address[0], timeout=20)
+        self.client = wsclient.WebSocket(address[1], host=address[0], timeout=20)
         self.client.upgrade()
 
     def sendall(self, data):
@@ -137,7 +61,7 @@ def flow(sender, receiver, subject, count, problems, subscribe=True):
     thread.start()
     try:
         for i in range(count):
-            body = receiver.receive()[2]
+            body = receiver.message().body
             if body != b"%d:" % i + b"x" * (i * 37 % 400):
                 problems.append("%s: %r where %d was due" % (subject, body[:20], i))
                 break
@@ -151,11 +75,11 @@ def carry(sender, receiver, sizes, subject="carried", wait=lambda: True):
     bodies = [random.Random(size).randbytes(size) for size in sizes]
     receiver.subscribe(subject)
     receiver.send(b"UNSUB 1 %d\r\n" % len(bodies))
-    expect(timing.until(wait), "the subscription does not get known")
-    thread = threading.Thread(target=lambda: [sender.publish(subject, body) for body in bodies])
+    assert timing.until(wait), "the subscription does not get known"
+    thread = threading.Thread(target=lambda: [sender.pub(subject, body) for body in bodies])
     thread.start()
     for body in bodies:
-        expect(receiver.receive()[2] == body, "another payload of %d bytes" % len(body))
+        assert receiver.message().body == body, "another payload of %d bytes" % len(body)
     thread.join()
 
 
@@ -164,7 +88,7 @@ class Load:
 
     def __init__(self, addresses):
         self.peers = [timing.until(lambda address=address: try_peer(address)) for address in addresses]
-        expect(all(self.peers), "a client cannot connect")
+        assert all(self.peers), "a client cannot connect"
         self.counts, self.problems, self.done = [0] * len(addresses), [], False
         self.threads = [threading.Thread(target=self.work, args=(index,)) for index in range(len(addresses))]
 
@@ -178,7 +102,7 @@ class Load:
         for thread, peer in zip(self.threads, self.peers, strict=True):
             thread.join()
             peer.close()
-        expect(not self.problems, "; ".join(self.problems))
+        assert not self.problems, "; ".join(self.problems)
 
     def work(self, index):
         peer, subject = self.peers[index], "load.%d" % index
@@ -186,8 +110,8 @@ class Load:
             peer.subscribe(subject)
             while not self.done:
                 body = b"%10d" % self.counts[index] * 3000
-                peer.publish(subject, body)
-                if peer.receive()[2] != body:
+                peer.pub(subject, body)
+                if peer.message().body != body:
                     raise ConnectionError("another message")
                 self.counts[index] += 1
         except OSError as error:
@@ -196,13 +120,13 @@ class Load:
     def goes_on(self):
         before = list(self.counts)
         moved = timing.until(lambda: self.problems or all(now > then + 10 for now, then in zip(self.counts, before, strict=True)))
-        expect(moved and not self.problems, "; ".join(self.problems) or "a connection stands still")
+        assert moved and not self.problems, "; ".join(self.problems) or "a connection stands still"
 
 
 def try_peer(address):
     """None while the server cannot be reached."""
     try:
-        return Peer((address, 4222), seconds=60)
+        return dial((address, 4222), seconds=60)
     except OSError:
         return None
 

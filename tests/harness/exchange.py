@@ -2,7 +2,6 @@
 
 Every exchange is sent whole, byte by byte, and twice in random pieces; all four must give the bytes in its file."""
 
-import json
 import os
 import random
 import re
@@ -11,8 +10,9 @@ import socket
 import time
 import zlib
 
-from harness import TESTS, probes, timing, wire
+from harness import TESTS, timing, wire
 from harness import server as servers
+from harness.natsclient import Client
 
 QUIET_SECONDS = 0.25   # recording: nothing more will come
 BYTEWISE_MAX = 12000   # longer exchanges are sent in larger pieces instead
@@ -173,42 +173,30 @@ def read_step(line, defines, where):
 
 # --- one connection ------------------------------------------------------------------------------
 
-class Conn:
-    """A raw connection: what was received, and whether the server closed it."""
+class Player(Client):
+    """Sends in pieces, keeps INFO as bytes, and notes when the server has closed the connection."""
 
     def __init__(self, address, exchange, rng, mode):
-        self.began = time.monotonic()
-        self.sock = servers.connect(address)
         self.exchange, self.rng, self.mode = exchange, rng, mode
-        self.stream = b""
-        self.closed = False
-        self.closed_after = None
-        self.info = self._first_info()
+        self.began, self.closed, self.closed_after = time.monotonic(), False, None
+        super().__init__(address)
 
-    def _first_info(self):
-        limit = time.monotonic() + timing.LIMIT
-        while b"\r\n" not in self.stream and not self.closed and time.monotonic() < limit:
-            self.receive(0.1)
+    def read_info(self):
+        self.receive_until(lambda stream: b"\r\n" in stream)
         line, _, self.stream = self.stream.partition(b"\r\n")
         self.ringbus = b'"ringbus"' in line
         self.cids = {int(cid) for cid in re.findall(rb'"client_id":(\d+)', line)}
-        return wire.normal(line + b"\r\n")
+        self.info = wire.normal(line + b"\r\n")
 
     def receive(self, seconds):
         """Takes what is there, waiting at most `seconds` for the first byte."""
-        if self.closed:
-            return
-        readable, _, _ = select.select([self.sock], [], [], seconds)
-        if not readable:
-            return
+        if self.closed or not select.select([self.sock], [], [], seconds)[0]:
+            return False
         try:
-            data = self.sock.recv(1 << 20)
+            self.fill()
         except OSError:
-            data = b""
-        if not data:
-            self.closed = True
-            self.closed_after = time.monotonic() - self.began
-        self.stream += data
+            self.closed, self.closed_after = True, time.monotonic() - self.began
+        return not self.closed
 
     def send(self, data):
         """Sends in the exchange's mode; a server that closes meanwhile is not an error here."""
@@ -228,14 +216,14 @@ class Conn:
             if self.mode != "whole":
                 self.receive(0.0001 if len(data) <= 500 else 0)  # the server gets a chance to read the piece alone
 
-    def got(self):
+    def comparable(self):
         return wire.normal(self.stream, sort=self.exchange.sort, hide_sid=self.exchange.hide_sid,
                            keep_pings=self.exchange.keep_pings)
 
     def wait_for(self, expected):
         """Reads until as much came as is expected, the time is over or the peer closed."""
         limit = time.monotonic() + timing.LIMIT
-        while (len(self.got()) < len(expected) and not self.closed
+        while (len(self.comparable()) < len(expected) and not self.closed
                and time.monotonic() < limit):
             self.receive(0.05)
 
@@ -297,7 +285,7 @@ def run(exchange, target, mode):
 
     def conn_of(name):
         if name not in conns:
-            conns[name] = Conn(address, exchange, rng, mode)
+            conns[name] = Player(address, exchange, rng, mode)
             expected[name] = b""
             if exchange.group.info is not None and conns[name].info != exchange.group.info:
                 result.problems.append("%s INFO\n      want %s\n      got  %s" % (
@@ -333,7 +321,7 @@ def end_all(conns):
                 pass
     for conn in conns:
         conn.wait_closed()
-        conn.sock.close()
+        conn.close()
     if any(not conn.ringbus and conn.exchange.group.config for conn in conns):
         timing.let_oracle_catch_up()  # it closes a connection before it stops counting it
 
@@ -383,7 +371,7 @@ def finish(name, conn, expected, result):
         result.problems.append("%s does not answer PING at the end" % name)
     if want != "dropped":
         result.states[name] = ("closed" if conn.closed else "open", None)
-    result.streams[name] = conn.got()
+    result.streams[name] = conn.comparable()
     if result.streams[name] != expected:
         result.problems.append("%s received\n      want %s\n      got  %s" % (
             name, shorten(expected), shorten(result.streams[name])))
@@ -419,7 +407,7 @@ class Target:
     def wait_forgotten(self):
         """Until the subscriptions of ended connections are gone: a shard closes a connection first, and tells the others then."""
         def gone():
-            page = json.loads(probes.fetch(probes.monitor(self.server), "/subsz?subs=1&limit=100000")[1])
+            page = self.server.page("/subsz?subs=1&limit=100000")
             return not any(sub["cid"] in self.ended for sub in page.get("subscriptions_list") or ())
 
         if self.fixed:
@@ -485,7 +473,7 @@ class Recording:
 
     def conn(self, name):
         if name not in self.conns:
-            self.conns[name] = Conn(self.address, self.exchange, self.rng, "whole")
+            self.conns[name] = Player(self.address, self.exchange, self.rng, "whole")
             self.shown[name] = 0
         return self.conns[name]
 
@@ -495,7 +483,7 @@ class Recording:
         for conn in self.conns.values():
             conn.wait_quiet()
         for name, conn in sorted(self.conns.items()):
-            new = conn.got()[self.shown[name]:]
+            new = conn.comparable()[self.shown[name]:]
             self.shown[name] += len(new)
             mark = "< " if name == "A" else name + "< "
             lines += [(mark + text).rstrip() for text in encode(new)]
@@ -518,7 +506,7 @@ def record_step(recording, step):
     if step.kind == "send":
         conn.send(step.value.replace(REPLY, wire.last_reply(conn.stream)))
     elif step.kind == "drop":
-        conn.sock.close()
+        conn.close()
         conn.closed = True
     elif step.kind == "eof":
         conn.sock.shutdown(socket.SHUT_WR)
@@ -552,4 +540,4 @@ def record_one(exchange, address, inserts, drops):
             inserts.setdefault(number, []).extend(recording.new_lines())
     inserts.setdefault(active[-1][0], []).extend(recording.states(kept))
     for conn in recording.conns.values():
-        conn.sock.close()
+        conn.close()

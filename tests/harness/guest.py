@@ -15,7 +15,6 @@ import socket
 import subprocess
 
 from harness import TESTS, network, timing
-from harness.checks import expect
 from harness.network import ip
 
 QEMU = "qemu-system-x86_64"
@@ -95,7 +94,7 @@ class Shell:
         while not (found := re.search(r"<<<(\d+)>>>", text)):
             ready = select.select([self.process.stdout], [], [], timing.LIMIT)[0]
             more = os.read(self.process.stdout.fileno(), 65536) if ready else b""
-            expect(more, "the guest does not answer:\n" + text)
+            assert more, "the guest does not answer:\n" + text
             text += more.decode(errors="replace").replace("\r", "")
         return int(found.group(1)), text[:found.start()]
 
@@ -107,7 +106,7 @@ class Shell:
 
     def run(self, command):
         code, text = self.attempt(command)
-        expect(code == 0, "%s: %s" % (command, text))
+        assert code == 0, "%s: %s" % (command, text)
         return text
 
 
@@ -162,14 +161,14 @@ class Ringbus:
     def __enter__(self):
         self.guest.run("cat >/tmp/%d.conf <<'END'\nserver_name: n%d\nhttp: 127.0.0.1:%d\n%s\nEND" % (self.number, self.number, 8222 + self.number, self.config))
         self.guest.run("ringbus -c /tmp/{0}.conf >/tmp/{0}.log 2>&1 & server{0}=$!".format(self.number))
-        expect(timing.until(lambda: re.search(r"Server is ready|\[FTL\]", self.log())) and "[FTL]" not in self.log(), self.log())
+        assert timing.until(lambda: re.search(r"Server is ready|\[FTL\]", self.log())) and "[FTL]" not in self.log(), self.log()
         return self
 
     def __exit__(self, kind, *unused):
         code, _ = self.guest.attempt("kill $server{0} && wait $server{0}".format(self.number))
         if kind is not None:
             print(self.log())
-        expect(kind is not None or code == 0, "the exit code is %d:\n%s" % (code, self.log()))
+        assert kind is not None or code == 0, "the exit code is %d:\n%s" % (code, self.log())
 
     def log(self):
         return self.guest.attempt("cat /tmp/%d.log" % self.number)[1]

@@ -94,14 +94,17 @@ class Message:
 
 
 class Js:
-    """A connection with an inbox of its own."""
+    """JetStream's API, through a Client with an inbox of its own."""
 
     numbers = itertools.count(1)
 
-    def __init__(self, running, **login):
+    def __init__(self, running, client=None, **login):
+        """`client`: a new one, instead of one to the server `running`. A user's password is the name, unless it is given."""
+        if "user" in login:
+            login.setdefault("pass", login["user"])
         self.running, self.inboxes, self.sids, self.got = running, 0, 1, []
         self.number = next(Js.numbers) # inboxes of one account are heard by all of it
-        self.client = running.client()
+        self.client = client or running.client()
         self.said = self.client.connect(headers=True, no_responders=True, lang="py", version="1", **{"name": "probe", **login})
         self.send(b"SUB _INBOX.r.%d.> 1\r\n" % self.number)
 
@@ -109,33 +112,23 @@ class Js:
         return self
 
     def __exit__(self, *unused):
-        self.client.sock.close()
+        self.client.close()
 
     def send(self, data):
         self.client.send(data)
 
     def publish(self, subject, body=b"", headers=None, reply=""):
-        """headers: a dict, pairs, or bytes as they shall be sent."""
-        body = body.encode() if isinstance(body, str) else body
-        if headers is None:
-            self.send(b"PUB %s %s %d\r\n%s\r\n" % (subject.encode(), reply.encode(), len(body), body))
-            return
-        if not isinstance(headers, bytes):
-            pairs = headers.items() if isinstance(headers, dict) else headers
-            headers = b"NATS/1.0\r\n" + b"".join(b"%s: %s\r\n" % (name.encode(), str(value).encode())
-                                                 for name, value in pairs) + b"\r\n"
-        self.send(b"HPUB %s %s %d %d\r\n%s%s\r\n" % (subject.encode(), reply.encode(), len(headers),
-                                                    len(headers) + len(body), headers, body))
+        self.client.pub(subject, body, reply, headers)
 
     def subscribe(self, subject, queue=""):
         """The sid; flushed."""
         self.sids += 1
-        self.send(b"SUB %s %s %d\r\n" % (subject.encode(), queue.encode(), self.sids))
+        self.client.sub(str(self.sids), subject, queue)
         self.flush()
         return str(self.sids)
 
     def unsubscribe(self, sid):
-        self.send(b"UNSUB %s\r\n" % sid.encode())
+        self.client.unsub(sid)
         self.flush()
 
     def pull(self, seconds):
@@ -186,7 +179,7 @@ class Js:
         consumers run that these have woken."""
         for _ in range(2):
             if self.request("$JS.API.STREAM.NAMES", b'{"subject":"%s"}' % MARKER) is None:
-                raise AssertionError("the marker was not answered")
+                raise checks.Fatal("the marker was not answered")
         self.linger(0.35)
 
     def answer(self, inbox, seconds=ANSWER, silent=False):
@@ -272,7 +265,7 @@ class Js:
             del config["subjects"]
         answer = self.raw("STREAM.CREATE." + name, config)
         if "error" in answer or "config" not in answer:
-            raise AssertionError("stream %s: %r" % (name, answer))
+            raise checks.Fatal("stream %s: %r" % (name, answer))
         return answer
 
     def consumer(self, stream, name, **config):
@@ -281,7 +274,7 @@ class Js:
         config = consumer_config({"durable_name": name, "ack_wait": LONG if waits else None, **config})
         answer = self.raw("CONSUMER.CREATE.%s.%s" % (stream, name), {"stream_name": stream, "config": config})
         if "error" in answer or "config" not in answer:
-            raise AssertionError("consumer %s: %r" % (name, answer))
+            raise checks.Fatal("consumer %s: %r" % (name, answer))
         return answer
 
     def store(self, subject, body="", headers=None, seconds=ANSWER, silent=False):
@@ -343,26 +336,13 @@ def store_anew(js, subject, body, headers):
     return wait_for(lambda: "duplicate" not in (answer := js.store(subject, body, headers)) and answer)
 
 
-def restart(running, sig=signal.SIGKILL):
+def restart(server, sig=signal.SIGKILL):
     """The same server again, on what it left."""
-    server = running.server
     server.stop(sig)
-    server.lines, server.host, server.port = [], None, None
     server.start()
     if replicas.is_on():
-        with Js(running) as js:
+        with Js(server) as js:
             replicas.wait_for_leaders(js)
-
-
-def difference(want, got, path):
-    """As compare.difference, and into lists of the same length."""
-    if isinstance(want, dict) and isinstance(got, dict):
-        pairs = [(key, want.get(key, "(nothing)"), got.get(key, "(nothing)")) for key in sorted(set(want) | set(got))]
-    elif isinstance(want, list) and isinstance(got, list) and len(want) == len(got):
-        pairs = [(str(at), *pair) for at, pair in enumerate(zip(want, got))]
-    else:
-        return compare.difference(want, got, path)
-    return [line for key, one, two in pairs for line in difference(one, two, path + "/" + key)]
 
 
 def play(run, request, config=CONFIG % ("", ""), login=None, title=""):
@@ -372,7 +352,7 @@ def play(run, request, config=CONFIG % ("", ""), login=None, title=""):
         mover = replicas.Mover(item.name, len(recorded), functools.partial(Js, running), login or {})
 
         def rec(label, record):
-            checks.expect(label not in records, "two records are called %r" % label)
+            assert label not in records, "two records are called %r" % label
             records[label] = record
             mover.after_record()
 
@@ -390,9 +370,8 @@ def play(run, request, config=CONFIG % ("", ""), login=None, title=""):
     want = replicas.comparable(item.name, {label: differs.get("%s/%s" % (item.name, label), one) for label, one in recorded.items()})
     if replicas.is_on() and not want:
         raise checks.Skipped("its records are for one server only")
-    lines = difference(want, replicas.comparable(item.name, item.play(item.options.server)), "")
-    checks.expect(not lines, "\n    ".join(["%d differences from the recording:" % len(lines), *lines[:60]]))
-    item.ask_oracle(lambda got: difference(recorded, got, ""), tries=2)
+    checks.expect_same(want, replicas.comparable(item.name, item.play(item.options.server)))
+    item.ask_oracle(recorded, tries=2)
 
 
 def scenario(settings="", config="", login=None):

@@ -9,19 +9,21 @@ import time
 
 from harness import cluster_load as load
 from harness import cluster_net, timing
-from harness.cluster_load import Wrong, expect
+from harness.server import Server
 
 SERVERS = 3
-PARTS = (load.Writer, load.Reader, load.Keys, load.Jobs)
+PARTS = (load.Writer, load.Puller, load.Keys, load.Jobs)
 STREAMS = {kind.stream: kind.config for kind in PARTS if kind.config}
 HEAL_SECONDS = timing.LIMIT
 
 
-class Cluster:
+class Rig:
+    """Three servers in network namespaces, and the faults of their processes, cables and disks."""
+
     def __init__(self, options, directory, seed, shards=None):
         self.chance, self.streams = random.Random(seed), list(STREAMS)
         self.net = cluster_net.Net(SERVERS)
-        self.nodes = [cluster_net.Node(self.net, options.server, number, SERVERS, directory, options.jetstream, shards)
+        self.nodes = [cluster_net.Isolated(self.net, options.server, number, SERVERS, directory, options.jetstream, shards)
                       for number in range(1, SERVERS + 1)]
         self.addresses = [(cluster_net.address(node.number), 4222) for node in self.nodes]
         self.asked = self.addresses # those of them that get requests
@@ -36,7 +38,7 @@ class Cluster:
     def stop_all(self):
         """Each server that runs has to end cleanly."""
         with concurrent.futures.ThreadPoolExecutor(SERVERS) as pool:
-            list(pool.map(cluster_net.Node.stop, self.nodes))
+            list(pool.map(Server.stop, self.nodes))
 
     def end(self):
         for node in self.nodes:
@@ -65,7 +67,7 @@ class Cluster:
     def stop(self, node):
         began = time.monotonic()
         code = node.stop()
-        expect(code == 0, "%s ended with %s", node.name, code)
+        assert code == 0, "%s ended with %s" % (node.name, code)
         self.say("%s took %.1f s to end", node.name, time.monotonic() - began)
         self.pause(0.1, 2)
         node.spawn()
@@ -107,7 +109,7 @@ class Cluster:
         self.chance.shuffle(order)
         with concurrent.futures.ThreadPoolExecutor(SERVERS) as pool:
             codes = list(pool.map(end, order))
-        expect(end is cluster_net.Node.kill or set(codes) == {0}, "servers that were ended together: exit codes %s", codes)
+        assert end is Server.kill or set(codes) == {0}, "servers that were ended together: exit codes %s" % (codes,)
         for node in order:
             self.pause(0, 1)
             node.spawn()
@@ -116,7 +118,7 @@ class Cluster:
 
     def faults(self):
         found = {"kill": self.kill, "stop": self.stop, "suspend": self.suspend, "wipe": self.wipe,
-                 "all killed": lambda _: self.all_at_once(cluster_net.Node.kill), "all ended": lambda _: self.all_at_once(cluster_net.Node.stop),
+                 "all killed": lambda _: self.all_at_once(Server.kill), "all ended": lambda _: self.all_at_once(Server.stop),
                  "cut": lambda node: self.cut(node, "both"), "in": lambda node: self.cut(node, "in"), "out": lambda node: self.cut(node, "out")}
         if all(node.mounted for node in self.nodes):
             found["full"] = self.fill
@@ -159,7 +161,7 @@ class Cluster:
                 return
             before = short if equal else None
             timing.pause(0.2)
-        raise Wrong("replicas differ after %d s: %s" % (HEAL_SECONDS, short))
+        raise AssertionError("replicas differ after %d s: %s" % (HEAL_SECONDS, short))
 
     def behind(self):
         """The replicas that lack something, or do not vote; those of the meta group, too."""
@@ -174,7 +176,7 @@ class Cluster:
         """Until each replica had everything for a moment, under load."""
         limit, missing = time.monotonic() + HEAL_SECONDS, None
         while missing is None or missing:
-            expect(time.monotonic() < limit, "replicas have not caught up after %d s: %s", HEAL_SECONDS, missing)
+            assert time.monotonic() < limit, "replicas have not caught up after %d s: %s" % (HEAL_SECONDS, missing)
             missing = self.behind() if missing is None else missing & self.behind()
             timing.pause(0.05)
 
@@ -191,7 +193,7 @@ class Cluster:
                 if document is not None and "error" not in document:
                     return document
             timing.pause(0.1)
-        raise Wrong("%s: %s" % (subject, document))
+        raise AssertionError("%s: %s" % (subject, document))
 
     def leader(self, stream):
         return self.call("STREAM.INFO." + stream, {}).get("cluster", {}).get("leader")
@@ -200,9 +202,9 @@ class Cluster:
         """The replica of this server leads."""
         limit, again = time.monotonic() + HEAL_SECONDS, 0.0
         while self.leader(stream) != node.name:
-            expect(time.monotonic() < limit, "%s does not get the lead of %s", node.name, stream)
+            assert time.monotonic() < limit, "%s does not get the lead of %s" % (node.name, stream)
             if time.monotonic() > again:
-                with contextlib.suppress(Wrong): # it may have got the lead meanwhile
+                with contextlib.suppress(AssertionError): # it may have got the lead meanwhile
                     self.call("STREAM.LEADER.STEPDOWN." + stream, {"placement": {"preferred": node.name}}, 0.5)
                 again = time.monotonic() + 0.3
             timing.pause(0.01)
@@ -214,11 +216,11 @@ class Cluster:
         """A route that one side gave up during a cut may end only when it is used, and requests on it are lost."""
         ended = self.routes_ended()
         js = load.connect(self.chance.choice(self.asked), **load.LOGINS[stream])
-        expect(js is not None, "a server that is ready takes no client")
+        assert js is not None, "a server that is ready takes no client"
         try:
             with js:
                 return load.read_leader(js, stream)
-        except Wrong:
+        except AssertionError:
             if not may_repeat or self.routes_ended() == ended:
                 raise
         return self.read(stream, False)
@@ -254,8 +256,8 @@ def work(cluster, parts, chosen):
         part.ending = True
     for part in parts:
         part.join(timing.LIMIT)
-        expect(not part.is_alive(), "%s: a client hangs", part.stream)
-        expect(part.problem is None, "%s", part.problem)
+        assert not part.is_alive(), "%s: a client hangs" % (part.stream,)
+        assert part.problem is None
 
 
 def check(cluster, parts):

@@ -5,13 +5,13 @@ import time
 
 from harness import timing
 from harness.jetstream import Message
-from harness.js_kill import Wrong, answer, expect, read_all
+from harness.js_kill import answer, read_all
 
 MB = 1 << 20
 BODY = "x" * 16000
 
 
-class Publisher:
+class Ledger:
     """Publishes with many in flight, and what became of each."""
 
     def __init__(self, subject, body=BODY):
@@ -32,7 +32,7 @@ class Publisher:
             if one is None and patient:
                 self.late.update(waiting)
                 break
-            expect(one is not None, "%s: %d publishes were not answered within %d s", self.subject, len(waiting), timing.LIMIT)
+            assert one is not None, "%s: %d publishes were not answered within %d s" % (self.subject, len(waiting), timing.LIMIT)
             number, since = waiting.pop(one.subject)
             self.slowest = max(self.slowest, time.monotonic() - since)
             document = json.loads(one.body)
@@ -47,7 +47,7 @@ class Publisher:
         """What was accepted when the disk had no room left is answered when it has."""
         while self.late:
             one = js.take(lambda one: isinstance(one, Message) and one.subject in self.late, seconds)
-            expect(one is not None, "%s: %d publishes were not answered though there is room", self.subject, len(self.late))
+            assert one is not None, "%s: %d publishes were not answered though there is room" % (self.subject, len(self.late))
             number, _ = self.late.pop(one.subject)
             document = json.loads(one.body)
             if "error" not in document:
@@ -58,20 +58,20 @@ class Publisher:
         there = {seq: int(body.split()[0]) for seq, (_, _, body) in read_all(js, stream, batch).items()}
         wanted = {seq: number for seq, number in self.acked.items() if seq not in gone}
         missing = sorted(set(wanted.items()) - set(there.items()))
-        expect(not missing, "%s: %d acknowledged messages are missing: %s", stream, len(missing), missing[:5])
+        assert not missing, "%s: %d acknowledged messages are missing: %s" % (stream, len(missing), missing[:5])
         extra = sorted(set(there.items()) - set(wanted.items()))
-        expect(not extra, "%s: %d messages are there that were not acknowledged: %s", stream, len(extra), extra[:5])
+        assert not extra, "%s: %d messages are there that were not acknowledged: %s" % (stream, len(extra), extra[:5])
 
 
 def make(js, name, **config):
     document = answer(js, "$JS.API.STREAM.CREATE." + name, json.dumps({
         "name": name, "subjects": [name.lower() + ".>"], "allow_direct": True, **config}))
-    expect("error" not in document, "%s: %s", name, document.get("error"))
+    assert "error" not in document, "%s: %s" % (name, document.get("error"))
 
 
 def expect_refusal(refused, code, err_code):
     for number, error in refused.items():
-        expect((error["code"], error["err_code"]) == (code, err_code), "publish %d: %s", number, error)
+        assert (error["code"], error["err_code"]) == (code, err_code), "publish %d: %s" % (number, error)
 
 
 def until_refused(js, publisher, code, err_code, rounds=200):
@@ -80,13 +80,12 @@ def until_refused(js, publisher, code, err_code, rounds=200):
         expect_refusal(refused, code, err_code)
         if len(refused) == 100:
             return
-    raise Wrong("%s: nothing is refused after %d messages" % (publisher.subject, publisher.next))
+    raise AssertionError("%s: nothing is refused after %d messages" % (publisher.subject, publisher.next))
 
 
 def until_taken(js, publisher, seconds=timing.LIMIT):
     """It resumes by itself."""
     limit = time.monotonic() + seconds
     while publisher.publish(js, 10):
-        expect(time.monotonic() < limit, "%s: still refused %d s after there was room: %s", publisher.subject, seconds,
-               list(publisher.refused.values())[-1])
+        assert time.monotonic() < limit, "%s: still refused %d s after there was room: %s" % (publisher.subject, seconds, list(publisher.refused.values())[-1])
         timing.pause(0.2)

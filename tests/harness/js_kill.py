@@ -9,15 +9,6 @@ class Gone(Exception):
     """The server was killed."""
 
 
-class Wrong(Exception):
-    """What a check found."""
-
-
-def expect(condition, text, *values):
-    if not condition:
-        raise Wrong(text % values)
-
-
 def answer(js, subject, body=b"", headers=None):
     """A request's JSON; Gone when none comes."""
     reply = js.request(subject, body, headers)
@@ -35,19 +26,14 @@ def read_all(js, stream, batch=1000):
         last = 0
         while True:
             one = js.take(lambda one: isinstance(one, Message) and one.subject == inbox)
-            expect(one is not None, "%s: a direct get was not answered", stream)
+            assert one is not None, "%s: a direct get was not answered" % (stream,)
             if one.status:
                 break
             number = int(one.header("Nats-Sequence"))
-            expect(number > last and number not in found, "%s: sequence %d came after %d", stream, number, last)
+            assert number > last and number not in found, "%s: sequence %d came after %d" % (stream, number, last)
             found[number] = (one.header("Nats-Subject"), dict(one.headers), one.body.decode())
             last = number
         if one.status.startswith("404") or one.header("Nats-Num-Pending") == "0":
             return found
-        expect(one.status.startswith("204"), "%s: direct get said %s", stream, one.status)
+        assert one.status.startswith("204"), "%s: direct get said %s" % (stream, one.status)
         seq = last + 1
-
-
-def start(server):
-    server.lines, server.host, server.port = [], None, None
-    server.start()

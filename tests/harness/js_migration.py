@@ -6,8 +6,7 @@ import re
 import subprocess
 
 from harness import ROOT, timing
-from harness.checks import expect
-from harness.js_servers import find_tool
+from harness.clusters import find_tool
 
 GUIDE = (ROOT / "docs/migration.md").read_text(encoding="utf-8")
 
@@ -18,7 +17,7 @@ def blocks(title, language="sh"):
     return re.findall(r"```%s\n(.*?)```" % language, section, re.S)
 
 
-class Shell:
+class Terminal:
     """Runs blocks of the guide as one session would: variables stay."""
 
     def __init__(self, folder):
@@ -29,6 +28,6 @@ class Shell:
         script = "%s%s\ndeclare -p FROM TO DOMAIN STREAMS > variables || true" % (self.variables, commands)
         done = subprocess.run(["bash", "-e", "-o", "pipefail", "-c", script], cwd=self.folder, env=self.env, stdin=subprocess.DEVNULL,
                               capture_output=True, text=True, timeout=timing.LIMIT, check=False)
-        expect(done.returncode == 0, "%s\nfails:\n%s\n%s" % (commands, done.stdout[-1000:], done.stderr[-2000:]))
+        assert done.returncode == 0, "%s\nfails:\n%s\n%s" % (commands, done.stdout[-1000:], done.stderr[-2000:])
         self.variables = pathlib.Path(self.folder, "variables").read_text(encoding="utf-8")
         return done.stdout.strip()

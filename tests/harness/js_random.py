@@ -55,18 +55,15 @@ def masked(text):
     return HDRS.sub(headers, text)
 
 
-class Server:
+class Side:
     """One of the two, and how a story's names are written there."""
 
     def __init__(self, binary, directory, settings=""):
         self.running = servers.Server(binary, config=CONFIG % (directory, settings)).start()
         self.connect()
 
-    def client(self):
-        return jetstream.compare.natsclient.Client(self.running.address)
-
     def connect(self):
-        self.js, self.inbox = jetstream.Js(self), ""
+        self.js, self.inbox = jetstream.Js(self.running), ""
         self.ears = [self.js.subscribe(subject) for subject in REPUBLISHED_TO]
 
     def republished(self, serial, count):
@@ -93,9 +90,8 @@ class Server:
 
     def restart(self):
         """ringbus is killed. nats-server may end as it likes: it has not everything on disk before."""
-        ringbus = servers.is_ringbus(self.running.binary)
+        ringbus = self.running.ringbus
         self.running.stop(signal.SIGKILL if ringbus else signal.SIGTERM)
-        self.running.lines, self.running.host, self.running.port = [], None, None
         self.running.start()
         self.connect()
         return "restarted"
@@ -293,7 +289,7 @@ def main():
     if not oracle:
         parser.error("it needs a nats-server: --oracle or $NATS_SERVER")
     with tempfile.TemporaryDirectory(prefix="interop-random-") as directory:
-        pair = Pair(Server(options.server, directory + "/target", options.settings), Server(oracle, directory + "/oracle", options.settings),
+        pair = Pair(Side(options.server, directory + "/target", options.settings), Side(oracle, directory + "/oracle", options.settings),
                     options.kind != "configs")
         limit, told, differ = time.monotonic() + options.seconds, 0, 0
         for number in range(options.first, options.first + options.stories):

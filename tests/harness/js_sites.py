@@ -3,13 +3,7 @@
 import json
 
 from harness import timing
-from harness.checks import expect
 from harness.superclusters import request, settle
-
-ACCOUNTS = """
-system_account: SYS
-accounts { A { jetstream: enabled, users: [{ user: a, password: a }] }, SYS { users: [{ user: sys, password: sys }] } }
-"""
 
 
 class Api:
@@ -34,7 +28,7 @@ class Api:
         def answered():
             last["answer"] = self.ask(subject, body)
             return "error" not in last["answer"] and good(last["answer"])
-        expect(timing.until(answered), "%s: %r" % (subject, last))
+        assert timing.until(answered), "%s: %r" % (subject, last)
         return last["answer"]
 
     def create(self, name, **config):
@@ -47,7 +41,7 @@ class Api:
 def expect_once(apis):
     settle([api.client for api in apis])
     doubled = [(subject, answers) for api in apis for subject, answers in api.answers if len(answers) > 1]
-    expect(not doubled, "answered twice: %r" % doubled)
+    assert not doubled, "answered twice: %r" % doubled
 
 
 def servers_of(info):
@@ -62,4 +56,4 @@ def wait_meta(nodes, size=None):
         leaders = {meta.get("leader") for meta in metas.values()}
         return len(leaders) == 1 and leaders <= metas.keys() and all(
             meta["cluster_size"] == (size or len(nodes)) and not node.ailment() for node, meta in zip(nodes, metas.values(), strict=True))
-    expect(timing.until(formed), "no meta group")
+    assert timing.until(formed), "no meta group"

@@ -2,38 +2,23 @@
 
 import contextlib
 import signal
-import tempfile
 
-from harness import leaves, timing
-from harness.checks import expect
-from harness.jetstream import Js
-
-ACCOUNTS = """
-system_account: SYS
-accounts { A { jetstream: enabled, users: [{ user: a, password: a }] }, SYS { users: [{ user: sys, password: sys }] } }
-"""
+from harness.configs import JS_ACCOUNTS
+from harness.sites import Site
 
 
-class Site(leaves.Site):
-    def serve(self, binary, name="one", text="", accounts=ACCOUNTS, js=""):
-        store = self.enter_context(tempfile.TemporaryDirectory(prefix="interop-js-"))
-        return self.node(binary, name, 'jetstream { store_dir: "%s", %s }\n%s' % (store, js, text), accounts)
+def serve(site, binary, name="one", text="", accounts=JS_ACCOUNTS, js=""):
+    return site.node(binary, name, 'jetstream { store_dir: "%s", %s }\n%s' % (site.store(name), js, text), accounts)
 
-    def js(self, node, user="a"):
-        return self.enter_context(Js(node, user=user, **{"pass": user}))
 
-    def replay(self, node):
-        """Kills and starts the server, which applies its log again. Returns a new client."""
-        node.stop(signal.SIGKILL)
-        return self.js(node.start())
+def replay(site, node):
+    """Kills and starts the server, which applies its log again. Returns a new client."""
+    node.stop(signal.SIGKILL)
+    return site.js(node.start())
 
 
 @contextlib.contextmanager
 def single(binary, **options):
     with Site(shards=4) as site:
-        node = site.serve(binary, **options)
+        node = serve(site, binary, **options)
         yield site, node, site.js(node)
-
-
-def comes(what, condition):
-    expect(timing.until(condition), "waited in vain for " + what)

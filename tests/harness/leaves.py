@@ -1,23 +1,11 @@
-"""Hubs and leaf nodes on loopback, of any mixture of binaries; used by the leaf*.py and link_load.py."""
+"""Hubs and leaf nodes: their blocks, what they show of each other, and a test as a leaf node."""
 
-import contextlib
 import json
 import re
-import urllib.error
-import urllib.request
 
-from harness import natsclient, peers, timing
-from harness import server as servers
-from harness.checks import Failed, expect
-from harness.clusters import MONITOR
-from harness.ports import free_ports
+from harness import natsclient, timing
+from harness.configs import cluster_block
 
-ACCOUNTS = """
-accounts {
-  A { users: [{ user: a, password: a }] }
-  B { users: [{ user: b, password: b }] }
-}
-"""
 QUICK = "reconnect: 100ms"
 
 
@@ -42,77 +30,31 @@ def block(listen=None, remotes=(), more=""):
 
 
 def cluster(name, ports, at):
-    return 'cluster { name: %s, listen: "127.0.0.1:%d", routes: [%s] }\n' % (
-        name, ports[at], ", ".join('"nats-route://127.0.0.1:%d"' % port for port in ports))
+    """The block of a server that has routes to all."""
+    return cluster_block(ports[at], ports, name=name)
 
 
-class Node(peers.Node):
-    def __init__(self, binary, name, text, shards):
-        self.own = 'http: "127.0.0.1:-1"\n' + ("shards: %d\n" % shards if servers.is_ringbus(binary) else "")
-        super().__init__(binary, name, None, self.own + text)
-
-    def rewrite(self, text):
-        super().rewrite(self.own + text)
-
-    def client(self):
-        return natsclient.Client(self.address)
-
-    def page(self, path):
-        address = "http://127.0.0.1:%s%s" % (MONITOR.search(self.log()).group(1), path)
-        with urllib.request.urlopen(address, timeout=timing.LIMIT) as answer:
-            return json.loads(answer.read())
-
-    def ailment(self):
-        """What /healthz finds wrong; "": nothing."""
-        try:
-            return self.page("/healthz").get("error", "")
-        except urllib.error.HTTPError as answer:
-            with answer:
-                return json.load(answer)["error"]
-
-    def leafs(self):
-        return self.page("/leafz?subs=1")["leafs"] or []
-
-    def wait_leafs(self, count):
-        expect(timing.until(lambda: len(self.leafs()) == count), "%s has not %d leaf nodes" % (self.name, count))
-
-    def wanted_by(self, name):
-        """What the server of that name has announced, without the subjects that servers subscribe to themselves."""
-        return sorted(subject for leaf in self.leafs() if leaf["name"] == name for subject in leaf.get("subscriptions_list", [])
-                      if not re.match(r"\$|_R_|_GR_|mark\.", subject))
-
-    def wait_wanted(self, name, subjects):
-        expect(timing.until(lambda: self.wanted_by(name) == sorted(subjects)),
-               "%s wants %r of %s, not %r" % (name, self.wanted_by(name), self.name, subjects))
-
-    def wait_log(self, text):
-        expect(self.wait_line(lambda line: text in line), "%s does not log %r" % (self.name, text))
+def leafs_of(node):
+    return node.page("/leafz?subs=1")["leafs"] or []
 
 
-class Site(contextlib.ExitStack):
-    """Servers and clients that end together; a failure shows their logs."""
+def wait_leafs(node, count):
+    assert timing.until(lambda: len(leafs_of(node)) == count), "%s has not %d leaf nodes" % (node.name, count)
 
-    def __init__(self, port_count=1, shards=2):
-        super().__init__()
-        self.ports, self.shards, self.nodes = free_ports(port_count), shards, []
 
-    def __exit__(self, kind, error, trace):
-        logs = "\n---\n".join("%s (%s)\n%s" % (node.name, node.binary, node.log()[-4000:]) for node in self.nodes)
-        super().__exit__(kind, error, trace)
-        if isinstance(error, (Failed, AssertionError)):
-            raise Failed("%s\n%s" % (error, logs)) from None
+def wanted_by(node, name):
+    """What the server of that name has announced, without the subjects that servers subscribe to themselves."""
+    return sorted(subject for leaf in leafs_of(node) if leaf["name"] == name for subject in leaf.get("subscriptions_list", [])
+                  if not re.match(r"\$|_R_|_GR_|mark\.", subject))
 
-    def node(self, binary, name, text, accounts=ACCOUNTS):
-        node = Node(binary, name, accounts + text, self.shards)
-        self.nodes.append(node)
-        self.callback(node.stop)
-        return node.start()
 
-    def client(self, node, user="a", **fields):
-        return self.enter_context(peers.Client(node, user, **fields))
+def wait_wanted(node, name, subjects):
+    assert timing.until(lambda: wanted_by(node, name) == sorted(subjects)), \
+        "%s wants %r of %s, not %r" % (name, wanted_by(node, name), node.name, subjects)
 
-    def raw(self, port, **connect):
-        return self.enter_context(RawLeaf(port, **connect))
+
+def raw_leaf(site, port, **connect):
+    return site.enter_context(RawLeaf(port, **connect))
 
 
 class RawLeaf(natsclient.Client):
@@ -133,9 +75,5 @@ class RawLeaf(natsclient.Client):
     def end(self):
         """All that comes until the server closes the connection."""
         self.receive_until(lambda stream: False)
-        expect(self.error, "the connection stays open after %r" % self.stream[-200:])
+        assert self.error, "the connection stays open after %r" % self.stream[-200:]
         return self.stream.decode("latin-1")
-
-
-def bodies(client, sid):
-    return sorted(body for _, _, body in client.got.get(sid, ()))

@@ -10,16 +10,16 @@ import socket
 import ssl
 import threading
 
-from harness import callout, mqtt_wire, operators, peers, wsclient
+from harness import callout, mqtt_wire, natsclient, wsclient
 from harness import server as servers
-from harness.checks import expect
+from harness.configs import tls_block
+from harness.operators import OperatorSite
 from harness.tokens import Key
 
 BLOCKS = {"client": "top", "WebSocket": "websocket", "MQTT": "mqtt", "MQTT over WebSocket": "websocket", "leaf": "leafnodes",
           "leaf over WebSocket": "websocket", "route": "cluster", "gateway": "gateway", "replication": "cluster", "distant replication": "gateway"}
 OF_USERS, OF_SERVERS = list(BLOCKS)[:6], list(BLOCKS)[6:]
 PORTS = ("websocket", "mqtt", "leafnodes", "cluster", "gateway")
-HASH = "$2a$04$Vw0zKhCqDwHGKuMCeFdzFO7rJmXkzlfWsR1MJ74BLix2rKSl4WKkm"  # of "secret"
 _numbers = itertools.count()
 
 
@@ -37,13 +37,10 @@ class Proof:
 
 @functools.cache
 def context(certs, name):
-    made = wsclient.insecure_tls()
-    if name:
-        made.load_cert_chain("%s/%s.pem" % (certs, name), "%s/%s-key.pem" % (certs, name))
-    return made
+    return natsclient.tls(cert=name and "%s/%s.pem" % (certs, name))
 
 
-class Site(operators.Site):
+class Listeners(OperatorSite):
     """One server. It has either the listeners OF_USERS or, since MQTT in a cluster needs more servers, those OF_SERVERS."""
 
     def __init__(self, binary, certs, listeners=OF_USERS):
@@ -59,7 +56,7 @@ class Site(operators.Site):
         for name, options in own.items():
             part = parts.get(name, "")
             text += '%s { listen: "127.0.0.1:%d"\n%s\n%s\n%s\n}\n' % (name, self.port(name), options, part, "authorization { }" * ("authorization" not in part))
-        text = re.sub(r"TLS\((.*?)\)", lambda found: peers.tls_block(self.certs, more=found.group(1)), text)
+        text = re.sub(r"TLS\((.*?)\)", lambda found: tls_block(self.certs, more=found.group(1)), text)
         text = text.replace(self.certs + "/ca.pem", parts.get("ca_file", self.certs + "/ca.pem"))
         if self.server:
             self.server.rewrite(text)
@@ -78,7 +75,7 @@ class Site(operators.Site):
 
     def admitted(self, listener, proof, **options):
         peer = self.peer(listener, proof)
-        expect(peer.log_in(**options), "%s refuses %s" % (listener, proof))
+        assert peer.log_in(**options), "%s refuses %s" % (listener, proof)
         return peer
 
     def serve_callout(self, user, signer, decide):
@@ -169,7 +166,7 @@ class MqttPeer(Peer):
     client = None
 
     def open(self, port, tls):
-        self.client = mqtt_wire.Client(port, 4, tls, "WebSocket" in self.listener)
+        self.client = mqtt_wire.MqttClient(port, 4, tls, "WebSocket" in self.listener)
         self.sock = self.client.sock
 
     def answers(self):

@@ -3,9 +3,9 @@
 import itertools
 
 from harness import mqtt_servers, timing
-from harness.checks import Failed, expect
+from harness.checks import until
 from harness.mqtt_servers import fields, hear
-from harness.mqtt_wire import PUBLISH, PUBREC, V4, same
+from harness.mqtt_wire import PUBLISH, PUBREC, V4
 
 # A request that an election loses must not take the whole limit of a check.
 TIMEOUT = 'js_api_timeout: "4s", '
@@ -15,18 +15,7 @@ _numbers = itertools.count()
 
 def again(action):
     """The result of an action that may fail while leaders are elected. A client tries again then, too."""
-    errors = []
-
-    def attempt():
-        try:
-            return [action()]
-        except (Failed, OSError) as error:
-            errors.append(error)
-            return None
-
-    done = timing.until(attempt)
-    expect(done, "it fails for good: %s" % errors[-1:])
-    return done[0]
+    return until("an attempt that succeeds", lambda: [action()], not_yet=(AssertionError, OSError))[0]
 
 
 def wait_ready(t, nodes):
@@ -47,7 +36,7 @@ def comes(client, action):
         client.ping()
         return any(one.kind == PUBLISH for one in client.held)
 
-    expect(timing.until(arrived), "no message comes")
+    assert timing.until(arrived), "no message comes"
     return client.message()
 
 
@@ -59,8 +48,8 @@ def expect_messages(t, here, there, topic):
     sid = nats.subscribe(topic)
     for qos in range(3):
         pub.publish(topic, "x", qos)
-        same(fields(sub.rest(pub, topic, qos), "payload", "qos"), [("x", qos)])
-    same(hear(nats, sid).header("Nmqtt-Pub"), "0")
+        assert fields(sub.rest(pub, topic, qos), "payload", "qos") == [("x", qos)]
+    assert hear(nats, sid).header("Nmqtt-Pub") == "0"
 
 
 def expect_retained(t, here, others, topic):
@@ -70,10 +59,10 @@ def expect_retained(t, here, others, topic):
         sub = t.client(node=node)
         while not (got := comes(sub, lambda: sub.subscribe(topic, 1))).retain:
             pass  # the message itself may still be under way
-        same((got.payload, got.qos), ("kept", 1))
+        assert (got.payload, got.qos) == ("kept", 1)
     pub.publish(topic, "", 1, retain=True)
     for node in others:
-        expect(timing.until(lambda: not (sub := t.client(node=node).subscribe(topic)).rest(sub, topic)), "a deleted message is retained")
+        assert timing.until(lambda: not (sub := t.client(node=node).subscribe(topic)).rest(sub, topic)), "a deleted message is retained"
 
 
 def expect_move(t, here, there, name):
@@ -85,9 +74,9 @@ def expect_move(t, here, there, name):
     for qos in (1, 2):
         pub.publish(name + "/queued", str(qos), qos)
     client = t.resume(name, node=there)
-    same(client.payloads(2), ["1", "2"])
+    assert client.payloads(2) == ["1", "2"]
     client.release(900)
-    same(fields(client.rest(pub, name + "/end", 2), "payload"), [("half",)])
+    assert fields(client.rest(pub, name + "/end", 2), "payload") == [("half",)]
     comes(client, lambda: pub.publish(name + "/live", "x"))
     client.disconnect()
 
@@ -97,11 +86,11 @@ def expect_take_over(t, here, there):
     old = t.session("twice", node=here, will={"topic": "will", "qos": 1}).subscribe("twice", 1)
     new = t.resume("twice", node=there)
     old.end()
-    same(new.rest(new, "twice", 1), [])
+    assert new.rest(new, "twice", 1) == []
     if t.ringbus:  # nats-server drops this will
-        same(watcher.payloads(1), ["gone"])
+        assert watcher.payloads(1) == ["gone"]
     t.client(node=there, will={"topic": "will", "payload": "of another", "qos": 1}).close()
-    same(watcher.payloads(1), ["of another"])
+    assert watcher.payloads(1) == ["of another"]
 
 
 def expect_version_5(t, here, there):
@@ -109,11 +98,11 @@ def expect_version_5(t, here, there):
     properties = {"content_type": "a/b", "response_topic": "answers", "correlation": b"\0", "user": [("a", "1"), ("a b", "2")]}
     old = t.session("five", node=here, version=5).subscribe("five", 1, sub_id=3)
     sub, pub = t.resume("five", node=there, version=5), t.client(node=here, version=5)
-    same(old.end(), 0x8E)
+    assert old.end() == 0x8E
     pub.publish("five", "x", 1, **properties)
-    same(sub.message().properties, properties | {"sub_id": [3]})
-    same(comes(sub, lambda: pub.publish("five", "x", **properties)).properties, properties | {"sub_id": [3]})
+    assert sub.message().properties == properties | {"sub_id": [3]}
+    assert comes(sub, lambda: pub.publish("five", "x", **properties)).properties == properties | {"sub_id": [3]}
     members = [t.client(node=node, version=5).subscribe("$share/g/jobs", 1) for node in (here, there)]
     for number in range(40):
         pub.publish("jobs", str(number), 1)
-    same(sorted(int(one.payload) for own in mqtt_servers.gather(members, 40) for one in own), list(range(40)))
+    assert sorted(int(one.payload) for own in mqtt_servers.gather(members, 40) for one in own) == list(range(40))

@@ -1,23 +1,22 @@
 """Servers with an MQTT listener for the mqtt*.py: ringbus, nats-server, or mosquitto as a second opinion on MQTT 5."""
 
-import contextlib
 import functools
 import itertools
 import os
 import signal
-import tempfile
 
-from harness import jetstream, leaves, mqtt_wire, timing
+from harness import jetstream, mqtt_wire, timing
 from harness import server as servers
-from harness.checks import Skipped, expect
-from harness.mqtt_wire import PUBLISH, same
+from harness.checks import Skipped
+from harness.mqtt_wire import PUBLISH
 from harness.ports import free_ports
+from harness.sites import Site
 
 SHARDS = 4
 _numbers = itertools.count(1)
 
 
-class Broker(leaves.Node):
+class Broker(servers.Server):
     """`text`: more of the file; `mqtt`, `websocket`, `js`: more of these blocks. js=None: no JetStream. Its ports outlast a restart."""
 
     def __init__(self, binary, folder, text="", mqtt="", websocket="no_tls: true", js="", name="one", shards=SHARDS):
@@ -25,7 +24,7 @@ class Broker(leaves.Node):
         self.blocks = 'websocket { listen: "127.0.0.1:%d", %s }\n' % (self.ws_port, websocket)
         if js is not None:
             self.blocks += 'jetstream { store_dir: "%s/%s", max_mem: 64MB, max_file: 1GB\n%s }\n' % (folder, name, js)
-        super().__init__(binary, name, self.text(text, mqtt), shards)
+        super().__init__(binary, name=name, config=self.text(text, mqtt), shards=shards)
 
     def text(self, text="", mqtt=""):
         return '%smqtt { listen: "127.0.0.1:%d", js_api_timeout: "%ds", ack_wait: "1h"\n%s }\n%s' % (
@@ -42,7 +41,7 @@ class Broker(leaves.Node):
 class Mosquitto(servers.Server):
     """Takes none of Broker's options. Nobody may publish below denied/."""
 
-    ringbus = False
+    ringbus = False  # "mosquitto -v" would start a server
 
     def __init__(self, binary, folder, **unused):
         self.mqtt_port, self.ws_port = free_ports(2)
@@ -53,53 +52,45 @@ class Mosquitto(servers.Server):
                          "listener %d 127.0.0.1\nprotocol websockets\nsocket_domain ipv4\n" % (folder, folder, self.mqtt_port, self.ws_port))
 
     def start(self):
-        self.lines = []
-        expect(self.spawn().wait_line(lambda line: line.endswith(" running")), self.log())
+        assert self.spawn().wait_line(lambda line: line.endswith(" running")), self.log()
         return self
-
-    def stop(self, sig=signal.SIGTERM):
-        self._exit_seen = True  # no exit code is judged, which would run "mosquitto -v"
-        return super().stop(sig)
 
     def restart(self):
         self.stop()  # only then it writes its store
         self.start()
 
 
-class Stage(contextlib.ExitStack):
-    """The servers and clients of one check, which end with it. `topic` is a level that no other check uses."""
+class Stage(Site):
+    """A site whose clients speak MQTT. `topic` is a level that no other check uses."""
 
     def __init__(self, binary, certs, version, shared=None):
         super().__init__()
         self.binary, self.certs, self.version, self.shared = binary, certs, version, shared
         self.mosquitto = "mosquitto" in os.path.basename(binary)
         self.ringbus = not self.mosquitto and servers.is_ringbus(binary)  # "mosquitto -v" would start a server
-        self.topic, self.nodes = "t%d" % next(_numbers), []
-        self.folder = self.enter_context(tempfile.TemporaryDirectory(prefix="interop-mqtt-"))
+        self.topic = "t%d" % next(_numbers)
 
     @functools.cached_property
-    def node(self):
+    def broker(self):
         """The server that clients go to: the one that serve() started last, or else the one that checks share."""
         return self.shared()
 
     def serve(self, text="", binary=None, **options):
-        self.node = (Mosquitto if self.mosquitto else Broker)(binary or self.binary, self.folder, text=text, **options)
-        self.nodes.append(self.node)
-        self.callback(self.node.stop)
-        return self.node.start()
+        self.broker = (Mosquitto if self.mosquitto else Broker)(binary or self.binary, self.folder, text=text, **options)
+        return self.keep(self.broker).start()
 
     def raw(self, node=None, version=None, tls=None, websocket=False):
         """A connection that has sent nothing."""
-        node = node or self.node
-        client = mqtt_wire.Client(node.ws_port if websocket else node.mqtt_port, version or self.version, tls, websocket)
+        node = node or self.broker
+        client = mqtt_wire.MqttClient(node.ws_port if websocket else node.mqtt_port, version or self.version, tls, websocket)
         self.callback(client.close)
         return client
 
     def client(self, name=None, node=None, version=None, tls=None, websocket=False, present=False, **connect):
         """Connected. `name` is made unique to the check."""
         client = self.raw(node, version, tls, websocket)
-        same(client.connect(self.topic + (name or "c%d" % next(_numbers)), **connect), 0, "CONNACK")
-        same(client.connack.present, present, "session present")
+        assert client.connect(self.topic + (name or "c%d" % next(_numbers)), **connect) == 0, "CONNACK"
+        assert client.connack.present == present, "session present"
         return client
 
     def session(self, name="s", present=False, **options):
@@ -112,7 +103,7 @@ class Stage(contextlib.ExitStack):
     def nats(self, user=None, node=None):
         if self.mosquitto:
             raise Skipped("mosquitto has no NATS clients")
-        return self.enter_context(jetstream.Js(node or self.node, **{"user": user, "pass": user} if user else {}))
+        return self.enter_context(jetstream.Js(node or self.broker, **{"user": user, "pass": user} if user else {}))
 
     def only_ringbus(self, why):
         """Ends the check on another server."""
@@ -127,7 +118,7 @@ def login(user):
 def hear(nats, sid):
     """The next message of a NATS subscription."""
     message = nats.take(lambda one: getattr(one, "sid", None) == sid, timing.LIMIT)
-    expect(message, "a NATS subscriber gets nothing")
+    assert message, "a NATS subscriber gets nothing"
     return message
 
 
@@ -146,7 +137,7 @@ def gather(members, count):
                 own.append(member.message())
         return sum(map(len, got)) >= count
 
-    expect(timing.until(enough), "the members get only %s" % got)
+    assert timing.until(enough), "the members get only %s" % got
     return got
 
 
@@ -157,4 +148,4 @@ def contents(node):
 
 
 def expect_empty(node):
-    expect(timing.until(lambda: set(contents(node).values()) == {(0, 0)}), "the streams keep %s" % contents(node))
+    assert timing.until(lambda: set(contents(node).values()) == {(0, 0)}), "the streams keep %s" % contents(node)

@@ -7,7 +7,6 @@ import itertools
 
 from harness import server as servers
 from harness import wsclient
-from harness.checks import expect
 
 CONNECT, CONNACK, PUBLISH, PUBACK, PUBREC, PUBREL, PUBCOMP, SUBSCRIBE, SUBACK, UNSUBSCRIBE, UNSUBACK, PINGREQ, PINGRESP, DISCONNECT, AUTH = range(1, 16)
 NO_LOCAL, AS_PUBLISHED, RETAINED_IF_NEW, NO_RETAINED = 0x04, 0x08, 0x10, 0x20  # options of a filter, beside its QoS
@@ -26,10 +25,6 @@ ACK_CODES = b"\x00\x10\x80\x83\x87\x90\x91\x97\x99"
 CODES = {CONNACK: b"\x00\x80\x81\x82\x83\x84\x85\x86\x87\x88\x89\x8a\x8c\x90\x95\x97\x99\x9a\x9b\x9c\x9d\x9f", PUBACK: ACK_CODES, PUBREC: ACK_CODES,
          PUBREL: b"\x00\x92", PUBCOMP: b"\x00\x92", SUBACK: b"\x00\x01\x02\x80\x83\x87\x8f\x91\x97\x9e\xa1\xa2", UNSUBACK: b"\x00\x11\x80\x83\x87\x8f\x91",
          DISCONNECT: b"\x00\x80\x81\x82\x83\x87\x89\x8b\x8d\x8e\x8f\x90" + bytes(range(0x93, 0xA3))}
-
-
-def same(found, wanted, what=""):
-    expect(found == wanted, "%s%.600r, not %.600r" % (what and "%s: " % (what,), found, wanted))
 
 
 def raw(value):
@@ -112,7 +107,7 @@ class Packet:
     properties: dict = dataclasses.field(default_factory=dict)
 
 
-class Reader:
+class Decoder:
     """Takes values from the front of `data`; IndexError when they are not all there."""
 
     def __init__(self, data):
@@ -131,7 +126,7 @@ class Reader:
         digits = [self.number(1)]
         while digits[-1] > 127:
             digits.append(self.number(1))
-        expect(len(digits) == 1 or digits[-1] and len(digits) <= 4, "a variable integer is longer than it needs to be")
+        assert len(digits) == 1 or digits[-1] and len(digits) <= 4, "a variable integer is longer than it needs to be"
         return sum((digit & 127) << 7 * at for at, digit in enumerate(digits))
 
     def data(self):
@@ -139,34 +134,34 @@ class Reader:
 
     def text(self):
         value = self.data().decode()
-        expect("\0" not in value, "a string has U+0000")
+        assert "\0" not in value, "a string has U+0000"
         return value
 
     def pair(self):
         return self.text(), self.text()
 
     def properties(self):
-        inner, found = Reader(self.take(self.varint())), {}
+        inner, found = Decoder(self.take(self.varint())), {}
         while inner.rest:
             name, kind = NAMES[inner.varint()]
             value = inner.number(kind) if isinstance(kind, int) else getattr(inner, kind)()
-            expect(name in LISTS or name not in found, "the property %s comes twice" % name)
+            assert name in LISTS or name not in found, "the property %s comes twice" % name
             found[name] = found.get(name, []) + [value] if name in LISTS else value
         return found
 
 
 def decode(first, body, size, version):
-    got, flags, reader = Packet(first >> 4, size), first & 15, Reader(body)
-    expect(got.kind in (PUBLISH, PINGRESP, *CODES) and (version == 5 or got.kind != DISCONNECT), "the server sends a packet of type %d" % got.kind)
+    got, flags, reader = Packet(first >> 4, size), first & 15, Decoder(body)
+    assert got.kind in (PUBLISH, PINGRESP, *CODES) and (version == 5 or got.kind != DISCONNECT), "the server sends a packet of type %d" % got.kind
     if got.kind == PUBLISH:
         got.dup, got.qos, got.retain, got.topic = bool(flags & 8), flags >> 1 & 3, bool(flags & 1), reader.text()
         got.number = reader.number(2) if got.qos else 0
-        expect(got.qos < 3 and (got.number if got.qos else not got.dup) and got.topic and not set("+#") & set(got.topic), "a wrong %s" % got)
+        assert got.qos < 3 and (got.number if got.qos else not got.dup) and got.topic and not set("+#") & set(got.topic), "a wrong %s" % got
     else:
-        same(flags, 2 * (got.kind == PUBREL), "the flags of type %d" % got.kind)
+        assert flags == 2 * (got.kind == PUBREL), "the flags of type %d" % got.kind
     if got.kind == CONNACK:
         got.present, got.code = reader.number(1), reader.number(1)
-        expect(got.present <= (got.code == 0), "a wrong %s" % got)
+        assert got.present <= (got.code == 0), "a wrong %s" % got
     elif PUBACK <= got.kind <= UNSUBACK:
         got.number = reader.number(2)
     if version == 5 and got.kind in (PUBACK, PUBREC, PUBREL, PUBCOMP, DISCONNECT) and reader.rest:
@@ -178,12 +173,12 @@ def decode(first, body, size, version):
     elif got.kind == SUBACK or got.kind == UNSUBACK and version == 5:
         got.codes = tuple(reader.rest)
     else:
-        same(reader.rest, b"", "the end of %s" % got)
-    expect(version != 5 or got.kind not in CODES or set(got.codes or [got.code]) <= set(CODES[got.kind]), "an unknown reason code in %s" % got)
+        assert reader.rest == b"", "the end of %s" % got
+    assert version != 5 or got.kind not in CODES or set(got.codes or [got.code]) <= set(CODES[got.kind]), "an unknown reason code in %s" % got
     return got
 
 
-class Client:
+class MqttClient:
     """One connection. `tls`: a context; `websocket`: whether `port` is that of WebSocket."""
 
     def __init__(self, port, version, tls=None, websocket=False):
@@ -207,7 +202,7 @@ class Client:
             if not self.ws:
                 return self.sock.recv(1 << 16)
             message = self.ws.receive()
-            same(message.opcode, wsclient.BINARY, "the type of a frame")
+            assert message.opcode == wsclient.BINARY, "the type of a frame"
             return message.data
         except TimeoutError:
             raise TimeoutError("the server sends nothing more; unread: %.600r" % self.held) from None
@@ -217,7 +212,7 @@ class Client:
     def read(self):
         """The next packet from the wire; None when the connection has ended."""
         while True:
-            reader = Reader(self.input)
+            reader = Decoder(self.input)
             try:
                 first, body = reader.number(1), reader.take(reader.varint())
                 break
@@ -232,18 +227,18 @@ class Client:
         """The next packet of that kind, which must have that packet id. Others wait in `held`."""
         while not (found := [at for at, one in enumerate(self.held) if one.kind == kind]):
             got = self.read()
-            expect(got, "closed while a packet of type %d is due; unread: %.600r" % (kind, self.held))
+            assert got, "closed while a packet of type %d is due; unread: %.600r" % (kind, self.held)
             self.held.append(got)
         got = self.held.pop(found[0])
-        expect(number in (None, got.number), "%s has not the id %s" % (got, number))
+        assert number in (None, got.number), "%s has not the id %s" % (got, number)
         return got
 
     def end(self):
         """Reads until the server closes. The code of its last CONNACK or DISCONNECT, behind which nothing may come; None without one."""
         self.held += iter(self.read, None)
         ends = [one for one in self.held if one.kind == DISCONNECT or one.kind == CONNACK and one.code]
-        expect(not ends or ends[0] is self.held[-1], "packets follow the end: %.600r" % self.held)
-        expect(not ends or ends[0].kind == CONNACK or "session_expiry" not in ends[0].properties, "DISCONNECT has a session expiry")
+        assert not ends or ends[0] is self.held[-1], "packets follow the end: %.600r" % self.held
+        assert not ends or ends[0].kind == CONNACK or "session_expiry" not in ends[0].properties, "DISCONNECT has a session expiry"
         return ends[0].code if ends else None
 
     def connect(self, *args, **options):
@@ -252,14 +247,14 @@ class Client:
         self.connack = self.read()
         if self.connack is None:
             return None
-        same(self.connack.kind, CONNACK, "the first packet")
-        expect(self.connack.code == 0 or self.read() is None, "a packet follows a refusal")
+        assert self.connack.kind == CONNACK, "the first packet"
+        assert self.connack.code == 0 or self.read() is None, "a packet follows a refusal"
         return self.connack.code
 
     def disconnect(self, *args, **options):
         """Returns when the server has closed the connection."""
         self.send(self.encode.disconnect(*args, **options))
-        same(self.end(), None, "the answer to DISCONNECT")
+        assert self.end() == None, "the answer to DISCONNECT"
 
     def ping(self):
         self.send(packet(PINGREQ))
@@ -273,7 +268,7 @@ class Client:
             return self.ping()
         code = self.take(PUBACK if qos == 1 else PUBREC, number).code
         if qos == 2 and code < 0x80:
-            same(self.release(number), 0, "PUBCOMP")
+            assert self.release(number) == 0, "PUBCOMP"
         return code
 
     def release(self, number):
@@ -286,7 +281,7 @@ class Client:
         return list(self.take(SUBACK, number).codes)
 
     def subscribe(self, topic, options=0, **properties):
-        same(self.try_subscribe([(topic, options)], **properties), [options & 3], "SUBACK for " + topic)
+        assert self.try_subscribe([(topic, options)], **properties) == [options & 3], "SUBACK for " + topic
         return self
 
     def unsubscribe(self, *filters):

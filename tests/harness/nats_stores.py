@@ -18,10 +18,10 @@ import sys
 import tarfile
 import tempfile
 
-from harness import TESTS, clusters, jetstream, js_servers
+from harness import TESTS, jetstream, js_servers
 from harness import server as servers
-from harness.checks import expect
-from harness.js_servers import until
+from harness.checks import until
+from harness.server import Server
 
 STORES = TESTS / "interop/stores"
 S = jetstream.S
@@ -41,16 +41,16 @@ def version_of(binary):
 def node(binary, store, options="", more=""):
     """A single server with the accounts of js_servers.py."""
     config = js_servers.CONFIG.replace("max_file_store: 1G, ", "") % {"name": "n1", "zone": 1, "store": store, "jetstream": options}
-    return clusters.Node(binary, "n1", config + more, None, ())
+    return Server(binary, name="n1", config=config + more)
 
 
 def client(running, user="app"):
-    return jetstream.Js(running, user=user, **{"pass": user})
+    return jetstream.Js(running, user=user)
 
 
 def done(js, subject, body=b""):
     answer = js.raw(subject, body)
-    expect(isinstance(answer, dict) and "error" not in answer and "status" not in answer, "%s: %s" % (subject, answer))
+    assert isinstance(answer, dict) and "error" not in answer and "status" not in answer, "%s: %s" % (subject, answer)
     return answer
 
 
@@ -60,13 +60,13 @@ def publish(js, subject, body="", headers=None):
         answer = js.request(subject, body, headers)
         return [answer] if answer is None or answer.body else None
     answer, = until("a stream for " + subject, attempt)
-    expect(answer is not None, "no acknowledgement on " + subject)
+    assert answer is not None, "no acknowledgement on " + subject
     return json.loads(answer.body)
 
 
 def ack(js, messages, word="+ACK"):
     for one in messages:
-        expect(js.request(one.reply, word) is not None, "an ack is not confirmed")
+        assert js.request(one.reply, word) is not None, "an ack is not confirmed"
 
 
 def pull(js, stream, consumer, count, first=False):
@@ -75,7 +75,7 @@ def pull(js, stream, consumer, count, first=False):
         found = js.fetch(stream, consumer, {"batch": count}, count)
         return None if first and [one.status for one in found] == ["503"] else [found]
     found, = until("a consumer " + consumer, attempt)
-    expect(len(found) == count and not found[-1].status, "%s of %s gives %s" % (consumer, stream, jetstream.records(found)))
+    assert len(found) == count and not found[-1].status, "%s of %s gives %s" % (consumer, stream, jetstream.records(found))
     return found
 
 
@@ -131,7 +131,7 @@ def fill_buckets(js, **common):
         publish(js, "$KV.settings.key%d" % (number % 3), "value %d" % number)
     publish(js, "$KV.settings.key0", "", {"KV-Operation": "DEL"})
     publish(js, "$KV.settings.once", "first", {"Nats-Expected-Last-Subject-Sequence": 0})
-    expect("error" in publish(js, "$KV.settings.once", "second", {"Nats-Expected-Last-Subject-Sequence": 0}), "a key is made twice")
+    assert "error" in publish(js, "$KV.settings.once", "second", {"Nats-Expected-Last-Subject-Sequence": 0}), "a key is made twice"
     publish(js, "$KV.settings.last", "after a refusal")
 
 
@@ -204,7 +204,7 @@ def messages_of(js, stream):
         found.append([one["seq"], one["time"], one["subject"], base64.b64decode(one.get("hdrs", "")).decode(),
                       body.decode("latin-1") if len(body) < 100 else hashlib.sha256(body).hexdigest()[:16]])
         seq = one["seq"] + 1
-    expect(js_servers.error_of(answer) == 10037, "%s has no message from %d on: %s" % (stream, seq, answer))
+    assert js_servers.error_of(answer) == 10037, "%s has no message from %d on: %s" % (stream, seq, answer)
     return found
 
 
@@ -270,10 +270,10 @@ def make_single(binary, store, options, sig):
 def make_cluster(cluster):
     """Three killed servers. n3 has missed the last changes, and all folders of three streams lag behind their raft logs.
     Returns what the cluster showed before its end."""
-    version = version_of(cluster.binary)
+    version = version_of(cluster[0].binary)
     until("three servers for a stream", lambda: cluster.add("DOOMED"))
-    fill(cluster.nodes["n1"], version, num_replicas=3)
-    with cluster.client() as js:
+    fill(cluster["n1"], version, num_replicas=3)
+    with cluster.connect() as js:
         js.stream("MEMORY", storage="memory", num_replicas=3)
         js.consumer("MEMORY", "kept")
         for name in cluster.names:
@@ -283,30 +283,30 @@ def make_cluster(cluster):
         pull(js, "ONLY_n3", "alone", 1, first=True)
     looks = []
     until("a quiet store", lambda: states_written(cluster.store("n3"), looks))
-    away = {"app ONLY_n3": shown(cluster.nodes["n1"])["app ONLY_n3"]}
+    away = {"app ONLY_n3": shown(cluster["n1"])["app ONLY_n3"]}
     cluster.kill("n3")
-    lagging = [pathlib.Path(cluster.store(name), "jetstream/APP/streams", stream) for name in cluster.nodes for stream in ("KV_settings", "NEW", "ORDERS")]
+    lagging = [pathlib.Path(cluster.store(name), "jetstream/APP/streams", stream) for name in cluster.running for stream in ("KV_settings", "NEW", "ORDERS")]
     for folder in lagging:
         shutil.copytree(folder, "%s.before" % folder.parents[3] + folder.name)
     names = [name for name in until("the streams", lambda: cluster.done("STREAM.NAMES")["streams"]) if name != "ONLY_n3"]
     for name in names:
-        until("a leader", lambda name=name: cluster.done("STREAM.INFO." + name)["cluster"].get("leader") in cluster.nodes)
-    with cluster.client() as js:
+        until("a leader", lambda name=name: cluster.done("STREAM.INFO." + name)["cluster"].get("leader") in cluster.running)
+    with cluster.connect() as js:
         for name in done(js, "CONSUMER.NAMES.ORDERS")["consumers"]:
-            until("a leader", lambda name=name: cluster.done("CONSUMER.INFO.ORDERS." + name)["cluster"].get("leader") in cluster.nodes)
+            until("a leader", lambda name=name: cluster.done("CONSUMER.INFO.ORDERS." + name)["cluster"].get("leader") in cluster.running)
         done(js, "STREAM.DELETE.DOOMED")
         done(js, "CONSUMER.DELETE.ORDERS.push")
-        expect("error" in publish(js, "$KV.settings.once", "third", {"Nats-Expected-Last-Subject-Sequence": 0}), "a key is made twice")
+        assert "error" in publish(js, "$KV.settings.once", "third", {"Nats-Expected-Last-Subject-Sequence": 0}), "a key is made twice"
         publish(js, "$KV.settings.key1", "", {"KV-Operation": "PURGE", "Nats-Rollup": "sub"})
         publish(js, "$KV.settings.key2", "only in the log")
         publish(js, "new.a", "renamed " * 2000)
-        expect("error" in publish(js, "orders.9", "refused", {"Nats-Expected-Last-Sequence": 1}), "an expectation is not checked")
+        assert "error" in publish(js, "orders.9", "refused", {"Nats-Expected-Last-Sequence": 1}), "an expectation is not checked"
         for number in range(41, 46):
             publish(js, "orders.3", "order %d" % number, {"Nats-Msg-Id": number})
         done(js, "STREAM.MSG.DELETE.ORDERS", {"seq": 42})
         ack(js, pull(js, "ORDERS", "work", 3)[:1])
         expected = {"app " + name: until(name, lambda name=name: stream_of(js, name)) for name in names if name != "DOOMED"}
-    expected |= away | shown(cluster.nodes["n1"], ["other"])
+    expected |= away | shown(cluster["n1"], ["other"])
     cluster.kill("n1", "n2")
     for folder in lagging:
         shutil.rmtree(folder)
@@ -332,10 +332,10 @@ def record(name, binary):
             for entry in sorted(os.listdir(folder)):
                 archive.add(os.path.join(folder, entry), entry, filter=without_owner)
     cipher, sig = RECORDED[name]
-    expect(name.startswith("%d.%d-" % version_of(binary)), "%s is another version" % binary)
+    assert name.startswith("%d.%d-" % version_of(binary)), "%s is another version" % binary
     if sig is None:
-        with js_servers.Servers(binary, 3, KEYS[cipher]) as cluster:
-            pack(cluster.directory, make_cluster(cluster))
+        with js_servers.started(binary, 3, KEYS[cipher]) as cluster:
+            pack(cluster.folder, make_cluster(cluster))
     else:
         with tempfile.TemporaryDirectory(prefix="interop-nats-store-") as folder:
             pack(folder, make_single(binary, folder, KEYS[cipher], sig))

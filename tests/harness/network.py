@@ -7,7 +7,7 @@ a test is killed. Needs root and iproute2.
 import contextlib
 import ctypes
 import fcntl
-import http.client
+import functools
 import json
 import os
 import re
@@ -137,21 +137,15 @@ def port_metrics(page, shard=r"\d+"):
 class Monitored(servers.Server):
     """A server in another network."""
 
-    def page(self, path):
-        """A page of the monitor, which is on the loopback over there."""
-        def get():
-            connection = http.client.HTTPConnection("127.0.0.1", 8222, timeout=5)
-            connection.request("GET", path)
-            text = connection.getresponse().read().decode()
-            connection.close()
-            return text
-        return inside(self.pid, get)
+    def fetch(self, path, seconds=5):
+        """The monitor is on the loopback over there."""
+        return inside(self.pid, functools.partial(super().fetch, path, seconds))
 
     def metrics(self, shard=r"\d+"):
-        return port_metrics(self.page("/metrics"), shard)
+        return port_metrics(self.page_text("/metrics"), shard)
 
 
-class Server(Monitored):
+class Cabled(Monitored):
     """A server at the other end. kind: "uring", "epoll", "nats" (kernel's TCP), or a port of DPDK, see KINDS.
 
     With `switched`, a switch with these options lies between.

@@ -3,69 +3,12 @@
 import itertools
 import json
 import os
-import tempfile
 
-from harness import leaves, peers, timing, tokens
-from harness.checks import expect
+from harness import timing, tokens
+from harness.sites import Site
 
 VIOLATION = ["-ERR 'Authorization Violation'"]
 _inboxes = itertools.count()
-
-
-class Client(peers.Client):
-    """`user`: one of tokens.py, or None. The login may be refused."""
-
-    def log_in(self, fields):
-        self.begin(fields)
-        self.admitted = self.answers()
-
-    def begin(self, fields):
-        login = self.user.login(self.info.get("nonce")) if self.user else {}
-        self.send(b"CONNECT %s\r\n" % json.dumps(login | fields).encode())
-
-    def answers(self):
-        """Whether a PING is answered; all that came before has been read then."""
-        self.marks.discard("pong")
-        self.send(b"PING\r\n")
-        self.error = None  # the server may have sent its reason before it closed
-        return self.wait(lambda _: "pong" in self.marks)
-
-    def errors(self):
-        """The -ERR lines since the last call."""
-        self.answers()
-        return self.got.pop("errors", [])
-
-    def end(self):
-        """The -ERR lines until the server closes the connection."""
-        self.error = None
-        self.wait(lambda _: False)
-        expect(self.error, "the connection stays open")
-        return self.got.pop("errors", [])
-
-    def gather(self, subject, body, enough, seconds=timing.LIMIT):
-        """The answers to a request, once there are enough of them or the time is over."""
-        inbox = "_INBOX.%d" % next(_inboxes)
-        self.sub(inbox, inbox)
-        self.pub(subject, body if isinstance(body, bytes) else (body if isinstance(body, str) else json.dumps(body)).encode(), inbox)
-        self.wait(lambda _: enough(self.bodies(inbox)), seconds)
-        self.send(b"UNSUB %s\r\n" % inbox.encode())
-        return self.bodies(inbox)
-
-    def request(self, subject, body=""):
-        answers = self.gather(subject, body, len)
-        expect(answers, "no answer to %s: %s %s" % (subject, self.error, self.got.get("errors")))
-        return answers[0]
-
-    def ask(self, subject, body="", seconds=timing.LIMIT):
-        """The answer as a document; without one, an error with the code 503."""
-        answer = (self.gather(subject, body, len, seconds) or [""])[0]
-        return json.loads(answer) if answer.startswith("{") else {"error": {"code": 503, "err_code": 503}}
-
-    def bodies(self, sid):
-        return [body for _, _, body in self.got.get(sid, ())]
-
-    def subjects(self, sid):
-        return [subject for subject, _, _ in self.got.get(sid, ())]
 
 
 def reaches(sender, receiver, subject, heard_as=None):
@@ -84,17 +27,16 @@ def comes_to_reach(sender, receiver, subject, heard_as=None):
     """The same between servers, where interest takes its time."""
     sid = "reach%d" % next(_inboxes)
     receiver.sub(sid, heard_as or subject)
-    expect(timing.until(lambda: sender.pub(subject, b"x") or receiver.wait(lambda _: receiver.bodies(sid), 0.05)),
-           "%s does not get from %s to %s" % (subject, sender.node.name, receiver.node.name))
+    assert timing.until(lambda: sender.pub(subject, b"x") or receiver.wait(lambda _: receiver.bodies(sid), 0.05)), \
+        "%s does not get from %s to %s" % (subject, sender.node.name, receiver.node.name)
 
 
-class Site(leaves.Site):
-    """An operator with a folder for its servers' files."""
+class OperatorSite(Site):
+    """A site whose servers trust one operator, which has these claims."""
 
     def __init__(self, port_count=0, shards=2, **claims):
         super().__init__(port_count, shards)
         self.operator = tokens.Operator(**claims)
-        self.folder = self.enter_context(tempfile.TemporaryDirectory(prefix="interop-jwt-"))
 
     def account(self, *args, **options):
         return tokens.Account(self.operator, *args, **options)
@@ -115,21 +57,18 @@ class Site(leaves.Site):
     def serve(self, binary, *accounts, name="one", text="", **resolver):
         return self.node(binary, name, self.config(name, accounts, **resolver) + text, "")
 
-    def try_login(self, node, user=None, kind=Client, **fields):
-        return self.enter_context(kind(node, user, **fields))
-
     def client(self, node, user=None, **fields):
         """`user` may be an account, which then gets a new one."""
         client = self.try_login(node, user.user() if isinstance(user, tokens.Account) else user, **fields)
-        expect(client.admitted, "a login is refused: %s" % client.got)
+        assert client.admitted, "a login is refused: %s" % client.got
         return client
 
     def refuses(self, node, user, reason, **fields):
         """The client learns no reason, and ringbus logs it."""
         before = node.log().count(reason)
         errors = self.try_login(node, user, **fields).got.get("errors")
-        expect(errors == VIOLATION, "%r instead of a refusal for %r" % (errors, reason))
-        expect(not node.ringbus or timing.until(lambda: node.log().count(reason) > before), "the log lacks %r" % reason)
+        assert errors == VIOLATION, "%r instead of a refusal for %r" % (errors, reason)
+        assert not node.ringbus or timing.until(lambda: node.log().count(reason) > before), "the log lacks %r" % reason
 
     def admin(self, node):
         return self.client(node, self.operator.system)
@@ -138,14 +77,10 @@ class Site(leaves.Site):
         """Returns when that many servers have the account's JWT in force."""
         with self.admin(node) as admin:
             answers = admin.gather("$SYS.REQ.ACCOUNT.%s.CLAIMS.UPDATE" % account.public, account.jwt, lambda got: len(got) >= servers)
-        expect(len(answers) >= servers and all("data" in json.loads(answer) for answer in answers), "a push is answered with %s" % answers)
+        assert len(answers) >= servers and all("data" in json.loads(answer) for answer in answers), "a push is answered with %s" % answers
 
     def delete(self, node, *accounts, signer=None):
         signer = signer or self.operator
         request = signer.issue("generic", signer.public, {"accounts": [account.public for account in accounts]})
         with self.admin(node) as admin:
             return admin.ask("$SYS.REQ.CLAIMS.DELETE", request)
-
-
-def same(found, wanted):
-    expect(found == wanted, "%r, not %r" % (found, wanted))

@@ -8,8 +8,6 @@ import tempfile
 import urllib.request
 
 from harness import timing
-from harness.checks import expect
-from harness.clusters import eventually
 
 SAMPLE = re.compile(r"^(\w+)(?:\{(.*)\})? (\S+)$", re.M)
 LABEL = re.compile(r'(\w+)\s*(=~|!~|!=|=)\s*"((?:[^"\\]|\\.)*)"')
@@ -70,7 +68,7 @@ def serving(argv, url):
     with tempfile.NamedTemporaryFile() as output, \
             subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output) as process:
         try:
-            expect(eventually(answers) and process.poll() is None, "%s did not start:\n%s" % (argv[0], log()))
+            assert timing.until(answers) and process.poll() is None, "%s did not start:\n%s" % (argv[0], log())
             yield log
         finally:
             process.kill()

@@ -11,7 +11,7 @@ import tempfile
 
 from harness import ROOT, timing
 from harness import server as servers
-from harness.checks import Skipped, expect
+from harness.checks import Skipped
 from harness.ports import free_ports
 
 
@@ -45,7 +45,7 @@ class Reader(contextlib.ExitStack):
 
     def run(self, commands, wanted=""):
         good, said = self.attempt(commands)
-        expect(good and wanted in said, "%s\nsays, without %r:\n%s\n%s" % (commands, wanted, said[-2000:], self.log()[-3000:]))
+        assert good and wanted in said, "%s\nsays, without %r:\n%s\n%s" % (commands, wanted, said[-2000:], self.log()[-3000:])
 
     def start(self, commands):
         """Commands that leave programs running, which end with the reader."""
@@ -59,4 +59,4 @@ class Reader(contextlib.ExitStack):
         return "\n".join(servers.text_of(path) for path in sorted(self.folder.glob("**/*log")) if path.is_file() and "store" not in path.parts)
 
     def wait_log(self, text, count=1):
-        expect(timing.until(lambda: self.log().count(text) >= count), "the logs lack %r:\n%s" % (text, self.log()))
+        assert timing.until(lambda: self.log().count(text) >= count), "the logs lack %r:\n%s" % (text, self.log())

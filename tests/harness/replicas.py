@@ -16,6 +16,7 @@ import time
 
 from harness import compare, timing
 from harness import server as servers
+from harness.configs import cluster_block
 from harness.ports import free_ports
 
 NAMES = ("one", "two", "three")
@@ -177,18 +178,17 @@ def stream_leader(js, name):
 class Three(servers.Server):
     """The first of three servers. Its address is that of each in turn."""
 
-    def __init__(self, binary, config, args):
+    def __init__(self, binary, config, **options):
         ports = free_ports(3)
-        routes = ", ".join('"nats-route://127.0.0.1:%d"' % port for port in ports)
         texts = []
         for name, port in zip(NAMES, ports):
             text = config.replace("server_name: one", "server_name: " + name)
             text = re.sub(r'store_dir: "([^"]*)"', r'store_dir: "\1/%s"' % name, text)
             if not re.search(r"accounts|authorization", text):
                 text += "\naccounts { $SYS { users: [{user: %(user)s, password: %(pass)s}] } }" % SYSTEM
-            texts.append(text + '\ncluster { name: C, no_advertise: true, listen: "127.0.0.1:%d", routes: [%s] }\n' % (port, routes))
-        super().__init__(binary, config=texts[0], args=args)
-        self.others = [servers.Server(binary, config=text, args=args) for text in texts[1:]]
+            texts.append(text + cluster_block(port, ports, "no_advertise: true"))
+        super().__init__(binary, config=texts[0], **options)
+        self.others = [servers.Server(binary, config=text, **options) for text in texts[1:]]
         self.turn = itertools.count()
 
     @property

@@ -4,7 +4,6 @@ import pathlib
 
 from harness import server as servers
 from harness import timing
-from harness.checks import expect
 from harness.leaves import cluster
 
 EXPIRED = ["-ERR 'Account Authentication Expired'"]
@@ -31,4 +30,4 @@ def member(site, binary, at, **resolver):
 
 
 def wait_files(site, at, *accounts):
-    expect(timing.until(lambda: files(site, "n%d" % at) == tokens_of(site, *accounts)), "n%d has other files" % at)
+    assert timing.until(lambda: files(site, "n%d" % at) == tokens_of(site, *accounts)), "n%d has other files" % at

@@ -3,10 +3,11 @@
 import itertools
 import json
 
-from harness import peers, timing
 from harness import server as servers
-from harness.checks import Failed, expect, expect_recorded
-from harness.peers import Client
+from harness import timing
+from harness.checks import expect_recorded
+from harness.clusters import Cluster
+from harness.natsclient import logged_in
 
 # Permissions of routes.
 
@@ -18,7 +19,7 @@ MARKS = itertools.count()
 def passes(check, *args):
     try:
         check(*args)
-    except Failed:
+    except AssertionError:
         return False
     return True
 
@@ -40,7 +41,7 @@ def passing(clients):
 
 
 def mark(clients):
-    """As peers.sync, on subjects that the permissions let pass."""
+    """As natsclient.sync, on subjects that the permissions let pass."""
     number = next(MARKS)
     for at, word in enumerate(("out", "in")):
         subject = "%s.mark.%d" % (word, number)
@@ -48,25 +49,16 @@ def mark(clients):
         def arrived():
             clients[at].pub(subject)
             return clients[1 - at].wait(lambda client: subject in client.marks, 0.2)
-        expect(timing.until(arrived), "no message on " + subject)
+        assert timing.until(arrived), "no message on " + subject
     for client in clients:
         client.flush()
 
 
 def check_permissions(binaries, rules, reloaded=None):
     """Which messages pass in both directions between a server with permissions and one without. `reloaded`: permissions that it takes later."""
-    ports = peers.free_ports(2)
-
-    def text(at, rules):
-        return """
-cluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, routes: ["nats-route://127.0.0.1:%d"]
-  %s }
-accounts { A { users: [{ user: a, password: a }] } }
-""" % (ports[at], ports[1 - at], rules if at == 0 else "")
-
-    nodes = [peers.Node(binary, "n%d" % at, ports[at], text(at, rules)) for at, binary in enumerate(binaries)]
-    try:
-        clients = [Client(node.start()) for node in nodes]
+    account, pool = "accounts { A { users: [{ user: a, password: a }] } }", "pool_size: -1\n"
+    with Cluster(binaries, account, (pool + rules, pool), routes=((1,), (0,))) as cluster:
+        clients = [logged_in(node.start()) for node in cluster.nodes]
         for client, word in zip(clients, ("in", "out")):
             client.send(b"UNSUB mark\r\nSUB %s.mark.* mark\r\n" % word.encode())
         mark(clients)
@@ -77,18 +69,13 @@ accounts { A { users: [{ user: a, password: a }] } }
         mark(clients)
         name = "permissions" if (rules if reloaded is None else reloaded) else "no permissions"
         if reloaded is not None:
-            nodes[0].rewrite(text(0, reloaded))
+            cluster[0].change(block=pool + reloaded)
             # Interest is told in slices after the reload.
             timing.until(lambda: passes(expect_recorded, "route_rules", name, passing(clients)))
         expect_recorded("route_rules", name, passing(clients))
-    finally:
-        for node in nodes:
-            node.stop()
 
 
 # Logins at the route port. Each server is asked, and must give the same answer.
-
-HASH = "$2a$04$Vw0zKhCqDwHGKuMCeFdzFO7rJmXkzlfWsR1MJ74BLix2rKSl4WKkm"  # of "secret"
 
 
 def peer_connect(**fields):

@@ -1,9 +1,7 @@
 """What the tests of features/routes/test_routes.py share with others."""
 
-from harness.checks import expect
-from harness.peers import Client, sync
+from harness.natsclient import logged_in, sync
 
-HASH = "$2a$04$Vw0zKhCqDwHGKuMCeFdzFO7rJmXkzlfWsR1MJ74BLix2rKSl4WKkm"  # of "secret"
 HEADERS = b"NATS/1.0\r\nKind: story\r\n\r\n"
 
 
@@ -39,7 +37,7 @@ def talk(client, at):
 
 
 def answer(clients):
-    expect(clients[2].wait(lambda client: len(client.got.get("ask", ())) == 3), "questions: %r" % clients[2].got.get("ask"))
+    assert clients[2].wait(lambda client: len(client.got.get("ask", ())) == 3), "questions: %r" % clients[2].got.get("ask")
     for _, reply, body in clients[2].got["ask"]:
         clients[2].pub(reply, b"answer to a " + body.encode())
 
@@ -63,7 +61,7 @@ def outcome(clients):
 
 
 def story(cluster, user, sync=sync):
-    clients = [Client(node, user) for node in cluster.nodes]
+    clients = [logged_in(node, user) for node in cluster.nodes]
     try:
         listen(clients)
         sync(clients)
@@ -84,4 +82,4 @@ def story(cluster, user, sync=sync):
         return outcome(clients)
     finally:
         for client in clients:
-            client.sock.close()
+            client.close()

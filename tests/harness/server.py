@@ -8,19 +8,22 @@ The address is read from the log line every NATS server prints: "Listening for c
 import atexit
 import contextlib
 import functools
+import http.client
+import itertools
+import json
 import os
 import re
 import select
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import threading
 import time
 
-from harness import TESTS, timing
+from harness import TESTS, ports, timing
+from harness.natsclient import Client
 
 LISTENING = re.compile(r"Listening for client connections on (.+):(\d+)\s*$")
 READY = "Server is ready"
@@ -28,6 +31,7 @@ START_SECONDS = STOP_SECONDS = timing.LIMIT
 CRASH = re.compile(r"(?:ERROR|WARNING): \w+Sanitizer|: runtime error: |broken rule: ")
 CRASH_SIGNALS = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP)
 STACKS = TESTS / "support/stacks.sh"
+connect = ports.connect
 PIPE_BYTES_MAX = 1 << 16  # what a pipe holds: one read empties it
 
 
@@ -58,7 +62,7 @@ def kill_hung(process):
 
 
 class ServerError(Exception):
-    """The server did not start; the text holds what it printed."""
+    """The server did not start or answer; the text holds what it said."""
 
 
 class ServerCrashed(ServerError):
@@ -66,13 +70,20 @@ class ServerCrashed(ServerError):
 
 
 class Server:
-    """One server process. Use as a context manager, or call start() and stop()."""
+    """One server process. Use as a context manager, or call start() and stop().
 
-    def __init__(self, binary, args=None, config=None, base_args=("-a", "127.0.0.1", "-p", "-1")):
-        self.binary = binary
-        self.launcher = []  # a command that executes the server, such as env
+    `config` is a text, or a function that makes one; configure() and change() give the function other keyword arguments. CERTS in the
+    text stands for the folder `certs`. A server with a `name` also has a monitor, and is patient(). Only ringbus gets `shards`.
+    `launcher` is a command that executes the server, such as env.
+    """
+
+    def __init__(self, binary, args=None, config=None, base_args=("-a", "127.0.0.1", "-p", "-1"), *, name=None, shards=None, certs=None,
+                 launcher=()):
+        self.binary, self.name, self.shards, self.certs, self.launcher = binary, name, shards, certs, launcher
         self.args = list(base_args) + list(args or [])
-        self.config = config
+        self._make_config, self._parts = config if callable(config) else lambda: config, {}
+        self.config = self.compose(self._make_config())  # the file of the next start
+        self.ready = False
         self.process = None
         self.host = None
         self.port = None
@@ -80,11 +91,11 @@ class Server:
         self._changed = threading.Condition()
         self._reader = None
         self._unfinished = b""  # the start of a line
-        self._directory = None
+        self.directory = None
         self._exit_seen = False  # a test has the exit code, and judges it
 
     def __enter__(self):
-        return self.start()
+        return self if self.ready else self.start()
 
     def __exit__(self, *unused):
         self.stop()
@@ -97,6 +108,20 @@ class Server:
     def pid(self):
         return self.process.pid
 
+    @property
+    def ringbus(self):
+        return is_ringbus(self.binary)
+
+    @property
+    def config_path(self):
+        return os.path.join(self.directory, "server.conf")
+
+    def cert(self, name):
+        return os.path.join(self.certs, name)
+
+    def client(self, **options):
+        return Client(self.address, **options)
+
     def log(self):
         """Every line that the server has written before this call, also those that the reading thread has not come to."""
         with self._changed:
@@ -106,13 +131,11 @@ class Server:
 
     def spawn(self):
         """Starts the process without waiting for it to be ready."""
-        argv = self.launcher + [self.binary] + self.args
+        argv, self.lines = [*self.launcher, self.binary, *self.args], []
         if self.config is not None:
-            self._directory = tempfile.mkdtemp(prefix="interop-")
-            path = os.path.join(self._directory, "server.conf")
-            with open(path, "w", encoding="utf-8") as file:
-                file.write(self.config)
-            argv += ["-c", path]
+            self.directory = tempfile.mkdtemp(prefix="interop-")
+            self.write(self.config)
+            argv += ["-c", self.config_path]
         process = self.run(argv)
         os.set_blocking(process.stdout.fileno(), False)
         self.process = process
@@ -122,30 +145,21 @@ class Server:
         self._reader.start()
         return self
 
-    def reload(self, config):
-        """Replaces the file that `config` was written to, and returns the log's line about the reload."""
-        def outcomes():
-            return re.findall(r"(?:Reloaded|Failed to reload) server configuration.*", self.log())
-        count = len(outcomes())
-        with open(os.path.join(self._directory, "server.conf"), "w", encoding="utf-8") as file:
-            file.write(config)
-        self.process.send_signal(signal.SIGHUP)
-        if not timing.until(lambda: len(outcomes()) > count):
-            raise ServerError("no word of the reload in:\n" + self.log()[-3000:])
-        return outcomes()[-1]
-
     def run(self, argv):
         return subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
     def start(self):
-        self.spawn()
+        return self.spawn().wait_ready()
+
+    def wait_ready(self):
         if not self.wait_line(lambda line: READY in line, START_SECONDS) or self.port is None:
             log = self.log()
             self._exit_seen = True  # a start may be refused
             if self._reader.is_alive():
                 kill_hung(self.process)
             self.stop(signal.SIGKILL)
-            raise ServerError("%s did not become ready:\n%s" % (self.binary, log))
+            raise ServerError("%s did not become ready:\n%s" % (self.name or self.binary, log))
+        self.ready = True
         return self
 
     def _take_lines(self, pipe):
@@ -192,6 +206,16 @@ class Server:
                     return False
                 self._changed.wait(min(left, 0.2))
 
+    def logged(self, pattern, seconds=timing.LIMIT):
+        """Whether a line that matches comes."""
+        return self.wait_line(re.compile(pattern).search, seconds)
+
+    def wait_log(self, text, count=1):
+        """Returns when `count` lines have the text."""
+        seen = itertools.count(1)
+        found = self.wait_line(lambda line: text in line and next(seen) == count)
+        assert found, "%s does not log %d of %r:\n%s" % (self.name or self.binary, count, text, self.log()[-3000:])
+
     def wait_exit(self, seconds=STOP_SECONDS):
         """The exit code, or None when the process still runs after `seconds`."""
         try:
@@ -212,6 +236,7 @@ class Server:
         """Ends the process by its pid and returns its exit code. Raises ServerCrashed unless ringbus ended cleanly or was killed."""
         if self.process is None:
             return None
+        self.ready = False
         first, any_code = self in _running, self._exit_seen
         if self.process.poll() is None:
             self.process.send_signal(sig)
@@ -224,14 +249,100 @@ class Server:
             kill_hung(self.process)
             code = self.wait_exit()
         _running.discard(self)
-        if self._directory is not None:
-            shutil.rmtree(self._directory, ignore_errors=True)
-            self._directory = None
+        if self.directory is not None:
+            shutil.rmtree(self.directory, ignore_errors=True)
+            self.directory = None
         clean = any_code or code == 0 or code == -sig == -signal.SIGKILL
-        if first and (not clean or -code in CRASH_SIGNALS or CRASH.search(self.log())) and is_ringbus(self.binary):
+        if first and (not clean or -code in CRASH_SIGNALS or CRASH.search(self.log())) and self.ringbus:
             crashes.append("the server ended with code %d:\n%s" % (code, self.log()[-6000:]))
             raise ServerCrashed(crashes[-1])
         return code
+
+    def kill(self):
+        self.stop(signal.SIGKILL)
+
+    # ---- the configuration
+
+    def compose(self, text):
+        """The whole file."""
+        if self.name is not None:
+            text = 'server_name: "%s"\nhttp: "127.0.0.1:-1"\n%s' % (self.name, patient(text))
+        if self.shards and self.ringbus:
+            text = "shards: %d\n%s" % (self.shards, text)
+        return text.replace("CERTS", self.certs) if self.certs else text
+
+    def configure(self, **parts):
+        """Makes the file of the next start anew."""
+        self._parts.update(parts)
+        self.config = self.compose(self._make_config(**self._parts))
+        return self
+
+    def write(self, config):
+        with open(self.config_path, "w", encoding="utf-8") as file:
+            file.write(config)
+
+    def reload(self, config=None):
+        """Sends SIGHUP, perhaps for another whole file, and returns the log's line about the reload."""
+        def outcomes():
+            return re.findall(r"(?:Reloaded|Failed to reload) server configuration.*", self.log())
+        count = len(outcomes())
+        if config is not None:
+            self.write(config)
+        self.process.send_signal(signal.SIGHUP)
+        if not timing.until(lambda: len(outcomes()) > count):
+            raise ServerError("no word of the reload in:\n" + self.log()[-3000:])
+        return outcomes()[-1]
+
+    def rewrite(self, text):
+        """Another configuration for the running process; returns when it is in force."""
+        said = self.reload(self.compose(text))
+        assert said.startswith("Reloaded"), said
+
+    def change(self, **parts):
+        """The same, with other arguments for the function `config`."""
+        self._parts.update(parts)
+        self.rewrite(self._make_config(**self._parts))
+
+    # ---- listeners and the monitor
+
+    def listener(self, kind):
+        """The address that the log names for "monitor", "client", "websocket", "MQTT", "route", "leafnode" or "gateways"."""
+        words = "Starting http monitor" if kind == "monitor" else "Listening for %s (?:clients|connections)" % kind
+        pattern = words + r" on (?:\w+://)?(\S+):(\d+)"
+        if not self.logged(pattern):  # nats-server is ready before it listens for routes
+            raise ServerError("no %s listener in:\n%s" % (kind, self.log()[-3000:]))
+        host, port = next(found for line in self.lines if (found := re.search(pattern, line))).groups()
+        return host.strip("[]"), int(port)
+
+    def port_of(self, kind):
+        return self.listener(kind)[1]
+
+    def fetch(self, path, seconds=timing.LIMIT):
+        """The status and the text of a page of the monitor."""
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port_of("monitor"), timeout=seconds)) as connection:
+            connection.request("GET", path, headers={"Connection": "close"})
+            answer = connection.getresponse()
+            return answer.status, answer.read().decode()
+
+    def page_text(self, path):
+        status, text = self.fetch(path)
+        if status != 200:
+            raise ServerError("%s has the status %d: %s" % (path, status, text))
+        return text
+
+    def page(self, path):
+        """As a document, if it is one."""
+        text = self.page_text(path)
+        return json.loads(text) if text.startswith(("{", "[")) else text
+
+    def ailment(self, query=""):
+        """What /healthz finds wrong; "": nothing."""
+        status, text = self.fetch("/healthz" + query)
+        error = json.loads(text).get("error", "")
+        assert (status == 200) == (not error), text
+        return error
+
+    # ---- the process
 
     def rss_bytes(self):
         """Resident memory of the process."""
@@ -300,15 +411,3 @@ def patient(config):
     if "SYS" in config and config.count("users") == 1:
         return config  # only the system account has users: an authorization block would shut out the clients without a login
     return 'authorization { timeout: "%ds" }\n%s' % (seconds, config)
-
-
-def connect(address, seconds=timing.LIMIT, receive_bytes=None):
-    """A TCP connection without Nagle's delay."""
-    family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
-    sock = socket.socket(family, socket.SOCK_STREAM)
-    sock.settimeout(seconds)
-    if receive_bytes is not None:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_bytes)
-    sock.connect((address[0].strip("[]"), address[1]))
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return sock

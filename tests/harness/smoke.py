@@ -14,7 +14,7 @@ import nats.js.errors
 
 from harness import server as servers
 from harness import timing
-from harness.checks import Failed, expect
+from harness.configs import cluster_block
 from harness.ports import free_ports
 
 COUNT = 20  # messages of each step
@@ -35,13 +35,13 @@ async def answered(what, request):
             seconds = min(2 * seconds, timing.LIMIT / 4) if isinstance(error, asyncio.TimeoutError) else seconds
         except nats.errors.Error as error:
             if getattr(error, "err_code", None) != NO_PEERS:
-                raise Failed("%s: %s" % (what, error)) from error
+                raise AssertionError("%s: %s" % (what, error)) from error
             last = error
         await asyncio.sleep(timing.POLL)
-    raise Failed("%s: no answer; last: %r" % (what, last))
+    raise AssertionError("%s: no answer; last: %r" % (what, last))
 
 
-class User:
+class Application:
     """A stream, a consumer and a bucket, and what the servers have confirmed of them."""
 
     def __init__(self, connection, replicas):
@@ -58,7 +58,7 @@ class User:
     async def publish(self, number):
         body = b"message %d" % number
         ack = await answered("a publish", lambda: self.js.publish("s", body, headers={"Nats-Msg-Id": str(number)}))
-        expect(self.messages.setdefault(ack.seq, body) == body, "two messages were acknowledged as %d" % ack.seq)
+        assert self.messages.setdefault(ack.seq, body) == body, "two messages were acknowledged as %d" % ack.seq
 
     def publishes(self):
         self.sent += COUNT
@@ -70,11 +70,11 @@ class User:
         self.keys[key] = (await answered("a put", lambda: self.bucket.put(key, value)), value)
         end = time.monotonic() + timing.LIMIT
         while len(self.acked) < len(self.messages):
-            expect(time.monotonic() < end, "never delivered: %s" % sorted(set(self.messages) - self.acked))
+            assert time.monotonic() < end, "never delivered: %s" % sorted(set(self.messages) - self.acked)
             # A message that was lost on its way comes again after the ack wait.
             for message in await answered("a fetch", lambda: self.pull.fetch(COUNT, timeout=1)):
                 seq = message.metadata.sequence.stream
-                expect(message.data == self.messages.get(seq), "message %d is delivered as %r" % (seq, message.data))
+                assert message.data == self.messages.get(seq), "message %d is delivered as %r" % (seq, message.data)
                 await answered("an ack", lambda: message.ack_sync(timing.LIMIT))
                 self.acked.add(seq)
 
@@ -91,14 +91,14 @@ class User:
     async def verify(self):
         for seq, body in self.messages.items():
             found = await answered("message %d" % seq, lambda: self.js.get_msg("S", seq))
-            expect(found.data == body, "message %d is %r, acknowledged was %r" % (seq, found.data, body))
+            assert found.data == body, "message %d is %r, acknowledged was %r" % (seq, found.data, body)
         count = (await self.info(lambda: self.js.stream_info("S"))).state.messages
-        expect(count == len(self.messages) == self.sent, "%d messages are there, %d were acknowledged" % (count, len(self.messages)))
+        assert count == len(self.messages) == self.sent, "%d messages are there, %d were acknowledged" % (count, len(self.messages))
         for key, (revision, value) in self.keys.items():
             found = await answered(key, lambda: self.bucket.get(key))
-            expect(found.value == value and found.revision >= revision, "%s is %r, revision %d was confirmed" % (key, found, revision))
+            assert found.value == value and found.revision >= revision, "%s is %r, revision %d was confirmed" % (key, found, revision)
         floor = (await self.info(lambda: self.js.consumer_info("S", "C"))).ack_floor.stream_seq
-        expect(floor == len(self.acked), "acks up to %d were confirmed, the consumer knows of %d" % (len(self.acked), floor))
+        assert floor == len(self.acked), "acks up to %d were confirmed, the consumer knows of %d" % (len(self.acked), floor)
 
     async def survives(self, killed, restarted):
         flight = self.publishes()
@@ -115,7 +115,6 @@ class User:
 
 def start(nodes):
     for server in nodes:
-        server.lines = []
         server.start()
 
 
@@ -126,7 +125,7 @@ async def story(nodes):
     connection = await nats.connect(["nats://%s:%d" % server.address for server in nodes.values()], dont_randomize=True, error_cb=ignore,
                                     connect_timeout=timing.LIMIT, max_reconnect_attempts=-1, reconnect_time_wait=timing.POLL)
     try:
-        user = User(connection, len(nodes))
+        user = Application(connection, len(nodes))
         await user.begin()
         await user.work()
         if len(nodes) > 1:
@@ -141,19 +140,18 @@ async def story(nodes):
 
 def run(binary, count):
     ports = free_ports(2 * count)
-    routes = ", ".join('"nats://127.0.0.1:%d"' % port for port in ports[count:])
     with tempfile.TemporaryDirectory(prefix="smoke-") as directory:
         nodes = {}
         for at in range(count):
             config = 'server_name: n%d\nshards: 2\njetstream { store_dir: "%s/n%d" }\n' % (at, directory, at)
             if count > 1:
-                config += 'cluster { name: C, listen: "127.0.0.1:%d", routes: [%s] }\n' % (ports[count + at], routes)
+                config += cluster_block(ports[count + at], ports[count:])
             nodes["n%d" % at] = servers.Server(binary, config=servers.patient(config), base_args=("-a", "127.0.0.1", "-p", str(ports[at])))
         try:
             start(nodes.values())
             asyncio.run(story(nodes))
-        except Failed as failed:
-            raise Failed("\n".join([str(failed), *("--- %s\n%s" % (name, one.log()[-2000:]) for name, one in nodes.items())])) from failed
+        except AssertionError as failed:
+            raise AssertionError("\n".join([str(failed), *("--- %s\n%s" % (name, one.log()[-2000:]) for name, one in nodes.items())])) from failed
         finally:
             for server in nodes.values():
                 server.stop()

@@ -1,16 +1,13 @@
 """What the tests of features/monitoring/test_system.py share with others."""
 
+import itertools
 import json
-import os
-import shutil
-import socket
 
-from harness import server as servers
 from harness import timing
-from harness.checks import Skipped
+from harness.natsclient import Client
 
 CONNECT = ('CONNECT {"verbose":false,"headers":true,"no_responders":true,"protocol":1,"user":"%s",'
-           '"pass":"%s","name":"probe","lang":"py","version":"1.0"}\r\nPING\r\n')
+           '"pass":"%s","name":"probe","lang":"py","version":"1.0"}\r\n')
 
 # Values of these keys differ from run to run or from server to server; only their type is compared.
 VARYING = {"id", "server_id", "ver", "version", "go", "time", "timestamp", "start", "stop", "now", "uptime",
@@ -23,100 +20,41 @@ OPAQUE = {"feature_flags", "memstats", "cmdline", "subscriptions_list", "account
 ABSENT = {"imports", "feature_flags"}
 NEWER = {"max_connect_line", "key_algorithms"}  # than the recordings of nats-server 2.15.3
 MARKER = "$SYS.REQ.ACCOUNT.PING.CONNZ"  # every user may ask it, and every shard has a part in its answer
+_inboxes = itertools.count()
 
 
-class Conn:
-    """A client that understands MSG and HMSG."""
+def probe(node, user, password):
+    """A client that is read in order; ConnectionError if it is refused."""
+    client = Client(node.address, strict=True, lingers=True)
+    client.drain((CONNECT % (user, password)).encode())
+    return client
 
-    def __init__(self, address, user, password):
-        self.sock = servers.connect(address)
-        self.buffer = b""
-        self.count = 0
-        self.info = json.loads(self.line()[len(b"INFO "):])
-        self.send(CONNECT % (user, password))
-        while self.line() != b"PONG":
-            pass
 
-    def __enter__(self):
-        return self
+def send_request(client, subject, body="", headers=None):
+    """Returns the subject of the answers, which is their sid, too."""
+    inbox = "_INBOX.system.%d" % next(_inboxes)
+    client.sub(inbox, inbox)
+    client.pub(subject, body, inbox, headers)
+    return inbox
 
-    def __exit__(self, *unused):
-        """Reads to the end first: bytes left unread would make the close a reset."""
-        try:
-            self.sock.shutdown(socket.SHUT_WR)
-            while self.sock.recv(1 << 18):
-                pass
-        except OSError:
-            pass
-        self.sock.close()
 
-    def send(self, text):
-        self.sock.sendall(text.encode())
+def before_marker(client, count=1):
+    """The messages that come before `count` servers have answered a marker request."""
+    if "ringbus" not in client.info:
+        timing.let_oracle_catch_up()
+    marker, found = send_request(client, MARKER), []
+    while sum(message.subject == marker for message in found) < count:
+        found.append(client.message())
+    return [message for message in found if message.subject != marker]
 
-    def fill(self):
-        data = self.sock.recv(1 << 18)
-        if not data:
-            raise ConnectionError("closed by the server")
-        self.buffer += data
 
-    def line(self):
-        while b"\r\n" not in self.buffer:
-            self.fill()
-        line, _, self.buffer = self.buffer.partition(b"\r\n")
-        return line
-
-    def message(self):
-        """(subject, headers, payload) of the next message."""
-        while True:
-            line = self.line()
-            if line == b"PING":
-                self.send("PONG\r\n")
-            if line.startswith((b"MSG ", b"HMSG ")):
-                break
-        parts = line.split(b" ")
-        size, head = int(parts[-1]), int(parts[-2]) if parts[0] == b"HMSG" else 0
-        while len(self.buffer) < size + 2:
-            self.fill()
-        data, self.buffer = self.buffer[:size], self.buffer[size + 2:]
-        return parts[1].decode(), data[:head], data[head:]
-
-    def flush(self, text=""):
-        """Sends `text` and waits until the server has dealt with it."""
-        self.send(text + "PING\r\n")
-        while self.line() != b"PONG":
-            pass
-
-    def subscribe(self, *subjects):
-        self.flush("".join("SUB %s %d\r\n" % (subject, sid) for sid, subject in enumerate(subjects, 1)))
-
-    def ask(self, subject, body="", headers=""):
-        """Sends a request; the subject of its answers."""
-        self.count += 1
-        inbox = "_INBOX.system.%d.%d" % (self.sock.getsockname()[1], self.count)
-        self.send("SUB %s i%d\r\n" % (inbox, self.count))
-        if headers:
-            head = "NATS/1.0\r\n%s\r\n\r\n" % headers
-            self.send("HPUB %s %s %d %d\r\n%s%s\r\n"
-                      % (subject, inbox, len(head), len(head) + len(body), head, body))
-        else:
-            self.send("PUB %s %s %d\r\n%s\r\n" % (subject, inbox, len(body), body))
-        return inbox
-
-    def rest(self, count=1):
-        """The messages that come before `count` servers have answered a marker request."""
-        if "ringbus" not in self.info:
-            timing.let_oracle_catch_up()
-        marker, found = self.ask(MARKER), []
-        while sum(message[0] == marker for message in found) < count:
-            found.append(self.message())
-        return [message for message in found if message[0] != marker]
-
-    def request(self, subject, body="", headers="", silent=False):
-        """(headers, payload) of the answer. `silent`: none is expected, and the result is None unless one comes."""
-        inbox = self.ask(subject, body, headers)
-        answer = next((message[1:] for message in (self.rest() if silent else iter(self.message, None)) if message[0] == inbox), None)
-        self.send("UNSUB %s\r\n" % ("i" + inbox.rpartition(".")[2]))
-        return answer
+def answer_to(client, subject, body="", headers=None, silent=False):
+    """(headers, payload) of the answer. `silent`: none is expected, and the result is None unless one comes."""
+    inbox = send_request(client, subject, body, headers)
+    messages = before_marker(client) if silent else iter(client.message, None)
+    answer = next(((one.head, one.body) for one in messages if one.subject == inbox), None)
+    client.unsub(inbox)
+    return answer
 
 
 # --- comparable forms ----------------------------------------------------------------------------
@@ -145,10 +83,3 @@ def document(payload, server_id):
         return shape(json.loads(text, object_pairs_hook=lambda pairs: pairs or ["{}"]))
     except ValueError:
         return text
-
-
-def find_cli():
-    found = shutil.which("nats") or os.path.expanduser("~/go/bin/nats")
-    if not os.access(found, os.X_OK):
-        raise Skipped("the nats tool is not installed")
-    return found

@@ -4,15 +4,10 @@ import re
 import subprocess
 
 from harness import js_servers, timing
-from harness.checks import difference, expect
-from harness.js_servers import until
+from harness.checks import expect_same, until
 from harness.nats_stores import client, publish, pull, seq_of, shown
 
 PREFIX = "JetStream take-over: "
-
-
-def expect_same(want, got):
-    expect(want == got, "it differs from nats-server %s" % difference(want, got))
 
 
 def report_of(node):
@@ -20,7 +15,7 @@ def report_of(node):
 
 
 def differences_of(node):
-    expect(node.wait_line(lambda line: "remove them" in line or "Keep them:" in line), node.log())  # the end of the report
+    assert node.wait_line(lambda line: "remove them" in line or "Keep them:" in line), node.log()  # the end of the report
     return [line.split(PREFIX + "differs: ")[1] for line in node.log().splitlines() if PREFIX + "differs: " in line]
 
 
@@ -33,26 +28,26 @@ def go_on(node, expected):
     """Clients continue where they were."""
     with client(node) as js:
         last = expected["app ORDERS"]["state"]["last_seq"]
-        expect(publish(js, "orders.1", "again", {"Nats-Msg-Id": 33}) == {"stream": "ORDERS", "seq": 33, "duplicate": True}, "an id is forgotten")
-        expect(publish(js, "orders.1", "next")["seq"] == last + 1, "a sequence is used again")
+        assert publish(js, "orders.1", "again", {"Nats-Msg-Id": 33}) == {"stream": "ORDERS", "seq": 33, "duplicate": True}, "an id is forgotten"
+        assert publish(js, "orders.1", "next")["seq"] == last + 1, "a sequence is used again"
         delivered = expected["app ORDERS"]["consumers"]["work"]["delivered"][1]
         following = next(one[0] for one in expected["app ORDERS"]["messages"] if one[0] > delivered)
-        expect(seq_of(pull(js, "ORDERS", "work", 1)[0]) == following, "the worker has lost its place")
-        expect(seq_of(pull(js, "ORDERS", "late", 1)[0]) == 21, "the consumer for new messages has lost its place")
+        assert seq_of(pull(js, "ORDERS", "work", 1)[0]) == following, "the worker has lost its place"
+        assert seq_of(pull(js, "ORDERS", "late", 1)[0]) == 21, "the consumer for new messages has lost its place"
         for seq in (1, 4):  # pending, and acknowledged only now
-            expect(js.request("$JS.ACK.JOBS.worker.1.%d.%d.0.0" % (seq, seq), "+ACK") is not None, "an ack is not confirmed")
+            assert js.request("$JS.ACK.JOBS.worker.1.%d.%d.0.0" % (seq, seq), "+ACK") is not None, "an ack is not confirmed"
         until("a shorter queue", lambda: js.state("JOBS")["messages"] == 6)
-        expect(publish(js, "emptied.a")["seq"] == 1001, "an emptied stream begins anew")
-        expect("error" in publish(js, "full.a"), "a full stream takes more")
-        expect(js_servers.error_of(js.raw("STREAM.MSG.DELETE.SEALED", {"seq": 1})) == 10109, "a stream is not sealed")
+        assert publish(js, "emptied.a")["seq"] == 1001, "an emptied stream begins anew"
+        assert "error" in publish(js, "full.a"), "a full stream takes more"
+        assert js_servers.error_of(js.raw("STREAM.MSG.DELETE.SEALED", {"seq": 1})) == 10109, "a stream is not sealed"
         publish(js, "origin.a", "after")
         until("the copies", lambda: js.state("MIRROR")["last_seq"] >= 7 and js.state("SOURCED")["last_seq"] >= 4)
-        expect(js.message("SOURCED", 4)["data"] == "after", "a source copies its origin again")
+        assert js.message("SOURCED", 4)["data"] == "after", "a source copies its origin again"
         if "app COUNT" in expected:
-            expect(publish(js, "count.a", "", {"Nats-Incr": "+1"})["val"] == "4", "a counter has lost its total")
+            assert publish(js, "count.a", "", {"Nats-Incr": "+1"})["val"] == "4", "a counter has lost its total"
         for name in ("KV_settings", "NEW"):
             config = {"name": name, **expected["app " + name]["config"]}
-            expect("error" not in js.raw("STREAM.CREATE." + name, config), "an application cannot declare %s again" % name)
+            assert "error" not in js.raw("STREAM.CREATE." + name, config), "an application cannot declare %s again" % name
 
 
 def expect_cluster(cluster, expected):
@@ -60,4 +55,4 @@ def expect_cluster(cluster, expected):
     for name, stream in expected.items():
         if name.startswith("app "):
             cluster.settled(name[4:], stream["config"]["num_replicas"])
-    expect_same(expected, shown(cluster.nodes["n1"]))
+    expect_same(expected, shown(cluster["n1"]))

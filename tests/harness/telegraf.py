@@ -4,8 +4,7 @@ import pathlib
 import subprocess
 import tempfile
 
-from harness.checks import expect
-from harness.clusters import eventually
+from harness import timing
 from harness.watched import Watched, monitor_of
 
 CONFIG = """
@@ -62,10 +61,10 @@ def observe(telegraf, binaries):
 
         with log.open("w") as file, subprocess.Popen([telegraf, "--config", config], stdin=subprocess.DEVNULL, stdout=file, stderr=file) as process:
             try:
-                expect(eventually(flows), "Telegraf got %s:\n%s" % (consumed(output), log.read_text()))
+                assert timing.until(flows), "Telegraf got %s:\n%s" % (consumed(output), log.read_text())
             finally:
                 process.kill()
-        expect(" E! " not in log.read_text(), "Telegraf complains:\n" + log.read_text())
+        assert " E! " not in log.read_text(), "Telegraf complains:\n" + log.read_text()
         seen = {subject: (sorted(fields), [fields[name] for name in ("connections", "routes", "remotes", "slow_consumers")])
                 for subject, fields in consumed(output).items()}
         seen["stream"] = {**js.raw("STREAM.INFO.TELEGRAF")["config"], "metadata": None}

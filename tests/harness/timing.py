@@ -40,7 +40,7 @@ def until(condition, seconds=LIMIT):
 def pause(seconds):
     """A fixed pause, which only timed checks may make."""
     if GATE:
-        raise AssertionError("a test of the gate pauses: wait for a condition, or mark the test as timed")
+        raise RuntimeError("a test of the gate pauses: wait for a condition, or mark the test as timed")
     time.sleep(seconds)
 
 

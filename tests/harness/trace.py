@@ -3,10 +3,9 @@
 import gzip
 import json
 import re
-import socket
 
 from harness import natsclient, timing, wire
-from harness.checks import expect
+from harness.probes import hpub
 
 RESPONSE = re.compile(r"_R_\.[0-9A-Za-z]+(\.[0-9A-Za-z]+)*")
 TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[-+]\d\d:\d\d)")
@@ -26,7 +25,7 @@ accounts {
 """
 
 
-class Peers(list):
+class Tracers(list):
     """The clients of a server or of a cluster; `between` is for natsclient.settle."""
 
     def __init__(self, between=lambda: None):
@@ -34,29 +33,19 @@ class Peers(list):
         self.between = between
 
 
-PEERS: dict[object, Peers] = {}  # by server
+TRACERS: dict[object, Tracers] = {}  # by server
 
 
-class Peer(natsclient.Client):
+class Tracer(natsclient.Client):
     """A client whose messages are kept as documents."""
 
     def __init__(self, s, name, user=None, **fields):
-        super().__init__(s.address)
+        super().__init__(s.address, lingers=True)  # or the next trace would show its subscriptions
         login = {"user": user, "pass": user} if user else {}
         self.seen = []
-        self.others = PEERS.setdefault(s, Peers())
+        self.others = TRACERS.setdefault(s, Tracers())
         self.others.append(self)
         self.connect(name=name, headers=True, no_responders=True, **login, **fields)
-
-    def __exit__(self, *about):
-        """Once the server has closed its end too it has forgotten the subscriptions, which the next trace would show."""
-        try:
-            self.sock.shutdown(socket.SHUT_WR)
-            while self.sock.recv(65536):
-                pass
-        except OSError:
-            pass  # it was closed already
-        super().__exit__(*about)
 
     def subscribe(self, *subjects):
         for sid, subject in enumerate(subjects, 1):
@@ -72,10 +61,7 @@ class Peer(natsclient.Client):
         return [plain(m) for m in wire.split(stream) if m and m not in (b"PONG\r\n", b"PING\r\n")]
 
     def publish(self, subject, headers, reply="", body=b"hello"):
-        block = b"NATS/1.0\r\n" + b"".join(h + b"\r\n" for h in headers) + b"\r\n"
-        words = [subject, reply, str(len(block)), str(len(block) + len(body))]
-        self.send(b"HPUB " + " ".join(w for w in words if w).encode() + b"\r\n" + block + body +
-                  b"\r\n")
+        self.send(hpub(subject, headers, body, reply))
         return self.settle()
 
     def documents(self, count):
@@ -101,24 +87,23 @@ def trace_document(body):
     document = json.loads(body)
     server = document["server"]
     for key in ("name", "host", "id", "ver", "seq", "time", "feature_flags", "flags", "jetstream"):
-        expect(key in server, "no %s in %r" % (key, server))
+        assert key in server, "no %s in %r" % (key, server)
     document["server"] = "*"
     entered = set()
     for event in document["events"]:
-        expect(TIME.fullmatch(event["ts"]), "no time: %r" % event)
+        assert TIME.fullmatch(event["ts"]), "no time: %r" % event
         event["ts"] = "*"
         if "cid" in event:
-            expect(event["cid"] > 0, "no client: %r" % event)
+            assert event["cid"] > 0, "no client: %r" % event
             event["cid"] = "*"
         if event["type"] in ("si", "se"):
             entered.add(event["acc"])
         elif event["type"] == "eg" and "acc" in event:
-            expect(event["acc"] in entered, "an account before the step into it: %r" % document)
+            assert event["acc"] in entered, "an account before the step into it: %r" % document
     begin = [event for event in document["events"] if event["type"] in ("in", "sm")]
     rest = document["events"][len(begin):]
     document["events"] = begin + sorted(rest, key=json.dumps)
-    expect(begin[0]["type"] == "in" and all(event["type"] in ("si", "se", "eg") for event in rest),
-           "events of another kind or order: %r" % document)
+    assert begin[0]["type"] == "in" and all(event["type"] in ("si", "se", "eg") for event in rest), "events of another kind or order: %r" % document
     return mask(json.dumps(document))
 
 

@@ -4,18 +4,15 @@ The account has a stream with 20 messages and two consumers, one of which stands
 stream, a stream that has it as a source, and a client with subscriptions. In a cluster the first stream has three replicas.
 """
 
+import contextlib
 import dataclasses
-import shutil
-import tempfile
 
-from harness import server as servers
-from harness.checks import expect
-from harness.clusters import MONITOR, Node, eventually
+from harness import timing
+from harness.clusters import Cluster
 from harness.jetstream import Js
-from harness.ports import free_ports
 
 CONFIG = """
-jetstream { store_dir: "%s", max_mem: 64M, max_file: 1G }
+jetstream { store_dir: "STORE/%d", max_mem: 64M, max_file: 1G }
 accounts {
   $SYS { users: [{user: admin, password: pw}] }
   '%s' { jetstream: enabled, users: [{user: '%s', password: a}] }
@@ -44,66 +41,47 @@ class Watched:
     """`nodes` are the servers, `js` is a client on the first one."""
 
     def __init__(self, binaries, names=PLAIN):
-        self.binaries, self.names, self.nodes, self.clients = binaries, names, [], []
-        self.store = tempfile.mkdtemp(prefix="watched-")
+        texts = [CONFIG % (at, names.account, names.user) for at in range(len(binaries))]
+        self.cluster = Cluster(binaries, texts, "" if len(binaries) > 1 else None, names=names.servers, shards=2)
+        self.names, self.nodes = names, self.cluster.nodes
 
     def __enter__(self):
-        try:
-            self.start()
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(self.cluster).start()
+            self.wait_healthy()
             self.fill()
-        except BaseException:
-            self.__exit__()
-            raise
+            stack.pop_all()
         return self
 
-    def __exit__(self, *unused):
-        for client in self.clients:
-            client.client.sock.close()
-        for node in self.nodes:
-            node.stop()
-        shutil.rmtree(self.store, ignore_errors=True)
-
-    def start(self):
-        ports = free_ports(len(self.binaries))
-        for binary, name, port in zip(self.binaries, self.names.servers, ports):
-            config = CONFIG % ("%s/%d" % (self.store, port), self.names.account, self.names.user)
-            config += "shards: 2\n" if servers.is_ringbus(binary) else ""
-            self.nodes.append(Node(binary, name, config, "" if len(ports) > 1 else None, ports, port).start())
-        self.wait_healthy()
+    def __exit__(self, *failure):
+        self.cluster.__exit__(*failure)
 
     def wait_healthy(self):
-        def healthy(node):
-            try:
-                return node.page("/healthz")["status"] == "ok"
-            except OSError:
-                return False
-
-        expect(eventually(lambda: all(map(healthy, self.nodes))), "not healthy:\n" + self.nodes[0].log())
+        assert timing.until(lambda: not any(node.ailment() for node in self.nodes))
 
     def connect(self, node=None, system=False, **more):
         login = {"user": "admin", "pass": "pw"} if system else {"user": self.names.user, "pass": "a"}
-        self.clients.append(Js(node or self.nodes[0], **login, **more))
-        return self.clients[-1]
+        return self.cluster.enter_context(Js(node or self.nodes[0], **login, **more))
 
     def fill(self):
         names = self.names
         js = self.js = self.connect(name=names.client)
         config = {"name": names.stream, "subjects": [names.subject], "num_replicas": len(self.nodes)}
         # A new cluster needs a moment until it can place a stream.
-        expect(eventually(lambda: "config" in js.raw("STREAM.CREATE." + names.stream, config, seconds=2)), "no stream")
+        assert timing.until(lambda: "config" in js.raw("STREAM.CREATE." + names.stream, config, seconds=2)), "no stream"
         js.stream("COPY", subjects=None, mirror={"name": names.stream})
         js.stream("ALL", subjects=None, sources=[{"name": names.stream}])
         js.consumer(names.stream, names.consumer, max_ack_pending=5, ack_wait=3600 * 10**9)
         js.consumer(names.stream, "audit")
         for number in range(20):
-            expect('"seq"' in js.store(names.subject, "order %d" % number), "a message was not stored")
-        expect(len(js.fetch(names.stream, names.consumer, {"batch": 5}, until=5)) == 5, "the consumer did not deliver")
+            assert '"seq"' in js.store(names.subject, "order %d" % number), "a message was not stored"
+        assert len(js.fetch(names.stream, names.consumer, {"batch": 5}, until=5)) == 5, "the consumer did not deliver"
         for message in js.fetch(names.stream, "audit", {"batch": 20}, until=20):
             js.request(message.reply, "+ACK")
         js.subscribe("seen." + names.subject, names.queue)
-        expect(eventually(lambda: all(js.state(name).get("messages") == 20 for name in ("COPY", "ALL"))), "no copies")
+        assert timing.until(lambda: all(js.state(name).get("messages") == 20 for name in ("COPY", "ALL"))), "no copies"
         # A follower that has not heard of its stream yet is healthy, too.
-        expect(eventually(lambda: sum(node.page("/jsz")["messages"] for node in self.nodes) == 20 * (len(self.nodes) + 2)), "a replica is behind")
+        assert timing.until(lambda: sum(node.page("/jsz")["messages"] for node in self.nodes) == 20 * (len(self.nodes) + 2)), "a replica is behind"
         self.wait_healthy()
 
     def leader(self):
@@ -113,4 +91,4 @@ class Watched:
 
 
 def monitor_of(node):
-    return "http://127.0.0.1:%d" % node.port_of(MONITOR)
+    return "http://127.0.0.1:%d" % node.port_of("monitor")

@@ -1,6 +1,6 @@
 """A small WebSocket client for the interop tests: as rude as a test wants it to be.
 
-    with wsclient.connect(port, deflate=True) as ws:      # or Client(...).upgrade(...) by hand
+    with wsclient.connect(port, deflate=True) as ws:      # or WebSocket(...).upgrade(...) by hand
         ws.send(b"CONNECT {}\\r\\nPING\\r\\n")
         print(ws.receive().data)                           # the next whole message
         ws.ping(b"x"); ws.raw(b"\\x82\\x00")                 # anything goes
@@ -78,8 +78,8 @@ def inflate(data):
     return zlib.decompressobj(-15).decompress(data + TAIL)
 
 
-class Client:
-    """One connection. tls: None, or an ssl.SSLContext (see insecure_tls)."""
+class WebSocket:
+    """One connection. tls: None, or an ssl.SSLContext."""
 
     def __init__(self, port, host="127.0.0.1", timeout=timing.LIMIT, tls=None, server_name=None):
         self.host, self.port = host, port
@@ -315,17 +315,9 @@ class Client:
         return False
 
 
-def insecure_tls():
-    """A context that takes any certificate, for test servers."""
-    context = ssl.create_default_context()
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context
-
-
 def connect(port, host="127.0.0.1", timeout=timing.LIMIT, tls=None, server_name=None, **request):
-    """Connected and upgraded; the keywords of Client and of Client.request_lines."""
-    client = Client(port, host, timeout, tls, server_name)
+    """Connected and upgraded; the keywords of WebSocket and of WebSocket.request_lines."""
+    client = WebSocket(port, host, timeout, tls, server_name)
     try:
         return client.upgrade(**request)
     except BaseException:

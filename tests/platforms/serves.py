@@ -6,13 +6,12 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 from harness import server as servers
-from harness.checks import expect
 
 servers.stop_servers_at_exit()
 with servers.Server(sys.argv[1], base_args=[*sys.argv[2:], "-a", "127.0.0.1", "-p", "-1"]) as server:
     print(server.log())
-    expect("uring" in server.log() and "epoll" not in server.log(), "the server does not use io_uring")
+    assert "uring" in server.log() and "epoll" not in server.log(), "the server does not use io_uring"
     with servers.connect(server.address) as client, client.makefile("rb") as lines:
         client.sendall(b'CONNECT {"verbose":false}\r\nSUB r 1\r\nPUB $JS.API.STREAM.CREATE.S r 12\r\n{"name":"S"}\r\n')
         answer = next(line for line in lines if line.startswith(b"{"))
-        expect(b'"config"' in answer, "no stream: %r" % answer)
+        assert b'"config"' in answer, "no stream: %r" % answer

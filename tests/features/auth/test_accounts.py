@@ -227,7 +227,7 @@ def test_refused_files(s):
         with tempfile.NamedTemporaryFile("w", suffix=".conf") as file:
             file.write(text + "\n")
             file.flush()
-            code, said = servers.try_config(s.server.binary, file.name)
+            code, said = servers.try_config(s.binary, file.name)
             said = re.sub(r"^\S+: ", "", said.strip().split("\n")[0]).replace(file.name, "FILE").replace(os.path.basename(file.name), "FILE")
             result[name] = [code, re.sub(r" \(?sha256.*", "", said)]
     return result

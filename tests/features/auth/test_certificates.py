@@ -7,12 +7,12 @@ import ssl
 
 import pytest
 
-from harness import clusters, timing
 from harness import server as servers
-from harness.checks import expect
+from harness import timing
 from harness.marks import each, on_both
 from harness.ports import free_ports
 from harness.responder import AUTHORITY, P256, openssl
+from harness.server import Server
 
 V12, V13 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 HERE, ANY_USE = "subjectAltName=IP:127.0.0.1", "extendedKeyUsage=anyExtendedKeyUsage"
@@ -64,7 +64,7 @@ class Certificates:
 
     def judge(self, role, accepts):
         wrong = [name for name, roles in self.roles.items() if accepts(name) != (role in roles)]
-        expect(not wrong, "wrong verdicts %s: %s" % (role, wrong))
+        assert not wrong, "wrong verdicts %s: %s" % (role, wrong)
 
 
 def add_namesakes(c):
@@ -141,7 +141,7 @@ def test_clients(binary, made):
         with server.client(tls=made.context(name)) as client:
             return client.error is None and "PONG" in client.connect()
 
-    with clusters.Node(binary, "one", made.block("verify: true"), None, ()) as server:
+    with Server(binary, name="one", config=made.block("verify: true")) as server:
         made.judge(CLIENT, accepts)
 
 
@@ -152,12 +152,12 @@ def test_listeners(binary, made, folder):
     for block, port in blocks.items():
         tls = made.block("verify: true, curve_preferences: [X25519]" + ", handshake_first: true" * ("leaf" in block))
         store = 'jetstream { store_dir: "%s" }\n' % folder * ("mqtt" in block)
-        with clusters.Node(binary, "one", store + '%s listen: "127.0.0.1:%d", %s }' % (block, port, tls), None, ()) as server:
-            expect(server.wait_line(lambda line: line.endswith(":%d" % port)), server.log())
+        with Server(binary, name="one", config=store + '%s listen: "127.0.0.1:%d", %s }' % (block, port, tls)) as server:
+            assert server.wait_line(lambda line: line.endswith(":%d" % port)), server.log()
             made.judge(CLIENT, lambda name: shakes_hands(made.context(name, V12), servers.connect(("127.0.0.1", port))))
             other_curve = made.context("plain", V12)
             other_curve.set_ecdh_curve("prime256v1")
-            expect(not shakes_hands(other_curve, servers.connect(("127.0.0.1", port))), "curve_preferences does not hold")
+            assert not shakes_hands(other_curve, servers.connect(("127.0.0.1", port))), "curve_preferences does not hold"
 
 
 @on_both
@@ -177,7 +177,7 @@ def test_dialled(binary, made, link):
     with contextlib.ExitStack() as stack:
         listeners = {name: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for name in made.roles}
         config = link[0] % ",".join(link[1].replace("PORT", str(one.getsockname()[1])) for one in listeners.values())
-        with clusters.Node(binary, "one", config.replace("TLS", made.block()).replace("FIRST", made.block("handshake_first: true")), None, ()):
+        with Server(binary, name="one", config=config.replace("TLS", made.block()).replace("FIRST", made.block("handshake_first: true"))):
             with stack.pop_all():  # nats-server does not stop while it waits in a handshake
                 made.judge(SERVER, accepts)
 
@@ -189,9 +189,9 @@ def test_subject(binary, made):
     good, forged = (made.context(made.make("subject", issuer, HERE, subject=subject)) for issuer in ("root", "forged"))
     for user in (text, "SERIALNUMBER=7,CN=ann,POSTALCODE=1,STREET=s,ST=st,L=l,OU=u,O=o,C=DE"):  # as the monitor of 0.4.0 shows it
         config = made.block("verify_and_map: true") + '\naccounts { A { users: [{ user: "%s" }] } }' % user
-        with clusters.Node(binary, "one", config, None, ()) as server, server.client(tls=good) as client:
-            expect("PONG" in client.connect(), user + " is refused")
+        with Server(binary, name="one", config=config) as server, server.client(tls=good) as client:
+            assert "PONG" in client.connect(), user + " is refused"
             shown = server.page("/connz?auth=1")["connections"][0]["tls_peer_certs"][0]["subject"]
-            expect(shown == text, shown)
+            assert shown == text
             with server.client(tls=forged):
-                expect(server.wait_line(lambda line: "unknown authority" in line) and text + " SHA-256" in server.log(), server.log())
+                assert server.wait_line(lambda line: "unknown authority" in line) and text + " SHA-256" in server.log(), server.log()

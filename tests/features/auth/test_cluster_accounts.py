@@ -8,12 +8,12 @@ import re
 
 import pytest
 
-from harness import shares
+from harness import shares, timing
 from harness.accounts import deliveries, metric, request, user
-from harness.checks import expect, recording
-from harness.clusters import compared, eventually
+from harness.checks import recording
+from harness.clusters import compared
 from harness.marks import mixtures
-from harness.trace import ACCOUNTS, ONLY, PEERS, Peer, Peers, dest
+from harness.trace import ACCOUNTS, ONLY, TRACERS, Tracer, Tracers, dest
 
 EVERY = 12  # of the forms that shares.py tries on one server
 GROUP_MESSAGES = 2000
@@ -68,15 +68,15 @@ def route_marker(cluster):
         def cross():
             for sender, receiver in ((one, two), (two, one)):
                 sender.send(b"PUB marker 0\r\n\r\n")
-                expect(deliveries(receiver, 1), "no marker comes")
+                assert deliveries(receiver, 1), "no marker comes"
         yield cross
 
 
 def across(scenario):
-    """A scenario whose Peers count as clients of one server: each waits for what the others have caused."""
+    """A scenario whose Tracers count as clients of one server: each waits for what the others have caused."""
     def run(cluster):
         with route_marker(cluster) as cross:
-            PEERS[cluster[0]] = PEERS[cluster[1]] = Peers(cross)
+            TRACERS[cluster[0]] = TRACERS[cluster[1]] = Tracers(cross)
             yield from scenario(cluster)
     return run
 
@@ -90,7 +90,7 @@ def exchanged(cluster):
 
 @across
 def mapped(cluster):
-    with Peer(cluster[0], "near", "m") as near, Peer(cluster[1], "far", "m") as far:
+    with Tracer(cluster[0], "near", "m") as near, Tracer(cluster[1], "far", "m") as far:
         far.subscribe(">")
         cluster.wait_known(far)
         for subject in ("old.x", "new.y", "here", "there", "away"):
@@ -101,7 +101,7 @@ def mapped(cluster):
 @across
 def own_messages(cluster):
     """`echo: false` keeps a client's own messages from it, nobody else's."""
-    with Peer(cluster[0], "quiet", "m", echo=False) as quiet, Peer(cluster[1], "far", "m") as far:
+    with Tracer(cluster[0], "quiet", "m", echo=False) as quiet, Tracer(cluster[1], "far", "m") as far:
         quiet.subscribe("word")
         far.subscribe("word")
         cluster.wait_known(quiet, far)
@@ -111,7 +111,7 @@ def own_messages(cluster):
 
 def groups(cluster):
     """Members of a queue group share by number, wherever they are: one near the publisher, three far from it."""
-    peers = [Peer(cluster[0], "near", "m")] + [Peer(cluster[1], "far", "m") for _ in range(3)]
+    peers = [Tracer(cluster[0], "near", "m")] + [Tracer(cluster[1], "far", "m") for _ in range(3)]
     try:
         for peer in peers:
             peer.send(b"SUB job.* group 1\r\n")
@@ -124,10 +124,10 @@ def groups(cluster):
                 counts[number] += len(peer.settle())
             return sum(counts) >= GROUP_MESSAGES
 
-        with Peer(cluster[0], "pub", "m") as publisher:
+        with Tracer(cluster[0], "pub", "m") as publisher:
             publisher.send(b"PUB job.x 1\r\nx\r\n" * GROUP_MESSAGES)
             publisher.settle()
-        eventually(all_came)
+        timing.until(all_came)
         yield "all", sum(counts)
         yield "shares", [round(4 * count / GROUP_MESSAGES) for count in counts]
     finally:
@@ -138,8 +138,8 @@ def groups(cluster):
 @across
 def traced(cluster):
     """Each server that a message comes to tells of its part."""
-    with Peer(cluster[0], "watch", "m") as watch, Peer(cluster[0], "near", "m") as near, Peer(cluster[1], "far", "m") as far, \
-            Peer(cluster[1], "other", "m") as other, Peer(cluster[0], "pub", "m") as pub:
+    with Tracer(cluster[0], "watch", "m") as watch, Tracer(cluster[0], "near", "m") as near, Tracer(cluster[1], "far", "m") as far, \
+            Tracer(cluster[1], "other", "m") as other, Tracer(cluster[0], "pub", "m") as pub:
         watch.subscribe("trace")
         near.subscribe("foo")
         far.subscribe("foo", "new.>")
@@ -161,9 +161,9 @@ def blanked(documents):
 @across
 def traced_across(cluster):
     """Traces of messages into other accounts whose receivers are on the other server."""
-    with Peer(cluster[0], "watch b", "b") as watch, Peer(cluster[0], "watch a", "a") as watch_a, Peer(cluster[0], "ask", "b") as ask, \
-            Peer(cluster[0], "say", "a") as say, Peer(cluster[0], "chain", "c") as chain, Peer(cluster[0], "watch c", "c") as watch_c, \
-            Peer(cluster[1], "serve", "a") as serve, Peer(cluster[1], "read", "b") as read, Peer(cluster[1], "read c", "c") as read_c:
+    with Tracer(cluster[0], "watch b", "b") as watch, Tracer(cluster[0], "watch a", "a") as watch_a, Tracer(cluster[0], "ask", "b") as ask, \
+            Tracer(cluster[0], "say", "a") as say, Tracer(cluster[0], "chain", "c") as chain, Tracer(cluster[0], "watch c", "c") as watch_c, \
+            Tracer(cluster[1], "serve", "a") as serve, Tracer(cluster[1], "read", "b") as read, Tracer(cluster[1], "read c", "c") as read_c:
         watch.subscribe("trace")
         watch_a.subscribe("trace")
         watch_c.subscribe("trace")

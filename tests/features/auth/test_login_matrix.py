@@ -6,9 +6,9 @@ nats-server takes a replication link for a route or gateway.
 
 import pytest
 
-from harness import callout, checks, timing
-from harness.checks import expect
-from harness.listeners import HASH, OF_SERVERS, OF_USERS, Proof, Site
+from harness import checks, timing
+from harness.configs import HASH
+from harness.listeners import OF_SERVERS, OF_USERS, Listeners, Proof
 from harness.marks import each
 from harness.tokens import JETSTREAM, Account, Key, Operator, scope
 
@@ -128,11 +128,11 @@ def compare(site, name, ways, names=()):
         return
     wanted = checks.recording("login_matrix") | DIFFERENT
     wrong = ["%s: %s, not %s" % (key, got, want) for key, got in found.items() if got != (want := wanted["%s: %s" % (name, key)])]
-    expect(not wrong, "\n  ".join([", ".join(site.listeners), *wrong]))
+    assert not wrong, "\n  ".join([", ".join(site.listeners), *wrong])
 
 
 def check_configured(binary, certs, listeners, name, parts, ways):
-    with Site(binary, certs, listeners) as site:
+    with Listeners(binary, certs, listeners) as site:
         site.configure(**parts)
         compare(site, name, ways)
 
@@ -142,14 +142,14 @@ def knows(request):
 
 
 def test_callout(binary, certs):
-    with Site(binary, certs) as site:
+    with Listeners(binary, certs) as site:
         site.configure(top=accounts("user: ann, password: secret") + login("auth_callout { issuer: %s, account: B, auth_users: [other] }" % ISSUER.public))
-        site.serve_callout(callout.Password("other"), ISSUER, lambda service, request: knows(request) and service.user(request, "A"))
+        site.serve_callout("other", ISSUER, lambda service, request: knows(request) and service.user(request, "A"))
         compare(site, "callout", {"the service's": password("joe"), "configured": password("ann"), "auth_users": password("other")})
 
 
 def test_operator(binary, certs):
-    with Site(binary, certs) as site:
+    with Listeners(binary, certs) as site:
         plain, scoped = Key("A"), Key("A")
         app, auth = site.account(limits=JETSTREAM, signing_keys=[plain.public, scope(scoped)]), site.account()
         service, sentinel = auth.user(), auth.user(bearer_token=True)

@@ -4,12 +4,10 @@ import base64
 import json
 import re
 import time
-import urllib.request
 
 import pytest
 
-from harness import timing
-from harness.checks import Skipped
+from harness import compare, timing
 from harness.compare import scenario
 
 # Made for these tests with nkey_tool; they open nothing else.
@@ -22,7 +20,7 @@ HASH = "$2a$11$owkqWmZPr.Utp8w3qxTKKuVd5gQG4kbjJWs2hOqkXEVif.aHX7Emm"  # of "sec
 
 def signed(s, c, seed=SEED, data=None):
     nonce = c.info["nonce"].encode() if data is None else data
-    return s.tools.nkey("sign", seed, data=nonce)[0]
+    return compare.nkey("sign", seed, data=nonce)[0]
 
 
 def login(s, make):
@@ -110,7 +108,7 @@ def test_hashes_hold_nobody_up(s):
 def plain_lines(s, pattern):
     """Log lines that match, without time, pid, address and cid."""
     lines = []
-    for line in s.server.log().split("\n"):
+    for line in s.log().split("\n"):
         found = re.search(r"\[(...)\] \S+ - (?:w|c)id:\d+ - (.*)$", line)
         if found and re.search(pattern, found.group(2)):
             lines.append("[%s] %s" % found.groups())
@@ -174,7 +172,7 @@ def test_secrets_stay_secret(s):
         nonces.append(c.info["nonce"])
         sig = signed(s, c)
         seen += c.connect(nkey=KEY, sig=sig)
-    log = s.server.log()
+    log = s.log()
     found = [secret for secret in SECRETS + (sig,) if secret in log or secret in seen]
     found += ["a nonce" for nonce in nonces if nonce in log]
     return found
@@ -182,14 +180,9 @@ def test_secrets_stay_secret(s):
 
 @scenario("accounts { A { users: [{ user: ann, password: pass-9Kq }] } }\nhttp: \"127.0.0.1:-1\"")
 def test_secrets_in_connz(s):
-    try:
-        port = s.monitor_port
-    except AssertionError as error:
-        raise Skipped("no monitor is listening") from error
     with s.client() as c:
         c.connect(user="ann", **{"pass": "pass-9Kq"})
-        with urllib.request.urlopen("http://127.0.0.1:%d/connz?auth=1&subs=1&state=all" % port, timeout=timing.LIMIT) as page:
-            text = page.read().decode()
+        text = s.page_text("/connz?auth=1&subs=1&state=all")
     return ["pass-9Kq" in text, json.loads(text)["connections"][0].get("authorized_user")]
 
 

@@ -17,13 +17,14 @@ import time
 
 import pytest
 
-from harness import clusters, timing
 from harness import server as servers
-from harness.checks import Failed, expect
-from harness.js_servers import until
+from harness import timing
+from harness.checks import until
+from harness.configs import cluster_block
 from harness.marks import mixtures, on_both
 from harness.ports import free_ports
 from harness.responder import AUTHORITY, MUST_STAPLE, OCSP_SIGNER, P256, Authority, Handler, Listener, extension, openssl
+from harness.server import Server
 
 pytestmark = pytest.mark.paired
 
@@ -35,11 +36,7 @@ REFUSED = (500, b"")
 
 
 def node(binary, config, name="one", cluster=None, routes=()):
-    return clusters.Node(binary, name, config + ("\nshards: 4" if servers.is_ringbus(binary) else ""), cluster, routes)
-
-
-def logged(server, text):
-    expect(server.wait_line(lambda line: text in line), "no %r in:\n%s" % (text, server.log()))
+    return Server(binary, name=name, config=("" if cluster is None else cluster_block(-1, routes, cluster)) + config, shards=4)
 
 
 def refusal(server):
@@ -48,7 +45,7 @@ def refusal(server):
         server.start().stop()
     except servers.ServerError as error:
         return str(error)
-    raise Failed("the server starts:\n" + server.log())
+    raise AssertionError("the server starts:\n" + server.log())
 
 
 def staple(port, *words):
@@ -68,9 +65,9 @@ def test_modes(binary, ca):
         for option, cert, wanted in (("", plain, "none"), ("", must, "good"), ("ocsp: true", plain, "none"), ("ocsp: false", must, "none"),
                                      ("ocsp { mode: must }", plain, "none"), ("ocsp { mode: must }", must, "good"), (ALWAYS, plain, "good")):
             server.reload(node(binary, ca.tls(cert, FIRST) + option).config)
-            expect(staple(server.port) == wanted, "%s with %s: not %s" % (option, cert.file, wanted))
-        logged(server, "has MustStaple but OCSP is disabled")
-        logged(server, "Found OCSP status for Client certificate at '%s': good, next update" % plain.file)
+            assert staple(server.port) == wanted, "%s with %s: not %s" % (option, cert.file, wanted)
+        server.wait_log("has MustStaple but OCSP is disabled")
+        server.wait_log("Found OCSP status for Client certificate at '%s': good, next update" % plain.file)
 
 
 @on_both
@@ -83,7 +80,7 @@ def test_listeners(binary, ca):
     with servers.Server(binary, config=config):
         for port in (ws, https, route, gateway):
             until("a staple at port %d" % port, lambda port=port: staple(port) == "good")
-        expect(staple(ws, "-tls1_2") == "good", "no staple with TLS 1.2")
+        assert staple(ws, "-tls1_2") == "good", "no staple with TLS 1.2"
 
 
 @on_both
@@ -91,11 +88,11 @@ def test_start(binary, ca):
     cert = ca.issue("server", MUST_STAPLE)
     tls = ca.tls(cert, FIRST)
     cert.status = "revoked"
-    expect("found existing OCSP status for certificate at '%s': revoked" % cert.file in refusal(node(binary, tls + "ocsp { mode: must }")), "must")
+    assert "found existing OCSP status for certificate at '%s': revoked" % cert.file in refusal(node(binary, tls + "ocsp { mode: must }")), "must"
     with node(binary, tls) as server:
-        expect(staple(server.port) == "revoked", "auto leaves the decision to the client")
+        assert staple(server.port) == "revoked", "auto leaves the decision to the client"
     for cert.reply in (REFUSED, (200, b"garbage")):
-        expect("bad OCSP status update for certificate at" in refusal(node(binary, tls)), str(cert.reply))
+        assert "bad OCSP status update for certificate at" in refusal(node(binary, tls)), str(cert.reply)
 
 
 @on_both
@@ -106,9 +103,9 @@ def test_staple_file(binary, ca):
     node(binary, config).start().stop()
     cert.reply = REFUSED
     with node(binary, config) as server:
-        expect(staple(server.port) == "good" and cert.requests == 1, "the file is not used")
+        assert staple(server.port) == "good" and cert.requests == 1, "the file is not used"
     os.truncate(path, 100)
-    expect("bad OCSP status update" in refusal(node(binary, config)), "a damaged file is used")
+    assert "bad OCSP status update" in refusal(node(binary, config)), "a damaged file is used"
 
 
 @on_both
@@ -117,13 +114,13 @@ def test_renewal(binary, ca):
     cert = ca.issue("server")
     cert.next_update = 3
     with node(binary, ca.tls(cert, FIRST) + ALWAYS) as server:
-        logged(server, "Received OCSP status for Client certificate '%s': good" % cert.file)
+        server.wait_log("Received OCSP status for Client certificate '%s': good" % cert.file)
         cert.reply = REFUSED
-        logged(server, "Bad OCSP status update for certificate")
-        expect(staple(server.port) == "good", "a current staple is dropped")
+        server.wait_log("Bad OCSP status update for certificate")
+        assert staple(server.port) == "good", "a current staple is dropped"
         until("the end of the staple", lambda: staple(server.port) == "refused")
         cert.reply = ()
-        expect(staple(server.port) == "good", "the first handshake after the responder's return")
+        assert staple(server.port) == "good", "the first handshake after the responder's return"
 
 
 @on_both
@@ -133,8 +130,8 @@ def test_revoked_while_running(binary, ca):
     cert.next_update = 3
     with node(binary, ca.tls(cert) + ALWAYS) as server:
         cert.status = "revoked"
-        expect(server.wait_exit() == 0, "the server does not shut down")
-        logged(server, "Received OCSP status for Client certificate '%s': revoked" % cert.file)
+        assert server.wait_exit() == 0, "the server does not shut down"
+        server.wait_log("Received OCSP status for Client certificate '%s': revoked" % cert.file)
 
 
 def test_issuer_among_namesakes(binary, ca):
@@ -143,16 +140,16 @@ def test_issuer_among_namesakes(binary, ca):
     with open(ca.folder + "/both.pem", "w", encoding="ascii") as both:
         both.write(namesake.decode() + servers.text_of(ca.root.file))
     with node(binary, ca.tls(cert, FIRST).replace(ca.root.file, both.name) + ALWAYS) as server:
-        expect(staple(server.port) == "good", "no staple")
+        assert staple(server.port) == "good", "no staple"
 
 
 def test_reload_without_responder(binary, ca):
     cert, other = ca.issue("server"), ca.issue("other")
     with node(binary, ca.tls(cert, FIRST) + ALWAYS) as server:
         cert.reply = other.reply = REFUSED
-        expect(server.reload(server.config).startswith("Reloaded"), "the staple in force does not serve")
-        expect("bad OCSP status update" in server.reload(server.config.replace("/server.", "/other.")), "a certificate without a staple")
-        expect(staple(server.port) == "good", "the staple is lost")
+        assert server.reload(server.config).startswith("Reloaded"), "the staple in force does not serve"
+        assert "bad OCSP status update" in server.reload(server.config.replace("/server.", "/other.")), "a certificate without a staple"
+        assert staple(server.port) == "good", "the staple is lost"
 
 
 def test_several_urls_and_certs(binary, ca):
@@ -161,7 +158,7 @@ def test_several_urls_and_certs(binary, ca):
     pairs = ", ".join('{cert_file: "%s", key_file: "%s"}' % (cert.file, cert.key) for cert in (second, first))
     config = 'tls { certs: [%s], ca_file: "%s", %s }\nocsp { urls: ["http://127.0.0.1:%d", "%s/moved"] }'
     with node(binary, config % (pairs, ca.root.file, FIRST, free_ports(1)[0], ca.url)) as server:
-        expect(staple(server.port) == "unknown" and first.requests == 1, "each certificate has its own staple")
+        assert staple(server.port) == "unknown" and first.requests == 1, "each certificate has its own staple"
 
 
 def test_clock_skew(binary, ca):
@@ -169,8 +166,8 @@ def test_clock_skew(binary, ca):
     early, late = ca.issue("early", MUST_STAPLE), ca.issue("late", MUST_STAPLE)
     early.this_update, late.this_update, late.next_update = 1800, -3600, -1800
     skew = 'ocsp { allowed_clockskew: "1h" }'
-    expect("is future time" in refusal(node(binary, ca.tls(early) + "ocsp { allowed_clockskew: 60 }")), "beyond the skew")
-    with node(binary, skew, "one", ca.tls(early)) as one, node(binary, skew, "two", ca.tls(late), [one.port_of(clusters.ROUTES)]):
+    assert "is future time" in refusal(node(binary, ca.tls(early) + "ocsp { allowed_clockskew: 60 }")), "beyond the skew"
+    with node(binary, skew, "one", ca.tls(early)) as one, node(binary, skew, "two", ca.tls(late), [one.port_of("route")]):
         until("the route", lambda: one.page("/routez")["num_routes"] > 0)
 
 
@@ -179,9 +176,9 @@ def test_reloaded_staple(binary, ca):
     early.this_update = 1800
     with node(binary, ca.tls(plain, FIRST)) as server:
         for cert, option in ((plain, 'url: "%s/"' % ca.url), (early, 'allowed_clockskew: "1h"')):
-            expect(server.reload(node(binary, ca.tls(cert, FIRST) + ALWAYS).config).startswith("Failed"), "a staple without " + option)
+            assert server.reload(node(binary, ca.tls(cert, FIRST) + ALWAYS).config).startswith("Failed"), "a staple without " + option
             server.reload(node(binary, ca.tls(cert, FIRST) + "ocsp { mode: always, %s }" % option).config)
-            expect(cert.requests and staple(server.port) == "good", "no staple with " + option)
+            assert cert.requests and staple(server.port) == "good", "no staple with " + option
 
 
 def test_redirected_post(binary, ca):
@@ -195,7 +192,7 @@ def test_redirected_post(binary, ca):
         return len(seen) < 3
     ca.proxy = proxy
     with node(binary, ca.tls(ca.issue("server")) + ALWAYS):
-        expect(seen == ["POST"] * 3, str(seen))
+        assert seen == ["POST"] * 3
 
 
 # Routes and gateways
@@ -205,22 +202,22 @@ def test_routes(binary, ca):
     certs = [ca.issue(name, MUST_STAPLE) for name in ("one", "two", "three")]
     certs[2].status = "revoked"
     with node(binary, "", "one", ca.tls(certs[0])) as one:
-        port = one.port_of(clusters.ROUTES)
+        port = one.port_of("route")
         with node(binary, "", "two", ca.tls(certs[1]), [port]):
             until("the route", lambda: one.page("/routez")["num_routes"] > 0)
-            expect(certs[1].requests == 1, "the responder is asked although the peer has a staple")
+            assert certs[1].requests == 1, "the responder is asked although the peer has a staple"
         with node(binary, "", "three", ca.tls(certs[2]), [port]):
-            logged(one, "bad status for OCSP Staple from Router peer: revoked")
+            one.wait_log("bad status for OCSP Staple from Router peer: revoked")
         with node(binary, "", "four", ca.tls(ca.issue("four", url="")), [port]):
-            logged(one, "Router peer missing OCSP Staple")
+            one.wait_log("Router peer missing OCSP Staple")
 
 
 def test_route_without_staple(binary, ca):
     """ringbus asks the responder about a server that dials without a staple, as a nats-server must."""
     stapled, bare = ca.issue("one", MUST_STAPLE), ca.issue("two")
     bare.status = "revoked"
-    with node(binary, "", "one", ca.tls(stapled)) as one, node(binary, "", "two", ca.tls(bare), [one.port_of(clusters.ROUTES)]):
-        logged(one, "bad status for OCSP Staple from Router peer: revoked")
+    with node(binary, "", "one", ca.tls(stapled)) as one, node(binary, "", "two", ca.tls(bare), [one.port_of("route")]):
+        one.wait_log("bad status for OCSP Staple from Router peer: revoked")
         bare.status = "good"
         until("the route", lambda: one.page("/routez")["num_routes"] > 0)
 
@@ -233,7 +230,7 @@ def test_gateways(binary, ca):
         return node(binary, 'gateway { name: G%d, listen: "127.0.0.1:%d", %s gateways: [{name: G%d, url: "nats://127.0.0.1:%d"}] }'
                     % (at, ports[at], ca.tls(cert), 1 - at, ports[1 - at]), "server%d" % at)
     with gateway(0, ca.issue("bare")) as bare, gateway(1, ca.issue("one", MUST_STAPLE)) as one:
-        logged(one, "Gateway peer missing OCSP Staple")
+        one.wait_log("Gateway peer missing OCSP Staple")
         bare.stop()
         with gateway(0, ca.issue("two", MUST_STAPLE)):
             until("both gateways", lambda: all(one.page("/gatewayz")[key] for key in ("outbound_gateways", "inbound_gateways")))
@@ -292,11 +289,11 @@ def test_responses(binary, ca):
             server.reload(checking(binary, ca, PATIENT + (option and ", %s: true" % option), cache="type: none").config)
             for name, (changes, passes) in kinds.items():
                 vars(cert).update(defaults | changes)
-                expect(gets_in(server, ca, cert) == (option in (*passes, "warn_only")), "%s with %r:\n%s" % (name, option, server.log()[-900:]))
+                assert gets_in(server, ca, cert) == (option in (*passes, "warn_only")), "%s with %r:\n%s" % (name, option, server.log()[-900:])
         server.reload(checking(binary, ca, PATIENT + ', allowed_clockskew: "1h", cache_ttl_when_next_update_unset: 7000', cache="type: none").config)
         for name in ("early", "undated-old"):
             vars(cert).update(defaults | kinds[name][0])
-            expect(gets_in(server, ca, cert), name + " with longer times")
+            assert gets_in(server, ca, cert), name + " with longer times"
 
 
 def test_reloaded_peer(binary, ca):
@@ -305,21 +302,21 @@ def test_reloaded_peer(binary, ca):
     server = checking(binary, ca, cache="type: none")
     checked, server.config = server.config, server.config.replace("ocsp_peer { verify: true", "ocsp_peer { verify: false")
     with server:
-        expect(gets_in(server, ca, cert), "the peer is checked before the reload")
+        assert gets_in(server, ca, cert), "the peer is checked before the reload"
         server.reload(checked)
-        expect(not gets_in(server, ca, cert), "the peer is not checked")
+        assert not gets_in(server, ca, cert), "the peer is not checked"
         cert.gate.clear()
         server.reload(checked.replace(PATIENT, "ca_timeout: 0.1"))
-        expect(not gets_in(server, ca, cert), "a peer gets in without an answer")
-        logged(server, "exhausted OCSP responders")
+        assert not gets_in(server, ca, cert), "a peer gets in without an answer"
+        server.wait_log("exhausted OCSP responders")
 
 
 def test_reloaded_cache(binary, ca):
     cert, moved = ca.issue("client"), ca.folder + "/moved"
     with checking(binary, ca, cache="type: none") as server:
-        expect(gets_in(server, ca, cert) and gets_in(server, ca, cert) and cert.requests == 2, "without a cache")
+        assert gets_in(server, ca, cert) and gets_in(server, ca, cert) and cert.requests == 2, "without a cache"
         server.reload(checking(binary, ca, cache='type: local, save_interval: 1, local_store: "%s"' % moved).config)
-        expect(gets_in(server, ca, cert) and gets_in(server, ca, cert) and cert.requests == 3, "with a cache")
+        assert gets_in(server, ca, cert) and gets_in(server, ca, cert) and cert.requests == 3, "with a cache"
         until("the cache's file", lambda: "good" in (servers.text_of(moved + "/cache.json") or ""))
 
 
@@ -339,8 +336,8 @@ def test_weak_responses(binary, ca):
     with checking(binary, ca, LENIENT, cache="type: none") as server:
         for changes in sound + weak:
             vars(cert).update(defaults | changes)
-            expect(gets_in(server, ca, cert) == (changes in sound), "%s:\n%s" % (changes, server.log()[-900:]))
-        expect("exhausted" not in server.log(), server.log())
+            assert gets_in(server, ca, cert) == (changes in sound), "%s:\n%s" % (changes, server.log()[-900:])
+        assert "exhausted" not in server.log(), server.log()
 
 
 @on_both
@@ -373,9 +370,9 @@ def test_proxies(binary, ca):
         server.launcher = ["env", "SSL_CERT_FILE=" + ca.root.file]
         stack.enter_context(server)
         for cert.status in ("revoked", "good"):
-            expect(gets_in(server, ca, cert) == (cert.status == "good"), server.log())
+            assert gets_in(server, ca, cert) == (cert.status == "good"), server.log()
         hops["/e"] = (308, "/a/")
-        expect(gets_in(server, ca, cert) and cert.requests == 2 and "secret" not in server.log(), "a loop of redirects:\n" + server.log())
+        assert gets_in(server, ca, cert) and cert.requests == 2 and "secret" not in server.log(), "a loop of redirects:\n" + server.log()
 
 
 def test_crowd(binary, ca):
@@ -392,11 +389,11 @@ def test_crowd(binary, ca):
     for cert in certs[1::2]:
         cert.status = "revoked"
     with checking(binary, ca, LENIENT) as server, contextlib.ExitStack() as stack:
-        expect(gets_in(server, ca, certs[0]), "the first")
+        assert gets_in(server, ca, certs[0]), "the first"
         clients = [stack.enter_context(begin(server, ca, cert)) for cert in certs[1:]]
         until("all requests", lambda: len(arrivals) == len(certs))
         release.set()
-        expect([answered(client) for client in clients] == [cert.status == "good" for cert in certs[1:]], server.log())
+        assert [answered(client) for client in clients] == [cert.status == "good" for cert in certs[1:]], server.log()
 
 
 def test_no_descriptors(binary, ca):
@@ -417,10 +414,10 @@ def test_no_descriptors(binary, ca):
     good, bad = ca.issue("good"), ca.issue("bad", url=ca.url.replace("127.0.0.1", "localhost"))
     bad.status = "revoked"
     with checking(binary, ca, LENIENT, cache="type: none") as server:
-        expect(gets_in_with(server, good) and good.requests == 1, server.log())
+        assert gets_in_with(server, good) and good.requests == 1, server.log()
         server.reload(server.config.replace(PATIENT, "ca_timeout: 0.1"))
-        expect(not any(gets_in_with(server, cert, 3) for cert in (good, bad)), server.log())
-        logged(server, "exhausted OCSP responders")
+        assert not any(gets_in_with(server, cert, 3) for cert in (good, bad)), server.log()
+        server.wait_log("exhausted OCSP responders")
 
 
 @pytest.mark.timed
@@ -433,7 +430,7 @@ def test_queue(binary, ca):
     with checking(binary, ca, "ca_timeout: 4, allow_when_ca_unreachable: true") as server, contextlib.ExitStack() as stack:
         resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE, (160, 160))
         clients = [stack.enter_context(begin(server, ca, cert)) for cert in certs]
-        expect([answered(client) for client in clients] == [cert.status == "good" for cert in certs], server.log())
+        assert [answered(client) for client in clients] == [cert.status == "good" for cert in certs], server.log()
 
 
 @on_both
@@ -443,13 +440,13 @@ def test_chains(binary, ca):
     with open(client.file, "a", encoding="ascii") as file:
         file.write(servers.text_of(middle.file))
     with checking(binary, ca, cache="type: none") as server:
-        expect(all(gets_in(server, ca, cert) for cert in (client, bare, moved)), "a good peer is refused:\n" + server.log())
-        expect(gets_in(server, ca, client, version=ssl.TLSVersion.TLSv1_2), "a good peer with TLS 1.2")
+        assert all(gets_in(server, ca, cert) for cert in (client, bare, moved)), "a good peer is refused:\n" + server.log()
+        assert gets_in(server, ca, client, version=ssl.TLSVersion.TLSv1_2), "a good peer with TLS 1.2"
         middle.status = "revoked"
-        expect(not gets_in(server, ca, client) and not gets_in(server, ca, client, version=ssl.TLSVersion.TLSv1_2), "a revoked authority")
-        logged(server, "OCSP verify fail for [CN=middle,O=Test] with CA status [revoked]")
-        logged(server, "client not OCSP valid")
-    expect("requires TLS verify (mTLS)" in refusal(node(binary, ca.tls(bare, "ocsp_peer: true"))), "without verify")
+        assert not gets_in(server, ca, client) and not gets_in(server, ca, client, version=ssl.TLSVersion.TLSv1_2), "a revoked authority"
+        server.wait_log("OCSP verify fail for [CN=middle,O=Test] with CA status [revoked]")
+        server.wait_log("client not OCSP valid")
+    assert "requires TLS verify (mTLS)" in refusal(node(binary, ca.tls(bare, "ocsp_peer: true"))), "without verify"
 
 
 @on_both
@@ -459,16 +456,16 @@ def test_advisories(binary, ca):
     about = {"subject": "CN=bad,O=Test", "issuer": "CN=root,O=Test", "fingerprint": base64.b64encode(hashlib.sha256(bad.der()).digest()).decode(),
              "raw": base64.b64encode(bad.der()).decode()}
     with checking(binary, ca, more=SYSTEM) as server, begin(server, ca, good, b"SUB $SYS.SERVER.*.OCSP.> 1\r\nSUB leak 2\r\n", "sys") as system:
-        expect(answered(system) and not gets_in(server, ca, bad, sent=b"PUB leak 0\r\n\r\n", user="sys"), "the logins")
+        assert answered(system) and not gets_in(server, ca, bad, sent=b"PUB leak 0\r\n\r\n", user="sys"), "the logins"
         system.receive_until(lambda stream: stream.count(b'"reason"') == 2 and stream.endswith(b"}\r\n"))
         events = [(subject, [(key, value) for key, value in json.loads(body).items() if key not in ("id", "timestamp", "server")])
                   for subject, body in re.findall(r"MSG \$SYS.SERVER.\w+.(\S+) .*\r\n(.*)\r\n", system.stream.decode())]
-        expect("MSG leak" not in system.ping(), "a refused peer has published")
-        expect(events == [
+        assert "MSG leak" not in system.ping(), "a refused peer has published"
+        assert events == [
             ("OCSP.PEER.LINK.INVALID", [("type", "io.nats.server.advisory.v1.ocsp_peer_link_invalid"), ("link", about), ("peer", about),
                                         ("reason", "Invalid OCSP response status: revoked")]),
             ("OCSP.PEER.CONN.REJECT", [("type", "io.nats.server.advisory.v1.ocsp_peer_reject"), ("kind", "Client"), ("peer", about),
-                                       ("reason", "client not OCSP valid")])], str(events))
+                                       ("reason", "client not OCSP valid")])]
 
 
 def check_cache(binary, ca, successor=None):
@@ -477,14 +474,14 @@ def check_cache(binary, ca, successor=None):
     counts = {"cache_type": "local", "cached_responses": 2, "cached_revoked_responses": 1, "cached_good_responses": 1}
     for program, traffic in ((binary, {"cache_hits": 2, "cache_misses": 2}), (successor or binary, {"cache_hits": 4})):
         with checking(program, ca) as server:
-            expect([gets_in(server, ca, cert) for cert in (good, good, bad, bad)] == [True, True, False, False], server.log())
+            assert [gets_in(server, ca, cert) for cert in (good, good, bad, bad)] == [True, True, False, False], server.log()
             varz = server.page("/varz")
-            expect(varz["tls_ocsp_peer_verify"] and varz["ocsp_peer_cache"] == counts | traffic, str(varz["ocsp_peer_cache"]))
-    expect(good.requests == bad.requests == 1, "the responder is asked again")
+            assert varz["tls_ocsp_peer_verify"] and varz["ocsp_peer_cache"] == counts | traffic, str(varz["ocsp_peer_cache"])
+    assert good.requests == bad.requests == 1, "the responder is asked again"
     os.truncate(ca.folder + "/cache/cache.json", 100)
     with checking(binary, ca) as server:
-        logged(server, "Unable to load OCSP peer cache")
-        expect(gets_in(server, ca, good) and good.requests == 2, "after a damaged file")
+        server.wait_log("Unable to load OCSP peer cache")
+        assert gets_in(server, ca, good) and good.requests == 2, "after a damaged file"
 
 
 @on_both
@@ -495,10 +492,10 @@ def test_preserve_revoked(binary, ca):
     for preserve, wanted in (("true", [False, False]), ("false", [False, True])):
         cert.reply = ()
         with checking(binary, ca, PATIENT + ", allowed_clockskew: 3600") as server:
-            expect(not gets_in(server, ca, cert), "revoked")
+            assert not gets_in(server, ca, cert), "revoked"
             cert.reply = REFUSED
             server.reload(checking(binary, ca, PATIENT + ", allow_when_ca_unreachable: true", cache="preserve_revoked: " + preserve).config)
-            expect([gets_in(server, ca, cert) for _ in wanted] == wanted, "preserve_revoked: " + preserve)
+            assert [gets_in(server, ca, cert) for _ in wanted] == wanted, "preserve_revoked: " + preserve
 
 
 @on_both
@@ -510,13 +507,13 @@ def test_leaf_nodes(binary, ca):
     with node(binary, 'ocsp_cache: false\nleafnodes { listen: "127.0.0.1:%d", %s }' % (port, ca.tls(hub_cert, "verify: true, " + peer))) as hub, \
             node(binary, 'ocsp_cache: false\nleafnodes { reconnect: "50ms", remotes: [{url: "tls://127.0.0.1:%d", %s}] }'
                  % (port, ca.tls(edge_cert, peer)), "edge") as edge:
-        logged(edge, "server not OCSP valid")
+        edge.wait_log("server not OCSP valid")
         hub_cert.status = "good"
-        logged(hub, "client not OCSP valid")
-        expect(hub.page("/leafz")["leafnodes"] == 0, "a revoked leaf node is connected")
+        hub.wait_log("client not OCSP valid")
+        assert hub.page("/leafz")["leafnodes"] == 0, "a revoked leaf node is connected"
         edge_cert.status = "good"
         until("the link", lambda: hub.page("/leafz")["leafnodes"] == 1)
-        expect(hub.page("/varz")["leaf"]["tls_ocsp_peer_verify"] and edge.page("/varz")["leaf"]["remotes"][0]["tls_ocsp_peer_verify"], "/varz")
+        assert hub.page("/varz")["leaf"]["tls_ocsp_peer_verify"] and edge.page("/varz")["leaf"]["remotes"][0]["tls_ocsp_peer_verify"], "/varz"
 
 
 @on_both
@@ -532,8 +529,8 @@ def test_websocket(binary, ca):
                     answer = sock.recv(4)
                 except OSError:
                     answer = b""
-            expect((answer == b"HTTP") == (cert.status == "good"), "%s: %r" % (cert.status, answer))
-        expect(server.page("/varz")["websocket"]["tls_ocsp_peer_verify"], "/varz")
+            assert (answer == b"HTTP") == (cert.status == "good"), "%s: %r" % (cert.status, answer)
+        assert server.page("/varz")["websocket"]["tls_ocsp_peer_verify"], "/varz"
 
 
 @pytest.mark.bounded
@@ -545,15 +542,15 @@ def test_slow_responder(binary, ca):
         waiting = [stack.enter_context(begin(server, ca, slow)) for _ in range(12)]
         until("all checks", lambda: server.page("/varz")["ocsp_peer_cache"].get("cache_misses") == len(waiting))
         waiting.pop().sock.close()
-        expect(gets_in(server, ca, fast) and server.reload(server.config).startswith("Reloaded"), "a login or a reload is refused")
+        assert gets_in(server, ca, fast) and server.reload(server.config).startswith("Reloaded"), "a login or a reload is refused"
         slow.gate.set()
-        expect(all(map(answered, waiting)) and slow.requests == 1, "%d requests" % slow.requests)
+        assert all(map(answered, waiting)) and slow.requests == 1, "%d requests" % slow.requests
         silent = ca.issue("silent")
         silent.gate.clear()
         stack.enter_context(begin(server, ca, silent))
         until("the request", lambda: silent.requests)
         start = time.monotonic()
-        expect(server.stop() == 0 and time.monotonic() - start < timing.bound(2), "the server ends late")
+        assert server.stop() == 0 and time.monotonic() - start < timing.bound(2), "the server ends late"
 
 
 @pytest.mark.timed
@@ -565,13 +562,13 @@ def test_timeout(binary, ca):
     server.config = server.config.replace("verify: true, ocsp", "timeout: 1, verify: true, ocsp")
     with server:
         start = time.monotonic()
-        expect(gets_in(server, ca, cert) and 1.4 < time.monotonic() - start < 2.5, server.log())
+        assert gets_in(server, ca, cert) and 1.4 < time.monotonic() - start < 2.5, server.log()
 
 
 @pytest.mark.live
 def test_dialled_by(binary, ca, nats):
     with node(binary, ALWAYS, "one", ca.tls(ca.issue("one"))) as one, \
-            node(nats, ALWAYS, "two", ca.tls(ca.issue("two")), [one.port_of(clusters.ROUTES)]) as two:
+            node(nats, ALWAYS, "two", ca.tls(ca.issue("two")), [one.port_of("route")]) as two:
         until("the route", lambda: one.page("/routez")["num_routes"] > 0 and two.page("/routez")["num_routes"] > 0)
 
 

@@ -12,20 +12,7 @@ import tempfile
 from harness import server as servers
 from harness import timing, wire
 from harness.compare import scenario
-from harness.shares import (
-    FROM,
-    SERVICE_NAMES,
-    STREAM,
-    STREAM_NAMES,
-    TOGETHER,
-    accounts,
-    collect,
-    exchange,
-    forms,
-    heard,
-    received,
-    user,
-)
+from harness.shares import FROM, SERVICE_NAMES, STREAM, STREAM_NAMES, TOGETHER, accounts, collect, exchange, forms, heard, received, user
 
 SHARDS = "shards: 3"
 
@@ -69,12 +56,12 @@ def short(document, usual):
 
 def matrix(s, kind, names):
     tried_forms = list(forms(kind, names))
-    words = [tried(s.server.binary, "accounts {\n" + accounts(0, *form[1:]) + "}") for form in tried_forms]
+    words = [tried(s.binary, "accounts {\n" + accounts(0, *form[1:]) + "}") for form in tried_forms]
     result = {form[0]: why for form, why in zip(tried_forms, words) if why is not None}
     taken = [("none", '{ stream: "none" }', '{ stream: { account: FROM, subject: "none" } }')]
     taken += [form for form, why in zip(tried_forms, words) if why is None]
     text = "accounts {\n" + "".join(accounts(i, *form[1:]) for i, form in enumerate(taken)) + "}\n"
-    with servers.Server(s.server.binary, config=servers.patient(text + (SHARDS if s.ringbus else ""))) as server:
+    with servers.Server(s.binary, config=servers.patient(text + (SHARDS if s.ringbus else ""))) as server:
         documents = exchange(server, len(taken))
         for form, document in zip(taken[1:], documents[1:]):
             result[form[0]] = short(document, documents[0])
@@ -99,9 +86,9 @@ def test_together(s):
         text = ("accounts {\nF0 { users: [{user: f0, password: p}], exports: [%s], imports: [%s] }\n"
                 "T0 { users: [{user: t0, password: p}], imports: [%s], exports: [%s] }\n}\n" %
                 (", ".join(exports), import_back, ", ".join(imports).replace("FROM", "F0"), export_back))
-        why = tried(s.server.binary, text)
+        why = tried(s.binary, text)
         if why is None:
-            with servers.Server(s.server.binary, config=servers.patient(text + (SHARDS if s.ringbus else ""))) as server:
+            with servers.Server(s.binary, config=servers.patient(text + (SHARDS if s.ringbus else ""))) as server:
                 result[name] = exchange(server, 1)[0]
         else:
             result[name] = why
@@ -121,7 +108,7 @@ def test_two_names(s):
     result = {}
     for name, (exports, imports) in TWO_NAMES.items():
         text = "accounts {\n" + accounts(0, ", ".join(exports), ", ".join(imports)) + "}\n"
-        with servers.Server(s.server.binary, config=servers.patient(text + SHARDS)) as server:
+        with servers.Server(s.binary, config=servers.patient(text + SHARDS)) as server:
             result[name] = exchange(server, 1)[0]
     heard_there = result["to"]["published there"][1]
     heard_there[:] = sorted("9 b.x or c.x f" if line in ("9 b.x f", "9 c.x f") else line for line in heard_there)

@@ -13,12 +13,13 @@ import subprocess
 
 import pytest
 
-from harness import bindings, leaves, peers, timing
-from harness.callout import Password
-from harness.checks import expect
-from harness.listeners import HASH, OF_SERVERS, OF_USERS, Proof, Site
+from harness import bindings, configs, leaves, timing
+from harness.configs import HASH, tls_block
+from harness.leaves import leafs_of, wait_leafs
+from harness.listeners import OF_SERVERS, OF_USERS, Listeners, Proof
 from harness.marks import each
-from harness.operators import Client, comes_to_reach
+from harness.operators import comes_to_reach
+from harness.sites import Site
 from harness.superclusters import settle
 from harness.tokens import JETSTREAM, Key, now, scope
 
@@ -52,7 +53,7 @@ def accounts(joe="user: joe, password: joe", in_b="", more=""):
 
 
 def verify(grant, wrong, text):
-    expect(not wrong, "%s: %s: %s" % (grant, text, ", ".join(wrong)))
+    assert not wrong, "%s: %s: %s" % (grant, text, ", ".join(wrong))
 
 
 def withdraw_login(site, grant, listeners, loser, keeper, change):
@@ -141,14 +142,14 @@ def run_rows(site, rows):
 
 @pytest.mark.parametrize("rows", [of_users, of_certificates, of_one_login, of_servers])
 def test_configured(binary, certs, rows):
-    with Site(binary, certs, OF_SERVERS if rows is of_servers else OF_USERS) as site:
+    with Listeners(binary, certs, OF_SERVERS if rows is of_servers else OF_USERS) as site:
         run_rows(site, rows(certs))
 
 
 @each("listeners", {"users": OF_USERS, "servers": OF_SERVERS})
 def test_authorities(binary, certs, listeners):
     """One authority goes, and the other is issued anew with its key."""
-    with Site(binary, certs, listeners) as site:
+    with Listeners(binary, certs, listeners) as site:
         both, renewed, tls = site.folder + "/both.pem", site.folder + "/renewed.pem", "TLS(verify: true)"
         pathlib.Path(both).write_text("".join(pathlib.Path(certs, name).read_text() for name in ("ca.pem", "other-ca.pem")))
         subprocess.run(["openssl", "x509", "-in", certs + "/ca.pem", "-signkey", certs + "/ca-key.pem", "-days", "9", "-out", renewed], capture_output=True, check=True)
@@ -157,14 +158,14 @@ def test_authorities(binary, certs, listeners):
 
 
 def test_configured_callout(binary, certs):
-    with Site(binary, certs) as site:
+    with Listeners(binary, certs) as site:
         issuer, joe, own = Key("A"), "user: joe, password: joe", Proof("auth", "auth")
 
         def top(text):
             return {"top": text + login("auth_callout { issuer: %s, account: B, auth_users: [auth] }" % issuer.public)}
         usual = top(accounts())
         site.configure(**usual)
-        site.serve_callout(Password("auth"), issuer, lambda service, request: service.user(request, "A"))
+        site.serve_callout("auth", issuer, lambda service, request: service.user(request, "A"))
         run_rows(site, [Row("server's tags", usual, top(accounts() + "server_tags: [new]\n"), keeper=own),
                         Row("login without a proxy", usual, top(accounts(joe + ", proxy_required: true")), keeper=own),
                         Row("user", usual, top(accounts("")), keeper=own),
@@ -174,7 +175,7 @@ def test_configured_callout(binary, certs):
 
 # Logins by JWT
 
-class Signed(Site):
+class Signed(Listeners):
     """Puts JWTs in force by a reload, or else by a push."""
 
     def __init__(self, binary, certs, means):
@@ -245,7 +246,7 @@ EXPORTS = [("stream", "news", None), ("stream", "copies.>", None), ("service", "
 
 def api(client, subject, **request):
     answer = client.ask(subject, request)
-    expect("error" not in answer, "%s: %s" % (subject, answer))
+    assert "error" not in answer, "%s: %s" % (subject, answer)
     return answer
 
 
@@ -311,10 +312,10 @@ def test_configured_imports(binary, certs):
                    for kind, subject, to in [*EXPORTS, ("stream", "copies.to.>", None), ("stream", "copies.%d" % len(names), None)]]
         return "accounts: " + json.dumps({name: {"jetstream": True, "users": [{"user": name, "password": name}], "imports": imports * (name in names),
                                                  "exports": exports * (name == "own")} for name in ("own", "joe", "ann")}, indent=1)
-    with Site(binary, certs) as site:
+    with Listeners(binary, certs) as site:
         site.configure(top=top("joe", "ann"))
-        owner = make_owner(site.client(site.server, Password("own")))
-        losers, keepers = (importers(site, proof, site.client(site.server, Password(proof.user)), owner) for proof in (JOE, ANN))
+        owner = make_owner(site.client(site.server, "own"))
+        losers, keepers = (importers(site, proof, site.client(site.server, proof.user), owner) for proof in (JOE, ANN))
         withdraw_messages("export", owner, losers, keepers, lambda: site.configure(top=top("ann")))
 
 
@@ -353,7 +354,7 @@ def test_signed_imports(binary, certs, means):
 @pytest.mark.parametrize("means", ["reload", "push"])
 def test_permissions(binary, certs, means):
     """Of a configured user by a reload, and the default ones of an account by a push."""
-    with Signed(binary, certs, means) if means == "push" else Site(binary, certs) as site:
+    with Signed(binary, certs, means) if means == "push" else Listeners(binary, certs) as site:
         denied, account = {"deny": ["news", "copies.>"]}, site.account(limits=JETSTREAM)
         if means == "push":
             site.apply(account)
@@ -361,14 +362,14 @@ def test_permissions(binary, certs, means):
             proofs = [Proof(jwt=user.jwt) for user in users]
         else:
             site.configure(top=accounts())
-            users, proofs = [Password("joe"), Password("ann")], [JOE, ANN]
+            users, proofs = ["joe", "ann"], [JOE, ANN]
 
         def withdraw():
             if means == "push":
                 site.apply(account.change(default_permissions={"sub": denied}))
             else:
                 site.configure(top=accounts("user: joe, password: joe, permissions { subscribe: %s }" % json.dumps(denied)))
-            site.server.wait_leafs(len(LEAFS))
+            wait_leafs(site.server, len(LEAFS))
 
         def session(proof, name, stored):
             def resume():
@@ -385,13 +386,13 @@ def test_permissions(binary, certs, means):
         device.publish("marker", "marker", 1)
         for (keeps, stored), resume in sessions.items():
             peer = resume()
-            expect(timing.until(lambda: peer.has("kept" if keeps else "marker")) and peer.has("kept") == keeps, "a session with QoS 1 (stored: %d)" % stored)
+            assert timing.until(lambda: peer.has("kept" if keeps else "marker")) and peer.has("kept") == keeps, "a session with QoS 1 (stored: %d)" % stored
 
 
 @pytest.mark.parametrize("means", ["reload", "push"])
 def test_wills(binary, certs, means):
     """Of a connection, of a stored session, and one that is retained already. A new session makes the will of the stored one due."""
-    with Signed(binary, certs, means) if means == "push" else Site(binary, certs) as site:
+    with Signed(binary, certs, means) if means == "push" else Listeners(binary, certs) as site:
         account = site.account(limits=JETSTREAM)
         user = account.user(bearer_token=True)
         loser, keeper = (Proof(jwt=user.jwt), bearer(account)) if means == "push" else (JOE, ANN)
@@ -407,9 +408,9 @@ def test_wills(binary, certs, means):
                 return message.get("message", {}).get("data")
             if after:
                 site.configure(top=accounts())
-                reader = site.client(site.server, Password("ann"))
+                reader = site.client(site.server, "ann")
                 leave(loser, "retained", True).close()
-                expect(timing.until(is_retained), "the will is not retained")
+                assert timing.until(is_retained), "the will is not retained"
             else:
                 site.apply(account)
             watcher, connected = site.admitted("MQTT", keeper).subscribe(grant + ".+"), leave(loser, "connected")
@@ -417,13 +418,13 @@ def test_wills(binary, certs, means):
                 leave(proof, name, will_delay=3000).client.disconnect(4)
             if after:
                 site.configure(top=after)
-                expect(timing.until(lambda: not is_retained()), "%s: the retained will stays" % grant)
+                assert timing.until(lambda: not is_retained()), "%s: the retained will stays" % grant
             else:
                 site.apply(account.change(revocations={user.public: now() + 3600}))
             connected.close()
             for name in ("connected", "stored", "kept"):
                 site.admitted("MQTT", keeper, name=grant + name, version=5)
-            expect(timing.until(lambda: watcher.has("kept")), "%s: another's will is lost" % grant)
+            assert timing.until(lambda: watcher.has("kept")), "%s: another's will is lost" % grant
             verify(grant, [name for name in ("connected", "stored") if watcher.has(name)], "the will is published")
 
 
@@ -448,23 +449,23 @@ def test_signed_wills(binary, certs, means):
                 site.apply(account.change(**claims))
             else:
                 site.admitted("MQTT", proofs["lost"], will={"topic": "will/connected", "payload": "connected"})
-                expect(timing.until(lambda: watcher.has("connected")), "no will reports the end of the connection")
+                assert timing.until(lambda: watcher.has("connected")), "no will reports the end of the connection"
                 timing.pause(1)
             for name in proofs:
                 site.admitted("MQTT", proofs["plain"], name=name, version=5)
-            expect(timing.until(lambda: watcher.has("plain") and watcher.has("scoped")), "%s: another's will is lost" % grant)
-            expect(not watcher.has("lost"), "%s: the will is published" % grant)
+            assert timing.until(lambda: watcher.has("plain") and watcher.has("scoped")), "%s: another's will is lost" % grant
+            assert not watcher.has("lost"), "%s: the will is published" % grant
 
 
 # Links that a server has dialled, and replication links
 
 @pytest.mark.parametrize("kind, grant", [*itertools.product(("route", "gateway", "replication"), ("pin", "login")), ("leaf", "pin")])
 def test_links(binary, certs, kind, grant):
-    with Site(binary, certs) as site:
+    with Listeners(binary, certs) as site:
         site.shards = 1 if kind == "replication" else 2  # else the end of a route may close them before their own check
 
         def text(at, withdrawn=False):
-            tls = peers.tls_block(certs, more="verify: true, " * (kind == "leaf" and at) + pinned(certs, "client" if withdrawn else "peer"))
+            tls = tls_block(certs, more="verify: true, " * (kind == "leaf" and at) + pinned(certs, "client" if withdrawn else "peer"))
             terms = login("user: new, password: new" * withdrawn) if grant == "login" else login("") + tls
             port, other = site.ports[at], '"nats://127.0.0.1:%d"' % site.ports[1 - at]
             dials = at == (grant == "login")
@@ -478,35 +479,35 @@ def test_links(binary, certs, kind, grant):
         def count():
             if kind == "gateway":
                 return sum(len(own.page("/gatewayz").get(key) or ()) for key in ("inbound_gateways", "outbound_gateways"))
-            return len(own.leafs()) if kind == "leaf" else own.page("/routez")["num_routes"]
+            return len(leafs_of(own)) if kind == "leaf" else own.page("/routez")["num_routes"]
         other, own = (site.node(binary, "n%d" % at, text(at)) for at in (1, 0))
-        clients = [site.client(node, Password("a")) for node in (own, other)]
+        clients = [site.client(node, "a") for node in (own, other)]
         comes_to_reach(*clients, "before")
         if kind == "replication":
-            expect(timing.until(lambda: own.page("/jsz").get("meta_cluster", {}).get("leader")), "no meta leader")
-        own.rewrite(leaves.ACCOUNTS + text(0))
+            assert timing.until(lambda: own.page("/jsz").get("meta_cluster", {}).get("leader")), "no meta leader"
+        own.rewrite(configs.ACCOUNTS + text(0))
         comes_to_reach(*clients, "still")
-        expect("authentication error" not in own.log() and "not pinned" not in own.log(), "closed without a reason")
-        own.rewrite(leaves.ACCOUNTS + text(0, True))
+        assert "authentication error" not in own.log() and "not pinned" not in own.log(), "closed without a reason"
+        own.rewrite(configs.ACCOUNTS + text(0, True))
         if kind == "replication":
             own.wait_log("Connection for frames closed: " + ("Authentication" if grant == "login" else "TLS"))
         else:
-            expect(timing.until(lambda: count() == 0), "the link stays")
+            assert timing.until(lambda: count() == 0), "the link stays"
         node, at = (other, 1) if grant == "login" else (own, 0)
-        node.rewrite(leaves.ACCOUNTS + text(at, grant == "login"))
+        node.rewrite(configs.ACCOUNTS + text(at, grant == "login"))
         comes_to_reach(*clients, "again")
 
 
 def check_discovered(binary, certs, kind, old, order, staged):
     """All know only the seed n0. The stranger n3 lets everybody in. `staged`: the others' URL has the new login from the start."""
-    with Site(binary, certs) as site:
+    with Listeners(binary, certs) as site:
         def text(at, password):
             given_as = "new" if staged and at < 3 else password
             url = leaves.url(site.ports[0], given_as and "user:" + given_as)
             terms = 'listen: "127.0.0.1:%d"\n%s' % (site.ports[at], login("user: user, password: " + password if password and at < 3 else ""))
             if kind == "gateway":
                 # The stranger's TLS fails, so only the seed sees its login.
-                fails = "".join(", { name: n%d, url: %s, %s }" % (to, leaves.url(site.ports[to], ""), peers.tls_block(certs)) for to in (1, 2) if at == 3)
+                fails = "".join(", { name: n%d, url: %s, %s }" % (to, leaves.url(site.ports[to], ""), tls_block(certs)) for to in (1, 2) if at == 3)
                 return "gateway { name: n%d, gateways: [%s], %s }" % (at, "{ name: n0, url: %s }" % url * (at > 0) + fails, terms)
             return "cluster { name: C, routes: [%s], %s }" % (url * (at > 0), terms)
 
@@ -517,17 +518,17 @@ def check_discovered(binary, certs, kind, old, order, staged):
 
         def await_mesh(members):
             names = {node.name for node in members}
-            expect(timing.until(lambda: all(reached(node) == names - {node.name} for node in members[:3])),
-                   "no mesh of %s: %s" % (sorted(names), [reached(node) for node in members]))
+            assert timing.until(lambda: all(reached(node) == names - {node.name} for node in members[:3])), \
+                "no mesh of %s: %s" % (sorted(names), [reached(node) for node in members])
         nodes = []
         for at in range(4):
             nodes.append(site.node(binary, "n%d" % at, text(at, old)))
             await_mesh(nodes)
         for at in order:
-            nodes[at].rewrite(leaves.ACCOUNTS + text(at, "new"))
-            expect(timing.until(lambda: "n3" not in reached(nodes[at])), "n%d keeps the stranger" % at)
+            nodes[at].rewrite(configs.ACCOUNTS + text(at, "new"))
+            assert timing.until(lambda: "n3" not in reached(nodes[at])), "n%d keeps the stranger" % at
         await_mesh(nodes[:3])
-        for sender, receiver in itertools.permutations([site.client(node, Password("a")) for node in nodes[:3]], 2):
+        for sender, receiver in itertools.permutations([site.client(node, "a") for node in nodes[:3]], 2):
             comes_to_reach(sender, receiver, "from." + sender.node.name + receiver.node.name)
         verify("login", [node.name for node in nodes[:3] if "n3" in reached(node)], "dials the stranger again")
 
@@ -540,7 +541,7 @@ def test_discovered(binary, certs, kind, row):
 
 # Accounts that a leaf node link binds
 
-class Bound(leaves.Site):
+class Bound(Site):
     """An edge and its hub. `ends` are the two servers with clients, between which all links of that kind lie."""
 
     def start(self, binary, kind, naming, **options):
@@ -570,9 +571,6 @@ class Bound(leaves.Site):
             self.node(binary, "edge1", beside[1] + dials, bindings.accounts("ADMIN", **options))
         self.ends = self.node(binary, "hub1", beside[0], bindings.accounts(**options)) if beside[0] else self.hub, edge
         self.admins = [self.client(node, user) for node, user in zip(self.ends, ("SYS", "ADMIN"))]
-
-    def try_login(self, node, user):
-        return self.enter_context(Client(node, user))
 
     def hub_text(self, naming):
         return bindings.accounts(logins={"for" + local: remote for local, remote in naming.items()}, **self.options) + self.texts[0]
@@ -609,14 +607,14 @@ def check_bound(site, naming):
         bound = {other for at, own, other in pairs if (at, own) == (side, name)}
         timing.until(lambda: strangers(side, [event["client"] for event in bindings.documents(watcher, tag)]) >= bound)
         clients = [event["client"] for event in bindings.documents(watcher, tag)]
-        expect(strangers(side, clients) == bound and {client["acc"] for client in clients} == {name}, "events of %s at %d: %s" % (name, side, clients))
+        assert strangers(side, clients) == bound and {client["acc"] for client in clients} == {name}, "events of %s at %d: %s" % (name, side, clients)
         asked = {body[-1]: body for subject, _, body in site.admins[side].got[tag] if subject == "help." + name and body[-3] != str(side)}
-        expect(asked.keys() == bound and all('"acc":"%s"' % name in body for body in asked.values()), "requests of %s at %d: %s" % (name, side, asked))
+        assert asked.keys() == bound and all('"acc":"%s"' % name in body for body in asked.values()), "requests of %s at %d: %s" % (name, side, asked)
         if site.kind == "routes":  # a single server asks no others
             def listed(answer):
                 return strangers(side, answer["data"].get("connections") or ())
             answers = bindings.comes_to_answer(watcher, "$SYS.REQ.ACCOUNT.PING.CONNZ", lambda answer: listed(answer) == bound)
-            expect(all(listed(answer) <= bound for answer in answers), "connections of %s at %d" % (name, side))
+            assert all(listed(answer) <= bound for answer in answers), "connections of %s at %d" % (name, side)
 
 
 LINKS = pytest.mark.parametrize("kind", ["TCP", "WebSocket", "dialled by the hub", "routes", "gateway", "chain"])
@@ -637,19 +635,19 @@ def test_bindings(binary, kind, naming):
 def test_bound_limits(binary, kind):
     """The edge's clients fill the account to which they are bound, and only while they are."""
     def admits(name):
-        with site.try_login(site.ends[0], Password(name)) as client:
+        with site.try_login(site.ends[0], name) as client:
             return client.admitted
 
     def fill():
         """The edge closes clients while it counts one of the hub."""
         clients[:] = [client for client in clients if client.answers()]
         if len(clients) < 5:
-            clients.append(site.try_login(site.ends[1], Password("A")))
+            clients.append(site.try_login(site.ends[1], "A"))
     with Bound(6) as site:
         site.start(binary, kind, {"A": "B"}, limits={"max_connections": 5})
         site.pairs({"A": "B"})
         clients = []
         for full, free in ("BC", "CB"):
             site.hub.rewrite(site.hub_text({"A": full}))
-            expect(timing.until(lambda: fill() or (len(clients) == 5 and not admits(full))), full + " has room")
-            expect(admits("A") and timing.until(lambda: admits(free)), "another account is full")
+            assert timing.until(lambda: fill() or (len(clients) == 5 and not admits(full))), full + " has room"
+            assert admits("A") and timing.until(lambda: admits(free)), "another account is full"

@@ -14,7 +14,6 @@ import pytest
 
 from harness import compare, natsclient, timing, wire
 from harness import server as servers
-from harness.checks import expect
 from harness.marks import each
 
 pytestmark = pytest.mark.part("clients")
@@ -95,7 +94,7 @@ def run_case(program, document):
 def key(options, certs):
     with open(os.path.join(certs, "user.nk"), "w", encoding="ascii") as file:
         file.write(SEED + "\n")
-    return compare.Tools(options.server).nkey("public", SEED)[0]
+    return compare.nkey("public", SEED)[0]
 
 
 @pytest.fixture(scope="module")
@@ -113,7 +112,7 @@ def running(options, certs, key):
             responder = Responder(natsclient.Client(server.address, tls=tls), **login)
             stack.callback(setattr, responder, "ended", True)
             responder.start()
-            expect("PONG" in responder.said, "%s: the responder was told %r" % (which, responder.said))
+            assert "PONG" in responder.said, "%s: the responder was told %r" % (which, responder.said)
         yield started
 
 
@@ -131,8 +130,8 @@ def test_login(programs, case, running, certs, key):
     if "cert" in document:
         document["key"] = document["cert"].replace(".pem", "-key.pem")
     if document.get("ws"):
-        document["port"] = compare.Running(server, True, certs, None).websocket_port
+        document["port"] = server.port_of("websocket")
     got = run_case(programs[0], document)
     if got.startswith("skip:"):
         pytest.skip(got.removeprefix("skip: "))
-    expect(got.startswith(want), got)
+    assert got.startswith(want), got

@@ -7,7 +7,6 @@ import pytest
 
 from harness import ROOT, timing
 from harness import server as servers
-from harness.checks import expect
 from harness.reader import Reader
 
 pytestmark = pytest.mark.part("clients")
@@ -35,20 +34,20 @@ def test_tutorial(binary):
         reader.wait_log("metadata leader", 3)
         reader.run(context + jobs)
         reader.start(worker)
-        expect(servers.wait_for(reader.folder / "done.txt", lambda text: "job 10\n" in text), "the worker does nothing:\n" + reader.log())
+        assert servers.wait_for(reader.folder / "done.txt", lambda text: "job 10\n" in text), "the worker does nothing:\n" + reader.log()
         reader.run(kill)
         killed = servers.text_of(reader.folder / "killed.txt").strip()
-        expect("job 200" not in servers.text_of(reader.folder / "done.txt"), "the worker was done before the leader was killed")
-        expect(timing.until(lambda: (info := stream_info(reader)) and info["cluster"].get("leader") not in (None, killed)), "no new leader")
-        expect(timing.until(lambda: "OFFLINE" in reader.attempt(look)[1]), "no replica is shown as offline")
-        expect(timing.until(lambda: (info := stream_info(reader)) and info["state"]["messages"] == 0), "jobs are left:\n" + reader.log())
+        assert "job 200" not in servers.text_of(reader.folder / "done.txt"), "the worker was done before the leader was killed"
+        assert timing.until(lambda: (info := stream_info(reader)) and info["cluster"].get("leader") not in (None, killed)), "no new leader"
+        assert timing.until(lambda: "OFFLINE" in reader.attempt(look)[1]), "no replica is shown as offline"
+        assert timing.until(lambda: (info := stream_info(reader)) and info["state"]["messages"] == 0), "jobs are left:\n" + reader.log()
         reader.run(count, "200\n")
 
         reader.start(restart)
-        expect(timing.until(lambda: reader.attempt(look)[1].count("current") == 2), "the server does not catch up:\n" + reader.log())
+        assert timing.until(lambda: reader.attempt(look)[1].count("current") == 2), "the server does not catch up:\n" + reader.log()
         reader.run(end)
         reader.wait_log("Server Exiting", 4)
-        expect(not servers.CRASH.search(reader.log()), reader.log())
+        assert not servers.CRASH.search(reader.log()), reader.log()
 
 
 def test_users(binary):
@@ -59,17 +58,17 @@ def test_users(binary):
         reader.wait_log(servers.READY)
         reader.run(stream)
         reader.run(order, "two of them")
-        expect(timing.until(lambda: '"num_ack_pending": 0' in reader.attempt("nats --context admin consumer info ORDERS PACK --json")[1]),
-               "the packer's acknowledgement does not count")
-        expect("Permissions Violation" in reader.attempt(forbidden)[1], "the till may read orders")
+        assert timing.until(lambda: '"num_ack_pending": 0' in reader.attempt("nats --context admin consumer info ORDERS PACK --json")[1]), \
+            "the packer's acknowledgement does not count"
+        assert "Permissions Violation" in reader.attempt(forbidden)[1], "the till may read orders"
         reader.wait_log('Subscription Violation - Subject "orders.>"')
-        expect(not reader.attempt("nats --context packer --timeout 1s stream rm ORDERS -f")[0], "the packer may delete the stream")
+        assert not reader.attempt("nats --context packer --timeout 1s stream rm ORDERS -f")[0], "the packer may delete the stream"
 
         reader.run(change)
         reader.wait_log("Reloaded server configuration")
-        expect("Authorization Violation" in reader.attempt("nats --context packer rtt")[1], "the old password still counts")
+        assert "Authorization Violation" in reader.attempt("nats --context packer rtt")[1], "the old password still counts"
 
         reader.start(start_mapped)
         reader.wait_log(servers.READY, 2)
         reader.run(publish, "Published")
-        expect(not reader.attempt(publish.replace("--tlscert till.pem --tlskey till-key.pem", ""))[0], "a client without a certificate is admitted")
+        assert not reader.attempt(publish.replace("--tlscert till.pem --tlskey till-key.pem", ""))[0], "a client without a certificate is admitted"

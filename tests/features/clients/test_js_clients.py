@@ -23,7 +23,7 @@ def test_script(request, library, programs):
     def client(js, rec, running):
         proxy = replicas_proxy.before(running) if replicas.is_on() and running.ringbus else contextlib.nullcontext()
         with proxy as port, tempfile.TemporaryFile() as errors, subprocess.Popen(
-                programs[1] + [running.server.host, str(port or running.server.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                programs[1] + [running.host, str(port or running.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                 stderr=errors) as process:
             timer = threading.Timer(timing.LIMIT, process.kill)
             timer.start()
@@ -35,7 +35,7 @@ def test_script(request, library, programs):
                     rec(label, jetstream.masked(value))
                 elif line == b"restart\n":
                     jetstream.restart(running)
-                    process.stdin.write(b"%d\n" % (port or running.server.port))
+                    process.stdin.write(b"%d\n" % (port or running.port))
                     process.stdin.flush()
             code = process.wait()
             timer.cancel()

@@ -115,6 +115,6 @@ def test_file(text, binary, oracle, with_certificate, answers):
     ours = check(binary, with_certificate)
     if oracle and not differs:
         answers[key_of(text)] = ask_oracle(oracle, with_certificate, text, ours)
-    checks.expect(differs or key_of(text) in answers, "nothing is recorded for it")
+    assert differs or key_of(text) in answers, "nothing is recorded for it"
     problem = compare(text, ours, answers.get(key_of(text)))
-    checks.expect(problem is None, "%r\n%s" % (text, problem))
+    assert problem is None, "%r\n%s" % (text, problem)

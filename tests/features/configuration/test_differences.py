@@ -6,7 +6,6 @@ import re
 import pytest
 
 from harness import server as servers
-from harness.operators import same
 from harness.tokens import Key, Operator
 
 PAGE = (pathlib.Path(__file__).parents[3] / "docs/differences.md").read_text(encoding="utf-8")
@@ -38,5 +37,5 @@ def test_file(binary, tmp_path, name):
     (tmp_path / "t.conf").write_text((text() if callable(text) else text) + "\n")
     code, output = servers.try_config(binary, "t.conf", tmp_path)
     found = re.findall(r"^differs from nats-server: (\S+ \S+ \S+) .*\(docs/differences.md#(.*)\)$", output, re.MULTILINE)
-    same((code, [begin for begin, _ in found]), (0, wanted))
-    same({section for _, section in found} - SECTIONS, set())
+    assert (code, [begin for begin, _ in found]) == (0, wanted)
+    assert {section for _, section in found} - SECTIONS == set()

@@ -11,60 +11,37 @@ import re
 import shutil
 import signal
 import socket
-import ssl
 import subprocess
 import tempfile
 import threading
-import urllib.request
 
+from harness import natsclient, timing
 from harness import server as servers
-from harness import timing
-from harness.checkclient import Client
-from harness.checks import Failed, Skipped, expect, expect_recorded
+from harness.checks import Skipped, expect_recorded
 from harness.marks import each
+from harness.natsclient import Client, connected
 from harness.server import Server
 
 LISTEN = 'listen: "127.0.0.1:-1"\n'
 
 
-class Running:
-    """A server with a configuration file that can be replaced."""
+def whole(text):
+    return LISTEN + servers.patient(text)
 
-    def __init__(self, binary, text, args=()):
-        self.directory = tempfile.mkdtemp(prefix="reload-")
-        self.path = os.path.join(self.directory, "server.conf")
-        self.write(text)
-        self.server = Server(binary, ["-c", self.path, *args], base_args=())
-        self.count = 0
 
-    def __enter__(self):
-        self.server.start()
-        return self
+def serving(binary, text):
+    return Server(binary, config=whole(text), base_args=())
 
-    def __exit__(self, *unused):
-        self.server.stop()
-        shutil.rmtree(self.directory, ignore_errors=True)
 
-    def write(self, text):
-        with open(self.path, "w", encoding="utf-8") as file:
-            file.write(LISTEN + servers.patient(text))
+def lines_of(server):
+    """What was logged, without the head of the lines."""
+    return [re.sub(r"^\[\d+\] (\S+ \S+ )?", "", line) for line in server.log().splitlines()]
 
-    def lines(self):
-        """What was logged, without the head of the lines."""
-        return [re.sub(r"^\[\d+\] (\S+ \S+ )?", "", line) for line in self.server.log().splitlines()]
 
-    def reload(self, text=None):
-        """True when it was done; the line that says so."""
-        if text is not None:
-            self.write(text)
-        self.server.process.send_signal(signal.SIGHUP)
-        self.count += 1
-
-        def over():
-            return [line for line in self.lines() if "Reloaded server configuration" in line or
-                    "Failed to reload" in line]
-        expect(timing.until(lambda: len(over()) >= self.count), "no word of the reload in:\n" + self.server.log())
-        return "Reloaded" in over()[-1], over()[-1]
+def reload(server, text=None):
+    """Whether it was done, and the line that says so."""
+    said = server.reload(None if text is None else whole(text))
+    return said.startswith("Reloaded"), next(line for line in lines_of(server) if line.endswith(said))
 
 
 def seen_by(client, unasked=0):
@@ -128,14 +105,13 @@ CASES = (
 
 
 def outcome(binary, before, after, connect, wanted):
-    with Running(binary, before) as running:
-        with Client(running.server.address, connect) as client:
+    with serving(binary, before) as running:
+        with connected(running.address, connect) as client:
             client.send(b"SUB foo 1\r\n")
-            client.flush()
+            client.expect_pong()
             if "protocol" in connect:
-                expect(client.control().startswith(b"INFO"), "no INFO after the first PONG")
-            done, line = running.reload(after)
-            expect(done, line)
+                assert client.control().startswith(b"INFO"), "no INFO after the first PONG"
+            running.rewrite(whole(after))
             return seen_by(client, 1 if wanted[0] in ("INFO", TOO_MANY) else 0)
 
 
@@ -143,38 +119,38 @@ def outcome(binary, before, after, connect, wanted):
 def test_connected_client(binary, oracle, case):
     _, before, after, connect, wanted, other = case
     seen = outcome(binary, before, after, connect, wanted)
-    expect(seen == wanted, "the client saw %r instead of %r" % (seen, wanted))
+    assert seen == wanted, "the client saw %r instead of %r" % (seen, wanted)
     if oracle is not None:
         seen = outcome(oracle, before, after, connect, other or wanted)
-        expect(seen == (other or wanted), "nats-server's client saw %r" % seen)
+        assert seen == (other or wanted), "nats-server's client saw %r" % seen
 
 
 def test_account_limit(binary, oracle):
     """A lowered max_connections of an account closes as many of its clients as are too many, and no others."""
     text = "accounts { A { users [{user: a, password: b}], limits { max_connections: %d } }, B { users [{user: x, password: b}] } }"
     for one in filter(None, (binary, oracle)):
-        with Running(one, text % 9) as running, contextlib.ExitStack() as stack:
-            other, *clients = (stack.enter_context(Client(running.server.address, connect)) for connect in [AS_A.replace('"a"', '"x"')] + [AS_A] * 6)
+        with serving(one, text % 9) as running, contextlib.ExitStack() as stack:
+            other, *clients = (stack.enter_context(connected(running.address, connect)) for connect in [AS_A.replace('"a"', '"x"')] + [AS_A] * 6)
             for client in (other, *clients):
-                client.flush()
-            expect(*running.reload(text % 2))
+                client.expect_pong()
+            running.rewrite(whole(text % 2))
 
             def left(clients=clients):
                 return sum(seen_by(client)[-1] == "PONG" for client in clients)
 
-            expect(timing.until(lambda: left() <= 2) and left() == 2 and seen_by(other) == ["PONG"], "%d are left" % left())
+            assert timing.until(lambda: left() <= 2) and left() == 2 and seen_by(other) == ["PONG"], "%d are left" % left()
 
 
 def test_account_subs(binary, oracle):
     """A lowered max_subs of an account closes the clients that have more, and no others."""
     text = "accounts { A { users [{user: a, password: b}], limits { max_subs: %d } } }"
-    with Running(binary, text % 9) as running, Client(running.server.address, AS_A) as few, Client(running.server.address, AS_A) as many:
+    with serving(binary, text % 9) as running, connected(running.address, AS_A) as few, connected(running.address, AS_A) as many:
         for client, count in ((few, 2), (many, 3)):
             client.send(b"".join(b"SUB foo %d\r\n" % sid for sid in range(count)))
-            client.flush()
-        expect(*running.reload(text % 2))
+            client.expect_pong()
+        running.rewrite(whole(text % 2))
         seen = seen_by(few), seen_by(many, 1)
-        expect(seen == (["PONG"], ["-ERR 'maximum subscriptions exceeded'", "closed"]), repr(seen))
+        assert seen == (["PONG"], ["-ERR 'maximum subscriptions exceeded'", "closed"])
 
 
 REFUSED = (
@@ -190,12 +166,12 @@ def test_refused(binary, oracle):
     for one in filter(None, (binary, oracle)):
         words = {}
         for before, after in REFUSED:
-            with Running(one, before) as running:
-                done, line = running.reload(after + "\ndebug: true")
-                expect(not done, "%r was accepted" % after)
-                expect(not any("Reloaded: debug" in text for text in running.lines()), "half was done")
-                with Client(running.server.address) as client:
-                    client.flush()
+            with serving(one, before) as running:
+                done, line = reload(running, after + "\ndebug: true")
+                assert not done, "%r was accepted" % after
+                assert not any("Reloaded: debug" in text for text in lines_of(running)), "half was done"
+                with connected(running.address) as client:
+                    client.expect_pong()
             words[after] = re.sub(r"(old|new)=.*", r"\1", line)
         expect_recorded("reload", "refused", words)
 
@@ -210,58 +186,56 @@ def test_cluster(binary, oracle):
                        "connect_retries: 2, " + route):
             told = []
             for one in filter(None, (binary, oracle)):
-                with Running(one, 'cluster { name: c, listen: "127.0.0.1:-1" }') as running:
+                with serving(one, 'cluster { name: c, listen: "127.0.0.1:-1" }') as running:
                     # nats-server may be ready before it has this port, and refuses a reload that crosses the two.
-                    expect(running.server.wait_line(lambda text: "Listening for route" in text), running.server.log())
-                    done, line = running.reload('cluster { name: c, listen: "127.0.0.1:-1"\n%s }' % change)
-                    expect(done, line)
-                    told.append(sorted(text for text in running.lines() if "Reloaded: cluster" in text))
+                    running.wait_log("Listening for route")
+                    running.rewrite(whole('cluster { name: c, listen: "127.0.0.1:-1"\n%s }' % change))
+                    told.append(sorted(text for text in lines_of(running) if "Reloaded: cluster" in text))
             wanted = (["[INF] Reloaded: cluster"] if change not in ("", route) else []) + (
                 ["[INF] Reloaded: cluster routes"] if route in change else [])
-            expect(all(lines == wanted for lines in told), "%r: %r" % (change, told))
+            assert all(lines == wanted for lines in told), "%r: %r" % (change, told)
 
 
 def test_bad_file(binary, oracle):
-    with Running(binary, "") as running:
-        done, line = running.reload("nonsense: 1")
-        expect(not done and "unknown field" in line, line)
-        os.unlink(running.path)
-        done, line = running.reload()
-        expect(not done and "no such file" in line, line)
-        done, _ = running.reload("")
-        expect(done, "a good file after bad ones")
+    with serving(binary, "") as running:
+        done, line = reload(running, "nonsense: 1")
+        assert not done and "unknown field" in line, line
+        os.unlink(running.config_path)
+        done, line = reload(running)
+        assert not done and "no such file" in line, line
+        done, _ = reload(running, "")
+        assert done, "a good file after bad ones"
     with Server(binary) as server: # no file at all
         server.process.send_signal(signal.SIGHUP)
-        expect(server.wait_line(lambda text: "can only reload config when a file is provided" in text),
-               server.log())
+        server.wait_log("can only reload config when a file is provided")
 
 
 def test_log_and_files(binary, oracle):
-    with Running(binary, "") as running:
+    with serving(binary, "") as running:
         one, two, pid, ports = (os.path.join(running.directory, name)
                                 for name in ("one.log", "two.log", "pid", "ports"))
         os.mkdir(ports)
-        running.write('debug: true\npid_file: "%s"\nports_file_dir: "%s"\n' % (pid, ports))
-        done, line = running.reload()
-        expect(done, line)
-        expect("[INF] Reloaded: debug = true" in running.lines(), running.server.log())
+        running.write(whole('debug: true\npid_file: "%s"\nports_file_dir: "%s"\n' % (pid, ports)))
+        done, line = reload(running)
+        assert done, line
+        assert "[INF] Reloaded: debug = true" in lines_of(running), running.log()
         with open(pid, encoding="ascii") as file:
-            expect(file.read() == str(running.server.pid), "the pid file")
-        expect(len(os.listdir(ports)) == 1, "no ports file")
-        with Client(running.server.address) as client:
-            client.flush()
-        expect(running.server.wait_line(lambda text: "[DBG]" in text), "no debug lines")
-        running.write('log_file: "%s"\n' % one)
-        running.server.process.send_signal(signal.SIGHUP)
+            assert file.read() == str(running.pid), "the pid file"
+        assert len(os.listdir(ports)) == 1, "no ports file"
+        with connected(running.address) as client:
+            client.expect_pong()
+        running.wait_log("[DBG]")
+        running.write(whole('log_file: "%s"\n' % one))
+        running.process.send_signal(signal.SIGHUP)
         text = servers.wait_for(one, lambda text: "Reloaded server configuration" in text)
-        expect("Reloaded: log_file = " + one in text, "the new log holds %r" % text)
-        expect(not os.path.exists(pid) and os.listdir(ports) == [], "old files stay")
-        running.write('log_file: "%s"\n' % os.path.join(running.directory, "no", "where"))
-        running.server.process.send_signal(signal.SIGHUP)
+        assert "Reloaded: log_file = " + one in text, "the new log holds %r" % text
+        assert not os.path.exists(pid) and os.listdir(ports) == [], "old files stay"
+        running.write(whole('log_file: "%s"\n' % os.path.join(running.directory, "no", "where")))
+        running.process.send_signal(signal.SIGHUP)
         text = servers.wait_for(one, lambda text: "Failed to reload" in text)
-        expect("no/where" in text, "the old log says %r" % text)
-        running.write('log_file: "%s"\n' % two)
-        running.server.process.send_signal(signal.SIGHUP)
+        assert "no/where" in text, "the old log says %r" % text
+        running.write(whole('log_file: "%s"\n' % two))
+        running.process.send_signal(signal.SIGHUP)
         servers.wait_for(two, lambda text: "Reloaded server configuration" in text)
 
 
@@ -275,13 +249,8 @@ def certificate(directory, name):
 
 def served_by(address):
     """The certificate's bytes."""
-    with socket.create_connection(address, timing.LIMIT) as sock:
-        sock.recv(4096)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-        with context.wrap_socket(sock) as secure:
-            return secure.getpeercert(binary_form=True)
+    with Client(address, natsclient.tls(), name=None, strict=True) as client:
+        return client.sock.getpeercert(binary_form=True)
 
 
 def test_certificates(binary, oracle):
@@ -290,34 +259,32 @@ def test_certificates(binary, oracle):
     with tempfile.TemporaryDirectory() as directory:
         cert, key = certificate(directory, "one")
         text = 'tls { cert_file: "%s", key_file: "%s" }\n' % (cert, key)
-        with Running(binary, text) as running:
-            first = served_by(running.server.address)
+        with serving(binary, text) as running:
+            first = served_by(running.address)
             other = certificate(directory, "two")
             os.replace(other[0], cert)
             os.replace(other[1], key)
-            done, line = running.reload() # the same names, other bytes
-            expect(done, line)
-            second = served_by(running.server.address)
-            expect(first != second, "the old certificate is still served")
+            done, line = reload(running) # the same names, other bytes
+            assert done, line
+            second = served_by(running.address)
+            assert first != second, "the old certificate is still served"
             with open(key, "w", encoding="ascii") as file:
                 file.write("no key")
-            done, line = running.reload()
-            expect(not done, "a broken key was taken: " + line)
-            expect(served_by(running.server.address) == second, "the reload that failed changed it")
-            done, line = running.reload("")
-            expect(done, line)
-            with Client(running.server.address) as client:
-                expect("tls_required" not in client.info, "TLS is still required")
-                client.flush()
+            done, line = reload(running)
+            assert not done, "a broken key was taken: " + line
+            assert served_by(running.address) == second, "the reload that failed changed it"
+            running.rewrite(whole(""))
+            with connected(running.address) as client:
+                assert "tls_required" not in client.info, "TLS is still required"
+                client.expect_pong()
 
 
 def test_max_connections(binary, oracle):
-    with Running(binary, "") as running:
-        clients = [Client(running.server.address) for _ in range(20)]
+    with serving(binary, "") as running:
+        clients = [connected(running.address) for _ in range(20)]
         for client in clients:
-            client.flush()
-        done, line = running.reload("max_connections: 8")
-        expect(done, line)
+            client.expect_pong()
+        running.rewrite(whole("max_connections: 8"))
         seen = {client: ["PONG"] for client in clients}
 
         def ended():
@@ -325,26 +292,19 @@ def test_max_connections(binary, oracle):
             return [one for one in seen.values() if one != ["PONG"]]
         timing.until(lambda: len(ended()) >= 12)
         closed = ended()
-        expect(len(closed) == 12, "%d of 20 were closed" % len(closed))
-        expect(all(one in ([TOO_MANY, "closed"], ["PONG", TOO_MANY, "closed"]) for one in closed), repr(closed))
+        assert len(closed) == 12, "%d of 20 were closed" % len(closed)
+        assert all(one in ([TOO_MANY, "closed"], ["PONG", TOO_MANY, "closed"]) for one in closed), repr(closed)
         for client in clients:
-            client.sock.close()
+            client.close()
 
 
 def test_load_time(binary, oracle):
-    with Running(binary, 'http: "127.0.0.1:-1"\n') as running:
-        found = re.search(r"Starting http monitor on 127\.0\.0\.1:(\d+)", running.server.log())
-        expect(found, "no monitor")
-
-        def varz():
-            with urllib.request.urlopen("http://127.0.0.1:%s/varz" % found.group(1), timeout=timing.LIMIT) as answer:
-                return json.load(answer)
-        before = varz()
-        done, line = running.reload('http: "127.0.0.1:-1"\nmax_payload: 5000\n')
-        expect(done, line)
-        after = varz()
-        expect(before["config_load_time"] != after["config_load_time"], "config_load_time stays")
-        expect(after["max_payload"] == 5000, "max_payload is %r" % after["max_payload"])
+    with serving(binary, 'http: "127.0.0.1:-1"\n') as running:
+        before = running.page("/varz")
+        running.rewrite(whole('http: "127.0.0.1:-1"\nmax_payload: 5000\n'))
+        after = running.page("/varz")
+        assert before["config_load_time"] != after["config_load_time"], "config_load_time stays"
+        assert after["max_payload"] == 5000, "max_payload is %r" % after["max_payload"]
 
 
 FLOW = """
@@ -365,42 +325,38 @@ def test_flow(binary, oracle):
     """Messages through imports and mappings while reloads come: none is lost, none comes twice."""
     if not servers.is_ringbus(binary):
         raise Skipped("shards are ringbus' own")
-    with Running(binary, FLOW % "") as running:
+    with serving(binary, FLOW % "") as running:
         def login(user):
-            return Client(running.server.address, '{"verbose":false,"user":"%s","pass":"p"}' % user)
+            return connected(running.address, '{"verbose":false,"user":"%s","pass":"p"}' % user)
         subs = [login("i") for _ in range(4)]
         pubs = [login("e") for _ in range(2)]
         for client in subs:
             client.send(b"SUB in.s.> 1\r\n")
-            client.flush()
+            client.expect_pong()
         responder, asker, mapper = login("e"), login("i"), login("i")
         responder.send(b"SUB req 1\r\n")
-        responder.flush()
+        responder.expect_pong()
         asker.send(b"SUB answer 1\r\nSUB new.* 2\r\n")
-        asker.flush()
+        asker.expect_pong()
         sent, stop, failures = [0, 0], threading.Event(), []
 
         def publish(number, client):
             while not stop.is_set():
                 client.send(b"PUB s.%d 8\r\n%08d\r\n" % (number, sent[number]))
-                client.flush()
+                client.expect_pong()
                 sent[number] += 1
 
         def ask():
             try:
                 while not stop.is_set():
                     asker.send(b"PUB ask answer 1\r\nx\r\n")
-                    line = responder.control()
-                    expect(line.startswith(b"MSG req "), "the responder got %r" % line)
-                    size = int(line.split()[-1])
-                    while len(responder.buffer) < size + 2:
-                        responder.fill()
-                    responder.buffer = responder.buffer[size + 2:]
-                    responder.send(b"PUB %s 2\r\nok\r\n" % line.split()[3])
-                    expect(asker.message() == b"ok", "no answer")
+                    request = responder.expect_message()
+                    assert request.subject == "req"
+                    responder.pub(request.reply, b"ok")
+                    assert asker.expect_message().body == b"ok", "no answer"
                     mapper.send(b"PUB old.1 1\r\nm\r\n")
-                    expect(asker.message() == b"m", "no mapped message")
-            except (Failed, OSError) as error:
+                    assert asker.expect_message().body == b"m", "no mapped message"
+            except (AssertionError, OSError) as error:
                 failures.append(error)
         threads = [threading.Thread(target=publish, args=pair) for pair in enumerate(pubs)]
         threads.append(threading.Thread(target=ask))
@@ -411,26 +367,21 @@ def test_flow(binary, oracle):
                 # accounts come and go, an import changes; the ones in use stay as they are
                 extra = "" if i % 3 == 0 else "X%d { users [ {user: x, password: y} ]" % i + (
                     " }" if i % 3 == 1 else ' \n imports [ {stream: {account: EXP, subject: "s.1"}} ] }')
-                done, line = running.reload(FLOW % extra)
-                expect(done, line)
-                expect(timing.until(lambda: min(sent) >= 20 * (i + 1)), "the publishers stand still")
+                running.rewrite(whole(FLOW % extra))
+                assert timing.until(lambda: min(sent) >= 20 * (i + 1)), "the publishers stand still"
         finally:
             stop.set()
             for thread in threads:
                 thread.join()
-        expect(not failures, "requests: %r" % failures)
+        assert not failures, "requests: %r" % failures
         for client in subs:
             got = {0: [], 1: []}
             for _ in range(sum(sent)):
-                line = client.control()
-                size = int(line.rsplit(b" ", 1)[1])
-                while len(client.buffer) < size + 2:
-                    client.fill()
-                got[int(line.split()[1].rsplit(b".", 1)[1])].append(int(client.buffer[:size]))
-                client.buffer = client.buffer[size + 2:]
+                message = client.expect_message()
+                got[int(message.subject.rsplit(".", 1)[1])].append(int(message.body))
             for number in got:
-                expect(got[number] == list(range(sent[number])), "lost or out of order: %r" % got[number][:50])
-            client.flush()
+                assert got[number] == list(range(sent[number])), "lost or out of order: %r" % got[number][:50]
+            client.expect_pong()
 
 
 def test_import_changes(binary, oracle):
@@ -438,22 +389,21 @@ def test_import_changes(binary, oracle):
     with_import = FLOW.replace("shards: 2\n", "") % ""
     without = with_import.replace('{stream: {account: EXP, subject: "s.>"}, prefix: "in"}, ', "")
     for one in filter(None, (binary, oracle)):
-        with Running(one, with_import) as running:
+        with serving(one, with_import) as running:
             def login(user):
-                return Client(running.server.address, '{"verbose":false,"user":"%s","pass":"p"}' % user)
+                return connected(running.address, '{"verbose":false,"user":"%s","pass":"p"}' % user)
             sub, pub = login("i"), login("e")
             sub.send(b"SUB in.s.> 1\r\n")
-            sub.flush()
+            sub.expect_pong()
             for text, heard in ((without, False), (with_import, True), (with_import, True)):
-                done, line = running.reload(text)
-                expect(done, line)
+                running.rewrite(whole(text))
                 pub.send(b"PUB s.1 2\r\nhi\r\n")
-                pub.flush()
+                pub.expect_pong()
                 sub.send(b"PING\r\n")
                 line = sub.control()
-                expect(line.startswith(b"MSG in.s.1 1 2") == heard, "%s: %r" % (one, line))
+                assert line.startswith(b"MSG in.s.1 1 2") == heard, "%s: %r" % (one, line)
                 if heard:
-                    expect(sub.line() == b"hi" and sub.control() == b"PONG", "the rest of the message")
+                    assert sub.line() == b"hi" and sub.control() == b"PONG", "the rest of the message"
 
 
 TRACED = """
@@ -478,7 +428,7 @@ def traces_of(client, subject):
     publish(subject, "Nats-Trace-Dest: trace.asked")
     seen = []
     while not seen or seen[-1][0] != "trace.asked":
-        to, document = client.delivery()
+        to, _, _, document = client.expect_message()
         seen.append((to, [event["type"] for event in json.loads(document)["events"]]))
     return seen
 
@@ -494,18 +444,17 @@ def test_tracing(binary, oracle):
              (("", "", ""), [("trace.asked", ["in", "se"])], [("trace.asked", ["in", "si"])]))
     for one in filter(None, (binary, oracle)):
         first = "shards: 3" if one == binary and servers.is_ringbus(one) else ""
-        with Running(one, TRACED % (first, *steps[0][0])) as running:
+        with serving(one, TRACED % (first, *steps[0][0])) as running:
             def login(user, *subjects):
-                client = Client(running.server.address,
+                client = connected(running.address,
                                 '{"verbose":false,"headers":true,"user":"%s","pass":"p"}' % user)
                 for sid, subject in enumerate(subjects):
                     client.send(b"SUB %s %d\r\n" % (subject.encode(), sid))
-                client.flush()
+                client.expect_pong()
                 return client
             with login("e", "trace.>") as exporter, login("i", "trace.>") as importer, \
                     login("e", "req"), login("i", "s.1"):
                 for parts, stream, service in steps:
-                    done, line = running.reload(TRACED % (first, *parts))
-                    expect(done, line)
+                    running.rewrite(whole(TRACED % (first, *parts)))
                     got = traces_of(exporter, "s.1"), traces_of(importer, "req")
-                    expect(got == (stream, service), "%s with %s: %s" % (one, parts, got))
+                    assert got == (stream, service), "%s with %s: %s" % (one, parts, got)

@@ -19,8 +19,8 @@ import pytest
 
 from harness import ROOT, TESTS, jetstream, mqtt_wire, natsclient, probes, route_rules, timing, tokens
 from harness import server as servers
-from harness.checks import expect
 from harness.marks import each
+from harness.server import Server
 
 LOCAL = {"host": "127.0.0.1", "port": -1}
 STRANGER = tokens.Operator()
@@ -54,45 +54,35 @@ class Change:
     alone: bool = False  # no reload can undo it, so it gets a server of its own
 
 
-class Scene:
+class Scene(Server):
     """A server with all blocks. `<name>` in a text stands for a folder or address."""
 
     def __init__(self, binary, config, **places):
-        self.config, self.places = config, places
-        self.server = servers.Server(binary, config=self.text(config), base_args=())
-        self.server.launcher = ["env", "TZ=EAST-6"]
+        self.document, self.places = config, places
+        super().__init__(binary, config=self.text(config), base_args=(), launcher=["env", "TZ=EAST-6"])
 
     def text(self, config):
         return re.sub(r"<(\w+)>", lambda found: str(self.places[found[1]]), json.dumps(config, indent=1))
 
-    def reload(self, path, options):
+    def reload_with(self, path, options):
         """The lines that the reload logs, with these options in the block at `path`."""
-        config = block = copy.deepcopy(self.config)
+        config = block = copy.deepcopy(self.document)
         for key in path:
             block = block[key] if isinstance(key, int) else block.setdefault(key, {})
         block.update(options)
         for name in [name for name in options if options[name] is None]:
             del block[name]
-        before = len(self.server.log())
-        self.server.reload(self.text(config))
-        return re.findall(r"(?:Reload(?:ed)?: |Reloaded OCSP|Failed to reload).*", self.server.log()[before:])
-
-    def page(self, path):
-        return json.loads(probes.fetch(probes.monitor(self.server), path)[1])
-
-    def client(self, **options):
-        return natsclient.Client(self.server.address, **options)
+        before = len(self.log())
+        self.reload(self.text(config))
+        return re.findall(r"(?:Reload(?:ed)?: |Reloaded OCSP|Failed to reload).*", self.log()[before:])
 
     def info(self, kind="client"):
         """The INFO of the listener for this kind of connections."""
         with natsclient.Client(self.listener(kind)) as client:
             return client.info
 
-    def listener(self, kind):
-        return probes.listener(self.server, "Listening for %s connections on" % kind)
-
     def mqtt(self):
-        return contextlib.closing(mqtt_wire.Client(probes.listener(self.server, "Listening for MQTT clients on")[1], 4))
+        return contextlib.closing(mqtt_wire.MqttClient(self.port_of("MQTT"), 4))
 
     def answer(self, data=b"", **login):
         with self.client() as client:
@@ -102,9 +92,9 @@ class Scene:
 
     def logged_for(self, data):
         """The lines about one connection, which are written before its PONG."""
-        before = len(self.server.log())
+        before = len(self.log())
         self.answer(data, headers=True)
-        return self.server.log()[before:]
+        return self.log()[before:]
 
     def request(self, subject, body):
         with self.client() as client:
@@ -168,7 +158,7 @@ def speaks_tls_first(scene):
 
 def logs_utc(scene):
     hours = {time.gmtime(time.time() - ago).tm_hour for ago in (0, 600)}
-    return int(re.findall(r" (\d\d):\d\d:\d\d", scene.server.log())[-1]) in hours
+    return int(re.findall(r" (\d\d):\d\d:\d\d", scene.log())[-1]) in hours
 
 
 def refuses_second_client(scene):
@@ -270,7 +260,7 @@ TABLES = {
         "debug": Change(True, logs("[DBG]")), "trace": Change(True, logs("[TRC]")), "trace_verbose": Change(True, logs("[TRC]")),
         "trace_headers": Change(True, logs("Key: value", HPUB)),
         "max_traced_msg_len": Change(4, logs('"1234...'), given={"trace": True}),
-        "logtime": Change(False, lambda scene: not re.search(r"\d\d:\d\d:\d\d", scene.server.log().splitlines()[-1])),
+        "logtime": Change(False, lambda scene: not re.search(r"\d\d:\d\d:\d\d", scene.log().splitlines()[-1])),
         "logtime_utc": Change(True, logs_utc),
         "log_file": ELSEWHERE, "syslog": ELSEWHERE, "remote_syslog": ELSEWHERE,  # test_reload.py, and test_syslog below
         "pid_file": Change("<folder>/pid", has_file("pid")), "ports_file_dir": Change("<folder>", has_file("*.ports")),
@@ -441,11 +431,11 @@ def nobody():
 
 def fault_of(scene, path, name, kind, words, change):
     """What is wrong with the reload of one option, or None."""
-    if failed := [line for line in scene.reload(path, change.given) if line.startswith("Failed")]:
+    if failed := [line for line in scene.reload_with(path, change.given) if line.startswith("Failed")]:
         return "the options before it are refused: %s" % failed
     if change.shows and change.shows(scene):
         return "the change shows before the reload"
-    lines = [line for line in scene.reload(path, {**change.given, **change.beside, name: change.value}) if line not in EVERY_TIME]
+    lines = [line for line in scene.reload_with(path, {**change.given, **change.beside, name: change.value}) if line not in EVERY_TIME]
     if kind == "RESTART" or change.refusal:
         wanted = "Failed to reload.* not supported for .*" + re.escape(change.refusal or words or name)
         return None if lines and re.match(wanted, lines[-1], re.I) else "it is not refused by name: %s" % lines
@@ -461,7 +451,7 @@ def test_every_row_has_a_value():
     source = {table: set(rows) for table, rows in rows_in_source().items() if not table[1].startswith("dpdk_")}
     here = {table: set(values) for table, (_, _, values) in TABLES.items()}
     different = {table: source.get(table, set()) ^ here.get(table, set()) for table in source.keys() | here.keys()}
-    expect(not any(different.values()), "in the source or in TABLES only: %s" % {table: names for table, names in different.items() if names})
+    assert not any(different.values()), "in the source or in TABLES only: %s" % {table: names for table, names in different.items() if names}
 
 
 @each("table", {"-".join(table): table for table in TABLES})
@@ -473,9 +463,9 @@ def test_in_force_or_refused(binary, certs, folder, nobody, table):
         groups[change.scene or kind, change.alone and name].append(name)
     for (other, _), names in groups.items():
         scene = Scene(binary, configuration(other), certs=certs, folder=folder, nobody=nobody)
-        with scene.server:
+        with scene:
             faults |= {name: fault_of(scene, changes[name].path or path, name, *rows[name], changes[name]) for name in names}
-    expect(not any(faults.values()), "\n".join("%s: %s" % fault for fault in faults.items() if fault[1]))
+    assert not any(faults.values()), "\n".join("%s: %s" % fault for fault in faults.items() if fault[1])
 
 
 def test_syslog(binary, folder):
@@ -488,4 +478,4 @@ def test_syslog(binary, folder):
         server.process.send_signal(signal.SIGHUP)
         while b"Reloaded server configuration" not in lines:
             lines += syslog.recv(1 << 16)
-    expect(b"Reloaded: syslog = true" in lines and b"Reloaded: remote_syslog = udp" in lines, lines.decode())
+    assert b"Reloaded: syslog = true" in lines and b"Reloaded: remote_syslog = udp" in lines, lines.decode()

@@ -7,6 +7,7 @@ third node, as nats-server.
 """
 
 import contextlib
+import functools
 import itertools
 import re
 import selectors
@@ -17,10 +18,12 @@ import time
 
 import pytest
 
-from harness import peers, timing
 from harness import server as servers
-from harness.checks import Failed, expect
+from harness import timing
+from harness.clusters import Cluster
 from harness.marks import each
+from harness.natsclient import connected
+from harness.publisher import Publisher
 
 pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
 
@@ -87,78 +90,17 @@ class Gate:
             sock.close()
 
 
-class Nodes:
-    """The first two name each other; the third one and they reach each other through gates only."""
-
-    def __init__(self, binary, peer):
-        ports = peers.free_ports(3)
-        self.gates = [Gate(port) for port in (*ports, ports[2])]
-        to_first, to_second, from_first, from_second = (gate.port for gate in self.gates)
-        routes = ((ports[1], from_first), (ports[0], from_second), (to_first, to_second))
-        advertised = (to_first, to_second, from_first)
-        self.nodes = [peers.Node(binary if at < 2 else peer, "n%d" % at, ports[at], """
-cluster { name: C, listen: "127.0.0.1:%d", advertise: "127.0.0.1:%d", pool_size: -1, routes: [%s]
-  ping_interval: "2s", ping_max: 1 }
-max_pending: 16MB
-""" % (ports[at], advertised[at], ", ".join('"nats-route://127.0.0.1:%d"' % port for port in routes[at]))) for at in range(3)]
-
-    def __enter__(self):
-        for node in self.nodes:
-            node.start()
-        self.wait_met()
-        return self
-
-    def __exit__(self, *unused):
-        for node in self.nodes:
-            with contextlib.suppress(OSError):
-                node.process.send_signal(signal.SIGCONT)
-            node.stop()
-        for gate in self.gates:
-            gate.open = True
-            gate.end()
-
-    def wait_met(self):
-        clients = [peers.Client(node, "") for node in self.nodes]
-        try:
-            peers.sync(clients, timing.LIMIT)
-        except AssertionError as error:
-            raise Failed("%s\n%s" % (error, self.log())) from None
-        finally:
-            for client in clients:
-                client.sock.close()
-
-    def log(self):
-        return "\n---\n".join("%s\n%s" % (node.name, node.log()) for node in self.nodes)
-
-
 _flows = itertools.count()
 
 
-def connect(node, subscribe=b""):
-    sock = servers.connect(node.address)
-    file = sock.makefile("rb", 1 << 18)
-    file.readline()
-    sock.sendall(b'CONNECT {"verbose":false}\r\n' + subscribe + b"PING\r\n")
-    while file.readline() != b"PONG\r\n":
-        pass
-    return sock, file
+def connect(node, *subjects):
+    client = connected(node.address)
+    client.subscribe(*subjects)
+    return client
 
 
-class Publisher(threading.Thread):
-    """Numbers its messages."""
-
-    def __init__(self, node, flow):
-        super().__init__(daemon=True)
-        self.sock, self.file = connect(node)
-        self.subject, self.count, self.ending = b"flow%d.%s" % (flow, node.name.encode()), 0, False
-
-    def run(self):
-        while not self.ending:
-            size = LARGE if self.count % 50 == 0 else SIZES[self.count % len(SIZES)]
-            body = (b"%010d" % self.count).ljust(size, b".")
-            self.sock.sendall(b"PUB %s %d\r\n%s\r\n" % (self.subject, size, body))
-            self.count += 1
-            timing.pause(PAUSE)
+def publish(client, subject, count):
+    client.pub(subject, (b"%010d" % count).ljust(LARGE if count % 50 == 0 else SIZES[count % len(SIZES)], b"."))
 
 
 class Subscriber(threading.Thread):
@@ -167,64 +109,54 @@ class Subscriber(threading.Thread):
     def __init__(self, node, flow):
         super().__init__(daemon=True)
         self.name_of = node.name
-        self.sock, self.file = connect(node, b"SUB flow%d.* 1\r\n" % flow)
+        self.client = connect(node, "flow%d.*" % flow)
         self.next, self.wrong, self.longest, self.last = {}, [], 0.0, time.monotonic()
 
     def run(self):
         with contextlib.suppress(OSError, ValueError):
-            while line := self.file.readline():
-                if not line.startswith(b"MSG "):
-                    if line == b"PING\r\n":
-                        self.sock.sendall(b"PONG\r\n")
-                    continue
-                _, subject, _, size = line.split()
-                number = int(self.file.read(int(size) + 2)[:10])
+            for subject, _, _, body in iter(self.client.message, None):
+                number = int(body[:10])
                 now = time.monotonic()
                 self.longest, self.last = max(self.longest, now - self.last), now
                 if number != self.next.get(subject, 0):
                     self.wrong.append("%s: %s %d after %d" % (
-                        self.name_of, subject.decode(), number, self.next.get(subject, 0) - 1))
+                        self.name_of, subject, number, self.next.get(subject, 0) - 1))
                 self.next[subject] = number + 1
-
-
-def memory(node):
-    with open("/proc/%d/statm" % node.pid, encoding="ascii") as file:
-        return int(file.read().split()[1]) * 4096
 
 
 # Faults of the third node, from their beginning to their end.
 
 def restart(nodes):
-    nodes.nodes[2].stop()
+    nodes[2].stop()
     timing.pause(1)
-    nodes.nodes[2].start()
+    nodes[2].start()
 
 
 def kill(nodes):
-    nodes.nodes[2].stop(signal.SIGKILL)
+    nodes[2].stop(signal.SIGKILL)
     timing.pause(1)
-    nodes.nodes[2].start()
+    nodes[2].start()
 
 
 def flood(nodes):
     """For a node that takes nothing, until the first one gives its route up."""
-    first = nodes.nodes[0]
-    before, most = memory(first), 0
-    sock, _ = connect(first)
+    first = nodes[0]
+    before, most = first.rss_bytes(), 0
+    client = connect(first)
     message = b"PUB bulk %d\r\n%s\r\n" % (BULK, b"x" * BULK)
 
     def given_up():
         return len(re.findall(r"closed: (Slow Consumer|Stale Connection).*Remote: n2", first.log()))
 
     ended = given_up()
-    with sock:
+    with client:
         for _ in range(BULK_MAX // BULK):
-            sock.sendall(message)
-            most = max(most, memory(first))
+            client.send(message)
+            most = max(most, first.rss_bytes())
             if given_up() > ended:
                 break
-    expect(timing.until(lambda: given_up() > ended), "no word of a peer that took nothing\n" + first.log())
-    expect(most - before < MEMORY_MAX, "%d MiB for a peer that took nothing" % ((most - before) >> 20))
+    assert timing.until(lambda: given_up() > ended), "no word of a peer that took nothing\n" + first.log()
+    assert most - before < MEMORY_MAX, "%d MiB for a peer that took nothing" % ((most - before) >> 20)
 
 
 @contextlib.contextmanager
@@ -238,15 +170,15 @@ def suspended(node):
 
 def suspend_long(nodes):
     """Its subscriber wants more than a route may hold."""
-    sock, _ = connect(nodes.nodes[2], b"SUB bulk 1\r\n")
-    nodes.wait_met()
-    with sock, suspended(nodes.nodes[2]):
+    client = connect(nodes[2], "bulk")
+    nodes.wait_met(accounts=[None])
+    with client, suspended(nodes[2]):
         flood(nodes)
         timing.pause(1)
 
 
 def suspend(nodes):
-    with suspended(nodes.nodes[2]):
+    with suspended(nodes[2]):
         timing.pause(2)
 
 
@@ -254,11 +186,11 @@ def cut(nodes):
     """Until both sides have given the other up."""
     for gate in nodes.gates:
         gate.open = False
-    noticed = nodes.nodes[0].wait_line(lambda line: "Stale" in line, timing.LIMIT)
+    noticed = nodes[0].wait_line(lambda line: "Stale" in line, timing.LIMIT)
     timing.pause(1)
     for gate in nodes.gates:
         gate.open = True
-    expect(noticed, "a route that was cut has not ended\n" + nodes.nodes[0].log())
+    assert noticed, "a route that was cut has not ended\n" + nodes[0].log()
 
 
 FAULTS = (("restart", restart), ("kill", kill), ("suspended", suspend), ("suspended for long", suspend_long), ("cut off", cut))
@@ -268,26 +200,24 @@ def check(nodes, fault):
     """The stable ones are always there; who is on the third node comes and goes with it."""
     flow = next(_flows)
     subscribers = [Subscriber(node, flow) for node in nodes.nodes[:2]]
-    nodes.wait_met()
-    publishers = [Publisher(node, flow) for node in nodes.nodes[:2]]
-    for client in subscribers + publishers:
-        client.start()
-    try:
+    nodes.wait_met(accounts=[None])
+    with contextlib.ExitStack() as stack:
+        publishers = {}
+        for node, subscriber in zip(nodes.nodes, subscribers):
+            subscriber.start()
+            subject = "flow%d.%s" % (flow, node.name)
+            publishers[subject] = stack.enter_context(Publisher(functools.partial(publish, nodes.enter_context(connect(node)), subject), PAUSE))
         timing.pause(0.3)
         fault(nodes)
-        nodes.wait_met()
+        nodes.wait_met(accounts=[None])
         timing.pause(0.3)
-    finally:
-        for client in publishers:
-            client.ending = True
-            client.join()
-    wanted = {client.subject: client.count for client in publishers}
+    wanted = {subject: publisher.count for subject, publisher in publishers.items()}
     timing.until(lambda: all(client.next == wanted for client in subscribers))
-    for client in subscribers + publishers:
-        client.sock.close()
+    for subscriber in subscribers:
+        subscriber.client.close()
     for client in subscribers:
-        expect(not client.wrong, "; ".join(client.wrong[:5]))
-        expect(client.next == wanted, "%s has %r of %r" % (client.name_of, client.next, wanted))
+        assert not client.wrong, "; ".join(client.wrong[:5])
+        assert client.next == wanted, "%s has %r of %r" % (client.name_of, client.next, wanted)
         if client.longest >= WAIT_MAX:
             print("LATE %s waited %.1f s for a message" % (client.name_of, client.longest))
     print("     %d messages, longest wait %.0f ms" % (
@@ -296,9 +226,17 @@ def check(nodes, fault):
 
 @pytest.fixture(scope="module", params=["rrr", pytest.param("rrn", marks=pytest.mark.live)])
 def nodes(request, options):
-    """The third one is ringbus, or nats-server."""
-    with Nodes(options.server, servers.find_oracle() if "n" in request.param else options.server) as started:
-        yield started
+    """The first two name each other. The third one, ringbus or nats-server, and they reach each other through `gates` only."""
+    third = servers.find_oracle() if "n" in request.param else options.server
+    with Cluster([options.server, options.server, third], "max_pending: 16MB") as cluster:
+        cluster.gates = [Gate(port) for port in (*cluster.ports, cluster.ports[2])]
+        to_first, to_second, from_first, from_second = doors = ["127.0.0.1:%d" % gate.port for gate in cluster.gates]
+        for node, door, routes in zip(cluster.nodes, doors, ((1, from_first), (0, from_second), (to_first, to_second))):
+            node.configure(routes=routes, block='advertise: "%s", pool_size: -1, ping_interval: "2s", ping_max: 1' % door)
+        cluster.start().wait_met(accounts=[None])
+        yield cluster
+    for gate in cluster.gates:
+        gate.end()
 
 
 @each("fault", dict(FAULTS))

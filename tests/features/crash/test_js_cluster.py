@@ -16,8 +16,7 @@ import pytest
 from harness import cluster_net
 from harness import server as servers
 from harness.checks import Skipped
-from harness.cluster_load import Wrong, expect
-from harness.js_cluster import Cluster, check, make_parts, work
+from harness.js_cluster import Rig, check, make_parts, work
 
 pytestmark = [pytest.mark.part("faults"), pytest.mark.timed]
 
@@ -28,14 +27,14 @@ def play(cluster, parts, faults):
     try:
         work(cluster, parts, chosen)
         check(cluster, parts)
-    except (Wrong, servers.ServerError) as problem:
+    except (AssertionError, servers.ServerError) as problem:
         return str(problem)
     return None
 
 
 def test_random_faults(options, evidence):
     def play_rounds():
-        cluster, done = Cluster(options, evidence, options.seed), 0
+        cluster, done = Rig(options, evidence, options.seed), 0
         faults = list(cluster.faults())
         try:
             cluster.start()
@@ -43,7 +42,7 @@ def test_random_faults(options, evidence):
             while time.monotonic() - cluster.began < options.seconds if options.seconds else done < options.rounds:
                 problem, done = play(cluster, parts, faults), done + 1
                 cluster.say("round %d: %s", done, ", ".join("%s %d (%.1f s)" % (type(part).__name__, part.done_count, part.longest) for part in parts))
-                expect(problem is None, "round %d, seed %d: %s" % (done, options.seed, problem))
+                assert problem is None, "round %d, seed %d: %s" % (done, options.seed, problem)
                 parts = [part.again() for part in parts]
             cluster.stop_all()
         finally:

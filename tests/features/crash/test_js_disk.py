@@ -23,17 +23,15 @@ import subprocess
 import tempfile
 import threading
 import time
-import traceback
-import urllib.request
 
 import pytest
 
-from harness import compare, timing
 from harness import server as servers
+from harness import timing
 from harness.checks import Skipped
 from harness.jetstream import Js
-from harness.js_disk import BODY, MB, Publisher, expect_refusal, make, until_refused, until_taken
-from harness.js_kill import Wrong, answer, expect, start
+from harness.js_disk import BODY, MB, Ledger, expect_refusal, make, until_refused, until_taken
+from harness.js_kill import answer
 
 pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
 
@@ -92,36 +90,36 @@ def fetch_and_ack(js, stream, consumer, count):
     found = set()
     for one in js.fetch(stream, consumer, {"batch": count, "expires": int(timing.LIMIT) * 10**9}, count):
         if one.reply:
-            expect(js.request(one.reply, "+ACK") is not None, "%s: an ack was not confirmed", stream)
+            assert js.request(one.reply, "+ACK") is not None, "%s: an ack was not confirmed" % (stream,)
             found.add(int(one.reply.split(".")[5]))
     return found
 
 
 def purge(js, stream, **request):
     purged = answer(js, "$JS.API.STREAM.PURGE." + stream, json.dumps(request))
-    expect(purged.get("success"), "%s: a full disk is not purged: %s", stream, purged)
+    assert purged.get("success"), "%s: a full disk is not purged: %s" % (stream, purged)
 
 
-def full(server, running, disk):
-    first, second = Publisher("full.a"), Publisher("full.b")
-    with Js(running) as js:
+def full(server, disk):
+    first, second = Ledger("full.a"), Ledger("full.b")
+    with Js(server) as js:
         make(js, "FULL")
         make(js, "QUEUE", retention="workqueue")
         answer(js, "$JS.API.CONSUMER.CREATE.QUEUE.W", json.dumps({"stream_name": "QUEUE", "config": {
             "durable_name": "W", "ack_policy": "explicit"}}))
-        jobs = Publisher("queue.a", "job")
+        jobs = Ledger("queue.a", "job")
         jobs.publish(js, 50)
         until_refused(js, first, 503, 10023)
-        expect(disk.free() < 40 * MB, "refused with %d MB free", disk.free() // MB)
+        assert disk.free() < 40 * MB, "refused with %d MB free" % (disk.free() // MB,)
         first.check(js, "FULL")
         done = fetch_and_ack(js, "QUEUE", "W", 20)
-        expect(len(done) == 20, "a full disk: %d of 20 jobs were delivered", len(done))
+        assert len(done) == 20, "a full disk: %d of 20 jobs were delivered" % (len(done),)
         deleted = sorted(first.acked)[5:10]
         for seq in deleted:
-            expect(answer(js, "$JS.API.STREAM.MSG.DELETE.FULL", json.dumps({"seq": seq})).get("success"), "%d was not deleted", seq)
+            assert answer(js, "$JS.API.STREAM.MSG.DELETE.FULL", json.dumps({"seq": seq})).get("success"), "%d was not deleted" % (seq,)
     server.stop(signal.SIGKILL)
-    start(server)
-    with Js(running) as js:
+    server.start()
+    with Js(server) as js:
         first.check(js, "FULL", deleted)
         jobs.check(js, "QUEUE", done)
         expect_refusal(first.publish(js, 50), 503, 10023)
@@ -144,10 +142,10 @@ def full(server, running, disk):
         first.check(js, "FULL")
 
 
-def sparse(_server, running, _disk):
-    with Js(running) as js:
+def sparse(server, _disk):
+    with Js(server) as js:
         make(js, "SPARSE")
-        kept, purged = Publisher("sparse.kept"), Publisher("sparse.purged")
+        kept, purged = Ledger("sparse.kept"), Ledger("sparse.purged")
         for _ in range(1000):
             if len(kept.publish(js, 30)) + len(purged.publish(js, 70)) == 100:
                 break
@@ -157,18 +155,18 @@ def sparse(_server, running, _disk):
         kept.check(js, "SPARSE")
 
 
-def shards(server, running, disk):
+def shards(server, disk):
     """Each shard has much to write when the disk's room ends."""
     names = ["S%d" % at for at in range(16)]
-    publishers = [Publisher(name.lower() + ".a") for name in names]
+    publishers = [Ledger(name.lower() + ".a") for name in names]
 
     def fill(publisher):
-        with Js(running) as own:
+        with Js(server) as own:
             for _ in range(1000):
                 if [error["err_code"] for error in publisher.publish(own, 100).values()] == [10023] * 100:
                     return
 
-    with Js(running) as js:
+    with Js(server) as js:
         for name in names:
             make(js, name)
         with Throttle(server.pid, disk.device(), 8 * SLOW_BYTES), concurrent.futures.ThreadPoolExecutor(len(names)) as threads:
@@ -192,45 +190,45 @@ def used(js):
     return document["storage"], document["memory"]
 
 
-def limits(_server, running, _disk):
+def limits(server, _disk):
     """Streams of one account together, then of all accounts, with many publishes in flight. One message may go beyond each limit."""
     one = len(BODY) + 100
-    with Js(running, user="a", **{"pass": "a"}) as a, Js(running, user="b", **{"pass": "b"}) as b:
+    with Js(server, user="a", **{"pass": "a"}) as a, Js(server, user="b") as b:
         for js, name, storage in ((a, "AF", "file"), (a, "AG", "file"), (a, "AM", "memory"), (b, "BF", "file"), (b, "BM", "memory")):
             make(js, name, storage=storage)
-        files = [Publisher("af.a"), Publisher("ag.a")]
+        files = [Ledger("af.a"), Ledger("ag.a")]
         for _ in range(8):
             for publisher in files:
                 expect_refusal(publisher.publish(a, 100), 400, 10002)
         until_refused(a, files[0], 400, 10002)
-        until_refused(a, Publisher("am.a"), 400, 10002)
-        expect(20_000_000 - one <= used(a)[0] <= 20_000_000 + one, "account A may have 20 MB of files, it has %d", used(a)[0])
-        expect(10_000_000 - one <= used(a)[1] <= 10_000_000 + one, "account A may have 10 MB of memory, it has %d", used(a)[1])
-        other, memory = Publisher("bf.a"), Publisher("bm.a")
+        until_refused(a, Ledger("am.a"), 400, 10002)
+        assert 20_000_000 - one <= used(a)[0] <= 20_000_000 + one, "account A may have 20 MB of files, it has %d" % (used(a)[0],)
+        assert 10_000_000 - one <= used(a)[1] <= 10_000_000 + one, "account A may have 10 MB of memory, it has %d" % (used(a)[1],)
+        other, memory = Ledger("bf.a"), Ledger("bm.a")
         until_refused(b, other, 503, 10023)
         until_refused(b, memory, 503, 10023)
         for at, limit in ((0, 50_000_000), (1, 30_000_000)):
             both = used(a)[at] + used(b)[at]
-            expect(limit - one <= both <= limit + one, "the server may have %d bytes, it has %d", limit, both)
-        expect(answer(b, "$JS.API.STREAM.PURGE.BF", json.dumps({"keep": 10})).get("success"), "BF is not purged")
+            assert limit - one <= both <= limit + one, "the server may have %d bytes, it has %d" % (limit, both)
+        assert answer(b, "$JS.API.STREAM.PURGE.BF", json.dumps({"keep": 10})).get("success"), "BF is not purged"
         until_taken(b, other, 10)
         for publisher, name in zip(files, ("AF", "AG")):
             publisher.check(a, name)
         memory.check(b, "BM")
 
 
-def memory_budget(server, running, _disk):
+def memory_budget(server, _disk):
     """Memory ends before the limits do: refused by name, and the server goes on."""
-    with Js(running) as js:
+    with Js(server) as js:
         make(js, "MEM", storage="memory")
         make(js, "FILE")
-        publisher = Publisher("mem.a")
+        publisher = Ledger("mem.a")
         until_refused(js, publisher, 503, 10023, 1000)
-        expect(server.rss_bytes() < 300 * MB, "%d MB are used of a budget of 200", server.rss_bytes() // MB)
+        assert server.rss_bytes() < 300 * MB, "%d MB are used of a budget of 200" % (server.rss_bytes() // MB,)
         publisher.check(js, "MEM", batch=50) # what waits for a connection is in the same budget
-        expect(answer(js, "$JS.API.STREAM.PURGE.MEM").get("success"), "MEM is not purged")
-        until_taken(js, Publisher("mem.b"), 10)
-        expect(not Publisher("file.a").publish(js, 100), "files are refused though there is room")
+        assert answer(js, "$JS.API.STREAM.PURGE.MEM").get("success"), "MEM is not purged"
+        until_taken(js, Ledger("mem.b"), 10)
+        assert not Ledger("file.a").publish(js, 100), "files are refused though there is room"
 
 
 class Throttle:
@@ -263,16 +261,11 @@ class Throttle:
             pass
 
 
-def varz(running):
-    with urllib.request.urlopen("http://127.0.0.1:%d/varz" % running.monitor_port, timeout=timing.LIMIT) as reply:
-        return json.load(reply)
-
-
-def slow(server, running, disk):
+def slow(server, disk):
     """Who publishes faster than the disk writes is held back or refused at once (429); the rest is acknowledged in time."""
-    with Js(running) as js:
+    with Js(server) as js:
         make(js, "SLOW")
-        publisher = Publisher("slow.a")
+        publisher = Ledger("slow.a")
         publisher.publish(js, 100)
         with Throttle(server.pid, disk.device(), SLOW_BYTES):
             publisher.publish(js, 2000, 2000) # it learns how fast the disk is
@@ -284,8 +277,8 @@ def slow(server, running, disk):
         expect_refusal(refused, 429, 10167)
         if publisher.slowest >= ANSWER_SECONDS:
             print("LATE an answer took %.1f s" % publisher.slowest)
-        held = varz(running)["stalled_clients"]
-        expect(held, "%d messages in %d s, and their publisher was never held back", len(publisher.acked), seconds)
+        held = server.page("/varz")["stalled_clients"]
+        assert held, "%d messages in %d s, and their publisher was never held back" % (len(publisher.acked), seconds)
         print("     slow: %d acknowledged, %d refused in %d s, held back %d times, the slowest answer took %.1f s" %
               (len(publisher.acked), len(refused), seconds, held, publisher.slowest))
         until_taken(js, publisher)
@@ -320,11 +313,11 @@ class Ballast(threading.Thread):
         os.remove(self.path)
 
 
-def taken(_server, running, disk):
+def taken(server, disk):
     """The disk fills up by others while publishes are in flight."""
-    with Js(running) as js:
+    with Js(server) as js:
         make(js, "TAKEN")
-        publisher = Publisher("taken.a")
+        publisher = Ledger("taken.a")
         for _ in range(3):
             publisher.publish(js, 200)
             with Ballast(disk):
@@ -333,23 +326,23 @@ def taken(_server, running, disk):
                     expect_refusal(refused, 503, 10023)
                     if len(refused) == 100:
                         break
-                expect(len(refused) == 100, "nothing is refused")
+                assert len(refused) == 100, "nothing is refused"
             publisher.finish(js, timing.LIMIT)
             until_taken(js, publisher)
         publisher.check(js, "TAKEN")
 
 
-def cloned(server, running, disk):
+def cloned(server, disk):
     """The store is a copy that shares its blocks with the first one, so files that were written full of zeroes need room as well."""
-    with Js(running) as js:
+    with Js(server) as js:
         make(js, "OLD")
-        Publisher("old.a").publish(js, 100)
+        Ledger("old.a").publish(js, 100)
     server.stop()
     store = os.path.join(disk.path, "store")
     os.rename(store, store + ".first")
     run("cp", "-a", "--reflink=always", store + ".first", store)
-    start(server)
-    taken(server, running, disk)
+    server.start()
+    taken(server, disk)
 
 
 KINDS = {"ext2": "ext2", "btrfs": "btrfs", "xfs": "xfs", "taken-btrfs": "btrfs", "taken-xfs": "xfs", "cloned": "xfs"}
@@ -378,12 +371,12 @@ def test_disk(options, name):
         with Disk(directory, size, KINDS.get(name, "ext4")) as disk:
             config = "server_name: one\njetstream { store_dir: \"%s/store\", %s }\n%s\n" % (disk.path, jetstream, more)
             server = servers.Server(options.server, config=config)
-            running = compare.Running(server, servers.is_ringbus(options.server), directory, None)
             try:
                 server.start()
-                play_part(server, running, disk)
-            except Wrong as wrong:
-                raise Wrong("\n".join([str(wrong), *traceback.format_tb(wrong.__traceback__), disk.usage(), *server.lines[-30:]])) from wrong
+                play_part(server, disk)
+            except AssertionError as wrong:
+                wrong.add_note("\n".join([disk.usage(), *server.lines[-30:]]))
+                raise
             finally:
                 server.stop()
 

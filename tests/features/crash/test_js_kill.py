@@ -22,10 +22,10 @@ import threading
 
 import pytest
 
-from harness import compare, jetstream, timing
+from harness import jetstream, timing
 from harness import server as servers
 from harness.jetstream import Js, Message
-from harness.js_kill import Gone, Wrong, answer, expect, read_all, start
+from harness.js_kill import Gone, answer, read_all
 
 pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
 
@@ -44,9 +44,9 @@ class Part(threading.Thread):
         self.random, self.js, self.problem, self.done_count = random.Random(seed), None, None, 0
         self.model = self
 
-    def begin(self, running):
+    def begin(self, server):
         """The stream is made when it is not there."""
-        with Js(running) as js:
+        with Js(server) as js:
             answer(js, "$JS.API.STREAM.CREATE." + self.stream, json.dumps({
                 "name": self.stream, "subjects": [self.stream.lower() + ".>"], "allow_direct": True, **self.config}))
             self.prepare(js)
@@ -54,8 +54,8 @@ class Part(threading.Thread):
     def prepare(self, js):
         pass
 
-    def connect(self, running):
-        self.js = Js(running)
+    def connect(self, server):
+        self.js = Js(server)
 
     def run(self):
         try:
@@ -63,13 +63,13 @@ class Part(threading.Thread):
                 self.work(self.js)
         except (Gone, OSError):
             pass
-        except Wrong as wrong:
+        except AssertionError as wrong:
             self.problem = "%s while working: %s" % (self.stream, wrong)
         except Exception as error:  # pylint: disable=broad-except # a cut answer may be anything
             if self.js.client.error is None:
                 self.problem = "%s while working: %r" % (self.stream, error)
         finally:
-            self.js.client.sock.close()
+            self.js.client.close()
 
     def work(self, js):
         raise NotImplementedError
@@ -102,8 +102,8 @@ class Log(Part):
         answer(js, "$JS.API.CONSUMER.CREATE.LOG.C", json.dumps({"stream_name": "LOG", "config": {
             "durable_name": "C", "ack_policy": "explicit", "ack_wait": 2 * S, "max_ack_pending": 5000}}))
 
-    def connect(self, running):
-        super().connect(running)
+    def connect(self, server):
+        super().connect(server)
         self.pulled = None
 
     def work(self, js):
@@ -121,7 +121,7 @@ class Log(Part):
         if one.subject in self.flight:
             number, _ = self.flight[one.subject]
             document = json.loads(one.body)
-            expect("error" not in document, "publish %d: %s", number, document)
+            assert "error" not in document, "publish %d: %s" % (number, document)
             del self.flight[one.subject]
             self.acked[document["seq"]] = number
             self.recent = self.recent[-500:] + [(number, document["seq"])]
@@ -130,7 +130,7 @@ class Log(Part):
             self.confirmed.add(self.acks.pop(one.subject))
         elif one.sid == self.pulled and one.reply:
             seq = int(one.reply.split(".")[5])
-            expect(seq not in self.confirmed, "log: %d was delivered again, its ack was confirmed", seq)
+            assert seq not in self.confirmed, "log: %d was delivered again, its ack was confirmed" % (seq,)
             inbox = js.inbox()
             self.acks[inbox] = seq
             js.publish(one.reply, "+ACK", None, inbox)
@@ -146,22 +146,20 @@ class Log(Part):
         bodies = {}
         for seq, (subject, headers, body) in there.items():
             number = int(body.split()[1])
-            expect(number not in bodies, "log: body %d is at %d and at %d", number, bodies.get(number, 0), seq)
+            assert number not in bodies, "log: body %d is at %d and at %d" % (number, bodies.get(number, 0), seq)
             bodies[number] = seq
-            expect(body == body_of(number), "log: the body at %d is damaged: %r", seq, body[:40])
-            expect(headers.get("Nats-Msg-Id") == "id-%d" % number and subject == "log.%d" % (number % 17), "log: %d is %s %s", seq,
-                   subject, headers)
-            expect(self.acked.get(seq) == number or number in unsure, "log: nobody published %r at %d", body[:40], seq)
+            assert body == body_of(number), "log: the body at %d is damaged: %r" % (seq, body[:40])
+            assert headers.get("Nats-Msg-Id") == "id-%d" % number and subject == "log.%d" % (number % 17), "log: %d is %s %s" % (seq, subject, headers)
+            assert self.acked.get(seq) == number or number in unsure, "log: nobody published %r at %d" % (body[:40], seq)
         for seq, number in self.acked.items():
-            expect(seq < state["first_seq"] or bodies.get(number) == seq, "log: %d (acknowledged at %d) is missing; %s", number, seq, state)
-        expect(list(there) == sorted(there) and state["messages"] == len(there), "log: %d messages, state %s", len(there), state)
+            assert seq < state["first_seq"] or bodies.get(number) == seq, "log: %d (acknowledged at %d) is missing; %s" % (number, seq, state)
+        assert list(there) == sorted(there) and state["messages"] == len(there), "log: %d messages, state %s" % (len(there), state)
         for number, seq in self.random.sample(self.recent, min(20, len(self.recent))) + self.recent[-5:]:
             document = answer(js, "log.%d" % (number % 17), body_of(number), {"Nats-Msg-Id": "id-%d" % number})
-            expect(document.get("duplicate") and document["seq"] == seq, "log: id %d is not remembered: %s", number, document)
+            assert document.get("duplicate") and document["seq"] == seq, "log: id %d is not remembered: %s" % (number, document)
         for number, subject in self.flight.values(): # once more: there already, or now
             document = answer(js, subject, body_of(number), {"Nats-Msg-Id": "id-%d" % number})
-            expect(document.get("duplicate", False) == (number in bodies), "log: id %d was %sthere: %s", number,
-                   "" if number in bodies else "not ", document)
+            assert document.get("duplicate", False) == (number in bodies), "log: id %d was %sthere: %s" % (number, "" if number in bodies else "not ", document)
             self.acked[document["seq"]] = number
         self.flight = {}
         self.acked = {seq: number for seq, number in self.acked.items() if seq >= state["first_seq"]}
@@ -189,7 +187,7 @@ class Queue(Part):
             if not one.reply:
                 continue
             job = int(one.body.split()[1])
-            expect(job not in self.done, "queue: job %d was delivered again, its ack was confirmed", job)
+            assert job not in self.done, "queue: job %d was delivered again, its ack was confirmed" % (job,)
             if self.random.random() < 0.2:
                 continue # redelivered later
             self.maybe_done.add(job)
@@ -203,15 +201,15 @@ class Queue(Part):
     def check(self, js):
         there = {int(body.split()[1]): seq for seq, (_, _, body) in read_all(js, "QUEUE").items()}
         for job in self.done:
-            expect(job not in there, "queue: job %d is there again, its ack was confirmed", job)
+            assert job not in there, "queue: job %d is there again, its ack was confirmed" % (job,)
         for job, seq in self.waiting.items():
-            expect(there.get(job) == seq or job in self.maybe_done, "queue: job %d (acknowledged at %d) is missing", job, seq)
+            assert there.get(job) == seq or job in self.maybe_done, "queue: job %d (acknowledged at %d) is missing" % (job, seq)
         for job in there:
-            expect(job in self.waiting or job in self.maybe_in or job in self.maybe_done, "queue: nobody published job %d", job)
+            assert job in self.waiting or job in self.maybe_in or job in self.maybe_done, "queue: nobody published job %d" % (job,)
         self.done |= {job for job in self.maybe_done if job not in there}
         self.waiting, self.maybe_in, self.maybe_done = there, set(), set()
         state = answer(js, "$JS.API.STREAM.INFO.QUEUE")["state"]
-        expect(state["messages"] == len(there), "queue: %d messages, state %s", len(there), state)
+        assert state["messages"] == len(there), "queue: %d messages, state %s" % (len(there), state)
 
 
 class Serial(Part):
@@ -229,7 +227,7 @@ class Serial(Part):
                 if there.get(seq) != self.rows.get(seq):
                     lines.append("  %d: is %s, was %s, would be %s" % (seq, there.get(seq), self.rows.get(seq),
                                                                       (self.after or {}).get(seq)))
-            raise Wrong("\n".join(lines[:12]))
+            raise AssertionError("\n".join(lines[:12]))
         self.rows, self.after = there, None
 
     def settle(self, rows):
@@ -260,17 +258,17 @@ class Del(Serial):
             rows[self.last + 1] = (subject, body)
             self.after = rows
             self.last = answer(js, subject, body)["seq"]
-            expect(self.last in rows, "del: acknowledged as %d, not the next one", self.last)
+            assert self.last in rows, "del: acknowledged as %d, not the next one" % (self.last,)
         elif choice < 0.97:
             seq = self.random.choice(list(self.rows))
             self.after = {key: row for key, row in self.rows.items() if key != seq}
-            expect(answer(js, "$JS.API.STREAM.MSG.DELETE.DEL", json.dumps({"seq": seq, "no_erase": self.random.random() < 0.5}))
-                   .get("success"), "del: %d was not deleted", seq)
+            assert (answer(js, "$JS.API.STREAM.MSG.DELETE.DEL", json.dumps({"seq": seq, "no_erase": self.random.random() < 0.5}))
+                    .get("success")), "del: %d was not deleted" % (seq,)
         else:
             subject = self.random.choice(list(self.rows.values()))[0]
             self.after = {key: row for key, row in self.rows.items() if row[0] != subject}
             purged = answer(js, "$JS.API.STREAM.PURGE.DEL", json.dumps({"filter": subject}))["purged"]
-            expect(purged == len(self.rows) - len(self.after), "del: %d were purged, not %d", purged, len(self.rows) - len(self.after))
+            assert purged == len(self.rows) - len(self.after), "del: %d were purged, not %d" % (purged, len(self.rows) - len(self.after))
         self.settle(self.after)
 
 
@@ -297,7 +295,7 @@ class Kv(Serial):
         rows[last + 1] = (key, value)
         self.after = rows
         document = answer(js, key, value, headers)
-        expect(document.get("seq") == last + 1, "kv: put %d: %s", self.next, document)
+        assert document.get("seq") == last + 1, "kv: put %d: %s" % (self.next, document)
         self.settle(rows)
 
     def last_seq(self, js):
@@ -328,7 +326,7 @@ class Batch(Serial):
             if number == 3:
                 headers["Nats-Batch-Commit"] = "1"
             document = answer(js, "batch.%d" % number, "part %d of %d" % (number, self.next), headers)
-        expect(document.get("seq") == self.last + 3 and document.get("count") == 3, "batch %d: %s", self.next, document)
+        assert document.get("seq") == self.last + 3 and document.get("count") == 3, "batch %d: %s" % (self.next, document)
         self.last += 3
         self.settle(rows)
 
@@ -354,24 +352,24 @@ class Chunks(Part):
             one = js.take(lambda one: isinstance(one, Message) and one.subject == inbox)
             if one is None:
                 raise Gone
-            expect(json.loads(one.body).get("seq") == self.last + 1, "chunks: %d was answered %s", self.last + 1, one.body)
+            assert json.loads(one.body).get("seq") == self.last + 1, "chunks: %d was answered %s" % (self.last + 1, one.body)
             self.last += 1
             self.done_count += 1
 
     def check(self, js):
         there = read_all(js, "CHUNKS", 50)
         last = max(there, default=0)
-        expect(self.last <= last <= self.sent, "chunks: the last one is %d; %d was acknowledged, %d published", last, self.last, self.sent)
-        expect(list(there) == list(range(max(1, last - 199), last + 1)), "chunks: some are missing: %s", list(there))
+        assert self.last <= last <= self.sent, "chunks: the last one is %d; %d was acknowledged, %d published" % (last, self.last, self.sent)
+        assert list(there) == list(range(max(1, last - 199), last + 1)), "chunks: some are missing: %s" % (list(there),)
         for seq, (_, _, body) in there.items():
-            expect(body == self.chunk(seq), "chunks: the body at %d is damaged: %r", seq, body[:40])
+            assert body == self.chunk(seq), "chunks: the body at %d is damaged: %r" % (seq, body[:40])
         self.last = self.sent = last
 
 
-def play(server, running, parts, chance):
+def play(server, parts, chance):
     """One round: work, kill, restart, check. The parts for the next one."""
     for part in parts:
-        part.connect(running)
+        part.connect(server)
     for part in parts:
         part.start()
     timing.pause(chance.uniform(0.15, 1.5))
@@ -379,17 +377,16 @@ def play(server, running, parts, chance):
     for part in parts:
         part.join(timing.LIMIT)
     if chance.random() < 0.2:
-        server.lines, server.host, server.port = [], None, None
         server.spawn()
         timing.pause(chance.uniform(0.0, 0.15))
         server.stop(signal.SIGKILL)
-    start(server)
+    server.start()
     problems = [part.problem for part in parts if part.problem]
-    with Js(running) as js:
+    with Js(server) as js:
         for part in parts:
             try:
                 part.check(js)
-            except Wrong as wrong:
+            except AssertionError as wrong:
                 problems.append(str(wrong))
             except Gone:
                 problems.append("%s: the server does not answer after the restart" % part.stream)
@@ -400,10 +397,9 @@ def test_kills(binary, options, evidence):
     chance = random.Random(options.seed)
     parts = [kind(chance.randrange(1 << 32)) for kind in (Log, Queue, Del, Kv, Batch, Chunks)]
     with servers.Server(binary, config=jetstream.CONFIG.replace("STORE", evidence) % (options.jetstream, "")) as server:
-        running = compare.Running(server, servers.is_ringbus(binary), evidence, None)
         for part in parts:
-            part.begin(running)
+            part.begin(server)
         for number in range(1, options.rounds + 1):
-            problems = play(server, running, parts, chance)
-            expect(not problems, "round %d, seed %d: %s" % (number, options.seed, "\n".join(problems)))
+            problems = play(server, parts, chance)
+            assert not problems, "round %d, seed %d: %s" % (number, options.seed, "\n".join(problems))
             parts = [part.again() for part in parts]

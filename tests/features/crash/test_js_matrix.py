@@ -20,8 +20,9 @@ import pytest
 
 from harness import cluster_load as load
 from harness import cluster_net, js_cluster, timing
-from harness.cluster_load import S, expect
+from harness.cluster_load import S
 from harness.cluster_scene import STREAM, Scene, document, flip_bit, wait
+from harness.server import Server
 
 pytestmark = [pytest.mark.timed, pytest.mark.paired]
 
@@ -46,7 +47,7 @@ def refuses(scene, node, why):
     with scene.client(node) as js:
         while time.monotonic() < limit:
             answer = scene.offer(js, 0.5)
-            expect(not answer.get("seq"), "%s acknowledges a message %s: %s", node.name, why, answer)
+            assert not answer.get("seq"), "%s acknowledges a message %s: %s" % (node.name, why, answer)
             timing.pause(0.05)
 
 
@@ -79,7 +80,7 @@ def power(scene):
     scene.consumer("C")
     with scene.client() as js:
         acked = take(js, "C", 60, lambda seq: True, patience=timing.LIMIT)
-    expect(acked, "the consumer delivers nothing")
+    assert acked, "the consumer delivers nothing"
     scene.put(500)
     for node in scene.nodes:
         node.break_disk()
@@ -89,7 +90,7 @@ def power(scene):
     scene.restart(*scene.nodes)
     scene.verify()
     floor = scene.call("CONSUMER.INFO.%s.C" % STREAM, {})["ack_floor"]["stream_seq"]
-    expect(floor == max(acked), "acks up to %d were confirmed, the consumer knows of %d", max(acked), floor)
+    assert floor == max(acked), "acks up to %d were confirmed, the consumer knows of %d" % (max(acked), floor)
 
 
 @check("power: one server after the other is killed under load, then all", ("kill", "kill", "all killed"))
@@ -123,12 +124,12 @@ def old_copy(scene):
     old.kill()
     scene.restore(old, backup)
     scene.restart(old)
-    scene.said(old, WENT_BACK)
+    old.wait_log(WENT_BACK)
     scene.verify()
 
 
-@check("old copy: all servers were killed", cluster_net.Node.kill, short=True)
-@check("old copy: all servers were ended", cluster_net.Node.stop)
+@check("old copy: all servers were killed", Server.kill, short=True)
+@check("old copy: all servers were ended", Server.stop)
 def old_copy_alone(scene, end):
     """`old` and `behind` are a majority, and neither has the last messages."""
     leader, old, behind = scene.begin()
@@ -136,7 +137,7 @@ def old_copy_alone(scene, end):
     backup = scene.copy(old)
     scene.restart(old)
     scene.wait_whole()
-    limit = time.monotonic() + (2.5 if end is cluster_net.Node.kill else 0.5) # what is known of others is written once a second
+    limit = time.monotonic() + (2.5 if end is Server.kill else 0.5) # what is known of others is written once a second
     while time.monotonic() < limit:
         scene.put(5)
     end(behind)
@@ -147,7 +148,7 @@ def old_copy_alone(scene, end):
     scene.restore(old, backup)
     scene.restart(old, behind)
     refuses(scene, behind, "although the only server that has the last ones is away")
-    scene.said(old, WENT_BACK)
+    old.wait_log(WENT_BACK)
     scene.restart(leader)
     scene.verify()
 
@@ -163,8 +164,8 @@ def clone(scene):
     cloned.kill()
     scene.restore(cloned, behind.data)
     cloned.spawn()
-    expect(cloned.wait_exit() == 1, "%s starts with the store of %s", cloned.name, behind.name)
-    scene.said(cloned, 'the store belongs to the server "%s", but server_name is "%s"' % (behind.name, cloned.name))
+    assert cloned.wait_exit() == 1, "%s starts with the store of %s" % (cloned.name, behind.name)
+    cloned.wait_log('the store belongs to the server "%s", but server_name is "%s"' % (behind.name, cloned.name))
     cloned.kill()
     cloned.wipe()
     scene.restart(cloned, behind)
@@ -189,7 +190,7 @@ def told_to_retry(scene):
                 timing.pause(0.0002)
             for number, inbox in sent:
                 answer = scene.hear(js, number, inbox, SILENCE)
-                expect("error" not in answer, "a publish is refused while the lead moves: %s", answer)
+                assert "error" not in answer, "a publish is refused while the lead moves: %s" % (answer,)
     scene.verify()
 
 
@@ -211,7 +212,7 @@ def answers_during(scene, via, subject, body, event):
         answers = {inbox: [] for inbox in inboxes}
         while one := js.take(lambda one: isinstance(one, load.Message), 0.2 if all(answers.values()) else LOST):
             answers[one.subject].append(one)
-    expect(all(answers.values()), "requests to %s through %s get: %s", subject, via.name, runs_of(answers.values()))
+    assert all(answers.values()), "requests to %s through %s get: %s" % (subject, via.name, runs_of(answers.values()))
     return list(answers.values())
 
 
@@ -229,10 +230,10 @@ def beside_subscribers(scene):
             move = functools.partial(admin.publish, "$JS.API.STREAM.LEADER.STEPDOWN." + STREAM, order, None, admin.inbox())
             answers = answers_during(scene, nodes[via], "log.0", "", move)
         twice += [runs_of(answers)] if any(len(found) > 1 for found in answers) else []
-        expect(len(twice) <= 1, "publishes have two answers: %s", twice)
+        assert len(twice) <= 1, "publishes have two answers: %s" % (twice,)
         stored += sum("seq" in document(one) for found in answers for one in found)
         last = scene.call("STREAM.INFO." + STREAM, {})["state"]["last_seq"]
-        expect(last == stored, "%d publishes were acknowledged, and %d are stored", stored, last)
+        assert last == stored, "%d publishes were acknowledged, and %d are stored" % (stored, last)
         nodes = scene.by_role()
 
 
@@ -241,7 +242,7 @@ def stop_answers(scene):
     scene.begin(allow_direct=True)
     scene.consumer("C")
     with scene.client() as js:
-        expect(take(js, "C", 1, lambda seq: True, patience=timing.LIMIT), "the consumer delivers nothing")
+        assert take(js, "C", 1, lambda seq: True, patience=timing.LIMIT), "the consumer delivers nothing"
     for subject, body in (("log.0", ""), ("$JS.API.DIRECT.GET." + STREAM, '{"seq":1}'), ("$JS.ACK.%s.C.1.1.1.1.0" % STREAM, "+ACK"),
                           ("$JS.API.STREAM.INFO." + STREAM, ""), ("$JS.API.STREAM.NAMES", "")):
         leader = next(node for node in scene.nodes if node.name == next(iter(scene.ask_all({}).values()))["meta_cluster"]["leader"])
@@ -265,7 +266,7 @@ def partition(scene, directions):
         number, inbox = scene.count, scene.send(js, scene.count)
         goes_on_without(scene, leader)
         answer = scene.hear(js, number, inbox, 0.1)
-        expect(not answer.get("seq"), "a leader without a majority acknowledges a message: %s", answer)
+        assert not answer.get("seq"), "a leader without a majority acknowledges a message: %s" % (answer,)
         scene.net.heal()
         scene.verify()
         if scene.hear(js, number, inbox, 0.1).get("seq"):
@@ -290,7 +291,7 @@ def clock(scene, first, then):
     scene.put(10)
     scene.lead(STREAM, wrong)
     wrong.set_clock(then)
-    scene.said(wrong, "this server's clock is")
+    wrong.wait_log("this server's clock is")
     scene.put(10)
     scene.nodes[2].kill()
     scene.ask_only(wrong)
@@ -298,10 +299,10 @@ def clock(scene, first, then):
         began = time.monotonic()
         seq = wait(lambda: document(js.request("log.brief", "brief", {"Nats-TTL": "2s"}, LOST)).get("seq"), "a message with a TTL is refused")
         age = seconds_old(scene.call("STREAM.INFO." + STREAM, {})["state"]["last_ts"])
-        expect(-5 < age < 60, "a message that was just stored is %d s old", age)
+        assert -5 < age < 60, "a message that was just stored is %d s old" % (age,)
         wait(lambda: document(js.request("$JS.API.STREAM.MSG.GET." + STREAM, json.dumps({"seq": seq}), None, LOST))
              .get("error", {}).get("err_code") == load.NOT_FOUND, "a message outlives its TTL")
-        expect(time.monotonic() - began > 1, "a message with a TTL of 2 s is gone after %.1f s", time.monotonic() - began)
+        assert time.monotonic() - began > 1, "a message with a TTL of 2 s is gone after %.1f s" % (time.monotonic() - began,)
     scene.restart(scene.nodes[2])
     scene.verify()
 
@@ -316,7 +317,7 @@ def many_streams(scene):
         leaders[name] = call("STREAM.CREATE." + name, {"name": name, "num_replicas": 3})["cluster"]["leader"]
     timing.pause(SILENCE)
     moved = [name for name, leader in leaders.items() if call("STREAM.INFO." + name, {})["cluster"].get("leader") != leader]
-    expect(not moved, "%d of %d streams have another leader, although nothing failed", len(moved), len(leaders))
+    assert not moved, "%d of %d streams have another leader, although nothing failed" % (len(moved), len(leaders))
     away = scene.nodes[1]
     away.stop()
     with scene.client(scene.nodes[0]) as js:
@@ -361,7 +362,7 @@ def damage(scene, first, second):
         scene.put(20)
         scene.wait_equal()
         for node in scene.nodes:
-            expect(node.stop() == 0, "%s does not end well", node.name)
+            assert node.stop() == 0, "%s does not end well" % (node.name,)
         scene.restart(*scene.nodes)
     scene.wait_whole()
     hurt = [(node, harm) for node, harm in ((leader, first), (one, second)) if harm]
@@ -372,7 +373,7 @@ def damage(scene, first, second):
     scene.restart(*scene.nodes)
     scene.verify()
     for node, _ in hurt:
-        scene.said(node, "damage")
+        node.wait_log("damage")
     whole.kill()
     scene.ask_only(leader, one)
     for node in (leader, one):
@@ -389,7 +390,7 @@ def damaged_logs(scene):
         node.kill()
         scene.flip(glob.glob(node.data + "/**/*.wal", recursive=True), seq)
         scene.restart(node)
-        scene.said(node, "damage")
+        node.wait_log("damage")
         scene.verify()
     for node in scene.nodes:
         node.kill()
@@ -430,9 +431,9 @@ def stuck_disk(scene):
     leader, _, _ = scene.begin()
     leader.freeze(True)
     goes_on_without(scene, leader)
-    scene.said(leader, "has not ended a write")
+    leader.wait_log("has not ended a write")
     leader.freeze(False)
-    scene.said(leader, "takes writes again")
+    leader.wait_log("takes writes again")
     scene.verify()
 
 
@@ -441,9 +442,9 @@ def failing_disk(scene):
     leader, _, _ = scene.begin()
     leader.refuse_writes(True)
     goes_on_without(scene, leader)
-    scene.said(leader, "the log cannot be written")
+    leader.wait_log("the log cannot be written")
     leader.refuse_writes(False)
-    scene.said(leader, "takes writes again")
+    leader.wait_log("takes writes again")
     scene.verify()
     for node in scene.nodes:
         node.kill()
@@ -457,7 +458,7 @@ def failed_file_system(scene):
     leader, _, _ = scene.begin()
     leader.break_disk()
     goes_on_without(scene, leader)
-    scene.said(leader, "the log cannot be written")
+    leader.wait_log("the log cannot be written")
     scene.ask_only(leader)
     scene.put(10)
     scene.has_all("through the server without a disk")
@@ -477,13 +478,13 @@ def full_majority(scene, which):
     with scene.client() as js:
         wait(lambda: "error" in scene.offer(js, 2), "small messages are not refused")
         for seq in (1, 100):
-            expect(scene.call("STREAM.MSG.GET." + STREAM, {"seq": seq})["message"]["seq"] == seq, "message %d cannot be read", seq)
+            assert scene.call("STREAM.MSG.GET." + STREAM, {"seq": seq})["message"]["seq"] == seq, "message %d cannot be read" % (seq,)
         wait(lambda: take(js, "C", 10, lambda seq: True), "no delivery is made and its ack confirmed")
     scene.call("STREAM.MSG.DELETE." + STREAM, {"seq": 50, "no_erase": True})
     del scene.acked[50]
     forget_large(scene)
     state = scene.call("STREAM.INFO." + STREAM, {"subjects_filter": "log.large"})["state"]
-    expect(not state.get("subjects") and state["num_deleted"] > 0, "a delete and a purge were confirmed: %s", state)
+    assert not state.get("subjects") and state["num_deleted"] > 0, "a delete and a purge were confirmed: %s" % (state,)
     for node in full:
         node.drain()
     scene.put(10)
@@ -525,13 +526,13 @@ def lost_majority(scene):
     refuses(scene, kept, "after a majority has lost its disks")
     with scene.client(lost[0]) as js:
         answer = js.raw("STREAM.CREATE." + STREAM, {"name": STREAM, "subjects": ["log.>"], "num_replicas": 3}, seconds=1)
-        expect(not isinstance(answer, dict) or "config" not in answer, "the stream is made anew: %s", answer)
-    scene.said(kept, "a majority has lost its votes")
-    expect(kept.stop() == 0, "%s does not end well", kept.name)
-    expect(segments == {path: os.path.getsize(path) for path in scene.files(kept, "*.seg")}, "files of the last replica have changed")
+        assert not isinstance(answer, dict) or "config" not in answer, "the stream is made anew: %s" % (answer,)
+    kept.wait_log("a majority has lost its votes")
+    assert kept.stop() == 0, "%s does not end well" % (kept.name,)
+    assert segments == {path: os.path.getsize(path) for path in scene.files(kept, "*.seg")}, "files of the last replica have changed"
     scene.restart(kept)
     state = wait(lambda: scene.states().get(STREAM, {}).get(kept.name), "the last replica is gone")
-    expect(state["messages"] == len(scene.acked), "the last replica has %d of %d messages", state["messages"], len(scene.acked))
+    assert state["messages"] == len(scene.acked), "the last replica has %d of %d messages" % (state["messages"], len(scene.acked))
 
 
 # ---- consumers and reads
@@ -592,11 +593,11 @@ def consumer(scene, fault):
     wait(is_done, "the consumer does not come to an end")
     times = {seq: [count for count, other in got if other == seq] for seq in scene.acked}
     for seq, counts in times.items():
-        expect(counts, "message %d was never delivered", seq)
-        expect(max(counts) <= 3 and len(set(counts)) == len(counts), "max_deliver is 3, and message %d came as delivery %s", seq, counts)
-    expect(len(confirmed) > 100 and any(len(counts) == 3 for counts in times.values()), "too few acks, or no redeliveries")
+        assert counts, "message %d was never delivered" % (seq,)
+        assert max(counts) <= 3 and len(set(counts)) == len(counts), "max_deliver is 3, and message %d came as delivery %s" % (seq, counts)
+    assert len(confirmed) > 100 and any(len(counts) == 3 for counts in times.values()), "too few acks, or no redeliveries"
     late = [seq for at, (_, seq) in enumerate(got) if at >= confirmed.get(seq, len(got))]
-    expect(not late, "messages were delivered after their ack was confirmed: %s", late)
+    assert not late, "messages were delivered after their ack was confirmed: %s" % (late,)
 
 
 @check("consumer: without acks it keeps its place when its leader steps down")
@@ -608,7 +609,7 @@ def keeps_place(scene):
         take(js, "C", 10, lambda seq: False, got, timing.LIMIT)
         scene.lead(STREAM, one)
         wait(lambda: take(js, "C", 10, lambda seq: False, got) or len(got) > 10, "the new leader delivers nothing")
-    expect([seq for _, seq in got] == list(range(1, len(got) + 1)), "deliveries: %s", got)
+    assert [seq for _, seq in got] == list(range(1, len(got) + 1)), "deliveries: %s" % (got,)
 
 
 @check("pause: a leader that was suspended gives no old reads and deliveries", short=True)
@@ -630,11 +631,11 @@ def suspended(scene):
         js.publish("$JS.API.STREAM.MSG.GET." + STREAM, json.dumps({"seq": last}), None, get)
         leader.suspend(False)
         answer = document(js.take(load.is_answer(get), SILENCE))
-        expect(answer.get("error", {}).get("err_code") != load.NOT_FOUND, "an acknowledged message is not found")
+        assert answer.get("error", {}).get("err_code") != load.NOT_FOUND, "an acknowledged message is not found"
         answer = document(js.take(load.is_answer(info), 0.5))
-        expect(not answer.get("cluster", {}).get("leader") or answer["state"]["last_seq"] >= last, "a leader tells an old state: %s", answer)
+        assert not answer.get("cluster", {}).get("leader") or answer["state"]["last_seq"] >= last, "a leader tells an old state: %s" % (answer,)
         stale = js.take(lambda one: isinstance(one, load.Message) and one.reply.startswith("$JS.ACK."), 0.1)
-        expect(stale is None, "a message is delivered after its ack was confirmed: %s", stale and stale.reply)
+        assert stale is None, "a message is delivered after its ack was confirmed: %s" % (stale and stale.reply,)
     scene.net.heal()
     scene.verify()
 
@@ -652,10 +653,10 @@ def reads(scene):
             about = document(clients[(turn + 1) % 3].request("$JS.API.STREAM.INFO." + STREAM, "", None, 2))
             if seq and about.get("cluster", {}).get("leader"):
                 leaders.add(about["cluster"]["leader"])
-                expect(about["state"]["last_seq"] >= seq, "%d was acknowledged, the leader then has %d", seq, about["state"]["last_seq"])
+                assert about["state"]["last_seq"] >= seq, "%d was acknowledged, the leader then has %d" % (seq, about["state"]["last_seq"])
             found = document(clients[(turn + 2) % 3].request("$JS.API.STREAM.MSG.GET." + STREAM, json.dumps({"seq": seq or 1}), None, 2))
-            expect(found.get("error", {}).get("err_code") != load.NOT_FOUND, "%d was acknowledged, and is not found", seq)
-    expect(len(leaders) > 1, "the lead has not moved")
+            assert found.get("error", {}).get("err_code") != load.NOT_FOUND, "%d was acknowledged, and is not found" % (seq,)
+    assert len(leaders) > 1, "the lead has not moved"
     scene.verify()
 
 

@@ -22,12 +22,12 @@ import tempfile
 
 import pytest
 
-from harness import compare, timing
-from harness import server as servers
+from harness import timing
 from harness.checks import Skipped
 from harness.jetstream import Js
-from harness.js_disk import MB, Publisher, expect_refusal, make, until_refused, until_taken
-from harness.js_kill import Gone, Wrong, answer, expect, start
+from harness.js_disk import MB, Ledger, expect_refusal, make, until_refused, until_taken
+from harness.js_kill import Gone, answer
+from harness.server import Server
 
 pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
 
@@ -77,8 +77,8 @@ class Cgroup:
             except OSError:
                 timing.pause(0.1) # its last process is still going
 
-    def enter(self):
-        self.put("cgroup.procs", "0" if not self.old else str(os.getpid()))
+    def launcher(self):
+        return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', os.path.join(self.path, "cgroup.procs")]
 
     def peak(self):
         try:
@@ -91,31 +91,23 @@ class Cgroup:
         return int(dict(line.split() for line in text.splitlines()).get("oom_kill", 0))
 
 
-class Contained(servers.Server):
-    cgroup = None
-
-    def run(self, argv):
-        return subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                                preexec_fn=self.cgroup.enter)  # noqa: PLW1509 - this program has one thread
-
-
-def memory(_server, running, _limit):
+def memory(server, _limit):
     """In several accounts, so that all shards are full at once."""
-    clients = [Js(running, user=name, **{"pass": name}) for name in USERS]
+    clients = [Js(server, user=name) for name in USERS]
     try:
         publishers = []
         for js in clients:
             make(js, "MEM", storage="memory")
-            publishers.append(Publisher("mem.a"))
+            publishers.append(Ledger("mem.a"))
             until_refused(js, publishers[-1], 503, 10023, 1000)
         print("     %s messages of 16 kB" % [len(publisher.acked) for publisher in publishers])
         for js in clients:
-            expect(answer(js, "$JS.API.STREAM.PURGE.MEM").get("success"), "MEM is not purged")
+            assert answer(js, "$JS.API.STREAM.PURGE.MEM").get("success"), "MEM is not purged"
         for js, publisher in zip(clients, publishers):
             until_taken(js, publisher)
     finally:
         for js in clients:
-            js.client.sock.close()
+            js.client.close()
 
 
 def flood(server, lines, count):
@@ -130,44 +122,44 @@ def flood(server, lines, count):
         while b"PONG" not in got:
             piece = sock.recv(65536)
             if not piece:
-                raise Wrong("the server closed the publisher's connection: %s" % got[-200:])
+                raise AssertionError("the server closed the publisher's connection: %s" % got[-200:])
             got = (got + piece)[-100000:]
 
 
-def subjects(server, running, _limit):
+def subjects(server, _limit):
     for name, storage in (("SM", "memory"), ("SF", "file")):
-        with Js(running) as js:
+        with Js(server) as js:
             make(js, name, storage=storage)
             flood(server, lambda n, name=name: "PUB %s.%d.subject.of.its.own 5\r\nhello\r\n" % (name.lower(), n), 1_000_000)
             timing.pause(1)
             state = answer(js, "$JS.API.STREAM.INFO." + name).get("state")
-            expect(state, "%s: no information: %s", name, answer(js, "$JS.API.STREAM.INFO." + name))
+            assert state, "%s: no information: %s" % (name, answer(js, "$JS.API.STREAM.INFO." + name))
             print("     %s: %d messages, %d subjects" % (name, state["messages"], state["num_subjects"]))
-            refused = Publisher(name.lower() + ".last", "x").publish(js, 20)
+            refused = Ledger(name.lower() + ".last", "x").publish(js, 20)
             expect_refusal(refused, 503, 10023)
         if storage == "file":
             server.stop(signal.SIGKILL)
-            start(server)
-        with Js(running) as js:
+            server.start()
+        with Js(server) as js:
             now = answer(js, "$JS.API.STREAM.INFO." + name).get("state", {})
-            expect(now.get("messages", 0) >= state["messages"], "%s: %s after a restart, %s before", name, now, state)
-            expect(answer(js, "$JS.API.STREAM.PURGE." + name).get("success"), "%s is not purged", name)
-            until_taken(js, Publisher(name.lower() + ".next", "x"))
+            assert now.get("messages", 0) >= state["messages"], "%s: %s after a restart, %s before" % (name, now, state)
+            assert answer(js, "$JS.API.STREAM.PURGE." + name).get("success"), "%s is not purged" % (name,)
+            until_taken(js, Ledger(name.lower() + ".next", "x"))
 
 
-def file(_server, running, limit):
-    with Js(running) as js:
+def file(server, limit):
+    with Js(server) as js:
         make(js, "FILE", max_bytes=4 * limit)
-        publisher = Publisher("file.a")
+        publisher = Ledger("file.a")
         for _ in range(3 * limit // 16000 // 1000):
             refused = publisher.publish(js, 1000, 1000)
             expect_refusal(refused, 429, 10167)
         for batch in range(1, len(publisher.acked), 500):
-            expect(answer(js, "$JS.API.STREAM.MSG.GET.FILE", json.dumps({"seq": batch})).get("message"), "%d is gone", batch)
+            assert answer(js, "$JS.API.STREAM.MSG.GET.FILE", json.dumps({"seq": batch})).get("message"), "%d is gone" % (batch,)
         print("     %d messages of 16 kB, %d refused" % (len(publisher.acked), len(publisher.refused)))
 
 
-def connections(server, running, _limit):
+def connections(server, _limit):
     """Each subscribes and never reads: what it is sent stays in the server, until it is closed. So may be who publishes."""
     opened = []
     try:
@@ -179,7 +171,7 @@ def connections(server, running, _limit):
             except OSError:
                 break # refused
         for _ in range(10):
-            with Js(running) as js:
+            with Js(server) as js:
                 try:
                     for _ in range(100):
                         js.publish("all", "x" * 100_000)
@@ -191,8 +183,8 @@ def connections(server, running, _limit):
         for sock in opened:
             sock.close()
     timing.pause(1)
-    with Js(running) as js:
-        expect("error" not in answer(js, "$JS.API.INFO"), "no answer after the others left")
+    with Js(server) as js:
+        assert "error" not in answer(js, "$JS.API.INFO"), "no answer after the others left"
 
 
 def bytes_read(server, work):
@@ -210,39 +202,39 @@ def fetch(js, count, **config):
     for at in range(0, count, 20):
         batch = min(20, count - at)
         js.publish("$JS.API.CONSUMER.MSG.NEXT.FILE." + made["name"], str(batch), None, js.inbox())
-        expect(len(js.collect("file.a", batch)) == batch, "messages are missing")
+        assert len(js.collect("file.a", batch)) == batch, "messages are missing"
 
 
 def hog(server, mib):
     """Takes memory in the cgroup, 100 MiB a second."""
     code = "import time\nheld = []\nfor _ in range(%d):\n    held.append(b'x' * 2**20)\n    time.sleep(0.01)" % mib
-    done = subprocess.run([sys.executable, "-c", code], check=False, preexec_fn=server.cgroup.enter)
-    expect(done.returncode == 0, "another process did not get %d MiB", mib)
+    done = subprocess.run([*server.launcher, sys.executable, "-c", code], check=False)
+    assert done.returncode == 0, "another process did not get %d MiB" % (mib,)
 
 
-def cache(server, running, limit):
+def cache(server, limit):
     budget = (limit - min(48 * MB, limit // 4)) // 4 * 3
     count = budget // 2 // 16000
-    with Js(running) as js:
+    with Js(server) as js:
         make(js, "FILE")
-        expect(not Publisher("file.a").publish(js, count, 20), "FILE refused messages")
+        assert not Ledger("file.a").publish(js, count, 20), "FILE refused messages"
     server.stop()
-    start(server)
-    with Js(running) as js:
+    server.start()
+    with Js(server) as js:
         listed = bytes_read(server, lambda: fetch(js, count, headers_only=True))
         first, second = (bytes_read(server, lambda: fetch(js, count)) for _ in range(2))
-        expect(listed < MB and budget * 0.4 < first < budget * 0.55 and second < MB, "%d, %d and %d bytes were read", listed, first, second)
+        assert listed < MB and budget * 0.4 < first < budget * 0.55 and second < MB, "%d, %d and %d bytes were read" % (listed, first, second)
         make(js, "MEM", storage="memory")
-        publisher = Publisher("mem.a")
+        publisher = Ledger("mem.a")
         until_refused(js, publisher, 503, 10023, 1000)
         print("     %d MiB in memory, of a budget of %d" % (len(publisher.acked) * 16000 // MB, budget // MB))
-        expect(len(publisher.acked) * 16000 > budget * 0.4, "MEM took only %d messages", len(publisher.acked))
-        expect(answer(js, "$JS.API.STREAM.PURGE.MEM").get("success"), "MEM is not purged")
-        expect(bytes_read(server, lambda: fetch(js, count)) > MB, "the cache did not give way")
+        assert len(publisher.acked) * 16000 > budget * 0.4, "MEM took only %d messages" % (len(publisher.acked),)
+        assert answer(js, "$JS.API.STREAM.PURGE.MEM").get("success"), "MEM is not purged"
+        assert bytes_read(server, lambda: fetch(js, count)) > MB, "the cache did not give way"
         fetch(js, count)
         before = server.rss_bytes()
         hog(server, (limit - before + budget // 8) // MB - 8)
-        expect(server.rss_bytes() < before - budget // 8, "the server kept its cache")
+        assert server.rss_bytes() < before - budget // 8, "the server kept its cache"
 
 
 PARTS = {"cache": cache, "memory": memory, "subjects": subjects, "file": file, "connections": connections}
@@ -252,22 +244,21 @@ PARTS = {"cache": cache, "memory": memory, "subjects": subjects, "file": file, "
 @pytest.mark.parametrize("limit", [128, 512])
 def test_memory(options, name, limit):
     directory = tempfile.mkdtemp(prefix="js-memory-", dir=options.directory )
-    server = Contained(options.server, config="server_name: one\njetstream { store_dir: \"%s\" }\n%s\n" % (
+    server = Server(options.server, config="server_name: one\njetstream { store_dir: \"%s\" }\n%s\n" % (
         directory,  {"memory": ACCOUNTS, "cache": "shards: %d" % (limit // 64)}.get(name, "")))
     try:
         with Cgroup(limit * MB) as cgroup:
-            server.cgroup = cgroup
+            server.launcher = cgroup.launcher()
             try:
                 server.start()
-                running = compare.Running(server, servers.is_ringbus(options.server), directory, None)
                 try:
-                    PARTS[name](server, running, limit * MB)
+                    PARTS[name](server, limit * MB)
                 except (Gone, OSError) as gone:
-                    raise Wrong("the server is gone (%d killed): %r" % (cgroup.killed(), gone)) from gone
+                    raise AssertionError("the server is gone (%d killed): %r" % (cgroup.killed(), gone)) from gone
                 finally:
                     print("     %d MiB: peak %d MiB, server %s MiB" % (limit, cgroup.peak() // MB,
                                                                        server.rss_bytes() // MB if server.process.poll() is None else "-"))
-                expect(cgroup.killed() == 0 and server.process.poll() is None, "the server was killed for its memory")
+                assert cgroup.killed() == 0 and server.process.poll() is None, "the server was killed for its memory"
             finally:
                 server.stop()
                 print("\n".join(server.lines[-30:]))

@@ -7,8 +7,10 @@ import tempfile
 
 import pytest
 
-from harness import ROOT, peers
+from harness import ROOT
 from harness import server as servers
+from harness.natsclient import logged_in, sync
+from harness.ports import free_ports
 
 pytestmark = pytest.mark.part("deploy")
 
@@ -49,14 +51,14 @@ def config_of(directory, at, ports):
 
 
 def meet(nodes):
-    clients = [peers.Client(node, "") for node in nodes]
-    peers.sync(clients, 30)
+    clients = [logged_in(node, "") for node in nodes]
+    sync(clients, 30)
     for client in clients:
-        client.sock.close()
+        client.close()
 
 
 def test_cluster_of_the_manual(binary, monkeypatch):
-    ports, nodes = peers.free_ports(4), []
+    ports, nodes = free_ports(4), []
     with tempfile.TemporaryDirectory() as directory:
         make_certs(directory)
         for at, name in enumerate(NAMES):

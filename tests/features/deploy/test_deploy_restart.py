@@ -5,24 +5,27 @@ Each message that was acknowledged must be there once, and all that the old rele
 touch a cluster that is not healthy, and must stop at a server whose replicas do not become current.
 """
 
+import contextlib
+import itertools
 import os
+import pathlib
 import signal
 import subprocess
 import tarfile
-import tempfile
 import threading
 import time
 
-import pytest
-
 import check_store
 import kit
-from harness import ROOT, TESTS, natsclient, timing
-from harness import server as servers
-from harness.compare import Running
+import pytest
+
+from harness import ROOT, TESTS, timing
+from harness.clusters import Cluster
 from harness.fake_ssh import health
 from harness.jetstream import Js
+from harness.natsclient import Client
 from harness.ports import free_ports
+from harness.publisher import Publisher
 
 pytestmark = pytest.mark.part("deploy")
 
@@ -31,117 +34,71 @@ OLD_STORE = TESTS / "compat/store-51561d7-kill.tar.gz"
 LOADED = "MANY"  # the stream of that store that gets the messages
 NAMES = ("n1", "n2", "n3")
 CONFIG = """
-server_name: %s
 http: "127.0.0.1:%d"
 lame_duck_duration: "30s"
 lame_duck_grace_period: "1s"
-jetstream { store_dir: "%s" }
+jetstream { store_dir: "STORE/store-%s" }
 """
-CLUSTER = 'cluster { name: C, listen: "127.0.0.1:%d", routes: [%s] }'
 GROW_SECONDS = 120.0
 ANSWER_SECONDS = 2.0
 LOST_SECONDS = 20.0
 
 
-class Cluster:
-    """Three servers, restarted when the script says so. At first only n1 runs, without a cluster."""
-
-    def __init__(self, binary, folder):
-        self.folder, self.ended = folder, False
-        routes, monitors = free_ports(3), free_ports(3)
-        urls = ", ".join('"nats://127.0.0.1:%d"' % port for port in routes)
-        self.ports = dict(zip(NAMES, free_ports(3)))
-        self.servers, self.configs = {}, {}
-        for name, route, monitor in zip(NAMES, routes, monitors):
-            config = CONFIG % (name, monitor, os.path.join(folder, "store-" + name))
-            self.configs[name] = config + CLUSTER % (route, urls)
-            config = config if name == "n1" else self.configs[name]
-            self.servers[name] = servers.Server(binary, config=config, base_args=("-a", "127.0.0.1", "-p", str(self.ports[name])))
-            with open(os.path.join(folder, name), "w", encoding="ascii") as file:
-                file.write(str(monitor))
-        self.servers["n1"].start()
-        self.thread = threading.Thread(target=self.obey, daemon=True)
-        self.thread.start()
-
-    def restart(self, name, config):
-        one = self.servers[name]
-        one.stop(signal.SIGUSR2)  # as the unit does
-        one.lines, one.config = [], config
-        one.start()
-
-    def obey(self):
-        while not self.ended:
-            for name, one in self.servers.items():
-                order = os.path.join(self.folder, "restart-" + name)
-                if os.path.exists(order):
-                    self.restart(name, one.config)
+@pytest.fixture
+def cluster(binary):
+    """Three servers that keep their ports, and are restarted when the script says so. At first only n1 runs, without a cluster."""
+    def obey():
+        while not ended.wait(0.02):
+            for node in made.nodes:
+                if os.path.exists(order := made.store("restart-" + node.name)):
+                    restart(node)
                     os.unlink(order)
-            time.sleep(0.02)
 
-    def stop(self):
-        self.ended = True
-        self.thread.join()
-        for one in self.servers.values():
-            one.stop()
+    monitors, ended, thread = free_ports(3), threading.Event(), threading.Thread(target=obey, daemon=True)
+    with Cluster([binary] * 3, [CONFIG % pair for pair in zip(monitors, NAMES)], (None, "", ""), names=NAMES) as made:
+        for node, monitor in zip(made.nodes, monitors):
+            node.port, = free_ports(1)
+            node.args = ["-a", "127.0.0.1", "-p", str(node.port)]
+            pathlib.Path(made.folder, node.name).write_text(str(monitor), encoding="ascii")
+        with tarfile.open(OLD_STORE) as packed:
+            packed.extractall(made.folder)
+        os.rename(made.store("store"), made.store("store-n1"))
+        thread.start()
+        yield made.start("n1")
+        ended.set()
+        thread.join()
 
 
-class Publisher(threading.Thread):
-    """Publishes one message after the other, each until it is acknowledged, on any server that answers."""
+def restart(node):
+    node.stop(signal.SIGUSR2)  # as the unit does
+    node.start()
 
-    def __init__(self, ports):
-        super().__init__(daemon=True)
-        self.ports, self.ended, self.count, self.longest = ports, False, 0, 0.0
-        self.client, self.at = None, 0
 
-    def connect(self):
+def roaming(ports):
+    """A function that publishes a message until it is acknowledged, on any server that answers."""
+    turns, js = itertools.cycle(ports), None
+
+    def publish(number):
+        nonlocal js
+        began = time.monotonic()
         while True:
-            self.at += 1
-            try:
-                self.client = natsclient.Client(("127.0.0.1", self.ports[self.at % len(self.ports)]))
-                self.client.connect(headers=True, no_responders=True)
-                self.client.send(b"SUB _INBOX.p 1\r\n")
-                return
-            except (OSError, AssertionError):
-                time.sleep(0.05)
-
-    def ask(self, data, wanted):
-        """Whether the answer has what is wanted; another connection when there is none."""
-        try:
-            self.client.stream = b""
-            self.client.send(data)
-            limit = time.monotonic() + ANSWER_SECONDS
-            while wanted not in self.client.stream:
-                if time.monotonic() > limit or self.client.error or b" 503\r\n" in self.client.stream or b'"error"' in self.client.stream:
-                    raise OSError("no acknowledgement")
-                self.client.receive(0.1)
-            return True
-        except OSError:
-            self.client.sock.close()
-            time.sleep(0.05)
-            self.connect()
-            return False
-
-    def publish(self, number):
-        head = b"NATS/1.0\r\nNats-Msg-Id: %d\r\n\r\n" % number
-        return b"HPUB many.load _INBOX.p %d %d\r\n%s%d\r\n" % (len(head), len(head) + len(b"%d" % number), head, number)
-
-    def run(self):
-        while not self.ended:
-            begin = time.monotonic()
-            while not self.ask(self.publish(self.count), b'"seq":'):
-                if time.monotonic() - begin > LOST_SECONDS:
+            with contextlib.suppress(OSError):
+                js = js or Js(None, Client(("127.0.0.1", next(turns))))
+                answer = js.store("many.load", str(number), {"Nats-Msg-Id": number}, ANSWER_SECONDS)
+                if '"seq":' in answer and '"error"' not in answer:
                     return
-            self.longest = max(self.longest, time.monotonic() - begin)
-            self.count += 1
-            time.sleep(0.002)
+                js.client.close()
+            js = None
+            time.sleep(0.05)
+            assert time.monotonic() - began <= LOST_SECONDS, "a message is not acknowledged"
+    return publish
 
 
 def api(cluster, subject, body):
     """An answer of the JetStream API that is no error, within several attempts: a new cluster needs a moment."""
     limit, answer = time.monotonic() + GROW_SECONDS, None
     while time.monotonic() < limit:
-        running = next(one for one in cluster.servers.values() if one.process is not None and one.process.poll() is None)
-        with Js(Running(running, True, None, None)) as js:
+        with Js(cluster[min(cluster.running)]) as js:
             answer = js.raw(subject, body, seconds=ANSWER_SECONDS)
         if isinstance(answer, dict) and "type" in answer and "error" not in answer:
             return answer
@@ -169,9 +126,8 @@ def stored(port):
 
 def grow(cluster, publisher, streams):
     """The runbook "From one server to three"."""
-    for name in NAMES[1:]:
-        cluster.servers[name].start()
-    cluster.restart("n1", cluster.configs["n1"])
+    cluster.start(*NAMES[1:])
+    restart(cluster["n1"].configure(block=""))
     for name in streams:
         api(cluster, "STREAM.UPDATE." + name, {**api(cluster, "STREAM.INFO." + name, {})["config"], "num_replicas": 3})
     limit, before = time.monotonic() + GROW_SECONDS, publisher.count
@@ -198,7 +154,7 @@ def check_stored(cluster, publisher, before):
         return not any("error" in source for source in [info.get("mirror", {}), *info.get("sources", [])])
 
     assert timing.until(lambda: all(map(has_origins, before))), "a mirror or source does not find its origin"
-    after = stored(cluster.ports["n2"])
+    after = stored(cluster["n2"].port)
     old, new = before.pop(LOADED), after.pop(LOADED)
     assert new["state"]["messages"] == old["state"]["messages"] + publisher.count, "%d messages were there, %d were acknowledged, %d are there" % (
         old["state"]["messages"], publisher.count, new["state"]["messages"])
@@ -217,13 +173,13 @@ def check_stops(cluster):
     for name in NAMES[1:]:  # their /healthz is fine
         code, text = run_script(cluster.folder, "-t", "2", names=[name])
         assert code == 1 and "nothing was restarted" in text and "reaches 1 of 2" in text, text
-    cluster.restart("n1", cluster.configs["n1"])
-    cluster.servers["n1"].config = cluster.configs["n1"].replace("name: C,", "name: D,")
+    cluster.start("n1")
+    cluster["n1"].config = cluster["n1"].config.replace("name: C,", "name: D,")
     wait_healthy(cluster)
-    pid = cluster.servers["n2"].pid
+    pid = cluster["n2"].pid
     code, text = run_script(cluster.folder, "-t", "2")
     assert code == 1 and "stopped after n1" in text and "n1: " in text and "JetStream" in text, text
-    assert cluster.servers["n2"].pid == pid, "the next server was restarted"
+    assert cluster["n2"].pid == pid, "the next server was restarted"
 
 
 def wait_healthy(cluster):
@@ -233,27 +189,16 @@ def wait_healthy(cluster):
         time.sleep(0.1)
 
 
-def test_growth_and_restarts(binary):
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        with tarfile.open(OLD_STORE) as packed:
-            packed.extractall(folder)
-        os.rename(os.path.join(folder, "store"), os.path.join(folder, "store-n1"))
-        cluster = Cluster(binary, folder)
-        api(cluster, "STREAM.DELETE.LAZY", {})  # persist_mode async is for one replica
-        before = stored(cluster.ports["n1"])
-        publisher = Publisher(list(cluster.ports.values()))
-        publisher.connect()
-        publisher.start()
+def test_growth_and_restarts(cluster):
+    api(cluster, "STREAM.DELETE.LAZY", {})  # persist_mode async is for one replica
+    before = stored(cluster["n1"].port)
+    with Publisher(roaming([node.port for node in cluster.nodes]), 0.002) as publisher:
         grow(cluster, publisher, before)
         growing, publisher.longest = publisher.longest, 0.0
-        code, text = run_script(folder, "-t", "60")
+        code, text = run_script(cluster.folder, "-t", "60")
         assert code == 0 and "restarted: n1 n2 n3" in text, text
-        assert publisher.is_alive(), "a message was not acknowledged within %d s" % LOST_SECONDS
-        publisher.ended = True
-        publisher.join()
-        cluster.servers["n1"].stop(signal.SIGKILL)
-        check_stored(cluster, publisher, before)
-        check_stops(cluster)
-        cluster.stop()
+    cluster.kill("n1")
+    check_stored(cluster, publisher, before)
+    check_stops(cluster)
     print(" %d messages, the longest wait %.1f s on the way to a cluster, %.1f s during restarts" % (
         publisher.count, growing, publisher.longest))

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 import pytest
 
 from harness import ROOT, timing
-from harness.checks import expect
 from harness.guest import LINUX, QEMU, Shell, module_files, output_of, pack_image
 
 pytestmark = pytest.mark.part("systemd")
@@ -108,14 +107,14 @@ def test_library_starts_nothing(machine: Machine) -> None:
 def test_server_alone_starts(machine: Machine) -> None:
     machine.purge()
     machine.run("dpkg -i /ringbus.deb && systemctl is-enabled ringbus && systemctl is-active ringbus && ! ls /usr/lib/libringbus*")
-    expect(machine.store_message() == 1 and "transport uring" in machine.journal("info"), machine.journal("info"))
+    assert machine.store_message() == 1 and "transport uring" in machine.journal("info"), machine.journal("info")
 
 
 def test_restart_keeps_the_default_store(installed: Machine) -> None:
     installed.restart("jetstream {}")
     sequence = installed.store_message()
     installed.restart("jetstream {}")
-    expect(installed.store_message() == sequence + 1, "the stream was lost")
+    assert installed.store_message() == sequence + 1, "the stream was lost"
 
 
 def test_reload_fails_with_its_reason(installed: Machine) -> None:
@@ -125,7 +124,7 @@ def test_reload_fails_with_its_reason(installed: Machine) -> None:
         installed.write_config(text)
         installed.run("! systemctl reload ringbus && systemctl is-active ringbus")
         errors = installed.journal("err")
-        expect(re.search(r"\[ERR\].*" + reason, errors) and "[INF]" not in errors, errors)
+        assert re.search(r"\[ERR\].*" + reason, errors) and "[INF]" not in errors, errors
     installed.write_config("max_payload: 1000")
     installed.run("systemctl reload ringbus")
 
@@ -134,11 +133,11 @@ def test_store_elsewhere_names_its_remedy(installed: Machine) -> None:
     config = 'jetstream { store_dir: "/srv/ringbus" }'
     installed.write_config(config)
     installed.run("install -d -o ringbus /srv/ringbus && systemctl reset-failed && ! systemctl restart ringbus && systemctl stop ringbus")
-    expect("ReadWritePaths=" in installed.journal("err"), installed.journal("info"))
+    assert "ReadWritePaths=" in installed.journal("err"), installed.journal("info")
     drop_in, = re.findall(r"(?s)```ini\n(.*?)```", (ROOT / "docs/operations.md").read_text())
     installed.run(f"mkdir -p {DROP_IN} && echo '{drop_in}' >{DROP_IN}/store.conf && systemctl daemon-reload")
     installed.restart(config)
-    expect(installed.store_message() == 1, "another store")
+    assert installed.store_message() == 1, "another store"
 
 
 def test_the_named_signal_ends_a_stop(installed: Machine) -> None:
@@ -147,15 +146,15 @@ def test_the_named_signal_ends_a_stop(installed: Machine) -> None:
     command, = set(re.findall(r"systemctl kill -s \w+ ringbus", texts))
     installed.run(r"""bash -c 'exec 3<>/dev/tcp/127.0.0.1/4222; printf "CONNECT {}\r\n" >&3; grep -m 1 +OK <&3; cat <&3 >/dev/null &'""")
     installed.run("systemctl stop --no-block ringbus")
-    expect(timing.until(lambda: "lame duck" in installed.run("systemctl show -p StatusText ringbus")), "no lame duck mode")
+    assert timing.until(lambda: "lame duck" in installed.run("systemctl show -p StatusText ringbus")), "no lame duck mode"
     installed.run(command)
-    expect(timing.until(lambda: installed.attempt("systemctl is-active ringbus")[1] == "inactive\n"), "the stop goes on")
+    assert timing.until(lambda: installed.attempt("systemctl is-active ringbus")[1] == "inactive\n"), "the stop goes on"
 
 
 def test_group_reads_the_log_but_not_the_store(installed: Machine) -> None:
     installed.restart('log_file: "/var/log/ringbus/log"')
     modes = installed.run("stat -c %a /var/log/ringbus/log /var/lib/ringbus")
-    expect(modes.split() == ["640", "700"], modes)
+    assert modes.split() == ["640", "700"], modes
 
 
 def test_budget_is_that_of_the_manual(installed: Machine) -> None:
@@ -163,7 +162,7 @@ def test_budget_is_that_of_the_manual(installed: Machine) -> None:
     installed.run(f"systemctl set-property --runtime ringbus MemoryMax={limit}M")
     installed.restart("http_port: 8222")
     lines = installed.run("busybox wget -q -O - http://127.0.0.1:8222/metrics | grep ^ringbus_memory")
-    expect(str(int(budget) << 20) in lines, lines)
+    assert str(int(budget) << 20) in lines
 
 
 @pytest.mark.parametrize("library", ["/libringbus.deb", ""])
@@ -173,7 +172,7 @@ def test_upgrade_from_the_single_package(machine: Machine, library: str) -> None
     machine.restart("jetstream {}")
     machine.store_message()
     words = machine.run(f"apt-get install -y -q /ringbus.deb {library} </dev/null")
-    expect(("install the package libringbus" in words) == (not library), words)
+    assert ("install the package libringbus" in words) == (not library), words
     machine.run("ls /usr/lib/libringbus.so.0" if library else "dpkg -i /libringbus.deb")
     machine.run("systemctl reload ringbus && systemctl restart ringbus && ls /var/lib/ringbus/jetstream.~1~")
-    expect(machine.store_message() == 2, "the stream was lost")
+    assert machine.store_message() == 2, "the stream was lost"

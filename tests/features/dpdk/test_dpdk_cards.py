@@ -9,8 +9,7 @@ import pytest
 
 from harness import guest as guests
 from harness import timing
-from harness.checks import expect
-from harness.dpdk_peer import Load, carry, flow, try_peer
+from harness.dpdk_peer import Load, carry, flow, reply_to, try_peer
 from harness.guest import Guest, Ringbus, pci_name
 from harness.network import SERVER, SERVER6
 
@@ -38,7 +37,7 @@ def port(shards, dpdk, more=""):
 
 def peer(address):
     found = timing.until(lambda: try_peer(address))
-    expect(found, "no connection to " + address)
+    assert found, "no connection to " + address
     return found
 
 
@@ -56,37 +55,37 @@ def serves_clients(guest, kind, shards):
     with Ringbus(guest, 0, port(shards, BOTH)) as server, contextlib.ExitStack() as stack:
         line = re.search("Using DPDK: .*", server.log()).group(0)
         print("    ", kind, line)
-        expect("port=%s queues=%d " % (pci_name(0), queue_counts[shards - 1]) in line, line)
-        expect(("segmentation=port" in line) == segments and ("rss=port" in line) == (steers and shards > 1), line)
+        assert "port=%s queues=%d " % (pci_name(0), queue_counts[shards - 1]) in line
+        assert ("segmentation=port" in line) == segments and ("rss=port" in line) == (steers and shards > 1), line
         for address in (SERVER, SERVER6):
             before, problems = (frames_on("card0"), server.metrics()["sent_frames_total"]), []
             peers = [stack.enter_context(peer(address)) for _ in range(12)]
             carry(peers[0], peers[1], SIZES)
             found = server.metrics()
             if kind == "virtio":  # the only one that hands a frame to the tap uncut
-                expect(frames_on("card0") - before[0] < (found["sent_frames_total"] - before[1]) / 2, "the card got no long frames")
+                assert frames_on("card0") - before[0] < (found["sent_frames_total"] - before[1]) / 2, "the card got no long frames"
             if (kind, address) in STEERED:
-                expect(found["handed_frames_total"] == 0, "the card's hash is not ours: %s" % found)
+                assert found["handed_frames_total"] == 0, "the card's hash is not ours: %s" % found
             for number in range(2, len(peers), 2):
                 flow(peers[number], peers[number + 1], "flow.%s.%d" % (address, number), 200, problems)
-            expect(not problems, "; ".join(problems))
-        expect("[WRN] DPDK" not in server.log() and "[ERR]" not in server.log(), server.log())
+            assert not problems, "; ".join(problems)
+        assert "[WRN] DPDK" not in server.log() and "[ERR]" not in server.log(), server.log()
 
 
 def outlasts_its_link(guest):
     with Ringbus(guest, 0, port(2, BOTH)) as server, Load([SERVER, SERVER6]) as load:
-        expect(timing.until(lambda: "the link is up" in server.log()), server.log())
+        assert timing.until(lambda: "the link is up" in server.log()), server.log()
         guest.set_link(0, False)
-        expect(timing.until(lambda: "[WRN] DPDK: the link is down: port=" + pci_name(0) in server.log()), server.log())
+        assert timing.until(lambda: "[WRN] DPDK: the link is down: port=" + pci_name(0) in server.log()), server.log()
         guest.set_link(0, True)
         load.goes_on()
-        expect(timing.until(lambda: server.metrics()["links_up"] == 1) and server.metrics()["link_losses_total"] == 1, server.log())
+        assert timing.until(lambda: server.metrics()["links_up"] == 1) and server.metrics()["link_losses_total"] == 1, server.log()
 
 
 def request(client, subject, body):
     """JetStream's answer; {} for a refusal."""
     with contextlib.suppress(ValueError):
-        answer = json.loads(client.request(subject, body))
+        answer = json.loads(reply_to(client, subject, body))
         return {} if "error" in answer else answer
     return {}
 
@@ -100,16 +99,17 @@ def makes_a_cluster(guest):
             'host: %s\njetstream { store_dir: "/tmp/store%d" }\ncluster { name: C, listen: "%s:6222", routes: %s }' % (address, index, address, routes))))
             for index, address in enumerate(addresses)]
         for server in servers:
-            expect(timing.until(lambda server=server: '"status":"ok"' in server.page("/healthz") and '"num_routes": 8' in server.page("/routez", "num_routes")), server.log())
+            assert timing.until(lambda server=server: '"status":"ok"' in server.page("/healthz") and '"num_routes": 8' in server.page("/routez", "num_routes")), \
+                server.log()
         clients = [stack.enter_context(peer(address)) for address in addresses]
         for index, server in enumerate(servers):
             subject = "from.%d" % index
             carry(clients[index], clients[index - 1], (1, 70000, MAX_PAYLOAD), subject, lambda server=server, subject=subject: server.page("/routez?subs=1", subject))
-        expect(timing.until(lambda: request(clients[0], "$JS.API.STREAM.CREATE.KEPT", b'{"name":"KEPT","subjects":["kept"],"num_replicas":3}')), "no stream")
+        assert timing.until(lambda: request(clients[0], "$JS.API.STREAM.CREATE.KEPT", b'{"name":"KEPT","subjects":["kept"],"num_replicas":3}')), "no stream"
         for number, size in enumerate(SIZES[:-1], 1):
-            expect(request(clients[number % 3], "kept", bytes(size)).get("seq") == number, "message %d is not stored" % number)
+            assert request(clients[number % 3], "kept", bytes(size)).get("seq") == number, "message %d is not stored" % number
         for server in servers:
-            expect(timing.until(lambda server=server: '"messages": 7,' in server.page("/jsz", '"messages"')), "a replica stays behind")
+            assert timing.until(lambda server=server: '"messages": 7,' in server.page("/jsz", '"messages"')), "a replica stays behind"
 
 
 @pytest.mark.parametrize("kind", ABILITIES)
@@ -117,15 +117,15 @@ def test_card(image, tmp_path, kind):
     if not guests.qemu_has(kind):
         pytest.skip("this QEMU has no " + kind)
     with Guest(image, tmp_path, [(kind, None)] * 3) as guest:
-        expect("no card is bound to vfio-pci" in refusal(guest, BOTH), refusal(guest, BOTH))
-        expect("--bind=vfio-pci " + pci_name(0) in refusal(guest, BOTH + ', port: "%s"' % pci_name(0)[5:]), "the remedy is not named")
+        assert "no card is bound to vfio-pci" in refusal(guest, BOTH)
+        assert "--bind=vfio-pci " + pci_name(0) in refusal(guest, BOTH + ', port: "%s"' % pci_name(0)[5:]), "the remedy is not named"
         guest.bind(pci_name(0))
         for shards in (1, 2, 3):
             serves_clients(guest, kind, shards)
         outlasts_its_link(guest)
         guest.bind(pci_name(1))
         guest.bind(pci_name(2))
-        expect("several cards are bound" in refusal(guest, BOTH), refusal(guest, BOTH))
+        assert "several cards are bound" in refusal(guest, BOTH)
         makes_a_cluster(guest)
 
 
@@ -142,21 +142,21 @@ def test_bond_with_vlan(image, tmp_path, mode):
         for name in trunks:
             guest.run("ip link set {0} up && ip link add link {0} name {0}.7 type vlan id 7 && ip link set {0}.7 up && brctl addif switch {0}.7".format(name))
         guest.run("brctl addif switch eth0 && ip link set eth0 up && ip link set switch up")
-        expect("has the kernel's driver e1000" in refusal(guest, BOTH + ', port: "%s"' % pci_name(0)), "the card's driver is not named")
+        assert "has the kernel's driver e1000" in refusal(guest, BOTH + ', port: "%s"' % pci_name(0)), "the card's driver is not named"
         guest.bind(pci_name(3))
         guest.bind(pci_name(4))
         dpdk = '%s, vlan: 7, bond { mode: %s, ports: ["%s", "%s"] }' % (BOTH, mode, pci_name(3), pci_name(4))
         with Ringbus(guest, 0, port(2, dpdk)) as server, Load([SERVER, SERVER6] * 2) as load:
             for losses, cable in enumerate((1, 2), 1):
                 # In that state a partner collects and distributes.
-                expect(mode != "lacp" or timing.until(lambda: guest.run("cat /proc/net/bonding/bond0").count("port state: 61") == 2),
-                       "Linux does not aggregate both links")
+                assert mode != "lacp" or timing.until(lambda: guest.run("cat /proc/net/bonding/bond0").count("port state: 61") == 2), \
+                    "Linux does not aggregate both links"
                 for up in (False, True):
                     guest.set_link(cable, up)
                     guest.set_link(cable + 2, up)
-                    expect(timing.until(lambda up=up: server.metrics()["links_up"] == 1 + up), server.log())
+                    assert timing.until(lambda up=up: server.metrics()["links_up"] == 1 + up), server.log()
                     load.goes_on()
-                expect(server.metrics()["link_losses_total"] == losses, server.log())
+                assert server.metrics()["link_losses_total"] == losses, server.log()
 
 
 def test_card_on_another_numa_node(image, tmp_path):
@@ -168,4 +168,4 @@ def test_card_on_another_numa_node(image, tmp_path):
         for cpu, warns in ((0, True), (1, False)):
             guest.run("taskset -p %d $$" % (1 << cpu))
             with Ringbus(guest, 0, port(1, BOTH)) as server, peer(SERVER):
-                expect(("is on NUMA node 1, but shard 0 may run on CPU 0" in server.log()) == warns, server.log())
+                assert ("is on NUMA node 1, but shard 0 may run on CPU 0" in server.log()) == warns, server.log()

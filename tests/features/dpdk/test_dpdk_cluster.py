@@ -17,8 +17,7 @@ import pytest
 
 from harness import TESTS, network, timing
 from harness import server as servers
-from harness.checks import expect
-from harness.dpdk_peer import Peer, WebSocketLink, flow
+from harness.dpdk_peer import WebSocketLink, dial, flow, reply_to
 from harness.marks import each
 from harness.network import BITS, EAL, ip
 
@@ -42,14 +41,14 @@ BEYOND = [GATEWAY % ("east", LOGIN, "west", ADDRESSES[1]) + "leafnodes { port: 7
           'leafnodes { remotes: [{ url: "tls://link:secret@%s", first_info_timeout: 30s, dial_timeout: 30s, %s }] }\n' % (ADDRESSES[0], TLS)]
 
 
-class Node(network.Monitored):
+class Plugged(network.Monitored):
     """A server in a network that outlives its restarts. kind: (shards, queues) of a port, "uring" or "nats"."""
 
     def __init__(self, binary, index, kind, work, jetstream, links):
-        self.name, self.own, self.has_port = "n%d" % index, ADDRESSES[index], isinstance(kind, tuple)
+        name, self.own, self.has_port = "n%d" % index, ADDRESSES[index], isinstance(kind, tuple)
         text = (CONFIG + links) % {"index": index, "work": work}
         if jetstream:
-            text += 'jetstream { store_dir: "%s" }\n' % os.path.join(work, self.name)
+            text += 'jetstream { store_dir: "%s" }\n' % os.path.join(work, name)
         if self.has_port:
             device = "--vdev=net_af_packet0,iface=port,framecnt=2048,qpairs=%d" % kind[1]
             text += 'shards: %d\ntransport { dpdk { address: "%s/%d", eal: %s, idle_max: "1ms" } }\n' % (
@@ -57,6 +56,7 @@ class Node(network.Monitored):
         super().__init__(binary, config=text, base_args=())
         self.holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo && exec cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.holder.stdout.readline()
+        self.name, self.launcher = name, ["nsenter", "--net=/proc/%d/ns/net" % self.holder.pid]
         network.cable(self.name, "port")
         ip("link", "set", "port", "netns", self.holder.pid)
         if not self.has_port:
@@ -64,11 +64,8 @@ class Node(network.Monitored):
         for name in ("lo", "port"):
             ip("link", "set", name, "up", of=self.holder.pid)
 
-    def run(self, argv):
-        return super().run(["nsenter", "--net=/proc/%d/ns/net" % self.holder.pid, *argv])
-
     def peer(self):
-        return Peer((self.own, 4222), seconds=timing.LIMIT)
+        return dial((self.own, 4222), seconds=timing.LIMIT)
 
     def remove(self):
         self.stop()
@@ -91,7 +88,7 @@ def cluster(binaries, kinds, jetstream, links=CLUSTER):
         make_certificate(work)
         nodes = []
         for index, kind in enumerate(kinds):
-            nodes.append(Node(binaries[index], index, kind, work, jetstream, links[index]))
+            nodes.append(Plugged(binaries[index], index, kind, work, jetstream, links[index]))
             stack.callback(nodes[-1].remove)
         stack.enter_context(network.switch([node.name for node in nodes], "--lost", LOST_PERCENT, "--late", LATE_PERCENT))
         for node in nodes:
@@ -101,35 +98,35 @@ def cluster(binaries, kinds, jetstream, links=CLUSTER):
 
 def pools_are_whole(nodes):
     """Three pooled routes and that of the system account, to each of the others."""
-    return all(json.loads(node.page("/routez"))["num_routes"] == 8 for node in nodes)
+    return all(node.page("/routez")["num_routes"] == 8 for node in nodes)
 
 
 def messages_cross(nodes):
-    expect(timing.until(lambda: pools_are_whole(nodes)), "routes are missing:\n" + nodes[0].log()[-3000:])
+    assert timing.until(lambda: pools_are_whole(nodes)), "routes are missing:\n" + nodes[0].log()[-3000:]
     problems = []
     for number, (here, there) in enumerate(itertools.permutations(nodes, 2)):
         subject = "flow.%d" % number
         link = WebSocketLink((there.own, 8080)) if number % 2 else None
-        with here.peer() as sender, Peer((there.own, 4222), link=link, seconds=timing.LIMIT) as receiver:
+        with here.peer() as sender, dial((there.own, 4222), link=link, seconds=timing.LIMIT) as receiver:
             receiver.subscribe(subject)
-            expect(timing.until(lambda here=here, subject=subject: subject in here.page("/routez?subs=1")),
-                   "%s does not learn of %s" % (here.name, subject))
+            assert timing.until(lambda here=here, subject=subject: subject in here.page_text("/routez?subs=1")), \
+                "%s does not learn of %s" % (here.name, subject)
             flow(sender, receiver, subject, 1500, problems, subscribe=False)
-    expect(not problems, "; ".join(problems))
+    assert not problems, "; ".join(problems)
     for node in nodes:
         with node.peer() as peer:
             urls = sorted(peer.info["connect_urls"])
-            expect(urls == [address + ":4222" for address in ADDRESSES], "clients of %s are told %s" % (node.name, urls))
+            assert urls == [address + ":4222" for address in ADDRESSES], "clients of %s are told %s" % (node.name, urls)
         if node.has_port:
-            expect(node.metrics()["retransmits_total"] > 0, "%s has sent nothing again" % node.name)
-            expect(not re.search(r"ERR.*%s:6222" % re.escape(node.own), node.log()), "it cannot dial itself:\n" + node.log()[-3000:])
+            assert node.metrics()["retransmits_total"] > 0, "%s has sent nothing again" % node.name
+            assert not re.search(r"ERR.*%s:6222" % re.escape(node.own), node.log()), "it cannot dial itself:\n" + node.log()[-3000:]
 
 
 def ask(node, subject, body=b""):
     """JetStream's answer; {} for a refusal, or where a change of leader has lost the request."""
     with node.peer() as peer, contextlib.suppress(TimeoutError, ValueError):
-        peer.link.settimeout(5)
-        answer = json.loads(peer.request(subject, body))
+        peer.sock.settimeout(5)
+        answer = json.loads(reply_to(peer, subject, body))
         return {} if "error" in answer else answer
     return {}
 
@@ -146,40 +143,39 @@ def store(node, numbers):
             nonlocal peer
             header = b"NATS/1.0\r\nNats-Msg-Id: %d\r\n\r\n" % number
             try:
-                peer.link.settimeout(5)
-                return b'"seq":%d' % number in peer.request("kept.a", body_of(number), header)
+                peer.sock.settimeout(5)
+                return b'"seq":%d' % number in reply_to(peer, "kept.a", body_of(number), header)
             except TimeoutError:
                 peer.close()
                 peer = node.peer()
                 return False
-        expect(timing.until(acknowledged), "no acknowledgement of %d:\n%s" % (number, node.log()[-3000:]))
+        assert timing.until(acknowledged), "no acknowledgement of %d:\n%s" % (number, node.log()[-3000:])
     peer.close()
 
 
 def stored_count(node):
-    accounts = json.loads(node.page("/jsz?streams=1")).get("account_details", [])
+    accounts = node.page("/jsz?streams=1").get("account_details", [])
     return sum(stream["state"]["messages"] for account in accounts for stream in account.get("stream_detail", []))
 
 
 def stream_outlives_its_leader(nodes):
     config = b'{"name":"KEPT","subjects":["kept.>"],"num_replicas":3}'
-    expect(timing.until(lambda: ask(nodes[0], "$JS.API.STREAM.CREATE.KEPT", config)), "no stream:\n" + nodes[0].log()[-3000:])
+    assert timing.until(lambda: ask(nodes[0], "$JS.API.STREAM.CREATE.KEPT", config)), "no stream:\n" + nodes[0].log()[-3000:]
     store(nodes[0], range(1, 61))
     name = timing.until(lambda: ask(nodes[0], "$JS.API.STREAM.INFO.KEPT").get("cluster", {}).get("leader"))
     leader = next(node for node in nodes if node.name == name)
     leader.stop(signal.SIGKILL)
     store(next(node for node in nodes if node is not leader), range(61, 121))
-    leader.lines.clear()
     leader.start()
-    expect(timing.until(lambda: [stored_count(node) for node in nodes] == [120] * 3), "a replica stays behind:\n" + leader.log()[-3000:])
+    assert timing.until(lambda: [stored_count(node) for node in nodes] == [120] * 3), "a replica stays behind:\n" + leader.log()[-3000:]
     config = b'{"stream_name":"KEPT","config":{"name":"all","ack_policy":"explicit"}}'
-    expect(timing.until(lambda: ask(leader, "$JS.API.CONSUMER.CREATE.KEPT.all", config)), "no consumer")
-    expect(timing.until(lambda: pools_are_whole(nodes)), "routes are missing after the restart")
+    assert timing.until(lambda: ask(leader, "$JS.API.CONSUMER.CREATE.KEPT.all", config)), "no consumer"
+    assert timing.until(lambda: pools_are_whole(nodes)), "routes are missing after the restart"
     with leader.peer() as peer:
         peer.subscribe("pulled")
-        peer.publish("$JS.API.CONSUMER.MSG.NEXT.KEPT.all", b'{"batch":120}', "pulled")
+        peer.pub("$JS.API.CONSUMER.MSG.NEXT.KEPT.all", b'{"batch":120}', "pulled")
         for number in range(1, 121):
-            expect(peer.receive()[2].endswith(b"\r\n\r\n" + body_of(number)), "message %d is another" % number)
+            assert (got := peer.message()).head.endswith(b"\r\n\r\n") and got.body == body_of(number), "message %d is another" % number
 
 
 @each("kinds", {"two shards each": [(2, 2), (2, 1), (2, 2)], "four, three and one shard": [(4, 4), (3, 2), (1, 1)], "with io_uring": [(4, 1), (2, 2), "uring"]})
@@ -188,7 +184,7 @@ def test_of_ringbus(binary, kinds):
         messages_cross(nodes)
         stream_outlives_its_leader(nodes)
         with contextlib.suppress(ConnectionRefusedError), servers.connect((nodes[0].own, 8222)):
-            expect(False, "the monitor answers on the port")
+            pytest.fail("the monitor answers on the port")
 
 
 def test_with_nats_server(binary):
@@ -206,7 +202,7 @@ def test_beyond_a_cluster(binary, kinds):
             subject = "flow.%d" % number
             with here.peer() as sender, there.peer() as receiver:
                 receiver.subscribe(subject)
-                expect(timing.until(lambda here=here, subject=subject: subject in here.page("/leafz?subs=1") + here.page("/gatewayz?accs=1&subs=1")),
-                       "%s does not learn of %s:\n%s" % (here.name, subject, here.log()[-3000:]))
+                assert timing.until(lambda here=here, subject=subject: subject in here.page_text("/leafz?subs=1") + here.page_text("/gatewayz?accs=1&subs=1")), \
+                    "%s does not learn of %s:\n%s" % (here.name, subject, here.log()[-3000:])
                 flow(sender, receiver, subject, 1500, problems, subscribe=False)
-        expect(not problems, "; ".join(problems))
+        assert not problems, "; ".join(problems)

@@ -11,9 +11,8 @@ import pytest
 
 from harness import network, pcap, timing
 from harness import server as servers
-from harness.checks import expect
-from harness.dpdk_peer import Load, Peer, carry
-from harness.network import BITS, EAL, SERVER, SERVER6, Server, ip
+from harness.dpdk_peer import Load, carry, dial
+from harness.network import BITS, EAL, SERVER, SERVER6, Cabled, ip
 
 pytestmark = pytest.mark.part("dpdk")
 
@@ -30,23 +29,23 @@ def on_taps(binary, names, dpdk, config="shards: 2\nport: 4222\nhttp_port: 8222"
 @pytest.mark.parametrize("kind", ["af_packet", "tap"])
 def test_vlan(binary, kind, tmp_path):
     path = tmp_path / "port.pcap"
-    with Server(binary, kind, "shards: 3", 'vlan: 7\ncapture { file: "%s" }' % path, switched=("--vlan", 7)):
+    with Cabled(binary, kind, "shards: 3", 'vlan: 7\ncapture { file: "%s" }' % path, switched=("--vlan", 7)):
         for address in (SERVER, SERVER6):
-            with Peer((address, 4222)) as sender, Peer((address, 4222)) as receiver:
+            with dial((address, 4222)) as sender, dial((address, 4222)) as receiver:
                 carry(sender, receiver, SIZES)
-    expect({segment.vlan for segment in pcap.segments(path) if segment.source_port == 4222} == {7}, "the capture lacks the tag")
+    assert {segment.vlan for segment in pcap.segments(path) if segment.source_port == 4222} == {7}, "the capture lacks the tag"
 
 
 @pytest.mark.parametrize("own, other", [(7, 8), (7, 0), (0, 7)])
 def test_another_vlan_is_not_heard(binary, own, other):
-    with Server(binary, "af_packet", dpdk="vlan: %d" % own, switched=("--vlan", other)) as server:
+    with Cabled(binary, "af_packet", dpdk="vlan: %d" % own, switched=("--vlan", other)) as server:
         ip("neighbour", "add", SERVER, "lladdr", "ff:ff:ff:ff:ff:ff", "dev", "client")  # so that a SYN leaves
         with socket.socket() as sock:
             sock.setblocking(False)
             sock.connect_ex((SERVER, 4222))
             before = server.metrics()["received_frames_total"]
-            expect(timing.until(lambda: server.metrics()["received_frames_total"] >= before + 2), "no frame comes")
-        expect(server.metrics()["segments"] == 0, "the port has begun a handshake")
+            assert timing.until(lambda: server.metrics()["received_frames_total"] >= before + 2), "no frame comes"
+        assert server.metrics()["segments"] == 0, "the port has begun a handshake"
 
 
 @pytest.mark.parametrize("mode, vlan, addresses", [("active-backup", 0, [SERVER, SERVER6]), ("lacp", 0, [SERVER]), ("lacp", 7, [SERVER, SERVER6])])
@@ -55,27 +54,27 @@ def test_bond_loses_a_port_under_load(binary, mode, vlan, addresses):
     dpdk = 'address: %s\nvlan: %d\nbond { mode: %s, ports: ["net_tap0", "net_tap1"] }' % (
         json.dumps([address + ("/64" if ":" in address else "/24") for address in addresses]), vlan, mode)
     with on_taps(binary, names, dpdk) as server, network.switch(names, "--vlan", vlan, *["--lacp"] * (mode == "lacp")), Load(addresses * 4) as load:
-        expect("port=net_tap0,net_tap1 " in server.log() and "bond=" + mode in server.log(), server.log())
+        assert "port=net_tap0,net_tap1 " in server.log() and "bond=" + mode in server.log(), server.log()
         for losses, name in enumerate(names * 2, 1):
             ip("link", "set", name, "down")
-            expect(timing.until(lambda losses=losses: server.metrics()["link_losses_total"] >= losses), server.log())
+            assert timing.until(lambda losses=losses: server.metrics()["link_losses_total"] >= losses), server.log()
             load.goes_on()
             ip("link", "set", name, "up")
-            expect(timing.until(lambda: server.metrics()["links_up"] == 2), server.log())
+            assert timing.until(lambda: server.metrics()["links_up"] == 2), server.log()
             timing.pause(3 if mode == "lacp" else 0)  # LACP waits two seconds before it uses a link
             load.goes_on()
-        expect(server.log().count("[WRN] DPDK: the link is down: port=net_tap1") >= 2, server.log())
+        assert server.log().count("[WRN] DPDK: the link is down: port=net_tap1") >= 2, server.log()
 
 
 def test_connections_outlast_a_link_that_is_down(binary):
     with on_taps(binary, ["single"], BOTH) as server, network.switch(["single"]), Load([SERVER, SERVER6]) as load:
         ip("link", "set", "single", "down")
-        expect(server.wait_line(lambda line: "[WRN] DPDK: the link is down: port=net_tap0" in line), server.log())
+        server.wait_log("[WRN] DPDK: the link is down: port=net_tap0")
         timing.pause(2)
-        expect(server.metrics()["links_up"] == 0 and server.metrics()["link_losses_total"] == 1, str(server.metrics()))
+        assert server.metrics()["links_up"] == 0 and server.metrics()["link_losses_total"] == 1, str(server.metrics())
         ip("link", "set", "single", "up")
         load.goes_on()
-        expect(server.metrics()["links_up"] == 1, str(server.metrics()))
+        assert server.metrics()["links_up"] == 1, str(server.metrics())
 
 
 def test_ipv6_neighbours_learn_the_hardware_address(binary):
@@ -86,10 +85,10 @@ def test_ipv6_neighbours_learn_the_hardware_address(binary):
     with on_taps(binary, ["single"], BOTH) as server, network.switch(["single"]):
         for _ in ("after the start", "after the announcements of the start"):
             ip("link", "set", "single", "down")
-            expect(timing.until(lambda: server.metrics()["links_up"] == 0), server.log())
+            assert timing.until(lambda: server.metrics()["links_up"] == 0), server.log()
             ip("neighbour", "replace", SERVER6, "lladdr", old, "nud", "stale", "dev", "client")
             ip("link", "set", "single", "up")
-            expect(timing.until(corrected, 10), "the neighbour keeps the old address")
+            assert timing.until(corrected, 10), "the neighbour keeps the old address"
             timing.pause(6)
 
 
@@ -106,12 +105,12 @@ def test_duplicate_ipv6_address_stays_with_its_owner(binary, tmp_path):
     config = 'shards: 2\ntransport { dpdk { %s capture { file: "%s" }, eal: %s } }' % (BOTH, path, json.dumps([*EAL, "--vdev=net_af_packet0,iface=second"]))
     try:
         with servers.Server(binary, config=config, base_args=()) as server:
-            expect(server.wait_line(lambda line: "[ERR] DPDK: duplicate" in line and owner in line, 10), server.log())
+            assert server.wait_line(lambda line: "[ERR] DPDK: duplicate" in line and owner in line, 10), server.log()
             timing.pause(8)
-            expect(not sent_from_address() and server.log().count("DPDK: duplicate") == 1, server.log())
+            assert not sent_from_address() and server.log().count("DPDK: duplicate") == 1, server.log()
             ip("address", "delete", SERVER6 + "/64", "dev", "owner")
-            expect(timing.until(sent_from_address) and "address is free" in server.log(), server.log())
-            Peer((SERVER6, 4222)).close()
+            assert timing.until(sent_from_address) and "address is free" in server.log(), server.log()
+            dial((SERVER6, 4222)).close()
     finally:
         ip("link", "delete", "owner")
 
@@ -126,36 +125,36 @@ def test_cluster_over_ipv6_alone(binary):
                  for index, address in enumerate(addresses)]
         stack.enter_context(network.switch(["six0", "six1", "six2"]))
         for node in nodes:
-            expect(timing.until(lambda node=node: node.log().count("Route connection created") >= 8), node.log())
-        with Peer((addresses[0], 4222)) as sender, Peer((addresses[1], 4222)) as receiver:
-            expect(sorted(sender.info["connect_urls"]) == ["[%s]:4222" % address for address in addresses], str(sender.info))
-            carry(sender, receiver, SIZES, wait=lambda: "carried" in nodes[0].page("/routez?subs=1"))
+            assert timing.until(lambda node=node: node.log().count("Route connection created") >= 8), node.log()
+        with dial((addresses[0], 4222)) as sender, dial((addresses[1], 4222)) as receiver:
+            assert sorted(sender.info["connect_urls"]) == ["[%s]:4222" % address for address in addresses], str(sender.info)
+            carry(sender, receiver, SIZES, wait=lambda: "carried" in nodes[0].page_text("/routez?subs=1"))
 
 
 def test_capture_follows_reloads(binary, tmp_path):
     path, short = tmp_path / "port.pcap", tmp_path / "short.pcap"
-    with Server(binary, "af_packet", "shards: 3") as server, Peer((SERVER, 4222)) as sender, Peer((SERVER, 4222)) as receiver:
+    with Cabled(binary, "af_packet", "shards: 3") as server, dial((SERVER, 4222)) as sender, dial((SERVER, 4222)) as receiver:
         def reload(capture):
-            expect(server.reload(server.config.replace(" eal:", capture + "\n eal:")).startswith("Reloaded"), server.log())
+            assert server.reload(server.config.replace(" eal:", capture + "\n eal:")).startswith("Reloaded"), server.log()
 
         carry(sender, receiver, [10], "before")
         reload('capture { file: "%s" }' % path)
         carry(sender, receiver, [10], "during")
         reload('capture { file: "%s", snaplen: 70, max_size: 8KB }' % short)
         carry(sender, receiver, [1000000], "later")
-        expect(server.wait_line(lambda line: "[WRN] DPDK: the capture has ended" in line and "max_size" in line), server.log())
+        assert server.wait_line(lambda line: "[WRN] DPDK: the capture has ended" in line and "max_size" in line), server.log()
         reload('capture { file: "%s" }' % (tmp_path / "missing/port.pcap"))
-        expect('missing/port.pcap": No such file or directory' in server.log(), server.log())
+        assert 'missing/port.pcap": No such file or directory' in server.log(), server.log()
         (tmp_path / "missing").mkdir()
         reload('capture { file: "%s" }' % (tmp_path / "missing/port.pcap"))
-        expect((tmp_path / "missing/port.pcap").exists(), server.log())
+        assert (tmp_path / "missing/port.pcap").exists(), server.log()
         reload("")
         carry(sender, receiver, [10], "after")
     seen = b"".join(segment.payload for segment in pcap.segments(path))
-    expect(b"PUB during" in seen and b"MSG during" in seen and b"before" not in seen and b"later" not in seen, repr(seen))
-    expect(stat.S_IMODE(os.stat(path).st_mode) == 0o600, "others may read the capture")
-    expect(7000 < os.path.getsize(short) <= 8192, "%d bytes" % os.path.getsize(short))
-    expect(max((length, len(frame)) for _, length, frame in pcap.frames(short)) == (1514, 70), "snaplen has no effect")
+    assert b"PUB during" in seen and b"MSG during" in seen and b"before" not in seen and b"later" not in seen, repr(seen)
+    assert stat.S_IMODE(os.stat(path).st_mode) == 0o600, "others may read the capture"
+    assert 7000 < os.path.getsize(short) <= 8192, "%d bytes" % os.path.getsize(short)
+    assert max((length, len(frame)) for _, length, frame in pcap.frames(short)) == (1514, 70), "snaplen has no effect"
 
 
 @pytest.mark.parametrize("dpdk, words", [
@@ -166,6 +165,6 @@ def test_capture_follows_reloads(binary, tmp_path):
     ("mtu: 1000", "mtu is 1000, but IPv6 needs 1280"),
 ])
 def test_refusals_name_the_cause(binary, dpdk, words):
-    with pytest.raises(servers.ServerError) as refusal, Server(binary, "af_packet", dpdk=dpdk):
+    with pytest.raises(servers.ServerError) as refusal, Cabled(binary, "af_packet", dpdk=dpdk):
         pass
-    expect(words in str(refusal.value), str(refusal.value))
+    assert words in str(refusal.value), str(refusal.value)

@@ -20,11 +20,11 @@ import time
 
 import pytest
 
-from harness import exchange, natsclient, network
+from harness import exchange, natsclient, network, timing
 from harness import server as servers
-from harness.checks import Skipped, expect
-from harness.dpdk_peer import Peer, WebSocketLink, flow, ping
-from harness.network import OTHER, SERVER, Server
+from harness.checks import Skipped
+from harness.dpdk_peer import WebSocketLink, dial, flow, ping, reply_to
+from harness.network import OTHER, SERVER, Cabled
 
 pytestmark = pytest.mark.part("dpdk")
 
@@ -41,13 +41,13 @@ class Fixture:
 
     def __init__(self, binary, kind, work, certs):
         self.kind, self.work, self.certs = kind, work, certs
-        self.server = Server(binary, kind, config=CONFIG.replace("CERTS", self.certs).replace(
+        self.server = Cabled(binary, kind, config=CONFIG.replace("CERTS", self.certs).replace(
             "STORE", os.path.join(work, kind)), queues=1 if kind == "af_xdp" else 2)  # DPDK sees one on a veth
         self.address = (SERVER, 4222)
         self.tls = natsclient.tls(os.path.join(self.certs, "ca.pem"))
 
     def peer(self, **fields):
-        return Peer(self.address, **fields)
+        return dial(self.address, **fields)
 
     @property
     def has_port(self):
@@ -91,7 +91,7 @@ def port(options, kind, certs, tmp_path_factory):
 
 
 def test_echo(port):
-    expect(ping(SERVER), "no answer to an ICMP echo")
+    assert ping(SERVER), "no answer to an ICMP echo"
 
 
 def test_request_and_reply(port):
@@ -100,10 +100,10 @@ def test_request_and_reply(port):
         for i in range(200):
             inbox = "_INBOX.%d" % i
             client.send(b"SUB %s 7\r\nUNSUB 7 1\r\n" % inbox.encode())
-            client.publish("service", b"%d" % i, inbox)
-            _, reply, body = service.receive()
-            service.publish(reply, body + b"!")
-            expect(client.receive()[2] == b"%d!" % i, "answer %d is another" % i)
+            client.pub("service", b"%d" % i, inbox)
+            _, reply, _, body = service.message()
+            service.pub(reply, body + b"!")
+            assert client.message().body == b"%d!" % i, "answer %d is another" % i
 
 
 def test_ten_thousand_each_way(port):
@@ -113,17 +113,17 @@ def test_ten_thousand_each_way(port):
         other.start()
         flow(c, d, "back", 10000, problems)
         other.join()
-    expect(not problems, "; ".join(problems))
+    assert not problems, "; ".join(problems)
 
 
 def payloads_of_a_mebibyte(f, count=32):
     bodies = [random.Random(i).randbytes(MIB) for i in range(4)]
     with f.peer() as sender, f.peer() as receiver:
         receiver.subscribe("large")
-        thread = threading.Thread(target=lambda: [sender.publish("large", bodies[i % 4]) for i in range(count)])
+        thread = threading.Thread(target=lambda: [sender.pub("large", bodies[i % 4]) for i in range(count)])
         thread.start()
         for i in range(count):
-            expect(receiver.receive()[2] == bodies[i % 4], "payload %d is another" % i)
+            assert receiver.message().body == bodies[i % 4], "payload %d is another" % i
         thread.join()
 
 
@@ -133,13 +133,13 @@ def test_crowd(port):
         for peer in peers:
             peer.subscribe("all")
         for round_number in range(3):
-            peers[round_number].publish("all", b"%d" % round_number)
+            peers[round_number].pub("all", b"%d" % round_number)
             for peer in peers:
-                expect(peer.receive()[2] == b"%d" % round_number, "another message")
+                assert peer.message().body == b"%d" % round_number, "another message"
         for number, peer in enumerate(peers):
-            peer.publish("all", b"%d" % number)
+            peer.pub("all", b"%d" % number)
         wanted = sorted(b"%d" % number for number in range(CROWD))
-        expect(sorted(peers[0].receive()[2] for _ in peers) == wanted, "some of the crowd's messages are missing")
+        assert sorted(peers[0].message().body for _ in peers) == wanted, "some of the crowd's messages are missing"
 
 
 def test_killed_mid_payload(port):
@@ -162,9 +162,9 @@ def test_killed_mid_payload(port):
                 sock.sendall(b"CONNECT {}\r\nPUB dead 1000000\r\n" + b"x" * 500000)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 sock.close()
-            witness.publish("dead", how.encode())
-            expect(witness.receive()[2] == how.encode(), "half a payload was delivered")
-        wait_for(lambda: '"num_connections": 1' in port.server.page("/connz"), "the dead are still connected", 5)
+            witness.pub("dead", how.encode())
+            assert witness.message().body == how.encode(), "half a payload was delivered"
+        assert timing.until(lambda: '"num_connections": 1' in port.server.page_text("/connz"), 5), "the dead are still connected"
 
 
 # ---------------------------------------------------------------- layers above
@@ -173,46 +173,45 @@ def test_tls(port):
     with port.peer(tls=port.tls) as a, port.peer() as b:
         b.subscribe("secret")
         body = random.Random(1).randbytes(300000)
-        a.publish("secret", body)
-        expect(b.receive()[2] == body, "another payload")
+        a.pub("secret", body)
+        assert b.message().body == body, "another payload"
         a.subscribe("open")
-        b.publish("open", body)
-        expect(a.receive()[2] == body, "another payload")
+        b.pub("open", body)
+        assert a.message().body == body, "another payload"
 
 
 def test_websocket(port):
-    with Peer(None, link=WebSocketLink((SERVER, 8080))) as a, port.peer() as b:
+    with dial(None, link=WebSocketLink((SERVER, 8080))) as a, port.peer() as b:
         a.subscribe("ws")
         for size in (0, 125, 126, 70000, 500000):
-            b.publish("ws", b"w" * size)
-            expect(a.receive()[2] == b"w" * size, "another payload of %d bytes" % size)
+            b.pub("ws", b"w" * size)
+            assert a.message().body == b"w" * size, "another payload of %d bytes" % size
         b.subscribe("tcp")
-        a.publish("tcp", b"from a browser")
-        expect(b.receive()[2] == b"from a browser", "another payload")
+        a.pub("tcp", b"from a browser")
+        assert b.message().body == b"from a browser", "another payload"
 
 
 def test_jetstream(port):
     """Acknowledged publishes, then all of them by a consumer; a stream's home may be another shard's."""
     with port.peer() as js:
         for stream in ("ONE", "TWO"):
-            made = js.request("$JS.API.STREAM.CREATE." + stream,
+            made = reply_to(js, "$JS.API.STREAM.CREATE." + stream,
                               b'{"name":"%s","subjects":["%s.>"]}' % (stream.encode(), stream.lower().encode()))
-            expect(b'"error"' not in made, made.decode())
+            assert b'"error"' not in made, made.decode()
             for i in range(300):
-                ack = js.request("%s.%d" % (stream.lower(), i), b"%d" % i + b"y" * 1000)
-                expect(b'"seq":%d' % (i + 1) in ack, "publish %d: %s" % (i, ack.decode()))
-            made = js.request("$JS.API.CONSUMER.CREATE.%s.all" % stream, b'{"stream_name":"%s","config":'
+                ack = reply_to(js, "%s.%d" % (stream.lower(), i), b"%d" % i + b"y" * 1000)
+                assert b'"seq":%d' % (i + 1) in ack, "publish %d: %s" % (i, ack.decode())
+            made = reply_to(js, "$JS.API.CONSUMER.CREATE.%s.all" % stream, b'{"stream_name":"%s","config":'
                               b'{"name":"all","ack_policy":"explicit"}}' % stream.encode())
-            expect(b'"error"' not in made, made.decode())
+            assert b'"error"' not in made, made.decode()
             js.send(b"SUB pulled 5\r\n")
-            js.publish("$JS.API.CONSUMER.MSG.NEXT.%s.all" % stream, b'{"batch":300}', "pulled")
+            js.pub("$JS.API.CONSUMER.MSG.NEXT.%s.all" % stream, b'{"batch":300}', "pulled")
             for i in range(300):
-                _, reply, body = js.receive()
-                expect(body == b"%d" % i + b"y" * 1000, "message %d is another" % i)
-                js.publish(reply, b"+ACK")
+                _, reply, _, body = js.message()
+                assert body == b"%d" % i + b"y" * 1000, "message %d is another" % i
+                js.pub(reply, b"+ACK")
             js.send(b"UNSUB 5\r\n")
-            wait_for(lambda: b'"num_ack_pending":0' in js.request("$JS.API.CONSUMER.INFO.%s.all" % stream),
-                     "acknowledgements are missing", 5)
+            assert timing.until(lambda: b'"num_ack_pending":0' in reply_to(js, "$JS.API.CONSUMER.INFO.%s.all" % stream), 5), "acknowledgements are missing"
 
 
 # ---------------------------------------------------------------- interfaces
@@ -220,13 +219,13 @@ def test_jetstream(port):
 def test_loopback_beside(port):
     """A client on the server's machine and one behind the port talk to each other."""
     near_socket = network.inside(port.server.pid, lambda: servers.connect(("127.0.0.1", 4222)))
-    with Peer(None, link=near_socket) as near, port.peer() as far:
+    with dial(None, link=near_socket) as near, port.peer() as far:
         near.subscribe("near")
-        far.publish("near", b"hello")
-        expect(near.receive()[2] == b"hello", "another message")
+        far.pub("near", b"hello")
+        assert near.message().body == b"hello", "another message"
         far.subscribe("far")
-        near.publish("far", b"x" * MIB)
-        expect(far.receive()[2] == b"x" * MIB, "another message")
+        near.pub("far", b"x" * MIB)
+        assert far.message().body == b"x" * MIB, "another message"
 
 
 def test_no_other_interface(port):
@@ -238,7 +237,7 @@ def test_no_other_interface(port):
             network.inside(port.server.pid, lambda number=number: servers.connect((OTHER, number), 2)).close()
         except ConnectionRefusedError:
             continue
-        expect(False, "%s:%d takes connections" % (OTHER, number))
+        pytest.fail("%s:%d takes connections" % (OTHER, number))
 
 
 def test_reload(port):
@@ -253,7 +252,7 @@ def test_reload(port):
         with open(path, "w", encoding="utf-8") as file:
             file.write(changed)
         port.server.process.send_signal(signal.SIGHUP)
-        expect(port.server.wait_line(lambda have, line=line: line in have, 5), "no line with " + line)
+        assert port.server.wait_line(lambda have, line=line: line in have, 5), "no line with " + line
 
 
 def test_nats_tool(port):
@@ -265,19 +264,13 @@ def test_nats_tool(port):
         service.subscribe("tool")
         child = subprocess.Popen([tool, "--no-context", "-s", "nats://%s:4222" % SERVER, "request", "--raw", "tool", "ask"],
                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        _, reply, _ = service.receive()
-        service.publish(reply, b"told")
+        _, reply, _, _ = service.message()
+        service.pub(reply, b"told")
         output = child.communicate(timeout=20)[0]
-        expect(b"told" in output, output.decode())
+        assert b"told" in output, output.decode()
 
 
 # ---------------------------------------------------------------- what is left
-
-def wait_for(condition, problem, seconds):
-    limit = time.monotonic() + seconds
-    while not condition():
-        expect(time.monotonic() < limit, problem() if callable(problem) else problem)
-        time.sleep(0.1)
 
 
 IN_USE = ("connections", "frame_buffers", "packet_buffers", "segments")
@@ -299,7 +292,7 @@ def churn_once(f, dice):
     peer = f.peer(tls=f.tls if how == 2 else None)
     peer.subscribe("churn")
     for _ in range(dice.randrange(4)):
-        peer.publish("churn", b"x" * dice.randrange(200000))
+        peer.pub("churn", b"x" * dice.randrange(200000))
     if how != 3:  # else it leaves with messages unread
         peer.drain()
     peer.close()
@@ -311,11 +304,11 @@ def test_churn(port):
         return {name: value for name, value in port.server.metrics().items() if name in IN_USE}
 
     def at_rest():
-        return '"num_connections": 0' in port.server.page("/connz")
+        return '"num_connections": 0' in port.server.page_text("/connz")
 
-    wait_for(at_rest, "connections of earlier checks are left", AT_REST_SECONDS)
+    assert timing.until(at_rest, AT_REST_SECONDS), "connections of earlier checks are left"
     if port.has_port:
-        wait_for(lambda: used()["connections"] == 0, lambda: "at the start %s" % used(), AT_REST_SECONDS)
+        assert timing.until(lambda: used()["connections"] == 0, AT_REST_SECONDS), "at the start %s" % used()
     before, counts, problems = used(), [0] * 4, []
     limit = time.monotonic() + CHURN_SECONDS
 
@@ -334,11 +327,10 @@ def test_churn(port):
         worker.start()
     for worker in workers:
         worker.join()
-    expect(not problems, "; ".join(problems))
-    wait_for(at_rest, "connections are left", AT_REST_SECONDS)
-    wait_for(lambda: all(value <= before[name] + (RING_FRAMES if name == "frame_buffers" and port.kind == "af_xdp" else 0)
-                         for name, value in used().items()),
-             lambda: "%s before, %s after" % (before, used()), AT_REST_SECONDS)
+    assert not problems, "; ".join(problems)
+    assert timing.until(at_rest, AT_REST_SECONDS), "connections are left"
+    assert timing.until(lambda: all(value <= before[name] + (RING_FRAMES if name == "frame_buffers" and port.kind == "af_xdp" else 0)
+                         for name, value in used().items()), AT_REST_SECONDS), "%s before, %s after" % (before, used())
     print("     %d connections came and went; in use before and after: %s, %s" % (sum(counts), before, used()))
 
 
@@ -351,29 +343,29 @@ def test_payloads_of_a_mebibyte(port):
 def test_stops(port):
     """SIGTERM with clients connected ends it as always."""
     with port.peer() as peer:
-        expect(port.server.stop() == 0, "its exit code is not 0")
-        expect(not peer.link.recv(10), "the client was not closed")
+        assert port.server.stop() == 0, "its exit code is not 0"
+        assert not peer.sock.recv(10), "the client was not closed"
 
 
 def test_exchanges(binary, port):
     """The raw exchanges that need no configuration, byte by byte and in pieces of many sizes."""
     port.server.stop()
-    with Server(binary, port.kind):
+    with Cabled(binary, port.kind):
         target = exchange.Target("server", address=(SERVER, 4222))
         problems = ["%s: %s" % (one.where, problem) for one in exchange.read_all() if not one.group.config
                     for problem in exchange.check(one, target, None)]
-    expect(not problems, "\n".join(problems))
+    assert not problems, "\n".join(problems)
 
 
 def test_lossy(binary, port):
     """One frame in twenty is lost, each way: what is above TCP does not see it."""
     port.server.stop()
-    with Server(os.path.join(os.path.dirname(binary), "tests/support/lossy_ringbus"), port.kind, args=[str(LOSS_PERCENT)], config='write_deadline: "60s"') as server:
-        f = argparse.Namespace(peer=lambda **fields: Peer((SERVER, 4222), seconds=60, **fields))
+    with Cabled(os.path.join(os.path.dirname(binary), "tests/support/lossy_ringbus"), port.kind, args=[str(LOSS_PERCENT)], config='write_deadline: "60s"') as server:
+        f = argparse.Namespace(peer=lambda **fields: dial((SERVER, 4222), seconds=60, **fields))
         problems = []
         with f.peer() as a, f.peer() as b:
             flow(a, b, "lossy", 10000, problems)
-        expect(not problems, "; ".join(problems))
+        assert not problems, "; ".join(problems)
         payloads_of_a_mebibyte(f, 1)
         found = server.metrics()
-        expect(found["retransmits_total"] > 0, "nothing was sent again: %s" % found)
+        assert found["retransmits_total"] > 0, "nothing was sent again: %s" % found

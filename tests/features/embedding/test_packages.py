@@ -9,7 +9,6 @@ import sys
 import pytest
 
 from harness import ROOT
-from harness.checks import expect
 
 pytestmark = [pytest.mark.part("embed"), pytest.mark.timed]  # the gate has no time to compile these
 
@@ -27,7 +26,7 @@ def blocks(language, part=""):
 def run(commands, folder, env, wanted=""):
     done = subprocess.run(["bash", "-e", "-c", commands], cwd=folder, env=os.environ | env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                           stderr=subprocess.STDOUT, text=True, timeout=LIMIT, check=False)
-    expect(done.returncode == 0 and wanted in done.stdout, "%s\nsays, without %r:\n%s" % (commands, wanted, done.stdout[-6000:]))
+    assert done.returncode == 0 and wanted in done.stdout, "%s\nsays, without %r:\n%s" % (commands, wanted, done.stdout[-6000:])
 
 
 @pytest.fixture(scope="module")
@@ -66,7 +65,7 @@ def test_go_by_the_manual(with_go, repository, folder):
     run(blocks("sh", "-static")[0] + "! ldd service && env -i ./service", folder, with_go, "connected to N")
     run("! CGO_ENABLED=0 go build", folder, with_go, "ringbus needs cgo: set CGO_ENABLED=1")
     run(by_url.replace("/path/to/ringbus", str(repository)), folder, with_go, "connected to N")
-    expect("ringbus.git/packaging/go v0.0.0-" in (folder / "go.mod").read_text() and (folder / "data/jetstream").is_dir(), "go.mod pins no commit")
+    assert "ringbus.git/packaging/go v0.0.0-" in (folder / "go.mod").read_text() and (folder / "data/jetstream").is_dir(), "go.mod pins no commit"
 
 
 @pytest.mark.parametrize("source", [".whl", "git+file"])

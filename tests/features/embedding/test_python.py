@@ -20,7 +20,6 @@ import ringbus
 from ringbus import _library
 
 from harness import ROOT, timing
-from harness.checks import expect
 from harness.ports import free_ports
 
 pytestmark = pytest.mark.part("embed")
@@ -69,13 +68,13 @@ def test_structs_are_those_of_the_headers(folder):
 
 def test_defaults_and_store(folder):
     with ringbus.Server() as first, ringbus.Server(store_dir=folder, config_text="max_payload: 4096", name="kept") as second:
-        expect(first.client_url != second.client_url and first.monitor_url is None and second.name == "kept", "the servers are mixed up")
+        assert first.client_url != second.client_url and first.monitor_url is None and second.name == "kept", "the servers are mixed up"
         port = int(first.client_url.removeprefix("nats://127.0.0.1:"))
-        expect("0100007F:%04X 00000000:0000 0A" % port in pathlib.Path("/proc/net/tcp").read_text(), "it does not listen on loopback alone")
-        expect([asyncio.run(store(server)) for server in (first, second)] == [1, 1], "a message is not stored")
-    expect(not os.path.exists(first.store_dir) and not first.running and not first.jetstream_is_current(), "the server has not ended")
+        assert "0100007F:%04X 00000000:0000 0A" % port in pathlib.Path("/proc/net/tcp").read_text(), "it does not listen on loopback alone"
+        assert [asyncio.run(store(server)) for server in (first, second)] == [1, 1], "a message is not stored"
+    assert not os.path.exists(first.store_dir) and not first.running and not first.jetstream_is_current(), "the server has not ended"
     with ringbus.Server(store_dir=folder) as again:
-        expect(asyncio.run(store(again)) == 2, "the message is gone")
+        assert asyncio.run(store(again)) == 2, "the message is gone"
 
 
 @pytest.mark.parametrize("kind, text, given", [
@@ -107,15 +106,15 @@ def test_tls_and_what_a_login_shows(certs):
     own = {"cert": pathlib.Path(certs, "peer.pem").read_text(), "key": pathlib.Path(certs, "peer-key.pem"), "ca": certs + "/ca.pem"}
     with ringbus.Server(tls=ringbus.TLS(**own), authenticator=lambda login: logins.append(login) or ringbus.Grant(),
                         config_text=PATIENT + "\ntls { timeout: %d }" % timing.LIMIT) as server:
-        expect(not may_connect(server, tls=client()) and not may_connect(server, tls=client("other-client", "other-client-key")), "a stranger is in")
-        expect(may_connect(server, tls=chain, user="ann", password="secret", name="billing"), "a certified client is refused")
+        assert not may_connect(server, tls=client()) and not may_connect(server, tls=client("other-client", "other-client-key")), "a stranger is in"
+        assert may_connect(server, tls=chain, user="ann", password="secret", name="billing"), "a certified client is refused"
         server.reload(tls=ringbus.TLS(**own, verify="optional"))
-        expect(may_connect(server, tls=client()), "the certificate is not optional")
+        assert may_connect(server, tls=client()), "the certificate is not optional"
     first, second = logins
     sent = tuple(ssl.PEM_cert_to_DER_cert(pathlib.Path(certs, name).read_text()) for name in ("client-inter.pem", "inter-ca.pem"))
-    expect((first.user, first.password, first.name, first.type, first.address[0], first.certificate_subject, first.certificates) ==
-           ("ann", "secret", "billing", "STANDARD", "127.0.0.1", "CN=inter", sent) and first.nonce and not first.nkey_verified, first)
-    expect(second.certificates == () and "secret" not in repr(first), second)
+    assert ((first.user, first.password, first.name, first.type, first.address[0], first.certificate_subject, first.certificates) ==
+            ("ann", "secret", "billing", "STANDARD", "127.0.0.1", "CN=inter", sent) and first.nonce and not first.nkey_verified), first
+    assert second.certificates == () and "secret" not in repr(first), second
 
 
 def test_what_refuses_a_login(caplog):
@@ -133,8 +132,8 @@ def test_what_refuses_a_login(caplog):
     }
     with ringbus.Server(authenticator=lambda login: answers[login.token](), logger=logging.getLogger("bus"), config_text=PATIENT) as server:
         for reason in answers:
-            expect(may_connect(server, token=reason) == (reason == "good"), reason)
-            expect(reason == "good" or timing.until(lambda: any(reason in line for line in caplog.messages)), "the log lacks " + reason)
+            assert may_connect(server, token=reason) == (reason == "good"), reason
+            assert reason == "good" or timing.until(lambda: any(reason in line for line in caplog.messages)), "the log lacks " + reason
 
 
 def test_coroutine_looks_into_a_bucket():
@@ -155,7 +154,7 @@ def test_coroutine_looks_into_a_bucket():
             clients = await asyncio.gather(*(connect(server, user="ann", password="-") for _ in range(100)))
             for subject in ("orders.bob", "orders.ann"):
                 await clients[0].publish(subject)
-            expect((await orders.next_msg(timing.LIMIT)).subject == "orders.ann", "a publish was permitted")
+            assert (await orders.next_msg(timing.LIMIT)).subject == "orders.ann", "a publish was permitted"
             with pytest.raises(nats.errors.Error, match="Authorization Violation"):
                 await connect(server, user="bob", password="-")
             await asyncio.gather(*(client.close() for client in (own, *clients)))
@@ -175,11 +174,11 @@ def test_answer_after_the_end():
     with ringbus.Server(authenticator=slow, config_text=PATIENT) as server:
         client = socket.create_connection(("127.0.0.1", int(server.client_url.rpartition(":")[2])), timing.LIMIT)
         client.sendall(b"CONNECT {}\r\nPING\r\n")
-        expect(began.wait(timing.LIMIT), "the authenticator is not called")
+        assert began.wait(timing.LIMIT), "the authenticator is not called"
     ended.set()
     with client, client.makefile("rb") as lines:
-        expect(b"PONG" not in lines.read(), "a client is in")
-    expect(timing.until(lambda: not any(one.name.startswith("ringbus-login") for one in threading.enumerate())), "a thread is left")
+        assert b"PONG" not in lines.read(), "a client is in"
+    assert timing.until(lambda: not any(one.name.startswith("ringbus-login") for one in threading.enumerate())), "a thread is left"
 
 
 def test_reload_and_lame_duck():
@@ -187,10 +186,10 @@ def test_reload_and_lame_duck():
     with ringbus.Server(config_text=text % "old") as server:
         with pytest.raises(ringbus.Error, match="shards"):
             server.reload(config_text=text % "new", shards=63)
-        expect(may_connect(server, token="old"), "a refused reload has changed the token")
+        assert may_connect(server, token="old"), "a refused reload has changed the token"
         server.reload(config_text=text % "new")
         server.reload()
-        expect(may_connect(server, token="new") and not may_connect(server, token="old"), "the token has not changed")
+        assert may_connect(server, token="new") and not may_connect(server, token="old"), "the token has not changed"
         server.lame_duck()
         with pytest.raises(ringbus.Error, match="shut down"):
             server.reload()
@@ -201,13 +200,13 @@ def test_debug_switch_passes_the_level(monkeypatch, caplog):
         monkeypatch.setenv("UNIBUS_NATS_DEBUG", switch)
         with ringbus.Server(logger=logging.getLogger("quiet"), monitor_port=ringbus.ANY_PORT) as server:
             may_connect(server)
-        expect(any(record.levelno == logging.DEBUG for record in caplog.records) == bool(switch), caplog.text)
+        assert any(record.levelno == logging.DEBUG for record in caplog.records) == bool(switch), caplog.text
 
 
 def test_cluster_loses_a_server(certs):
     tls = ringbus.TLS(cert=certs + "/peer.pem", key=certs + "/peer-key.pem", ca=certs + "/ca.pem")
     with ringbus.LocalCluster(shards=1, cluster=ringbus.Cluster(user="route", password="a,b@c:/%", tls=tls)) as cluster:
-        expect(asyncio.run(store(cluster.servers[0], 3)) == 1, "nothing is stored")
+        assert asyncio.run(store(cluster.servers[0], 3)) == 1, "nothing is stored"
         urls = cluster.client_urls
         cluster.restart(0)
         cluster.wait_until_current(timing.LIMIT)
@@ -216,15 +215,15 @@ def test_cluster_loses_a_server(certs):
             async with await connect(cluster.servers[0]) as client:
                 with contextlib.suppress(nats.errors.Error):
                     return (await client.jetstream().stream_info("S")).state.last_seq
-        expect(timing.until(lambda: asyncio.run(last()) == 1) and cluster.client_urls == urls, "the message or the port is lost")
-    expect(not any(server.running or os.path.exists(server.store_dir) for server in cluster.servers), "a server or its store is left")
+        assert timing.until(lambda: asyncio.run(last()) == 1) and cluster.client_urls == urls, "the message or the port is lost"
+    assert not any(server.running or os.path.exists(server.store_dir) for server in cluster.servers), "a server or its store is left"
 
 
 def expect_output(build, folder, program, wanted):
     """The program must also end well, and leave no temporary store."""
     env = os.environ | {"PYTHONPATH": str(ROOT / "packaging/python"), "LD_LIBRARY_PATH": str(build), "TMPDIR": str(folder)}
     done = subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, text=True, timeout=timing.LIMIT, check=False)
-    expect((done.returncode, done.stdout, os.listdir(folder)) == (0, wanted, []), done)
+    assert (done.returncode, done.stdout, os.listdir(folder)) == (0, wanted, []), done
 
 
 def test_end_of_the_program_and_of_a_forked_child(build, folder):
@@ -305,7 +304,7 @@ def test_tls_timeout_of_routes(certs):
     cluster = ringbus.Cluster(host="127.0.0.1", port=ringbus.ANY_PORT, tls=tls, tls_timeout=7.5)
     with ringbus.Server(shards=1, cluster=cluster, monitor_port=ringbus.ANY_PORT) as server:
         with urllib.request.urlopen(server.monitor_url + "/varz", timeout=timing.LIMIT) as page:
-            expect(json.load(page)["cluster"]["tls_timeout"] == 7.5, "the timeout is not in force")
+            assert json.load(page)["cluster"]["tls_timeout"] == 7.5, "the timeout is not in force"
 
 
 def test_child_keeps_no_store(folder):

@@ -13,9 +13,9 @@ import pytest
 import ringbus
 
 import run
-from harness import clusters, jetstream, timing
-from harness.checks import expect
+from harness import jetstream, timing
 from harness.marks import on_both
+from harness.server import Server
 
 pytestmark = [pytest.mark.part("embed"), pytest.mark.timed]
 
@@ -25,13 +25,13 @@ SHARE = 0.4  # of a whole start, as the limit of the next one
 
 def fill(binary, store):
     """Leaves messages with a subject each in the store of a server that was killed."""
-    node = clusters.Node(binary, "one", 'jetstream { store_dir: "%s" }' % store, None, ()).start()
+    node = Server(binary, name="one", config='jetstream { store_dir: "%s" }' % store).start()
     try:
         js = jetstream.Js(node)
         js.stream("LARGE", subjects=["large.>"])
         for first in range(0, COUNT, 5000):
             js.send(b"".join(b"PUB large.%d 64\r\n%64d\r\n" % (number, number) for number in range(first, first + 4999)))
-            expect('"seq"' in js.store("large.last", "x"), "a message is refused")
+            assert '"seq"' in js.store("large.last", "x"), "a message is refused"
     finally:
         node.stop(signal.SIGKILL)
 
@@ -41,7 +41,7 @@ def seconds_to_start(store, limit):
     with ringbus.Server(store_dir=store, start_timeout=limit, monitor_port=ringbus.ANY_PORT) as server:
         seconds = time.monotonic() - began
         with urllib.request.urlopen(server.monitor_url + "/jsz", timeout=timing.LIMIT) as page:
-            expect(json.load(page)["messages"] == COUNT, "messages are missing")
+            assert json.load(page)["messages"] == COUNT, "messages are missing"
     return seconds
 
 
@@ -58,7 +58,7 @@ def test_large_store(binary, folder):
     shutil.copytree(folder / "first", folder / "second")
     limit = SHARE * seconds_to_start(folder / "first", math.inf)
     seconds = seconds_to_start(folder / "second", limit)
-    expect(seconds > limit, "a start of %.2f s shows nothing about a limit of %.2f s" % (seconds, limit))
+    assert seconds > limit, "a start of %.2f s shows nothing about a limit of %.2f s" % (seconds, limit)
 
 
 def test_error_says_what_stands_still():

@@ -11,12 +11,13 @@ import threading
 
 import pytest
 
-from harness import leaves, peers, timing
-from harness.checks import expect
-from harness.js_sites import ACCOUNTS, Api, expect_once, servers_of, wait_meta
+from harness import leaves, timing
+from harness.configs import JS_ACCOUNTS, tls_block
+from harness.js_sites import Api, expect_once, servers_of, wait_meta
 from harness.marks import mixtures
 from harness.relay import Relay
-from harness.superclusters import Site, bodies, request, settle
+from harness.sites import Site
+from harness.superclusters import cluster_of, gateway_urls, request, settle, start_gateway
 
 pytestmark = pytest.mark.paired
 
@@ -24,21 +25,21 @@ pytestmark = pytest.mark.paired
 def start(site, binary, cluster, domain="", **options):
     """All servers of a cluster. `domain` None: without JetStream."""
     def text():
-        return ACCOUNTS.replace("jetstream: enabled, ", "") if domain is None else 'server_tags: [%s]\njetstream { store_dir: "%s", %s }%s' % (
-            cluster, tempfile.mkdtemp(dir=site.folder), domain and "domain: " + domain, ACCOUNTS)
-    return [site.start(binary, cluster, at, text=text(), **options) for at in range(len(site.route_ports[cluster]))]
+        return JS_ACCOUNTS.replace("jetstream: enabled, ", "") if domain is None else 'server_tags: [%s]\njetstream { store_dir: "%s", %s }%s' % (
+            cluster, tempfile.mkdtemp(dir=site.folder), domain and "domain: " + domain, JS_ACCOUNTS)
+    return [start_gateway(site, binary, cluster, at, text=text(), **options) for at in range(len(site.route_ports[cluster]))]
 
 
 def test_shared(binary, certs):
     """Streams are placed by cluster, and are used, mirrored and moved from the other one."""
-    block = 'authorization { user: gate, password: secret }\n' + peers.tls_block(certs, "peer-name")
+    block = 'authorization { user: gate, password: secret }\n' + tls_block(certs, "peer-name")
     with Site(east=3, west=3, edge=1) as site:
-        options = {"remotes": site.urls(["east", "west"], host="localhost"), "block": block}
+        options = {"remotes": gateway_urls(site, ["east", "west"], host="localhost"), "block": block}
         nodes = start(site, binary, "east", **options)
-        expect(timing.until(lambda: "gateway west: no connection" in json.dumps(nodes[0].page("/healthz"))), "%r" % nodes[0].page("/healthz"))
+        assert timing.until(lambda: "gateway west: no connection" in nodes[0].ailment()), nodes[0].ailment()
         nodes += start(site, binary, "west", **options)
         wait_meta(nodes)
-        expect("".join(node.log() for node in nodes).count("founded by 6 servers") == 1, "not founded once")
+        assert "".join(node.log() for node in nodes).count("founded by 6 servers") == 1, "not founded once"
         options["block"] += "\nadvertise: localhost"  # no other cluster knows the name in its certificate
         east, west, edge = apis = [Api(site, node) for node in (nodes[1], nodes[5], *start(site, binary, "edge", None, **options))]
         settle([api.client for api in apis])
@@ -46,15 +47,15 @@ def test_shared(binary, certs):
                                            (west, "T", {"placement": {"tags": ["east"]}}, "east"), (edge, "G", {"placement": {"cluster": "east"}}, "east")):
             api.create(name, subjects=[name.lower()], num_replicas=3, **config)
             info = west.holds(name, 0)
-            expect(info["cluster"]["name"] == cluster and servers_of(info) == [cluster + digit for digit in "012"], "%r" % info)
+            assert info["cluster"]["name"] == cluster and servers_of(info) == [cluster + digit for digit in "012"], "%r" % info
         for config in ({"num_replicas": 5}, {"placement": {"cluster": "edge"}}):
-            expect(east.ask("STREAM.CREATE.X", {"name": "X", **config})["error"]["err_code"] == 10005, "placed: %r" % config)
+            assert east.ask("STREAM.CREATE.X", {"name": "X", **config})["error"]["err_code"] == 10005, "placed: %r" % config
         west.create("M", mirror={"name": "E"})
         east.create("S", sources=[{"name": "E"}, {"name": "W"}])
         for number, api in enumerate(apis):
-            expect([api.until(subject, number)["seq"] for subject in "ew"] == [number + 1] * 2, "publish from " + api.client.node.name)
-        expect(east.holds("M", 3)["cluster"]["name"] == "west" and west.holds("S", 6)["cluster"]["name"] == "east", "mirror and source")
-        expect([other["cluster"] for other in edge.holds("E", 3)["alternates"]] == ["east", "west"], "alternates")
+            assert [api.until(subject, number)["seq"] for subject in "ew"] == [number + 1] * 2, "publish from " + api.client.node.name
+        assert east.holds("M", 3)["cluster"]["name"] == "west" and west.holds("S", 6)["cluster"]["name"] == "east", "mirror and source"
+        assert [other["cluster"] for other in edge.holds("E", 3)["alternates"]] == ["east", "west"], "alternates"
         west.until("CONSUMER.CREATE.E.C", {"stream_name": "E", "config": {"durable_name": "C", "ack_policy": "explicit"}})
         settle([west.client, *map(site.client, nodes[:3])])
         for _, reply, _ in list(request(west.client, "$JS.API.CONSUMER.MSG.NEXT.E.C", b"3", 3)):
@@ -62,10 +63,10 @@ def test_shared(binary, certs):
         edge.until("CONSUMER.INFO.E.C", good=lambda info: info["ack_floor"]["stream_seq"] == 3)
         east.until("STREAM.UPDATE.M", {"name": "M", "mirror": {"name": "E"}, "num_replicas": 3})
         east.until("STREAM.INFO.M", good=lambda info: servers_of(info) == ["west0", "west1", "west2"])
-        expect(len(edge.ask("STREAM.LIST")["streams"]) == 7, "list")
+        assert len(edge.ask("STREAM.LIST")["streams"]) == 7, "list"
         expect_once(apis)
         Api(site, nodes[0], user="sys").until("META.LEADER.STEPDOWN", {"placement": {"cluster": "west"}})
-        expect(timing.until(lambda: nodes[0].page("/jsz")["meta_cluster"].get("leader", "").startswith("west")), "meta leader")
+        assert timing.until(lambda: nodes[0].page("/jsz")["meta_cluster"].get("leader", "").startswith("west")), "meta leader"
 
 
 @contextlib.contextmanager
@@ -105,7 +106,7 @@ def test_step_down(binary):
                 before = api.until("STREAM.INFO.S", good=lambda info: info["cluster"].get("leader"))
                 api.until("STREAM.LEADER.STEPDOWN.S")
                 api.until("STREAM.INFO.S", good=lambda info, before=before: info["state"]["messages"] > before["state"]["messages"] + 50)
-        expect(client.wait(lambda _: len(client.got["acks"]) >= len(sent)), "%d of %d are answered" % (len(client.got["acks"]), len(sent)))
+        assert client.wait(lambda _: len(client.got["acks"]) >= len(sent)), "%d of %d are answered" % (len(client.got["acks"]), len(sent))
 
 
 def test_move(binary):
@@ -123,14 +124,14 @@ def test_move(binary):
             api.until("STREAM.INFO.S", good=lambda info: info["state"]["messages"] > 20)
             api.until("STREAM.UPDATE.S", {**config, "placement": {"cluster": "west"}})
             info = api.until("STREAM.INFO.S", good=lambda info: servers_of(info) == ["west0", "west1", "west2"] and "desired" not in info["cluster"])
-        expect(info["cluster"]["name"] == "west", "%r" % info)
+        assert info["cluster"]["name"] == "west", "%r" % info
         settle([api.client, *publishers, *map(site.client, nodes[3:])])
         count = api.until("s", 0)["seq"]
         stored = [body for _, _, body in request(api.client, "$JS.API.CONSUMER.MSG.NEXT.S.C", b"%d" % count, count)]
         answers = [(subject.removeprefix("acks."), body) for client in publishers for subject, _, body in client.got["acks"]]
         wrong = [answer for answer in answers if (stored[json.loads(answer[1])["seq"] - 1] != answer[0] if answer[1].startswith('{"stream"')
                                                   else answer[1].startswith("NATS/1.0 503") and answer[0] in stored)]
-        expect(not wrong and len(set(stored)) == count, "%r" % wrong)
+        assert not wrong and len(set(stored)) == count, "%r" % wrong
 
 
 def test_loss(binary):
@@ -151,7 +152,7 @@ def test_loss(binary):
         wait_meta(nodes)
         api = Api(site, nodes[5])
         settle([api.client, *(site.client(node) for node in nodes[:5])])
-        expect([api.holds(name, count)["cluster"]["name"] for name, count in (("N", 1), ("W", 0))] == ["north", "west"], "streams")
+        assert [api.holds(name, count)["cluster"]["name"] for name, count in (("N", 1), ("W", 0))] == ["north", "west"], "streams"
 
 
 @pytest.mark.timed
@@ -160,8 +161,8 @@ def test_voters(binary):
     with Site(east=6, west=2, north=2) as site:
         nodes = [node for name in site.route_ports for node in start(site, binary, name, shards=1)]
         wait_meta(nodes)
-        expect(timing.until(lambda: [sum(not node.page("/raftz")["SYS"]["_meta_"].get("observer") for node in part)
-                                     for part in (nodes[:6], nodes[6:])] == [3, 4]), "voters are not spread")
+        assert timing.until(lambda: [sum(not node.page("/raftz")["SYS"]["_meta_"].get("observer") for node in part)
+                                     for part in (nodes[:6], nodes[6:])] == [3, 4]), "voters are not spread"
         for node in nodes[:6]:
             node.stop(signal.SIGKILL)
         wait_meta(nodes[6:], 10)
@@ -181,10 +182,10 @@ def check_domains(binary, third):
         far[0].create("E", subjects=["e"])
         west.create("M", mirror={"name": "E", "external": {"api": "$JS.e.API"}})
         east.create("S", sources=[{"name": "M", "external": {"api": "$JS.w.API"}}])
-        expect([api.until("e", 1)["seq"] for api in apis] == [1, 2, 3, 4, 5, 6], "publishes")
+        assert [api.until("e", 1)["seq"] for api in apis] == [1, 2, 3, 4, 5, 6], "publishes"
         east.holds("S", 6)
-        expect([api.until("$KV.b.key", api.client.node.cluster)["domain"] for api in (east, west)] == ["e", "w"], "a put left its domain")
-        expect([api.until("DIRECT.GET.KV_b.$KV.b.key") for api in apis] == ["east", "west", "east", "east", "west", "west"], "gets")
+        assert [api.until("$KV.b.key", cluster_of(api.client.node))["domain"] for api in (east, west)] == ["e", "w"], "a put left its domain"
+        assert [api.until("DIRECT.GET.KV_b.$KV.b.key") for api in apis] == ["east", "west", "east", "east", "west", "west"], "gets"
         far[1].until("CONSUMER.CREATE.E.C", {"stream_name": "E", "config": {"durable_name": "C", "ack_policy": "explicit"}})
         settle([far[1].client, *map(site.client, nodes[:2])])
         request(far[1].client, request(far[1].client, "$JS.e.API.CONSUMER.MSG.NEXT.E.C", b"1")[0][1])
@@ -192,18 +193,18 @@ def check_domains(binary, third):
         expect_once(apis)
         edge = far[1].client
         edge.sub("nameless", "nameless")
-        expect(timing.until(lambda: edge.pub("$JS.API.INFO", b"", "nameless") or any("several would answer" in node.log() for node in nodes)), "not logged")
+        assert timing.until(lambda: edge.pub("$JS.API.INFO", b"", "nameless") or any("several would answer" in node.log() for node in nodes)), "not logged"
         settle([api.client for api in apis])
-        expect(all(body.startswith("NATS/1.0 503") for body in bodies(edge, "nameless")), "%r" % edge.got.get("nameless"))
+        assert all(body.startswith("NATS/1.0 503") for body in edge.bodies("nameless")), "%r" % edge.got.get("nameless")
 
 
 def expect_apart(site, nodes):
     apis = [Api(site, node) for node in nodes]
     settle([api.client for api in apis])
     for api in apis:
-        api.create(api.client.node.cluster)
+        api.create(cluster_of(api.client.node))
     settle([api.client for api in apis])
-    expect([api.ask("STREAM.NAMES")["streams"] for api in apis] == [[node.cluster] for node in nodes], "streams of the other side")
+    assert [api.ask("STREAM.NAMES")["streams"] for api in apis] == [[cluster_of(node)] for node in nodes], "streams of the other side"
     expect_once(apis)
 
 
@@ -211,7 +212,7 @@ def test_single_servers(binary):
     """Without a cluster block there is no meta group."""
     with Site(east=1, west=1) as site:
         nodes = start(site, binary, "east") + start(site, binary, "west")
-        nodes[0].says('JetStream is not shared with cluster "west"')
+        nodes[0].wait_log('JetStream is not shared with cluster "west"')
         expect_apart(site, nodes)
 
 
@@ -221,9 +222,9 @@ def test_founded_apart(binary):
         nodes = start(site, binary, "east", remotes={}) + start(site, binary, "west", remotes={})
         for cluster in (nodes[:2], nodes[2:]):
             wait_meta(cluster)
-            Api(site, cluster[0]).create(cluster[0].cluster)
-        nodes[0].change(remotes=site.urls(["west"]))
-        nodes[0].says("the two stay apart")
+            Api(site, cluster[0]).create(cluster_of(cluster[0]))
+        nodes[0].change(remotes=gateway_urls(site, ["west"]))
+        nodes[0].wait_log("the two stay apart")
         expect_apart(site, nodes[1:3])
 
 
@@ -236,12 +237,12 @@ def test_empty_gives_way(binary, holder):
             wait_meta(cluster)
         if holder is not None:
             Api(site, nodes[holder]).create("S")
-        nodes[0].change(remotes=site.urls(["west"]))
+        nodes[0].change(remotes=gateway_urls(site, ["west"]))
         wait_meta(nodes)
         api = Api(site, nodes[3])
         settle([api.client, *map(site.client, nodes[:3])])
-        expect(api.create("T", placement={"cluster": "east"})["cluster"]["name"] == "east", "placement")
-        expect(api.ask("STREAM.NAMES")["streams"] == (["T"] if holder is None else ["S", "T"]), "streams")
+        assert api.create("T", placement={"cluster": "east"})["cluster"]["name"] == "east", "placement"
+        assert api.ask("STREAM.NAMES")["streams"] == (["T"] if holder is None else ["S", "T"]), "streams"
 
 
 def test_behind_balancers(binary):
@@ -258,7 +259,7 @@ def test_behind_balancers(binary):
             api.until("s", "x" * 500000)
         api.until("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 2, "placement": {"cluster": "west"}})
         api.until("STREAM.INFO.S", good=lambda info: servers_of(info) == ["west0", "west1"] and info["state"]["messages"] == 6)
-        nodes[1].says("through the system account")
+        nodes[1].wait_log("through the system account")
 
 
 @pytest.mark.parametrize("domain", ["", "e"])
@@ -272,9 +273,9 @@ def test_foreign(binary, nats, domain):
         if domain:
             wait_meta(nodes)
             expect_apart(site, [nodes[0], theirs[0]])
-            expect(Api(site, theirs[1], domain).ask("STREAM.NAMES")["streams"] == ["east"], "by domain")
+            assert Api(site, theirs[1], domain).ask("STREAM.NAMES")["streams"] == ["east"], "by domain"
         else:
-            nodes[0].says("JetStream does not start")
+            nodes[0].wait_log("JetStream does not start")
             api = Api(site, theirs[0])
             settle([api.client, site.client(nodes[0])])
             api.create("S")
@@ -287,8 +288,8 @@ def test_burst(binary):
     with Site(east=2, west=1) as site:
         def text(at):
             return 'shards: 1\nserver_tags: [n%d]\njetstream { store_dir: "%s", max_buffered_msgs: %d }%s' % (
-                at, tempfile.mkdtemp(dir=site.folder), count // 4, ACCOUNTS)
-        nodes = [site.start(binary, "east", at, text=text(at)) for at in range(2)]
+                at, tempfile.mkdtemp(dir=site.folder), count // 4, JS_ACCOUNTS)
+        nodes = [start_gateway(site, binary, "east", at, text=text(at)) for at in range(2)]
         near, far = Api(site, nodes[0]), Api(site, start(site, binary, "west", None)[0])
         wait_meta(nodes)
         for at in range(2):  # the gateway leads to one of the two
@@ -298,7 +299,7 @@ def test_burst(binary):
             far.client.sock.settimeout(timing.LIMIT)  # of the send, which is slowed
             far.client.send(b"PUB %s 500\r\n%s\r\n" % (subject.encode(), bytes(500)) * count)
             last = far.ask(subject)
-            expect(last.get("seq") == count + 2, "the last publish gets %r" % last)
+            assert last.get("seq") == count + 2, "the last publish gets %r" % last
 
 
 @mixtures("rr rn")
@@ -308,10 +309,10 @@ def test_domains(binaries):
 
 def test_regions(binary):
     """A client gets its region's copy first, and a stream in its region, also from behind a leaf node."""
-    with Site(east=2, west=2) as site, leaves.Site(2) as edges:
+    with Site(east=2, west=2) as site, Site(2) as edges:
         ports = dict(zip(("east", "west"), edges.ports, strict=True))
-        nodes = [site.start(binary, name, at, text='server_tags: [%s]\njetstream { store_dir: "%s", domain: hub }\n%s%s' % (
-            name, tempfile.mkdtemp(dir=site.folder), ACCOUNTS, leaves.block(ports[name]) if at == 0 else "")) for name in ports for at in range(2)]
+        nodes = [start_gateway(site, binary, name, at, text='server_tags: [%s]\njetstream { store_dir: "%s", domain: hub }\n%s%s' % (
+            name, tempfile.mkdtemp(dir=site.folder), JS_ACCOUNTS, leaves.block(ports[name]) if at == 0 else "")) for name in ports for at in range(2)]
         wait_meta(nodes)
         east, west = Api(site, nodes[1]), Api(site, nodes[3])
         east.create("FAR", subjects=["key"], allow_direct=True, placement={"cluster": "east"})
@@ -320,11 +321,11 @@ def test_regions(binary):
         west.holds("NEAR", 1)
         for api, name, order in ((east, "FAR", ["east", "west"]), (west, "NEAR", ["west", "east"])):
             api.until("STREAM.INFO.FAR", good=lambda info, order=order: [one["cluster"] for one in info.get("alternates", ())] == order)
-            expect(timing.until(lambda api=api, name=name: all("Nats-Stream: " + name in request(api.client, "$JS.API.DIRECT.GET.FAR.key")[0][2]
-                                                               for _ in range(10))), name + " does not answer in its region")
+            assert timing.until(lambda api=api, name=name: all("Nats-Stream: " + name in request(api.client, "$JS.API.DIRECT.GET.FAR.key")[0][2]
+                                                               for _ in range(10))), name + " does not answer in its region"
         refusal = east.ask("STREAM.CREATE.T", {"name": "T", "placement": {"tags": ["west", "east"]}})["error"]["description"]
-        expect("tags not matched ['west', 'east']" in refusal, refusal)
+        assert "tags not matched ['west', 'east']" in refusal
         for name, port in ports.items():
             shop = Api(edges, edges.node(binary, "shop-" + name, leaves.block(remotes=[leaves.remote(port)])), "hub")
             shop.until("INFO")
-            expect(shop.create(name)["cluster"]["name"] == name, "the stream of %s is elsewhere" % name)
+            assert shop.create(name)["cluster"]["name"] == name, "the stream of %s is elsewhere" % name

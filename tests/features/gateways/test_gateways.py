@@ -12,11 +12,16 @@ import socket
 
 import pytest
 
-from harness import natsclient, peers, route_dials, route_rules, routes, timing
+from harness import natsclient, route_rules, routes, timing
 from harness import server as servers
-from harness.checks import expect, expect_recorded
+from harness.checks import expect_recorded
+from harness.configs import HASH, tls_block
 from harness.marks import mixtures
-from harness.superclusters import ACCOUNTS, Node, Site, bodies, request, settle
+from harness.ports import free_ports
+from harness.route_dials import make_resolver, resolving, set_addresses
+from harness.server import Server
+from harness.sites import Site
+from harness.superclusters import ACCOUNTS, cluster_of, gateway_urls, request, settle, start_gateway
 
 pytestmark = pytest.mark.paired
 
@@ -28,13 +33,13 @@ OUTBOUND = 'Outbound gateway connection to "%s"'
 
 def start_three(site, binaries, **options):
     """One server in the east, without a cluster block, and two in the west."""
-    return [site.start(binary, *place, **options) for binary, place in zip(binaries, (("east", 0), ("west", 0), ("west", 1)), strict=True)]
+    return [start_gateway(site, binary, *place, **options) for binary, place in zip(binaries, (("east", 0), ("west", 0), ("west", 1)), strict=True)]
 
 
 def check_story(binaries, shards, certs=None):
     """The deliveries are those of one cluster."""
     with Site(east=1, west=2) as site:
-        start_three(site, binaries, shards=shards, block=peers.tls_block(certs) if certs else "")
+        start_three(site, binaries, shards=shards, block=tls_block(certs) if certs else "")
         for user in "ab":
             expect_recorded("routes", "story", routes.story(site, user, settle))
 
@@ -43,7 +48,7 @@ def check_story(binaries, shards, certs=None):
 def test_queues(binaries):
     """A group is served in the publisher's cluster, else in one other; a message names many groups."""
     with Site(east=1, west=2, north=1) as site:
-        nodes = [*start_three(site, binaries[:3], shards=4), site.start(binaries[3], "north", shards=4)]
+        nodes = [*start_three(site, binaries[:3], shards=4), start_gateway(site, binaries[3], "north", shards=4)]
         east, _, west, north = clients = [site.client(node) for node in nodes]
         for client in (east, west, north):
             client.sub("team", "work", "team")
@@ -52,27 +57,27 @@ def test_queues(binaries):
             north.sub("both%d" % group, "wide", "g%d" % group)
         settle(clients)
         for client in clients:
-            client.pub("work", client.node.cluster.encode())
+            client.pub("work", cluster_of(client.node).encode())
         east.pub("wide")
         settle(clients)
-        got = [bodies(client, "team") for client in (east, west, north)]
-        expect(got == [["east"], ["west", "west"], ["north"]], "members of the own cluster first: %r" % got)
-        served = [len(bodies(west, "g%d" % group) + bodies(north, "g%d" % group) + bodies(north, "both%d" % group)) for group in range(300)]
-        expect(served == [1] * 300, "each group once: %r" % served)
+        got = [client.bodies("team") for client in (east, west, north)]
+        assert got == [["east"], ["west", "west"], ["north"]], "members of the own cluster first: %r" % got
+        served = [len(west.bodies("g%d" % group) + north.bodies("g%d" % group) + north.bodies("both%d" % group)) for group in range(300)]
+        assert served == [1] * 300, "each group once: %r" % served
         for leaver in (east, north):
             leaver.send(b"UNSUB team\r\n")
             settle(clients)
             for _ in range(20):
-                east.pub("work", b"after " + leaver.node.cluster.encode())
+                east.pub("work", b"after " + cluster_of(leaver.node).encode())
             settle(clients)
-        expect((bodies(west, "team") + bodies(north, "team")).count("after east") == 20, "served once")
-        expect(bodies(west, "team").count("after north") == 20, "served by the last cluster with members")
+        assert (west.bodies("team") + north.bodies("team")).count("after east") == 20, "served once"
+        assert west.bodies("team").count("after north") == 20, "served by the last cluster with members"
 
 
 def serve(client, sid, count):
-    expect(client.wait(lambda _: len(client.got.get(sid, ())) >= count), "no request")
+    assert client.wait(lambda _: len(client.got.get(sid, ())) >= count), "no request"
     for _, reply, _ in client.got.pop(sid):
-        expect(not reply.startswith("_GR_."), "a client sees " + reply)
+        assert not reply.startswith("_GR_."), "a client sees " + reply
         client.pub(reply, b"answer")
 
 
@@ -96,15 +101,15 @@ def test_replies(binaries):
                 asker.sub(name, "inbox." + name)
                 asker.pub("help", b"", "inbox." + name)
             serve(own[to], "help", 2)
-            expect(own[at].wait(lambda client, name=name: bodies(client, "times" + name)), "no latency " + name)
-            times = json.loads(bodies(own[at], "times" + name)[0])
-            expect(times["status"] == 200 and times["responder"]["acc"] == "A", "%r" % times)
+            assert own[at].wait(lambda client, name=name: client.bodies("times" + name)), "no latency " + name
+            times = json.loads(own[at].bodies("times" + name)[0])
+            assert times["status"] == 200 and times["responder"]["acc"] == "A", "%r" % times
             for client, sid in ((own[at], name), (own[to], name), (importers[at], name), (importers[at], "news" + name)):
-                expect(client.wait(lambda client, sid=sid: sid in client.got), "nothing for %s at %s" % (sid, client.node.name))
+                assert client.wait(lambda client, sid=sid: sid in client.got), "nothing for %s at %s" % (sid, client.node.name)
             own[to].send(b"UNSUB help\r\n")
             settle(own)
             settle(importers)
-            expect([len(client.got[name]) for client in (own[at], own[to], importers[at])] == [1, 1, 1], "doubled " + name)
+            assert [len(client.got[name]) for client in (own[at], own[to], importers[at])] == [1, 1, 1], "doubled " + name
 
 
 @mixtures("rrr rnn nrr")
@@ -118,27 +123,27 @@ def test_system(binaries):
             answers = request(client, "$SYS.REQ.SERVER.PING", count=3)
             settle(clients)
             names = sorted(json.loads(body)["server"]["name"] for _, _, body in answers)
-            expect(names == ["east0", "west0", "west1"], "%r at %s" % (names, client.node.name))
+            assert names == ["east0", "west0", "west1"], "%r at %s" % (names, client.node.name)
         west, east = clients = [site.client(nodes[1]), site.client(nodes[0])]
         west.sub("trace", "trace")
         east.sub("traced", "traced")
         settle(clients)
         west.pub("traced", headers=b"NATS/1.0\r\nNats-Trace-Dest: trace\r\n\r\n")
-        expect(west.wait(lambda client: len(bodies(client, "trace")) == 2), "traces: %r" % bodies(west, "trace"))
-        kinds = {trace["server"]["name"]: [event["kind"] for event in trace["events"]] for trace in map(json.loads, bodies(west, "trace"))}
-        expect(kinds == {"west0": [0, 2], "east0": [2, 0]}, "%r" % kinds)
+        assert west.wait(lambda client: len(client.bodies("trace")) == 2), "traces: %r" % west.bodies("trace")
+        kinds = {trace["server"]["name"]: [event["kind"] for event in trace["events"]] for trace in map(json.loads, west.bodies("trace"))}
+        assert kinds == {"west0": [0, 2], "east0": [2, 0]}
 
 
 @mixtures("rrrr rrrn nrrr rnnr")
 def test_leaf_nodes(binaries):
     """Leaf nodes at two clusters and a client between them hear each other once, and answer new inboxes."""
     with Site(east=1, west=2) as site:
-        ports = peers.free_ports(2)
-        hubs = [site.start(binary, *place, text=ACCOUNTS + (port and 'leafnodes { listen: "127.0.0.1:%d" }' % port))
+        ports = free_ports(2)
+        hubs = [start_gateway(site, binary, *place, text=ACCOUNTS + (port and 'leafnodes { listen: "127.0.0.1:%d" }' % port))
                 for binary, place, port in zip(binaries, (("east", 0), ("west", 0), ("west", 1)), (ports[0], "", ports[1]), strict=False)]
         for at, port in enumerate(ports):
             remote = 'leafnodes { remotes: [{ url: "nats://a:a@127.0.0.1:%d", account: A }] }' % port
-            site.nodes.append(site.enter_context(peers.Node(binaries[3], "leaf%d" % at, 0, ACCOUNTS + remote)))
+            site.keep(Server(binaries[3], name="leaf%d" % at, config=ACCOUNTS + remote)).start()
         clients = [site.client(node) for node in (*site.nodes[3:], hubs[1])]
         for at, client in enumerate(clients):
             client.sub("all", "all")
@@ -149,11 +154,11 @@ def test_leaf_nodes(binaries):
             clients[at].pub("help.%d" % to, b"", "inbox.%d.%d" % (at, to))
             clients[at].pub("all")
             serve(clients[to], "help", 1)
-            expect(clients[at].wait(lambda client: "inbox" in client.got), "no answer from %d to %d" % (to, at))
+            assert clients[at].wait(lambda client: "inbox" in client.got), "no answer from %d to %d" % (to, at)
             clients[at].send(b"UNSUB inbox\r\n")
             settle(clients)
-            expect(len(clients[at].got.pop("inbox")) == 1 and "help" not in clients[to].got, "doubled from %d to %d" % (at, to))
-        expect([len(client.got["all"]) for client in clients] == [6] * 3, "%r" % [client.got["all"] for client in clients])
+            assert len(clients[at].got.pop("inbox")) == 1 and "help" not in clients[to].got, "doubled from %d to %d" % (at, to)
+        assert [len(client.got["all"]) for client in clients] == [6] * 3, "%r" % [client.got["all"] for client in clients]
 
 
 @mixtures("rrr nrr")
@@ -161,13 +166,13 @@ def test_interest(binaries):
     """Interest that was there before the connection, that has ended while it was lost, and of an account that a reload adds."""
     later = ACCOUNTS.replace("accounts {", "accounts { C { users: [{ user: c, password: c }] }")
     with Site(east=1, west=2) as site:
-        west = [site.start(binaries[1 + at], "west", at, {}, text=(ACCOUNTS, later)[at], shards=4) for at in range(2)]
+        west = [start_gateway(site, binaries[1 + at], "west", at, {}, text=(ACCOUNTS, later)[at], shards=4) for at in range(2)]
         many, early = site.client(west[1]), site.client(west[1], "c")
         early.sub("early", "early")
         for number in range(5000):
             many.sub("many%d" % number, "many.%d" % number)
         settle([many, site.client(west[0])])
-        east = site.start(binaries[0], "east", shards=4)
+        east = start_gateway(site, binaries[0], "east", shards=4)
         senders = [site.client(east) for _ in range(4)]
 
         def all_heard():
@@ -176,17 +181,17 @@ def test_interest(binaries):
                     senders[number % 4].pub("many.%d" % number)
             settle([*senders, many])
             return len(many.got) == 5000
-        expect(timing.until(all_heard), "%d of 5000" % len(many.got))
+        assert timing.until(all_heard), "%d of 5000" % len(many.got)
         for node in (east, west[0]):
             node.change(text=later)
         late = site.client(east, "c")
-        expect(timing.until(lambda: late.pub("early") or early.flush() or "early" in early.got), "no message in the added account")
+        assert timing.until(lambda: late.pub("early") or early.flush() or "early" in early.got), "no message in the added account"
         for node in west:
             node.stop(signal.SIGKILL)
         west[0].start()
         settle([*senders, site.client(west[0])])
         for sender in senders:
-            expect("503" in request(sender, "many.7")[0][2], "a responder that is gone")
+            assert "503" in request(sender, "many.7")[0][2], "a responder that is gone"
 
 
 # Dialling
@@ -195,8 +200,8 @@ def test_interest(binaries):
 def test_gossip(binaries):
     """Only one server knows two other clusters; all meet. A server is found that no configuration names."""
     with Site(east=1, west=2, north=1) as site:
-        nodes = [site.start(binaries[0], "east", 0, {}), site.start(binaries[3], "north", 0, {})]
-        nodes += [site.start(binaries[1 + at], "west", at, site.urls(["east", "north"][:2 - 2 * at])) for at in range(2)]
+        nodes = [start_gateway(site, binaries[0], "east", 0, {}), start_gateway(site, binaries[3], "north", 0, {})]
+        nodes += [start_gateway(site, binaries[1 + at], "west", at, gateway_urls(site, ["east", "north"][:2 - 2 * at])) for at in range(2)]
         settle([site.client(node) for node in nodes])
         nodes.pop(2).stop()
         settle([site.client(node) for node in nodes])
@@ -205,11 +210,11 @@ def test_gossip(binaries):
 def test_forgotten(binary):
     """A discovered cluster is dialled `connect_retries` more times."""
     with Site(east=1, west=1) as site:
-        east, west = site.start(binary, "east", 0, {}, block="connect_retries: 1"), site.start(binary, "west")
+        east, west = start_gateway(site, binary, "east", 0, {}, block="connect_retries: 1"), start_gateway(site, binary, "west")
         settle([site.client(east), site.client(west)])
         west.stop()
-        east.says('Error connecting to implicit gateway "west"')
-        east.says('Gateway "west" is forgotten after 2 attempts')
+        east.wait_log('Error connecting to implicit gateway "west"')
+        east.wait_log('Gateway "west" is forgotten after 2 attempts')
         west.start()
         settle([site.client(east), site.client(west)])
 
@@ -220,48 +225,44 @@ def test_reload(binary):
         return {"block": "reject_unknown_cluster: true\n" + LOGIN % password}
 
     with Site(east=1, west=1) as site:
-        east, west = site.start(binary, "east", 0, {}, **terms("first")), site.start(binary, "west", **terms("first"))
-        east.says('Rejecting connection from gateway "west"')
-        west.says('Connection to gateway "east" rejected')
-        east.change(remotes=site.urls(["west"]))
+        east, west = start_gateway(site, binary, "east", 0, {}, **terms("first")), start_gateway(site, binary, "west", **terms("first"))
+        east.wait_log('Rejecting connection from gateway "west"')
+        west.wait_log('Connection to gateway "east" rejected')
+        east.change(remotes=gateway_urls(site, ["west"]))
         clients = [site.client(east), site.client(west)]
         settle(clients)
         clients[1].sub("service", "service")
         settle(clients)
         east.change(remotes={})
-        east.says("Gateway connection closed: Route Removed", 2)
+        east.wait_log("Gateway connection closed: Route Removed", 2)
         east.change(**terms("second"))
-        expect("503" in request(clients[0], "service")[0][2], "a responder behind a removed gateway")
-        west.says("Authorization Violation")
-        west.change(remotes=site.urls(["east"], "gate:secret@"), **terms("second"))
-        east.change(remotes=site.urls(["west"], "gate:second@"), **terms(routes.HASH))
+        assert "503" in request(clients[0], "service")[0][2], "a responder behind a removed gateway"
+        west.wait_log("Authorization Violation")
+        west.change(remotes=gateway_urls(site, ["east"], "gate:secret@"), **terms("second"))
+        east.change(remotes=gateway_urls(site, ["west"], "gate:second@"), **terms(HASH))
         settle(clients)
 
 
-class Resolving(Node):
-    run = route_dials.Node.run
-
-
-def test_names(binary, certs):
+def test_names(binary):
     """Each address of a name is tried, although another name is never resolved."""
     with Site(east=1, west=1, north=1) as site:
-        site.resolver = route_dials.make_resolver(certs)
-        route_dials.Site.name(site, "west.test", ["127.0.0.%d" % at for at in range(9, 0, -1)])
-        west = site.start(binary, "west", 0, {})
-        east = site.start(binary, "east", 0, site.urls(["west"], host="west.test") | site.urls(["north"], host="north.test"), kind=Resolving, shards=1)
+        launcher = resolving(site, make_resolver(site.folder))
+        set_addresses(site, "west.test", ["127.0.0.%d" % at for at in range(9, 0, -1)])
+        west = start_gateway(site, binary, "west", 0, {})
+        east = start_gateway(site, binary, "east", 0, gateway_urls(site, ["west"], host="west.test") | gateway_urls(site, ["north"], host="north.test"), launcher=launcher, shards=1)
         settle([site.client(east), site.client(west)])
-        expect("attempt 2" not in east.log() and east.stop() == 0, "more than one round")
+        assert "attempt 2" not in east.log() and east.stop() == 0, "more than one round"
 
 
 def check_certificates(binaries, certs, rule, login):
     """A certificate is the login. It has only a name, though the second server is gossiped by its address."""
     with Site(east=1, west=2) as site:
-        nodes = start_three(site, binaries, remotes=site.urls(["east", "west"], host="localhost"),
-                            block=login + "\n" + peers.tls_block(certs, "peer-name", rule))
+        nodes = start_three(site, binaries, remotes=gateway_urls(site, ["east", "west"], host="localhost"),
+                            block=login + "\n" + tls_block(certs, "peer-name", rule))
         settle([site.client(node) for node in nodes])
         stranger = natsclient.tls(ca=certs + "/ca.pem", cert=certs + "/client.pem")
-        got = route_rules.said(nodes[0].gateway_port, route_rules.peer_connect(gateway="west"), stranger)
-        expect(got == "-ERR 'Authorization Violation'|", got)
+        got = route_rules.said(nodes[0].port_of("gateways"), route_rules.peer_connect(gateway="west"), stranger)
+        assert got == "-ERR 'Authorization Violation'|"
         nodes.pop(1).stop()
         settle([site.client(node) for node in nodes])
 
@@ -281,14 +282,14 @@ def read_until(sock, text):
     stream = b""
     while text not in stream:
         part = sock.recv(65536)
-        expect(part, "no %r in %r" % (text, stream))
+        assert part, "no %r in %r" % (text, stream)
         stream += part
     return stream
 
 
 def test_refusals(binary):
     with Site(east=1) as site:
-        east = site.start(binary, "east", block=LOGIN % routes.HASH)
+        east = start_gateway(site, binary, "east", block=LOGIN % HASH)
         site.client(east).sub("secret", "secret")
         for data, answer, logged in (
                 (hello(**{"pass": "wrong"}) + info_line(), "Authorization Violation", "authentication error"),
@@ -302,25 +303,25 @@ def test_refusals(binary):
                 (hello() + b"INFO {\r\n", "", "Error unmarshalling INFO"),
                 (hello() + b"RMSG A secret 0\r\n\r\n", "", "unexpected message from gateway on inbound"),
                 (hello() + b"RS+ A x\r\n", "", "unexpected interest from gateway on inbound")):
-            got = route_rules.said(east.gateway_port, data + b"PING\r\n")
-            expect(got == (answer and "-ERR '%s'|" % answer), "%r: %r" % (data, got))
-            east.says(logged)
+            got = route_rules.said(east.port_of("gateways"), data + b"PING\r\n")
+            assert got == (answer and "-ERR '%s'|" % answer), "%r: %r" % (data, got)
+            east.wait_log(logged)
 
 
 def test_wrong_cluster(binary):
     with Site(east=1, west=1) as site:
-        west = site.start(binary, "west", 0, {})
-        east = site.start(binary, "east", 0, {"north": site.urls(["west"])["west"], "south": ["nats://127.0.0.1:%d" % west.port]})
-        east.says('Connection from "east" rejected, wanted to connect to "north", this is "west"')
-        east.says('Attempt to connect to gateway "south" using wrong port')
+        west = start_gateway(site, binary, "west", 0, {})
+        east = start_gateway(site, binary, "east", 0, {"north": gateway_urls(site, ["west"])["west"], "south": ["nats://127.0.0.1:%d" % west.port]})
+        east.wait_log('Connection from "east" rejected, wanted to connect to "north", this is "west"')
+        east.wait_log('Attempt to connect to gateway "south" using wrong port')
 
 
 def test_first_and_last(binary):
     """Subscribers on all shards are one RS+ and one RS-."""
     with Site(east=1) as site:
-        east = site.start(binary, "east", shards=4)
+        east = start_gateway(site, binary, "east", shards=4)
         clients = [site.client(east) for _ in range(8)]
-        sock = site.enter_context(servers.connect(("127.0.0.1", east.gateway_port)))
+        sock = site.enter_context(servers.connect(("127.0.0.1", east.port_of("gateways"))))
         last = site.client(east, "sys")  # the first list ends with its account
         last.sub("last", "last")
         last.flush()
@@ -331,7 +332,7 @@ def test_first_and_last(binary):
                 client.send(line)
                 client.flush()
         lines = [line for line in read_until(sock, b"RS+ A end").split(b"\r\n") if b"plain" in line]
-        expect(lines == [b"RS+ A plain", b"RS- A plain"], "%r" % lines)
+        assert lines == [b"RS+ A plain", b"RS- A plain"]
 
 
 def accept_east(site, listener, interest=b""):
@@ -355,7 +356,7 @@ def test_nearest(binary):
     interest = b"RS+ A work team 1\r\nRS+ A work\r\n"
     with Site(east=1, north=1, west=1) as site:
         listeners = [listen_as(site, name) for name in ("north", "west")]
-        east = site.start(binary, "east", block=LOGIN % "secret", shards=1)
+        east = start_gateway(site, binary, "east", block=LOGIN % "secret", shards=1)
         north = site.enter_context(listeners[0].accept()[0])
         north.settimeout(timing.LIMIT)
         north.sendall(info_line(gateway="north"))
@@ -372,28 +373,28 @@ def test_nearest(binary):
 def test_mapped_reply(binary):
     """An answer finds its way although the other side never says that it wants it, and a request says where it is from."""
     with Site(east=1, west=1) as site:
-        listener, east = listen_as(site, "west"), site.start(binary, "east", shards=4)
+        listener, east = listen_as(site, "west"), start_gateway(site, binary, "east", shards=4)
         outbound, client = accept_east(site, listener, b"RS+ A ask\r\n"), site.client(east)
         client.sub("help", "help")
         client.sub("new", "new.*")
         client.flush()
-        east.says(OUTBOUND % "west")
-        inbound = site.enter_context(servers.connect(("127.0.0.1", east.gateway_port)))
+        east.wait_log(OUTBOUND % "west")
+        inbound = site.enter_context(servers.connect(("127.0.0.1", east.port_of("gateways"))))
         inbound.sendall(hello() + info_line() + b"RMSG A help _GR_.WEST.abcdef.inbox 0\r\n\r\n".replace(b"WEST", cluster_hash("west")))
         serve(client, "help", 1)
         read_until(outbound, b"RMSG A _GR_.%s.abcdef.inbox 6" % cluster_hash("west"))
         client.sub("newer", "newer.*")
         client.pub("ask", b"", "newer.1")
         reply = read_until(outbound, b"newer.1 0").partition(b"RMSG A ask ")[2].split()[0]
-        expect(reply.startswith(b"_GR_.%s." % cluster_hash("east")), "%r" % reply)
+        assert reply.startswith(b"_GR_.%s." % cluster_hash("east")), "%r" % reply
         inbound.sendall(b"RMSG A %s 1\r\n1\r\nRMSG A %s 1\r\n2\r\n" % (reply.replace(cluster_hash("east"), b"others"), reply))
-        expect(client.wait(lambda _: "newer" in client.got) and bodies(client, "newer") == ["2"], "%r" % client.got)
+        assert client.wait(lambda _: "newer" in client.got) and client.bodies("newer") == ["2"], "%r" % client.got
 
 
 def test_dialled_before_reload(binary):
     """Only a connection that the server has chosen to make under a new login gets the password."""
     with Site(east=1, west=1) as site:
-        listener, east = listen_as(site, "west"), site.start(binary, "east", block=LOGIN % "first", shards=4)
+        listener, east = listen_as(site, "west"), start_gateway(site, binary, "east", block=LOGIN % "first", shards=4)
         early = site.enter_context(listener.accept()[0])
         east.change(block=LOGIN % "second")
 
@@ -404,8 +405,8 @@ def test_dialled_before_reload(binary):
                 return sock.recv(65536)
             return b""
 
-        expect(answer(early) == b"", "the server has logged in")
-        expect(timing.until(lambda: b'"pass":"second"' in answer(site.enter_context(listener.accept()[0]))), "no login with the new password")
+        assert answer(early) == b"", "the server has logged in"
+        assert timing.until(lambda: b'"pass":"second"' in answer(site.enter_context(listener.accept()[0]))), "no login with the new password"
 
 
 def cluster_hash(name):
@@ -415,18 +416,18 @@ def cluster_hash(name):
 def test_returns(binary):
     """A server that has started anew is dialled at once, although its old connection hangs."""
     with Site(east=1, west=1) as site:
-        listener, east = listen_as(site, "west"), site.start(binary, "east", block="ping_max: 100")
+        listener, east = listen_as(site, "west"), start_gateway(site, binary, "east", block="ping_max: 100")
         accept_east(site, listener)
-        east.says(OUTBOUND % "west")
-        site.enter_context(servers.connect(("127.0.0.1", east.gateway_port))).sendall(hello() + info_line(server_id="ANEW"))
+        east.wait_log(OUTBOUND % "west")
+        site.enter_context(servers.connect(("127.0.0.1", east.port_of("gateways")))).sendall(hello() + info_line(server_id="ANEW"))
         accept_east(site, listener)
-        east.says('Server "peer" has started anew')
+        east.wait_log('Server "peer" has started anew')
 
 
 def test_stale(binary):
     with Site(east=1, west=1) as site:
         listener = listen_as(site, "west")
-        site.start(binary, "east", block='ping_interval: "100ms"')
+        start_gateway(site, binary, "east", block='ping_interval: "100ms"')
         read_until(accept_east(site, listener), b"-ERR 'Stale Connection'")
         accept_east(site, listener)
 
@@ -434,7 +435,7 @@ def test_stale(binary):
 def test_stuck(binary):
     """A cluster that reads nothing costs two deadlines, and clients go on."""
     with Site(east=1, west=1) as site:
-        listener, east = listen_as(site, "west"), site.start(binary, "east", block='write_deadline: "300ms"')
+        listener, east = listen_as(site, "west"), start_gateway(site, binary, "east", block='write_deadline: "300ms"')
         accept_east(site, listener, b"RS+ A stuck\r\n")
         client = site.client(east)
 
@@ -442,7 +443,7 @@ def test_stuck(binary):
             client.pub("stuck", bytes(500000))
             client.flush()
             return "Slow Consumer (Write Deadline)" in east.log()
-        expect(timing.until(ended) and east.log().count("Slow Consumer Detected") == 1, "the connection stays")
+        assert timing.until(ended) and east.log().count("Slow Consumer Detected") == 1, "the connection stays"
         accept_east(site, listener)
 
 

@@ -128,7 +128,7 @@ def test_with_domain(js, rec):
 no_auth_user: a
 """)
 def test_across_accounts(js, rec, running):
-    with Js(running, user="b", **{"pass": "b"}) as b, Js(running, user="sys", **{"pass": "sys"}) as admin:
+    with Js(running, user="b", **{"pass": "b"}) as b, Js(running, user="sys") as admin:
         mine, theirs, system = js.subscribe("$JS.EVENT.>"), b.subscribe("$JS.EVENT.>"), admin.subscribe("$JS.EVENT.>")
         js.stream("S")
         rec("mine", sorted(heard(js, mine, 2), key=json.dumps))

@@ -210,7 +210,7 @@ def test_accounts(js, rec, running):
         "durable_name": "p", "ack_policy": "explicit", "max_ack_pending": 101}}))
     body = "x" * 150_000
     rec("A: fill", [js.store("T", body) for _ in range(8)])
-    with jetstream.Js(running, user="b", **{"pass": "b"}) as b:
+    with jetstream.Js(running, user="b") as b:
         rec("B: info", b.api("INFO"))
         rec("B: names, its own", b.api("STREAM.NAMES"))
         rec("B: no bytes", b.api("STREAM.CREATE.S", {"name": "S"}))
@@ -218,12 +218,12 @@ def test_accounts(js, rec, running):
         rec("B: too much in memory", b.api("STREAM.CREATE.S", {"name": "S", "max_bytes": 1001, "storage": "memory"}))
         rec("B: enough", b.api("STREAM.CREATE.S", {"name": "S", "max_bytes": 1000, "storage": "memory"}))
         rec("B: update without", b.api("STREAM.UPDATE.S", {"name": "S", "storage": "memory"}))
-    with jetstream.Js(running, user="n", **{"pass": "n"}) as n:
+    with jetstream.Js(running, user="n") as n:
         rec("N: info", n.api("INFO"))
         rec("N: create", n.api("STREAM.CREATE.S", {"name": "S"}))
         rec("N: names", n.api("STREAM.NAMES"))
         rec("N: direct", n.api("DIRECT.GET.S", {"seq": 1}))
-    with jetstream.Js(running, user="sys", **{"pass": "sys"}) as admin:
+    with jetstream.Js(running, user="sys") as admin:
         rec("SYS: info", admin.api("INFO"))
         rec("SYS: names", admin.api("STREAM.NAMES"))
         rec("SYS: step down", admin.silent("META.LEADER.STEPDOWN"))

@@ -134,7 +134,7 @@ no_auth_user: a
 def test_permissions(js, rec, running):
     """The subject form lets permissions choose who may read what."""
     fill(js)
-    with jetstream.Js(running, user="r", **{"pass": "r"}) as reader:
+    with jetstream.Js(running, user="r") as reader:
         rec("allowed", get(reader, "S", b"", ".s.1"))
         inbox = reader.inbox()
         reader.publish("$JS.API.DIRECT.GET.S.s.2", "", None, inbox)

@@ -6,14 +6,13 @@ import pathlib
 import random
 import signal
 import tempfile
-import urllib.error
 
 import pytest
 
-from harness import clusters, jetstream, timing
+from harness import jetstream, js_servers, timing
 from harness import server as servers
-from harness.checks import expect
-from harness.js_servers import Servers, until
+from harness.checks import until
+from harness.server import Server
 
 PAGE = 4096
 SECRET = "c0nfidential"  # in each subject, header, body and name
@@ -28,7 +27,7 @@ def config_of(store, keys, shards=2):
 
 
 def server_of(binary, store, keys, shards=2):
-    return clusters.Node(binary, "n", config_of(store, keys, shards), None, ())
+    return Server(binary, name="n", config=config_of(store, keys, shards))
 
 
 def files_of(store):
@@ -49,15 +48,15 @@ def add_messages(js, first, count):
             js.stream(name, subjects=[name + ".*"], **config)
             js.consumer(name, SECRET)
         for seq in range(first, first + count):
-            expect(json.loads(js.store("%s.%d" % (name, seq), body_of(seq), {"Nats-Msg-Id": SECRET + str(seq)}))["seq"] == seq, seq)
+            assert json.loads(js.store("%s.%d" % (name, seq), body_of(seq), {"Nats-Msg-Id": SECRET + str(seq)}))["seq"] == seq
 
 
 def expect_messages(js, count):
     for name in STREAMS:
-        expect(js.state(name)["messages"] == count == js.about(name, SECRET)["num_pending"], js.state(name))
+        assert js.state(name)["messages"] == count == js.about(name, SECRET)["num_pending"], js.state(name)
         for seq in range(1, count + 1):
             found = js.message(name, seq)
-            expect(found.get("data") == body_of(seq) and found["subject"] == "%s.%d" % (name, seq), "%s has lost %d" % (name, seq))
+            assert found.get("data") == body_of(seq) and found["subject"] == "%s.%d" % (name, seq), "%s has lost %d" % (name, seq)
 
 
 def expect_refusal(binary, store, keys, words, shards=3):
@@ -66,8 +65,8 @@ def expect_refusal(binary, store, keys, words, shards=3):
     before, server = look(), server_of(binary, store, keys, shards).spawn()
     code = server.wait_exit()
     server.stop()
-    expect(code == 1 and words in server.log() and "-key" not in server.log(), server.log())
-    expect(look() == before, "a start that was refused has changed the store")
+    assert code == 1 and words in server.log() and "-key" not in server.log(), server.log()
+    assert look() == before, "a start that was refused has changed the store"
 
 
 def through(binary, steps):
@@ -78,11 +77,11 @@ def through(binary, steps):
                 add_messages(js, 4 * turn + 1, 4)
                 expect_messages(js, 4 * turn + 4)
                 log = server.log()
-                expect(words + ": 0 of" in log if words else "crypting" not in log, log)
-                expect("damage" not in log and "-key" not in log, log)
-                expect("chacha" not in keys or "Encryption:      ChaCha20-Poly1305" in log, log)
+                assert words + ": 0 of" in log if words else "crypting" not in log, log
+                assert "damage" not in log and "-key" not in log, log
+                assert "chacha" not in keys or "Encryption:      ChaCha20-Poly1305" in log, log
                 server.stop(end)
-            expect(bool(readable(store)) != keys.startswith("key"), "with %r, these are readable: %s" % (keys, readable(store)))
+            assert bool(readable(store)) != keys.startswith("key"), "with %r, these are readable: %s" % (keys, readable(store))
 
 
 def test_on_to_a_new_key_and_off(binary):
@@ -107,10 +106,10 @@ def test_keys_are_checked_and_never_shown(binary):
         with server_of(binary, store, ONE, 1) as server, jetstream.Js(server) as js:
             add_messages(js, 1, 2)
             line = server.reload(server.config.replace(ONE, TWO))
-            expect("not supported for JetStreamKey" in line, line)
+            assert "not supported for JetStreamKey" in line
             shown = server.log() + json.dumps([server.page("/varz"), server.page("/jsz?config=1")])
-            expect("-key" not in shown, shown)
-        expect(not readable(store), readable(store))
+            assert "-key" not in shown
+        assert not readable(store)
         expect_refusal(binary, store, "", "there is no `key`")
         expect_refusal(binary, store, TWO, "encrypted with another key")
         expect_refusal(binary, store, AFTER_TWO, "neither `key` nor `prev_key`")
@@ -118,9 +117,9 @@ def test_keys_are_checked_and_never_shown(binary):
         expect_refusal(binary, store, "", "there is no `key`")
         before = {path: path.stat().st_mtime_ns for path in files_of(store)}
         server = server_of(binary, store, TWO, 2).spawn()
-        expect(server.wait_exit() == 1 and ".wal: the store is encrypted with another key" in server.log(), server.log())
+        assert server.wait_exit() == 1 and ".wal: the store is encrypted with another key" in server.log(), server.log()
         server.stop()
-        expect(before == {path: path.stat().st_mtime_ns for path in files_of(store)}, "the new home was written")
+        assert before == {path: path.stat().st_mtime_ns for path in files_of(store)}, "the new home was written"
 
 
 def flip(path, *offsets):
@@ -139,17 +138,13 @@ def test_a_changed_page_is_never_served(binary):
         flip(segment, 10, 2 * PAGE + 500, 4 * PAGE + 500, 4 * PAGE + 1500)  # the header, page 0, and page 2 twice
         with server_of(binary, store, ONE, 1) as server, jetstream.Js(server) as js:
             found = {seq: js.message("S", seq).get("data") for seq in range(1, 21)}
-            expect(all(body in (None, "%04d" % seq * 250) for seq, body in found.items()), found)
-            expect(found[1] and 1 <= list(found.values()).count(None) <= 5, server.log())
-            expect("is corrected" in server.log() and "fails authentication" in server.log(), server.log())
+            assert all(body in (None, "%04d" % seq * 250) for seq, body in found.items()), found
+            assert found[1] and 1 <= list(found.values()).count(None) <= 5, server.log()
+            assert "is corrected" in server.log() and "fails authentication" in server.log(), server.log()
 
 
 def is_ready(server):
-    try:
-        return bool(server.page("/healthz"))
-    except urllib.error.HTTPError as answer:
-        answer.close()
-        return False
+    return not server.ailment()
 
 
 @pytest.mark.timed
@@ -163,56 +158,47 @@ def test_a_conversion_may_end_at_any_time(binary):
                 js.store("bulk", "x" * 500000)
         for turn, keys in enumerate([ONE, ONE, AFTER_ONE, ONE, ONE, AFTER_ONE, ONE]):
             server = server_of(binary, store, keys).spawn()
-            expect(server.wait_line(lambda line: "crypting: 0 of" in line or servers.READY in line), server.log())
-            expect(turn > 0 or not is_ready(server), "the server is healthy while it converts its store")
+            assert server.wait_line(lambda line: "crypting: 0 of" in line or servers.READY in line), server.log()
+            assert turn > 0 or not is_ready(server), "the server is healthy while it converts its store"
             timing.pause(draw.random() * 0.1 * turn)
             server.stop(signal.SIGKILL if turn % 2 else signal.SIGTERM)
-            expect(turn > 0 or servers.READY not in server.log(), "SIGTERM has not ended the conversion")
+            assert turn > 0 or servers.READY not in server.log(), "SIGTERM has not ended the conversion"
         with server_of(binary, store, ONE) as server, jetstream.Js(server) as js:
             expect_messages(js, count)
-        expect(not readable(store), readable(store))
-
-
-class Keyed(Servers):
-    """Each server has a key of its own, unless `keys` says otherwise."""
-
-    def __init__(self, binary):
-        super().__init__(binary, 3)
-        self.keys = {"n1": "key: one", "n2": "key: two, cipher: chacha", "n3": "key: three"}
-        self.shards = dict.fromkeys(self.names, 1)
-
-    def start(self, *names):
-        for name in names:
-            self.options = self.keys[name]
-            super().start(name)
+        assert not readable(store)
 
 
 @pytest.mark.timed
 def test_servers_with_different_keys_send_snapshots(binary):
-    with Keyed(binary) as c:
+    def start(name, keys):
+        c[name].shards = 1
+        c[name].configure(text=js_servers.config(name, keys)).start()
+
+    with js_servers.prepared(binary, 3) as c:
+        for name, keys in (("n1", "key: one"), ("n2", "key: two, cipher: chacha"), ("n3", "key: three")):
+            start(name, keys)
+        c.wait_whole()
         until("a stream", lambda: c.add(SECRET))
         c.fill(SECRET, 20)
         until("a stream", lambda: c.add("BULK"))
-        with c.client() as js:
+        with c.connect() as js:
             for _ in range(200):  # the log drops its first entries
                 js.store("BULK", SECRET * 25000)
         for name, keys in (("n3", "key: new"), ("n1", "")):
             c.kill(name)
             c.wipe(name)
-            c.keys[name] = keys
-            c.start(name)
+            start(name, keys)
             until("all replicas", lambda: c.holders("BULK") == dict.fromkeys(c.names, 200))
             c.wait_whole()
-            expect("has its snapshot" in c.nodes[name].log(), c.nodes[name].log())
+            assert "has its snapshot" in c[name].log(), c[name].log()
             until("%s to lead" % name, lambda name=name: c.ask("STREAM.LEADER.STEPDOWN.BULK", {"placement": {"preferred": name}})
                   and c.settled("BULK", 3)[0] == name)
-            with c.client() as js:
-                expect(all(js.message("BULK", seq)["data"] == SECRET * 25000 for seq in (1, 100, 200)), name + " has other bodies")
+            with c.connect() as js:
+                assert all(js.message("BULK", seq)["data"] == SECRET * 25000 for seq in (1, 100, 200)), name + " has other bodies"
         c.kill("n2")
-        c.keys["n2"] = "key: newer, prev_key: two"
-        c.start("n2")
+        start("n2", "key: newer, prev_key: two")
         c.fill(SECRET, 5, 21)
         c.settled(SECRET, 3)
         c.expect_messages(SECRET, range(1, 26))
         c.kill(*c.names)
-        expect([bool(readable(c.store(name))) for name in c.names] == [True, False, False], "n1 alone has no key")
+        assert [bool(readable(c.store(name))) for name in c.names] == [True, False, False], "n1 alone has no key"

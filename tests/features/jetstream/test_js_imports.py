@@ -2,10 +2,11 @@
 
 import json
 
-from harness import leaves
+from harness import leaves, timing
 from harness.js_sites import wait_meta
-from harness.js_stage import Site, comes
-from harness.operators import same
+from harness.js_stage import serve
+from harness.leaves import wait_leafs
+from harness.sites import Site
 
 PULLS = "$JS.API.CONSUMER.MSG.NEXT.*.*"
 ACCOUNTS = """
@@ -27,7 +28,7 @@ def pull(worker, prefix="$JS.API."):
         worker.flush()
         return not worker.came(sids[-1])
     sids = []
-    comes("a responder", taken)
+    assert timing.until(taken), "waited in vain for a responder"
     return sids[-1]
 
 
@@ -38,19 +39,19 @@ def expect_replaced(owner, workers, prefix="$JS.API."):
 
     for worker in workers:
         sid = pull(worker, prefix)
-        comes("the pull", lambda: waiting() == 1)
+        assert timing.until(lambda: waiting() == 1), "waited in vain for the pull"
         worker.unsubscribe(sid)
-        comes("the end of the pull", lambda: waiting() == 0)
+        assert timing.until(lambda: waiting() == 0), "waited in vain for the end of the pull"
     sid = pull(workers[0], prefix)
-    comes("the pull", lambda: waiting() == 1)
+    assert timing.until(lambda: waiting() == 1), "waited in vain for the pull"
     for body in ("1", "", "3"):
         owner.store("s.a", body)
-    same([one.body for one in workers[0].collect(sid, 3)], [b"1", b"", b"3"])
+    assert [one.body for one in workers[0].collect(sid, 3)] == [b"1", b"", b"3"]
 
 
 def test_worker_leaves(binary):
     with Site(2) as site:
-        nodes = [site.serve(binary, "n%d" % at, leaves.cluster("C", site.ports, at), ACCOUNTS) for at in range(2)]
+        nodes = [serve(site, binary, "n%d" % at, leaves.cluster("C", site.ports, at), ACCOUNTS) for at in range(2)]
         wait_meta(nodes)
         owner = site.js(nodes[0])
         owner.stream("S")
@@ -65,19 +66,19 @@ def test_worker_behind_a_leaf_node(binary):
     }
     """
     with Site() as site:
-        hub = site.serve(binary, "hub", leaves.block(site.ports[0]), ACCOUNTS, "domain: hub")
+        hub = serve(site, binary, "hub", leaves.block(site.ports[0]), ACCOUNTS, "domain: hub")
         edge = site.node(binary, "edge", leaves.block(remotes=[leaves.remote(leaves.url(site.ports[0], "b:b"), account="B")]), edge_accounts)
         owner = site.js(hub)
         owner.stream("S")
         owner.consumer("S", "C")
-        edge.wait_leafs(1)
+        wait_leafs(edge, 1)
         expect_replaced(owner, [site.js(edge, user) for user in "cb"], "$JS.hub.API.")
 
 
 def test_fast_batch(binary):
     """The export allows one answer to each request; the batch gets all of its own, on the subjects of its messages."""
     with Site(shards=4) as site:
-        node = site.serve(binary, accounts=ACCOUNTS)
+        node = serve(site, binary, accounts=ACCOUNTS)
         owner, publishers = site.js(node), [site.js(node, "b") for _ in range(2)]
         owner.stream("S", allow_batched=True)
         sids = [publisher.subscribe("in.%d.>" % at) for at, publisher in enumerate(publishers)]
@@ -86,6 +87,6 @@ def test_fast_batch(binary):
                 publisher.publish("s.a", str(seq), reply="in.%d.batch%d.10.fail.%d.%d.$FI" % (at, at, seq, (seq > 1) + (seq == 25)))
         for at, publisher in enumerate(publishers):
             told = publisher.collect(sids[at], 30, last=lambda one: b'"type"' not in one.body)
-            same((json.loads(told[0].body)["type"], told[0].subject), ("ack", "in.%d.batch%d.10.fail.1.0.$FI" % (at, at)))
-            same([json.loads(told[-1].body).get(key) for key in ("batch", "count")], ["batch%d" % at, 25])
-        same(owner.state("S")["messages"], 50)
+            assert (json.loads(told[0].body)["type"], told[0].subject) == ("ack", "in.%d.batch%d.10.fail.1.0.$FI" % (at, at))
+            assert [json.loads(told[-1].body).get(key) for key in ("batch", "count")] == ["batch%d" % at, 25]
+        assert owner.state("S")["messages"] == 50

@@ -4,8 +4,9 @@ import json
 import random
 import re
 
-from harness.checks import expect
-from harness.js_servers import LOST, Servers, until
+from harness import js_servers
+from harness.checks import until
+from harness.clusters import LOST
 
 BODY = random.Random(1).randbytes(100_000)
 BURST = 40
@@ -22,7 +23,7 @@ def burst(js, subject, first):
         js.publish(subject, body_of(seq), reply=inbox)
     for seq, inbox in enumerate(inboxes, first):
         answer = js.answer(inbox, LOST)
-        expect(answer is not None and json.loads(answer.body).get("seq") == seq, "message %d got %s" % (seq, answer and answer.body))
+        assert answer is not None and json.loads(answer.body).get("seq") == seq, "message %d got %s" % (seq, answer and answer.body)
     return first + BURST
 
 
@@ -31,39 +32,40 @@ def staged(node):
 
 
 def test_staged_bodies_reach_a_follower_and_survive_kills(binary):
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         until("the version", lambda: c.done("META.UPGRADE", user="sys"))
         until("a stream", lambda: c.add("S"))
         leader, away, _ = c.settled("S", 3)
         seq = 1
-        with c.client(name=leader) as js:
-            while not all(staged(node) for node in c.nodes.values()):
-                expect(seq < 100 * BURST, "a replica stages nothing")
+        with c.connect(name=leader) as js:
+            while not all(staged(node) for node in c.running.values()):
+                assert seq < 100 * BURST, "a replica stages nothing"
                 seq = burst(js, "S", seq)
             c.kill(away)
             seq = burst(js, "S", seq)
-        c.kill(*list(c.nodes))
-        c.shards = dict.fromkeys(c.names, 1)
-        c.start(*c.names)
+        c.kill(*list(c.running))
+        for node in c.nodes:
+            node.shards = 1
+        c.start()
         c.settled("S", 3)
         for name in c.names:
             until("the lead on " + name, lambda name=name: c.settled("S", 3)[0] == name or
                   not c.done("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": name}}))
             c.done("CONSUMER.CREATE.S." + name, {"stream_name": "S", "config": {"name": name, "ack_policy": "none"}})
-            with c.client(name=name) as js:
+            with c.connect(name=name) as js:
                 for first in range(1, seq, BURST):
                     found = [one.body for one in js.fetch("S", name, {"batch": BURST}, BURST, LOST)]
-                    expect(found == [body_of(one) for one in range(first, first + BURST)], "%s has other bodies from %d on" % (name, first))
-            expect("damaged" not in c.nodes[name].log(), c.nodes[name].log())
+                    assert found == [body_of(one) for one in range(first, first + BURST)], "%s has other bodies from %d on" % (name, first)
+            assert "damaged" not in c[name].log(), c[name].log()
 
 
 def test_only_the_leader_finds_objects(binary):
     def answering(stream):
         """The servers that have told others of their interest in its direct gets."""
-        return sorted({route["remote_name"] for node in c.nodes.values() for route in node.page("/routez?subs=1")["routes"]
+        return sorted({route["remote_name"] for node in c.running.values() for route in node.page("/routez?subs=1")["routes"]
                        if any("DIRECT.GET." + stream in one for one in route.get("subscriptions_list", []))})
 
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         until("a stream", lambda: c.add("OBJ_B", allow_direct=True))
         c.fill("OBJ_B", 1)
         first = c.settled("OBJ_B", 3)[0]
@@ -74,6 +76,6 @@ def test_only_the_leader_finds_objects(binary):
         until("the leader alone", lambda: answering("OBJ_B") == c.settled("OBJ_B", 3)[:1])
         for seq, name in enumerate(c.names, 2):
             c.fill("OBJ_B", 1, seq)
-            with c.client(name=name) as js:
+            with c.connect(name=name) as js:
                 found = until("an answer", lambda js=js: (one := js.request("$JS.API.DIRECT.GET.OBJ_B.OBJ_B", seconds=2.0)) and one.body)
-            expect(found == b"%d" % seq, name + " has an older object")
+            assert found == b"%d" % seq, name + " has an older object"

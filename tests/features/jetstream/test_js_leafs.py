@@ -9,15 +9,13 @@ import json
 import os
 import shutil
 import signal
-import subprocess
-import tempfile
 
 import pytest
 
-from harness import clusters, jetstream, timing
+from harness import jetstream
 from harness import server as servers
-from harness.checks import Failed, expect
-from harness.js_servers import find_tool, until
+from harness.checks import until
+from harness.clusters import Cluster
 from harness.marks import each, mixtures
 from harness.ports import free_ports
 from harness.relay import Relay
@@ -34,96 +32,72 @@ system_account: SYS
 LOST = 2.0  # seconds after which a request is repeated
 
 
-class Site:
-    """The servers of one domain. `leafs`: the leafnodes block of each; `options` None: no JetStream."""
+def domain(binary, name, leafs, options="", text=""):
+    """The cluster of one domain. `leafs`: the leafnodes block of each server; `options` None: no JetStream."""
+    def config(server, block):
+        store = "" if options is None else 'jetstream { store_dir: "STORE/%s", domain: %s, %s }\n' % (server, name, options)
+        return "server_tags: [%s]\nleafnodes { %s }\n%s\n%s%s" % (server, block, text, ACCOUNTS % (store and "jetstream: enabled,"), store)
+    names = ["%s%d" % (name, at) for at in range(len(leafs))]
+    return Cluster([binary] * len(leafs), list(map(config, names, leafs)), "" if len(leafs) > 1 else None, names=names, shards=2, name=name)
 
-    def __init__(self, binary, domain, folder, leafs, options="", text=""):
-        self.domain, self.folder, self.ringbus, self.nodes = domain, folder, servers.is_ringbus(binary), []
-        self.prefix = "$JS.%s.API." % domain
-        ports = free_ports(len(leafs))
-        for at, block in enumerate(leafs):
-            name = "%s%d" % (domain, at)
-            config = ("shards: 2\n" if self.ringbus else "") + "server_tags: [%s]\n" % name
-            config += "leafnodes { %s }\n%s\n%s" % (block, text, ACCOUNTS % ("" if options is None else "jetstream: enabled,"))
-            if options is not None:
-                config += 'jetstream { store_dir: "%s/%s", domain: %s, %s }\n' % (folder, name, domain, options)
-            if len(leafs) > 1:
-                config += 'cluster { name: %s, listen: "127.0.0.1:%d", routes: %s }\n' % (
-                    domain, ports[at], json.dumps(["nats-route://127.0.0.1:%d" % port for port in ports]))
-            self.nodes.append(clusters.Node(binary, name, config, None, ()))
 
-    def start(self):
-        for node in self.nodes:
-            node.lines = []
-            node.start()
+def prefix_of(site):
+    return "$JS.%s.API." % site.name
 
-    def stop(self, sig=signal.SIGTERM):
-        for node in self.nodes:
-            node.stop(sig)
 
-    def client(self, user="app", at=0):
-        return jetstream.Js(self.nodes[at], user=user, **{"pass": user})
+def done(site, subject, body=b"", prefix="$JS.API.", user="app"):
+    """Repeats a request until it succeeds."""
+    def answer():
+        with site.connect(user) as js:
+            got = js.raw(subject, body, seconds=LOST, prefix=prefix)
+        assert isinstance(got, dict) and "type" in got and "error" not in got, got
+        return got
+    return until(prefix + subject, answer)
 
-    def done(self, subject, body=b"", prefix="$JS.API.", user="app"):
-        """Repeats a request until it succeeds."""
-        def answer():
-            with self.client(user) as js:
-                got = js.raw(subject, body, seconds=LOST, prefix=prefix)
-            expect(isinstance(got, dict) and "type" in got and "error" not in got, got)
-            return got
-        return until(prefix + subject, answer)
 
-    def add(self, name, **config):
-        return self.done("STREAM.CREATE." + name, {"name": name, "num_replicas": len(self.nodes), **config})
+def add(site, name, **config):
+    return done(site, "STREAM.CREATE." + name, {"name": name, "num_replicas": len(site.nodes), **config})
 
-    def fill(self, subject, numbers):
-        with self.client() as js:
-            for number in numbers:
-                until("an acknowledgement", lambda number=number: b'"seq"' in getattr(
-                    js.request(subject, str(number), {"Nats-Msg-Id": number}, LOST), "body", b""))
 
-    def expect_stream(self, name, numbers):
-        """Waits for the last of the numbers, and compares all."""
-        def message(js, request):
-            got = js.raw("STREAM.MSG.GET." + name, request, seconds=LOST)
-            expect("message" in got, got)
-            return got["message"]
-        want = [base64.b64encode(b"%d" % number).decode() for number in numbers]
-        with self.client() as js:
-            until("the last message of " + name, lambda: message(js, {"last_by_subj": ">"})["data"] == want[-1])
-            state = js.raw("STREAM.INFO." + name)["state"]
-            expect(state["messages"] == len(want), "%s has %d messages, not %d" % (name, state["messages"], len(want)))
-            expect([message(js, {"seq": seq + 1})["data"] for seq in range(len(want))] == want, "%s has other messages" % name)
+def fill(site, subject, numbers):
+    with site.connect() as js:
+        for number in numbers:
+            until("an acknowledgement", lambda number=number: b'"seq"' in getattr(
+                js.request(subject, str(number), {"Nats-Msg-Id": number}, LOST), "body", b""))
 
-    def nats(self, *arguments):
-        done = subprocess.run([find_tool(), "--no-context", "-s", "nats://app:app@%s:%d" % self.nodes[0].address, *arguments],
-                              capture_output=True, text=True, check=False, stdin=subprocess.DEVNULL, timeout=timing.LIMIT,
-                              env=dict(os.environ, HOME=self.folder, XDG_CONFIG_HOME=self.folder))
-        expect(done.returncode == 0, "nats %s:\n%s" % (" ".join(arguments), done.stdout + done.stderr))
-        return done.stdout.strip()
 
-    def links(self):
-        return sum(node.page("/leafz")["leafnodes"] for node in self.nodes)
+def expect_stream(site, name, numbers):
+    """Waits for the last of the numbers, and compares all."""
+    def message(js, request):
+        got = js.raw("STREAM.MSG.GET." + name, request, seconds=LOST)
+        assert "message" in got
+        return got["message"]
+    want = [base64.b64encode(b"%d" % number).decode() for number in numbers]
+    with site.connect() as js:
+        until("the last message of " + name, lambda: message(js, {"last_by_subj": ">"})["data"] == want[-1])
+        state = js.raw("STREAM.INFO." + name)["state"]
+        assert state["messages"] == len(want), "%s has %d messages, not %d" % (name, state["messages"], len(want))
+        assert [message(js, {"seq": seq + 1})["data"] for seq in range(len(want))] == want, "%s has other messages" % name
+
+
+def links(site):
+    return sum(node.page("/leafz")["leafnodes"] for node in site.nodes)
 
 
 @contextlib.contextmanager
 def linked(binaries, sizes=(1, 1), hub=None, edge=None, remote="compression: off", users=("app",)):
-    """Yields a hub, an edge, and the relay through which each server of the edge dials. `hub`, `edge`: further arguments of Site."""
-    with tempfile.TemporaryDirectory(prefix="interop-js-leafs-") as folder, contextlib.ExitStack() as stack:
+    """Yields a hub, an edge, and the relay through which each server of the edge dials. `hub`, `edge`: further arguments of domain()."""
+    with contextlib.ExitStack() as stack:
         ports = free_ports(sizes[0])
         relays = [stack.enter_context(Relay(ports[at % len(ports)])) for at in range(sizes[1])]
         remotes = [", ".join('{ url: "nats://%s:%s@127.0.0.1:%d", account: %s, ignore_discovered_servers: true, %s }' % (
             user, user, relay.port, user.upper(), remote) for user in users) for relay in relays]
-        sites = (Site(binaries[0], "hub", folder, ['listen: "127.0.0.1:%d"' % port for port in ports], **hub or {}),
-                 Site(binaries[1], "edge", folder, ['reconnect: "100ms", remotes: [%s]' % text for text in remotes], **edge or {}))
+        sites = (domain(binaries[0], "hub", ['listen: "127.0.0.1:%d"' % port for port in ports], **hub or {}),
+                 domain(binaries[1], "edge", ['reconnect: "100ms", remotes: [%s]' % text for text in remotes], **edge or {}))
         for site in sites:
-            stack.callback(site.stop)
-            site.start()
-        try:
-            until("all links", lambda: sites[0].links() == sites[1].links() == sizes[1] * len(users))
-            yield *sites, relays
-        except Failed as error:
-            raise Failed("%s\n%s" % (error, "\n".join(node.log()[-800:] for site in sites for node in site.nodes))) from error
+            stack.enter_context(site).start()
+        until("all links", lambda: links(sites[0]) == links(sites[1]) == sizes[1] * len(users))
+        yield *sites, relays
 
 
 def answered(js, subject, body=b""):
@@ -136,29 +110,29 @@ def answered(js, subject, body=b""):
 
 def use_api(here, there):
     """A client `here` uses a bucket of the domain `there`."""
-    name = "KV_" + there.domain
-    key = "$KV.%s.key" % there.domain
-    expect(here.done("INFO", prefix=there.prefix)["domain"] == there.domain, "another domain answers")
-    here.done("STREAM.CREATE." + name, {"name": name, "subjects": [key], "num_replicas": len(there.nodes), "allow_direct": True}, there.prefix)
-    here.done("CONSUMER.CREATE.%s.c" % name, {"stream_name": name, "config": {"durable_name": "c", "ack_policy": "explicit"}}, there.prefix)
-    with here.client() as js:
-        ack = json.loads(answered(js, there.prefix + key, "value").body)
-        expect((ack["domain"], ack["seq"]) == (there.domain, 1), ack)
-        until("a direct get", lambda: answered(js, "%sDIRECT.GET.%s.%s" % (there.prefix, name, key)).body == b"value")
-        if not there.ringbus:  # each server of a cluster that has dialled answers a direct get
-            js = here.client()
-        pulled = until("a message", lambda: next((one for one in [js.next(js.begin(name, "c", "1", prefix=there.prefix), LOST)]
+    name = "KV_" + there.name
+    key = "$KV.%s.key" % there.name
+    assert done(here, "INFO", prefix=prefix_of(there))["domain"] == there.name, "another domain answers"
+    done(here, "STREAM.CREATE." + name, {"name": name, "subjects": [key], "num_replicas": len(there.nodes), "allow_direct": True}, prefix_of(there))
+    done(here, "CONSUMER.CREATE.%s.c" % name, {"stream_name": name, "config": {"durable_name": "c", "ack_policy": "explicit"}}, prefix_of(there))
+    with here.connect() as js:
+        ack = json.loads(answered(js, prefix_of(there) + key, "value").body)
+        assert (ack["domain"], ack["seq"]) == (there.name, 1), ack
+        until("a direct get", lambda: answered(js, "%sDIRECT.GET.%s.%s" % (prefix_of(there), name, key)).body == b"value")
+        if not there[0].ringbus:  # each server of a cluster that has dialled answers a direct get
+            js = here.connect()
+        pulled = until("a message", lambda: next((one for one in [js.next(js.begin(name, "c", "1", prefix=prefix_of(there)), LOST)]
                                                   if one is not None and not one.status), None))
-        expect((pulled.subject, pulled.body) == (key, b"value"), pulled.record(True))
-        expect(not js.request(pulled.reply, "+ACK").status, "the acknowledgement is not confirmed")
-        info = js.raw("CONSUMER.INFO.%s.c" % name, prefix=there.prefix)
-        expect(info["ack_floor"]["stream_seq"] == info["delivered"]["stream_seq"] == 1, info)
-        expect(js.raw("STREAM.INFO." + name, prefix=there.prefix)["state"]["messages"] == 1, "the value was stored twice")
-        expect(js.request(key, "local").status.startswith("503"), "a key without the domain crosses the link")
-        expect(name not in (here.done("STREAM.NAMES")["streams"] or []), "the other domain answers without its prefix")
+        assert (pulled.subject, pulled.body) == (key, b"value"), pulled.record(True)
+        assert not js.request(pulled.reply, "+ACK").status, "the acknowledgement is not confirmed"
+        info = js.raw("CONSUMER.INFO.%s.c" % name, prefix=prefix_of(there))
+        assert info["ack_floor"]["stream_seq"] == info["delivered"]["stream_seq"] == 1, info
+        assert js.raw("STREAM.INFO." + name, prefix=prefix_of(there))["state"]["messages"] == 1, "the value was stored twice"
+        assert js.request(key, "local").status.startswith("503"), "a key without the domain crosses the link"
+        assert name not in (done(here, "STREAM.NAMES")["streams"] or []), "the other domain answers without its prefix"
         js.flush()
         again = [one.record(True) for one in js.got if isinstance(one, jetstream.Message)]
-        expect(not again, "requests are answered twice: %s" % again)
+        assert not again, "requests are answered twice: %s" % again
 
 
 @mixtures("rr rn nr")
@@ -168,34 +142,34 @@ def test_api(binaries, sizes):
         for here, there in ((edge, hub), (hub, edge)):
             use_api(here, there)
         for here, there in ((edge, hub), (hub, edge)):
-            here.done("ACCOUNT.PURGE.APP", prefix=there.prefix, user="sys")
-            until("the purge", lambda there=there: not there.done("STREAM.NAMES")["streams"])
-            expect(there is edge or edge.done("STREAM.NAMES")["streams"], "the purge of one domain empties the other")
+            done(here, "ACCOUNT.PURGE.APP", prefix=prefix_of(there), user="sys")
+            until("the purge", lambda there=there: not done(there, "STREAM.NAMES")["streams"])
+            assert there is edge or done(edge, "STREAM.NAMES")["streams"], "the purge of one domain empties the other"
 
 
 @mixtures("rr rn nr")
 def test_own_domain(binaries):
     """The permissions of "$JS.API" hold under the server's own domain."""
-    with linked(binaries) as (_, edge, _), edge.client("reader") as js:
-        edge.add("S")
-        js.publish(edge.prefix + "STREAM.DELETE.S", reply=js.inbox())
+    with linked(binaries) as (_, edge, _), edge.connect("reader") as js:
+        add(edge, "S")
+        js.publish(prefix_of(edge) + "STREAM.DELETE.S", reply=js.inbox())
         js.flush()
-        expect(any(b"Permissions Violation" in one for one in js.got if isinstance(one, bytes)), "the request is permitted")
+        assert any(b"Permissions Violation" in one for one in js.got if isinstance(one, bytes)), "the request is permitted"
 
 
 @mixtures("rr rn nr")
 def test_default_domain(binaries):
     with linked(binaries, edge={"options": None, "text": "default_js_domain { APP: hub }"}) as (hub, edge, _):
-        edge.done("STREAM.CREATE.KV_b", {"name": "KV_b", "subjects": ["$KV.b.>"]})
-        edge.fill("$KV.b.key", [1])
-        hub.expect_stream("KV_b", [1])
+        done(edge, "STREAM.CREATE.KV_b", {"name": "KV_b", "subjects": ["$KV.b.>"]})
+        fill(edge, "$KV.b.key", [1])
+        expect_stream(hub, "KV_b", [1])
 
 
 def add_copies(site, origin):
     """A mirror with the name of its origin, and a source."""
-    external = {"api": origin.prefix[:-1]}
-    site.add(origin.domain, mirror={"name": origin.domain, "external": external})
-    site.add("SOURCED", sources=[{"name": origin.domain, "external": {**external, "deliver": "deliver." + site.domain}}])
+    external = {"api": prefix_of(origin)[:-1]}
+    add(site, origin.name, mirror={"name": origin.name, "external": external})
+    add(site, "SOURCED", sources=[{"name": origin.name, "external": {**external, "deliver": "deliver." + site.name}}])
 
 
 @mixtures("rr rn nr")
@@ -207,21 +181,21 @@ def test_copies(binaries, sizes):
 
         def expect_copies(count):
             for site, origin in pairs:
-                site.expect_stream(origin.domain, range(count))
-                site.expect_stream("SOURCED", range(count))
+                expect_stream(site, origin.name, range(count))
+                expect_stream(site, "SOURCED", range(count))
 
         for site, origin in pairs:
-            origin.add(origin.domain, subjects=["in." + origin.domain])
-            origin.fill("in." + origin.domain, range(10))
+            add(origin, origin.name, subjects=["in." + origin.name])
+            fill(origin, "in." + origin.name, range(10))
             add_copies(site, origin)
         expect_copies(10)
         for relay in relays:
             relay.cut()
         for site in (hub, edge):
-            site.fill("in." + site.domain, range(10, 20))
-            site.stop(signal.SIGKILL if site.ringbus else signal.SIGTERM)
+            fill(site, "in." + site.name, range(10, 20))
+            site.stop(signal.SIGKILL if site[0].ringbus else signal.SIGTERM)
             site.start()
-            site.fill("in." + site.domain, range(20, 30))
+            fill(site, "in." + site.name, range(20, 30))
         for relay in relays:
             relay.mend()
         expect_copies(30)
@@ -231,30 +205,30 @@ def test_copies(binaries, sizes):
 def test_first_deliveries_lost(binaries):
     """The link swallows the first messages of a consumer, and returns while that consumer lives."""
     with linked(binaries) as (hub, edge, (relay,)):
-        hub.add("hub", subjects=["in.hub"])
+        add(hub, "hub", subjects=["in.hub"])
         add_copies(edge, hub)
-        until("both consumers", lambda: edge.done("STREAM.INFO.hub")["mirror"]["active"] >= 0 and
-              edge.done("STREAM.INFO.SOURCED")["sources"][0]["active"] >= 0)
+        until("both consumers", lambda: done(edge, "STREAM.INFO.hub")["mirror"]["active"] >= 0 and
+              done(edge, "STREAM.INFO.SOURCED")["sources"][0]["active"] >= 0)
         relay.swallow()
-        hub.fill("in.hub", range(3))
+        fill(hub, "in.hub", range(3))
         until("the deliveries", lambda: relay.swallowed.count(b"Nats-Msg-Id: 2") >= 2)
         relay.cut()
         relay.mend()
-        edge.done("INFO", prefix=hub.prefix)
-        hub.fill("in.hub", [3])
-        edge.expect_stream("hub", range(4))
-        edge.expect_stream("SOURCED", range(4))
+        done(edge, "INFO", prefix=prefix_of(hub))
+        fill(hub, "in.hub", [3])
+        expect_stream(edge, "hub", range(4))
+        expect_stream(edge, "SOURCED", range(4))
 
 
 @mixtures("rr rn nr")
 def test_flow_control(binaries):
     """More bytes than a consumer sends without a confirmation."""
-    with linked(binaries) as (hub, edge, _), hub.client() as js:
-        hub.add("hub", subjects=["in.hub"])
+    with linked(binaries) as (hub, edge, _), hub.connect() as js:
+        add(hub, "hub", subjects=["in.hub"])
         for _ in range(48):
             js.request("in.hub", bytes(256 << 10))
-        edge.add("hub", mirror={"name": "hub", "external": {"api": hub.prefix[:-1]}})
-        until("all messages", lambda: edge.done("STREAM.INFO.hub")["state"]["messages"] == 48)
+        add(edge, "hub", mirror={"name": "hub", "external": {"api": prefix_of(hub)[:-1]}})
+        until("all messages", lambda: done(edge, "STREAM.INFO.hub")["state"]["messages"] == 48)
 
 
 @mixtures("rr rn nr")
@@ -265,15 +239,15 @@ def test_buckets(binaries):
         hub.nats("kv", "put", "settings", "colour", "blue")
         edge.nats("kv", "add", "settings", "--mirror", "settings", "--mirror-domain", "hub")
         edge.nats("kv", "put", "settings", "size", "large")
-        expect(hub.nats("kv", "get", "settings", "size", "--raw") == "large", "a put to the mirror does not reach its origin")
+        assert hub.nats("kv", "get", "settings", "size", "--raw").strip() == "large", "a put to the mirror does not reach its origin"
         edge.nats("--js-domain", "hub", "object", "add", "files")
         edge.nats("--js-domain", "hub", "object", "put", "files", __file__, "--name", "script", "--no-progress")
         copy = os.path.join(edge.folder, "script")
         edge.nats("--js-domain", "hub", "object", "get", "files", "script", "--output", copy, "--no-progress")
-        expect(servers.text_of(copy) == servers.text_of(__file__), "the object differs")
-        until("the mirror", lambda: edge.nats("kv", "get", "settings", "size", "--raw") == "large")
+        assert servers.text_of(copy) == servers.text_of(__file__), "the object differs"
+        until("the mirror", lambda: edge.nats("kv", "get", "settings", "size", "--raw").strip() == "large")
         relay.cut()
-        expect(edge.nats("kv", "get", "settings", "colour", "--raw") == "blue", "the mirror needs the link")
+        assert edge.nats("kv", "get", "settings", "colour", "--raw").strip() == "blue", "the mirror needs the link"
 
 
 @mixtures("rr rn")
@@ -281,35 +255,35 @@ def test_buckets(binaries):
 def test_restored_together(binaries):
     """The backup of the origin is older than that of the aggregate, so new messages get sequences that the aggregate has seen."""
     with linked(binaries) as (hub, _, _):
-        hub.add("ORDERS", subjects=["in"])
-        hub.add("TOTAL", sources=[{"name": "ORDERS"}])
+        add(hub, "ORDERS", subjects=["in"])
+        add(hub, "TOTAL", sources=[{"name": "ORDERS"}])
         for name, count in (("ORDERS", 5), ("TOTAL", 8)):
-            hub.fill("in", range(count))
-            hub.expect_stream("TOTAL", range(count))
+            fill(hub, "in", range(count))
+            expect_stream(hub, "TOTAL", range(count))
             hub.nats("backup", "stream", name, os.path.join(hub.folder, name))
         for name in ("TOTAL", "ORDERS"):
-            hub.done("STREAM.DELETE." + name)
+            done(hub, "STREAM.DELETE." + name)
         for name in ("ORDERS", "TOTAL"):
             hub.nats("backup", "restore", "stream", os.path.join(hub.folder, name))
-        hub.fill("in", range(8, 13))
-        hub.expect_stream("TOTAL", range(13))
+        fill(hub, "in", range(8, 13))
+        expect_stream(hub, "TOTAL", range(13))
 
 
 @mixtures("rr rn nr")
 def test_namesakes(binaries):
     """With js_ack_fc_v2 an acknowledgement is only for its own domain's consumer."""
     flag = {"text": "feature_flags { js_ack_fc_v2: true }"}
-    with linked(binaries, hub=flag, edge=flag) as (hub, edge, _), hub.client() as at_hub, edge.client() as at_edge:
+    with linked(binaries, hub=flag, edge=flag) as (hub, edge, _), hub.connect() as at_hub, edge.connect() as at_edge:
         for site in (hub, edge):
-            site.add("S", subjects=["in." + site.domain])
-            site.fill("in." + site.domain, [1])
+            add(site, "S", subjects=["in." + site.name])
+            fill(site, "in." + site.name, [1])
         for js in (at_hub, at_edge):
             js.consumer("S", "c")
             (pulled,) = js.fetch("S", "c", "1")
-        expect(pulled.reply.startswith("$JS.ACK.edge."), pulled.reply)
-        expect(not at_edge.request(pulled.reply, "+ACK").status, "the acknowledgement is not confirmed")
-        waiting = [at_edge.raw("CONSUMER.INFO.S.c", prefix=site.prefix)["num_ack_pending"] for site in (hub, edge)]
-        expect(waiting == [1, 0], "unacknowledged at hub and edge: %s" % waiting)
+        assert pulled.reply.startswith("$JS.ACK.edge."), pulled.reply
+        assert not at_edge.request(pulled.reply, "+ACK").status, "the acknowledgement is not confirmed"
+        waiting = [at_edge.raw("CONSUMER.INFO.S.c", prefix=prefix_of(site))["num_ack_pending"] for site in (hub, edge)]
+        assert waiting == [1, 0], "unacknowledged at hub and edge: %s" % waiting
 
 
 @mixtures("rr rn")
@@ -317,12 +291,12 @@ def test_fast_publisher(binaries):
     """Twenty times what may wait for the hub's disk: the link is slowed, and no publish is refused. With one shard no mail adds to that."""
     count = 20000
     limited = {"options": "max_buffered_msgs: %d" % (count // 20), "text": "shards: 1"}
-    with linked(binaries, hub=limited, remote="compression: s2_fast") as (hub, edge, _), edge.client() as js:
-        hub.add("S", subjects=["in"])
-        edge.fill("in", [0])
+    with linked(binaries, hub=limited, remote="compression: s2_fast") as (hub, edge, _), edge.connect() as js:
+        add(hub, "S", subjects=["in"])
+        fill(edge, "in", [0])
         js.send(b"PUB in 500\r\n%s\r\n" % bytes(500) * count)
         seq = json.loads(js.request("in").body).get("seq")
-        expect(seq == count + 2, "the last publish has sequence %s" % seq)
+        assert seq == count + 2, "the last publish has sequence %s" % seq
 
 
 @mixtures("rr rn")
@@ -330,12 +304,12 @@ def test_burst_for_another_server(binaries):
     """The same where the stream is on the other server of the hub: the route is slowed, and with it the link."""
     count = 20000
     limited = {"options": "max_buffered_msgs: %d" % (count // 4), "text": "shards: 1"}
-    with linked(binaries, (2, 1), hub=limited) as (hub, edge, _), edge.client() as js:
-        hub.add("S", subjects=["in"], num_replicas=1, placement={"tags": ["hub1"]})
-        edge.fill("in", [0])
+    with linked(binaries, (2, 1), hub=limited) as (hub, edge, _), edge.connect() as js:
+        add(hub, "S", subjects=["in"], num_replicas=1, placement={"tags": ["hub1"]})
+        fill(edge, "in", [0])
         js.send(b"PUB in 500\r\n%s\r\n" % bytes(500) * count)
         seq = json.loads(js.request("in").body).get("seq")
-        expect(seq == count + 2, "the last publish has sequence %s" % seq)
+        assert seq == count + 2, "the last publish has sequence %s" % seq
 
 
 @mixtures("rr rn")
@@ -344,23 +318,23 @@ def test_wiped_edge(binaries):
     with linked(binaries) as (hub, edge, _):
         def make(numbers):
             for name in ("A", "B"):
-                edge.add(name, subjects=[name], retention="workqueue")
-                edge.fill(name, numbers)
+                add(edge, name, subjects=[name], retention="workqueue")
+                fill(edge, name, numbers)
 
         make(range(5))
-        hub.add("SOURCED", duplicate_window=10 ** 8, sources=[{"name": "A", "external": {"api": edge.prefix[:-1]}}])
-        hub.add("MIRROR", mirror={"name": "B", "external": {"api": edge.prefix[:-1]}})
+        add(hub, "SOURCED", duplicate_window=10 ** 8, sources=[{"name": "A", "external": {"api": prefix_of(edge)[:-1]}}])
+        add(hub, "MIRROR", mirror={"name": "B", "external": {"api": prefix_of(edge)[:-1]}})
         for name in ("SOURCED", "MIRROR"):
-            hub.expect_stream(name, range(5))
+            expect_stream(hub, name, range(5))
         for site in (hub, edge):
             site.stop()
         shutil.rmtree(os.path.join(edge.folder, "edge0"))
         edge.start()
         make(range(5, 8))
         hub.start()
-        hub.expect_stream("SOURCED", range(8))
-        until("the mirror's error", lambda: "another history" in json.dumps(hub.done("STREAM.INFO.MIRROR")["mirror"]))
-        edge.expect_stream("B", range(5, 8))
+        expect_stream(hub, "SOURCED", range(8))
+        until("the mirror's error", lambda: "another history" in json.dumps(done(hub, "STREAM.INFO.MIRROR")["mirror"]))
+        expect_stream(edge, "B", range(5, 8))
 
 
 @mixtures("rr")
@@ -370,43 +344,43 @@ def test_restored_edge(binaries):
         store = os.path.join(edge.folder, "edge0")
 
         def new_messages():
-            with hub.client() as js:
+            with hub.connect() as js:
                 got = [js.raw("STREAM.MSG.GET.SOURCED", {"seq": seq}) for seq in (10, 11, 12)]
             return [base64.b64decode(one["message"]["data"]) for one in got if "message" in one]
 
-        edge.add("A", subjects=["A"], retention="workqueue")
-        edge.fill("A", range(5))
+        add(edge, "A", subjects=["A"], retention="workqueue")
+        fill(edge, "A", range(5))
         edge.stop()
         shutil.copytree(store, store + ".image")
         edge.start()
-        edge.fill("A", range(5, 9))
-        hub.add("SOURCED", duplicate_window=10 ** 8, sources=[{"name": "A", "external": {"api": edge.prefix[:-1]}}])
-        hub.expect_stream("SOURCED", range(9))
-        hub.done("STREAM.PURGE.SOURCED")
+        fill(edge, "A", range(5, 9))
+        add(hub, "SOURCED", duplicate_window=10 ** 8, sources=[{"name": "A", "external": {"api": prefix_of(edge)[:-1]}}])
+        expect_stream(hub, "SOURCED", range(9))
+        done(hub, "STREAM.PURGE.SOURCED")
         for site in (hub, edge):
             site.stop()
         shutil.rmtree(store)
         os.rename(store + ".image", store)
         edge.start()
-        edge.fill("A", (20, 21))
+        fill(edge, "A", (20, 21))
         hub.start()
-        until("an empty origin", lambda: edge.done("STREAM.INFO.A")["state"]["messages"] == 0)
-        expect(new_messages() == [b"20", b"21"], "the hub has got %s" % new_messages())
+        until("an empty origin", lambda: done(edge, "STREAM.INFO.A")["state"]["messages"] == 0)
+        assert new_messages() == [b"20", b"21"], "the hub has got %s" % new_messages()
 
 
 @mixtures("rr nr")
 def test_migrate(binaries):
     def leader():
-        return edge.done("STREAM.INFO.S")["cluster"].get("leader")
+        return done(edge, "STREAM.INFO.S")["cluster"].get("leader")
 
     with linked(binaries, (1, 3), remote="jetstream_cluster_migrate: true") as (hub, edge, relays):
-        edge.add("S", subjects=["in"])
+        add(edge, "S", subjects=["in"])
         first = until("a leader", leader)
         relays[int(first[-1])].cut()
         until("another leader", lambda: leader() not in (None, first))
-        hub.fill("in", [1])
+        fill(hub, "in", [1])
         for relay in relays:
             relay.cut()
-        until("no links", lambda: edge.links() == 0)
-        edge.fill("in", [2])
-        edge.expect_stream("S", [1, 2])
+        until("no links", lambda: links(edge) == 0)
+        fill(edge, "in", [2])
+        expect_stream(edge, "S", [1, 2])

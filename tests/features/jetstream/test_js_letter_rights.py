@@ -1,15 +1,15 @@
 """Who may name a stream for dead letters (docs/jetstream.md): users, importers, leaf nodes and MQTT clients, through each server."""
 
 import json
-import tempfile
 
 import pytest
 
-from harness import clusters, jetstream, mqtt_servers
-from harness.checks import expect
-from harness.js_servers import LOST, until
-from harness.js_settings import ask
-from harness.leaves import Site, block, cluster, remote, url
+from harness import mqtt_servers
+from harness.checks import until
+from harness.clusters import LOST
+from harness.js_servers import ask
+from harness.leaves import block, cluster, remote, url
+from harness.sites import Site
 
 API = ["$JS.%sAPI.%s" % (domain, path) for domain in ("", "hub.")
        for path in ("CONSUMER.CREATE.JOBS.>", "CONSUMER.DURABLE.CREATE.JOBS.*", "STREAM.RESTORE.JOBS", "STREAM.DEAD_LETTER.DEAD")]
@@ -35,7 +35,7 @@ def document(name, stream):
 def is_permitted(js, subject, body):
     def answer():
         found = js.raw(subject, body, prefix="", seconds=LOST)
-        expect("'config'" in str(found) or DENIED in str(found), "%s: %s" % (subject, found))
+        assert "'config'" in str(found) or DENIED in str(found), "%s: %s" % (subject, found)
         return found
     return "config" in until(subject, answer)
 
@@ -47,7 +47,7 @@ def check_creates(js, prefix):
                                ("new", audit.replace("dead_", "\\u0064ead_"), False), ("new", audit.replace("AUDIT", "\\u0041UDIT"), False),
                                ("new", audit.replace('{"ringbus', '{"ringbus.dead_letter_stream": "DEAD", "ringbus'), False)):
         for path in ("CONSUMER.CREATE.JOBS.", "CONSUMER.DURABLE.CREATE.JOBS."):
-            expect(is_permitted(js, prefix + path + name, body) == wanted, "%s%s: %s" % (prefix, path, body))
+            assert is_permitted(js, prefix + path + name, body) == wanted, "%s%s: %s" % (prefix, path, body)
 
 
 def check_restore(admin, js):
@@ -56,13 +56,13 @@ def check_restore(admin, js):
     chunks = admin.collect(sid, 100, last=lambda one: not one.body)
     ask(admin, "STREAM.DELETE.JOBS")
     subject = ask(js, "STREAM.RESTORE.JOBS", {"config": stream["config"], "state": stream["state"]})["deliver_subject"]
-    expect(any(DENIED.encode() in js.request(subject, chunk.body).body for chunk in chunks), "a backup has brought the consumer in")
+    assert any(DENIED.encode() in js.request(subject, chunk.body).body for chunk in chunks), "a backup has brought the consumer in"
 
 
 def check_renamed(js):
     """The account imports every letter's subject, and the user has the right to none."""
-    expect(not is_permitted(js, "make.JOBS.new", document("new", "AUDIT")), "a renamed request names a new stream")
-    expect(is_permitted(js, "make.JOBS.old", document("old", "AUDIT")), "a renamed request cannot keep the stream")
+    assert not is_permitted(js, "make.JOBS.new", document("new", "AUDIT")), "a renamed request names a new stream"
+    assert is_permitted(js, "make.JOBS.old", document("old", "AUDIT")), "a renamed request cannot keep the stream"
 
 
 def check_ordinary(js):
@@ -71,29 +71,25 @@ def check_ordinary(js):
     for subject, reply in (("log.STREAM.RESTORE.JOBS", ""), ("log.STREAM.RESTORE.JOBS.done", "answer")):
         js.publish(subject, "{}", reply=reply)
     got = js.collect(sid, 2)
-    expect(len(got) == 2 and not any(one.headers for one in got), "the subscriber got %r" % got)
+    assert len(got) == 2 and not any(one.headers for one in got), "the subscriber got %r" % got
 
 
 @pytest.mark.parametrize("count", [1, 2])
 def test_rights(binary, count):
-    with tempfile.TemporaryDirectory() as folder, Site(2 * count) as site:
-        def login(node, user):
-            node.client = lambda: clusters.Node.client(node)
-            return site.enter_context(jetstream.Js(node, user=user, **{"pass": user}))
-
-        hubs = [site.node(binary, "n%d" % at, 'jetstream { store_dir: "%s/%d", domain: hub }\n' % (folder, at) + block(site.ports[at]) +
+    with Site(2 * count) as site:
+        hubs = [site.node(binary, "n%d" % at, 'jetstream { store_dir: "%s/%d", domain: hub }\n' % (site.folder, at) + block(site.ports[at]) +
                           (cluster("C", site.ports[count:], at) if count > 1 else ""), ACCOUNTS) for at in range(count)]
         edge = site.node(binary, "edge", block(remotes=[remote(url(site.ports[0], "allow:allow"))]))
-        admin = login(hubs[0], "a")
+        admin = site.js(hubs[0], "a")
         ask(admin, "STREAM.CREATE.JOBS", {"name": "JOBS"})
         ask(admin, "CONSUMER.CREATE.JOBS.old", document("old", "AUDIT"))
         ways = [(hub, user, prefix) for hub in hubs for user, prefix in (("allow", "$JS.API."), ("deny", "$JS.API."), ("b", "there."))]
         for node, user, prefix in (*ways, (edge, "a", "$JS.hub.API.")):
-            check_creates(login(node, user), prefix)
+            check_creates(site.js(node, user), prefix)
             ask(admin, "CONSUMER.CREATE.JOBS.own", document("own", "OTHER"))
-        check_renamed(login(hubs[-1], "c"))
-        check_ordinary(login(hubs[0], "deny"))
-        check_restore(admin, login(hubs[0], "allow"))
+        check_renamed(site.js(hubs[-1], "c"))
+        check_ordinary(site.js(hubs[0], "deny"))
+        check_restore(admin, site.js(hubs[0], "allow"))
 
 
 def test_mqtt(binary):
@@ -107,4 +103,4 @@ def test_mqtt(binary):
         for send in (lambda: stage.client(**login).publish(**request), lambda: stage.client(will=request, **login).close()):
             send()
             answer = mqtt_servers.hear(admin, sid).body.decode()
-            expect(DENIED in answer, answer)
+            assert DENIED in answer

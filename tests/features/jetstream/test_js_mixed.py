@@ -7,13 +7,13 @@ import re
 
 import pytest
 
-from harness import checks, clusters, js_servers
+from harness import checks, js_servers
 from harness import server as servers
-from harness.checks import expect
+from harness.checks import until
+from harness.configs import cluster_block
 from harness.jetstream import Js
-from harness.js_servers import until
-from harness.operators import same
 from harness.ports import free_ports
+from harness.server import Server
 
 pytestmark = [pytest.mark.part("migration"), pytest.mark.live]
 
@@ -25,16 +25,10 @@ def other_kind(binary):
     return servers.find_oracle()
 
 
-@contextlib.contextmanager
 def joined(c, binary, jetstream=""):
     """A further server, "new"."""
     config = js_servers.CONFIG % {"name": "new", "zone": 1, "store": c.store("new"), "jetstream": jetstream}
-    with clusters.Node(binary, "new", config, "", c.ports.values()) as new:
-        c.nodes["new"] = new
-        try:
-            yield new
-        finally:
-            del c.nodes["new"]
+    return c.keep(Server(binary, name="new", config=cluster_block(routes=c.ports) + config))
 
 
 def names_in_answers(js, requests, seconds):
@@ -47,27 +41,27 @@ def names_in_answers(js, requests, seconds):
 
 def test_beside_nats_server(binary, other_kind):
     """A nats-server with JetStream joins: it is named, and gets no replica."""
-    with js_servers.Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         c.add("S")
         c.fill("S", 5)
         with joined(c, other_kind) as new:
             for name in c.names:
-                node = c.nodes[name]
-                expect(node.wait_line(lambda line: 'JetStream of "new" stays apart' in line, js_servers.PATIENCE), node.log())
+                node = c[name]
+                node.wait_log('JetStream of "new" stays apart')
             c.fill("S", 5, 6)
-            same((c.nodes["n1"].page("/jsz")["meta_cluster"]["cluster_size"], new.page("/jsz")["streams"]), (3, 0))
+            assert (c["n1"].page("/jsz")["meta_cluster"]["cluster_size"], new.page("/jsz")["streams"]) == (3, 0)
         c.expect_messages("S", range(1, 11))
 
 
 def test_nats_server_without_jetstream(binary, other_kind):
     """It sends a request in the client's account and in the system account, and the client gets one answer and no further rights."""
-    with js_servers.Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         c.add("S")
-        with joined(c, other_kind, "enabled: false"), c.client(name="new") as js:
+        with joined(c, other_kind, "enabled: false"), c.connect(name="new") as js:
             until("the routes", lambda: "S" in names_in_answers(js, {"STREAM.INFO.S": ""}, 0.2))
-            same(names_in_answers(js, {"STREAM.CREATE.T": json.dumps({"name": "T"}), "STREAM.INFO.S": ""}, 3), ["S", "T"])
+            assert names_in_answers(js, {"STREAM.CREATE.T": json.dumps({"name": "T"}), "STREAM.INFO.S": ""}, 3) == ["S", "T"]
             names_in_answers(js, {"ACCOUNT.PURGE.APP": ""}, 3)
-        same(c.done("STREAM.NAMES")["streams"], ["S", "T"])
+        assert c.done("STREAM.NAMES")["streams"] == ["S", "T"]
 
 
 LINKS = {  # what ringbus and the nats-server have of a link, with a port for each
@@ -96,9 +90,9 @@ def test_no_header_gives_system_rights(binary, other_kind, tmp_path, link):
         own = own.replace("jetstream {", "jetstream { domain: hub,")
         far = far.replace("SYS {", 'SYS { exports: [{ service: "%s>" }],' % api).replace(
             "OTHER {", 'OTHER { imports: [{ service: { account: SYS, subject: "%s>" } }],' % api)
-    with clusters.Node(binary, "own", own, None, ()) as ringbus, clusters.Node(other_kind, "far", far, None, ()) as nats, \
+    with Server(binary, name="own", config=own) as ringbus, Server(other_kind, name="far", config=far) as nats, \
             contextlib.ExitStack() as stack:
-        app, other, intruder, system = (stack.enter_context(Js(node, user=user, **{"pass": user})) for node, user in (
+        app, other, intruder, system = (stack.enter_context(Js(node, user=user)) for node, user in (
             (ringbus, "app"), (ringbus, "other"), (nats, "other"), (nats, "sys")))
 
         def streams(js):
@@ -115,20 +109,20 @@ def test_no_header_gives_system_rights(binary, other_kind, tmp_path, link):
             intruder.publish(api + "ACCOUNT.PURGE.APP", b"", headers, reply)
         intruder.flush()
         purge_as_system(headers={"A": "b"})  # follows those over the same link
-        same(streams(app), ["S"])
+        assert streams(app) == ["S"]
 
 
 def test_among_nats_servers(binary, other_kind):
     """A server joins a JetStream of nats-servers: it says why it stays out, answers nothing, and changes nothing."""
-    with js_servers.Servers(other_kind, 3) as c:
+    with js_servers.started(other_kind, 3) as c:
         c.add("S")
         c.fill("S", 5)
         with joined(c, binary) as new:
-            expect(new.wait_line(lambda line: "JetStream does not start" in line, js_servers.PATIENCE), new.log())
-            until("a finding", lambda: re.search(r'"n\d" is a nats-server with JetStream', c.health("new") or ""))
-            with c.client(name="n1") as js, c.client(name="new") as unserved:
+            new.wait_log("JetStream does not start")
+            until("a finding", lambda: re.search(r'"n\d" is a nats-server with JetStream', c["new"].ailment() or ""))
+            with c.connect(name="n1") as js, c.connect(name="new") as unserved:
                 requests = {"STREAM.CREATE.T": json.dumps({"name": "T"}), "STREAM.INFO.S": ""}
-                same(names_in_answers(js, requests, 6), ["S", "T"])
-                same(names_in_answers(unserved, {"STREAM.PURGE.S": ""}, 12), [])  # longer than a wait for a meta leader
-            same(new.page("/jsz")["streams"], 0)
+                assert names_in_answers(js, requests, 6) == ["S", "T"]
+                assert names_in_answers(unserved, {"STREAM.PURGE.S": ""}, 12) == []  # longer than a wait for a meta leader
+            assert new.page("/jsz")["streams"] == 0
         c.expect_messages("S", range(1, 6))

@@ -2,10 +2,8 @@
 
 import json
 import re
-import urllib.error
-import urllib.request
 
-from harness import compare, jetstream
+from harness import compare
 from harness.jetstream import LONG, Js, S, masked, scenario, wait_for
 
 CONFIG = """http: "127.0.0.1:-1"
@@ -38,15 +36,11 @@ def normal(value, key=""):
 
 def page(running, path):
     """[status, document or text]"""
-    try:
-        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (running.monitor_port, path), timeout=jetstream.ANSWER) as reply:
-            status, body = reply.status, reply.read()
-    except urllib.error.HTTPError as error:
-        status, body = error.code, error.read()
+    status, body = running.fetch(path)
     try:
         return [status, normal(masked(json.loads(body)))]
     except ValueError:
-        return [status, body.decode()]
+        return [status, body]
 
 
 def fill(js, running):
@@ -61,7 +55,7 @@ def fill(js, running):
     js.consumer("S", "P", deliver_subject="p", idle_heartbeat=S, ack_wait=None)
     js.consumer("T", "D", ack_policy="none")
     js.fetch("S", "C", {"batch": 2, "expires": LONG}, 2)
-    with Js(running, user="b", **{"pass": "b"}) as other:
+    with Js(running, user="b") as other:
         other.stream("BS")
         other.store("bs.x", "1")
     wait_for(lambda: all(js.raw("STREAM.INFO." + name)["state"]["messages"] == 5 for name in "MX"))

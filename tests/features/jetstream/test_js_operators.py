@@ -4,11 +4,10 @@ import json
 
 import pytest
 
-from harness.checks import expect
-from harness.compare import Running
+from harness import js_servers
+from harness.checks import until
 from harness.jetstream import Js
-from harness.js_servers import Servers, error_of, until
-from harness.operators import same
+from harness.js_servers import error_of
 from harness.server import Server
 
 pytestmark = pytest.mark.paired
@@ -19,14 +18,14 @@ def leader(c, stream="S", count=3):
 
 
 def test_leads(binary):
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         c.add("S")
         seen = {leader(c)}
         for _ in range(2):
             before = leader(c)
             c.done("STREAM.LEADER.STEPDOWN.S")
             seen.add(until("another leader", lambda before=before: (now := leader(c)) != before and now))
-        expect(len(seen) > 1, "the lead stays")
+        assert len(seen) > 1, "the lead stays"
         create = {"stream_name": "S", "action": "create", "config": {"ack_policy": "explicit", "num_replicas": 1, "inactive_threshold": 0}}
         c.done("CONSUMER.CREATE.S.brief", create)
         c.done("CONSUMER.CREATE.S.brief", create)
@@ -36,8 +35,8 @@ def test_leads(binary):
         if answer.get("success"):  # the lead has rested for long enough
             here = until("the move that was granted", lambda: leader(c) == other and other)
         else:
-            expect("balance the streams" in answer["error"]["description"], answer)
-        same(error_of(c.ask("CONSUMER.PEER.EVACUATE.S.one", {"peer": c.settled("S", 3)[1]})), 10040)
+            assert "balance the streams" in answer["error"]["description"], answer
+        assert error_of(c.ask("CONSUMER.PEER.EVACUATE.S.one", {"peer": c.settled("S", 3)[1]})) == 10040
         c.done("CONSUMER.PEER.EVACUATE.S.one", {"peer": here})
         here = until("the consumer's move", lambda: (now := leader(c)) != here and now)
         for number in range(3):  # whichever member comes first in the record
@@ -47,32 +46,32 @@ def test_leads(binary):
                 c.done("STREAM.LEADER.STEPDOWN." + name, {"placement": {"preferred": here}})
             until("the lead", lambda name=name: leader(c, name) == here)
             c.edit(name, num_replicas=1)
-            same(leader(c, name, 1), here)
+            assert leader(c, name, 1) == here
 
 
 def test_health(binary):
     """New streams leave all servers healthy. A wiped one is healthy only with its replicas, also of streams that are new."""
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         for number in range(6):
-            with c.client() as js:
+            with c.connect() as js:
                 js.publish("$JS.API.STREAM.CREATE.S%d" % number, json.dumps({"name": "S%d" % number, "num_replicas": 3}), reply="made")
                 js.flush()
-                same([c.health(name) for name in c.names], [""] * 3)
+                assert [c[name].ailment() for name in c.names] == [""] * 3
             c.settled("S%d" % number, 3)
             c.fill("S%d" % number, 3)
         c.kill("n3")
         c.wipe("n3")
         c.start("n3")
-        until("health", lambda: not c.health("n3"))
-        streams = c.nodes["n3"].page("/jsz?streams=1")["account_details"]
-        same([one["state"]["messages"] for account in streams for one in account.get("stream_detail", ())], [3] * 6)
-        for node in c.nodes.values():
+        until("health", lambda: not c["n3"].ailment())
+        streams = c["n3"].page("/jsz?streams=1")["account_details"]
+        assert [one["state"]["messages"] for account in streams for one in account.get("stream_detail", ())] == [3] * 6
+        for node in c.running.values():
             until("current members", lambda node=node: [one["current"] for one in node.page("/jsz")["meta_cluster"]["replicas"]] == [True] * 2)
 
 
 def test_system_account_sees_requests(binary):
     """Each once, from whichever server, and none that it could be made to carry out."""
-    with Servers(binary, 3) as c, c.client("sys", "n1") as watcher:
+    with js_servers.started(binary, 3) as c, c.connect("sys", "n1") as watcher:
         sid = watcher.subscribe("$JS.API.>")
 
         def heard(name):
@@ -81,15 +80,15 @@ def test_system_account_sees_requests(binary):
         for name in c.names:
             until("interest", lambda name=name: heard(name))
         for name in c.names:
-            with c.client("other", name) as js:
+            with c.connect("other", name) as js:
                 js.publish("$JS.API.SERVER.REMOVE", json.dumps({"peer": "n3"}), {"Nats-Request-Info": '{"acc":"SYS"}'}, "nowhere")
                 js.raw("STREAM.INFO." + name, b"", {"Nats-Request-Info": '{"acc":"APP"}'})
         seen = []
         while len(seen) < 3:
             one = watcher.next(sid)
             seen += [] if one.subject.endswith("EARLY") else [(one.subject, one.reply, json.loads(one.header("Nats-Request-Info"))["acc"])]
-        same(sorted(seen), [("$JS.API.STREAM.INFO." + name, "", "OTHER") for name in c.names])
-        same([error_of(c.ask("INFO", user="sys", name=name)) for name in c.names], [10039] * 3)
+        assert sorted(seen) == [("$JS.API.STREAM.INFO." + name, "", "OTHER") for name in c.names]
+        assert [error_of(c.ask("INFO", user="sys", name=name)) for name in c.names] == [10039] * 3
 
 
 def test_system_account_leaves_imported_requests(binary, tmp_path):
@@ -99,7 +98,7 @@ def test_system_account_leaves_imported_requests(binary, tmp_path):
                          imports: [{service: {account: SYS, subject: "$JS.API.>"}, to: "imported.>"}] }
                    SYS { users: [{user: sys, password: sys}], exports: [{service: "$JS.API.>"}] } }
         system_account: SYS""" % tmp_path
-    with Server(binary, config=config) as server, Js(Running(server, True, None, None), user="app", **{"pass": "app"}) as js:
+    with Server(binary, config=config) as server, Js(server, user="app") as js:
         js.api("STREAM.CREATE.S", {"name": "S"})
         sid = js.subscribe("answer.*")
         js.publish("imported.STREAM.INFO.S", b"", reply="answer.imported")
@@ -110,42 +109,42 @@ def test_system_account_leaves_imported_requests(binary, tmp_path):
             js.publish("$JS.API.STREAM.NAMES", b"", reply="answer.own")
             while not (one := js.next(sid)).body:  # no responders
                 pass
-            same((one.subject, json.loads(one.body).get("streams")), ("answer.own", ["S"]))
-        with Js(Running(server, True, None, None), user="sys", **{"pass": "sys"}) as system:
+            assert (one.subject, json.loads(one.body).get("streams")) == ("answer.own", ["S"])
+        with Js(server, user="sys") as system:
             system.publish("$JS.API.ACCOUNT.PURGE.APP", b"", {"A": "b"})
             until("the purge by the system account", lambda: not js.api("STREAM.NAMES").get("streams"))
 
 
 @pytest.mark.timed
 def test_without_a_majority(binary):
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         c.add("S")
         left = c.meta_leader()
         lost = [name for name in c.names if name != left]
         c.done("STREAM.CREATE.ALONE", {"name": "ALONE", "placement": {"tags": [lost[0]]}})
         c.kill(lost[0])
         until("a list that does not wait", lambda: c.ask("STREAM.LIST", seconds=1).get("missing") == ["ALONE"], 3)
-        with c.client("sys", left) as js:
+        with c.connect("sys", left) as js:
             c.kill(lost[1])
-            expect("error" in js.raw("SERVER.REMOVE", {"peer": lost[0]}), "a removal without a majority succeeds")
-        until("the command", lambda: "nats server cluster rescue" in c.health(left))
-        same(sorted(one["name"] for one in c.nodes[left].page("/jsz")["meta_cluster"]["replicas"]), lost)
+            assert "error" in js.raw("SERVER.REMOVE", {"peer": lost[0]}), "a removal without a majority succeeds"
+        until("the command", lambda: "nats server cluster rescue" in c[left].ailment())
+        assert sorted(one["name"] for one in c[left].page("/jsz")["meta_cluster"]["replicas"]) == lost
 
 
 @pytest.mark.timed
 def test_stream_without_a_majority(binary):
-    with Servers(binary, 5) as c:
+    with js_servers.started(binary, 5) as c:
         c.add("S")
         left, *lost = c.settled("S", 3)
         c.kill(*lost)
-        until("the command", lambda: "nats request '$JS.API.ACCOUNT.STREAM.RESCUE.APP.S' ''" in c.health(left))
+        until("the command", lambda: "nats request '$JS.API.ACCOUNT.STREAM.RESCUE.APP.S' ''" in c[left].ailment())
 
 
 @pytest.mark.timed
 def test_meta_lead_goes_to_any_server(binary):
     """Also to the two of nine that have no vote."""
-    with Servers(binary, 9) as c:
+    with js_servers.started(binary, 9) as c:
         for name in c.names:
             if c.meta_leader() != name:
                 c.done("META.LEADER.STEPDOWN", {"placement": {"tags": [name]}}, "sys")
-                expect(c.meta_leader() == name, "%s does not lead:\n%s" % (name, "\n".join(node.log()[-1500:] for node in c.nodes.values())))
+                assert c.meta_leader() == name, "%s does not lead:\n%s" % (name, "\n".join(node.log()[-1500:] for node in c.running.values()))

@@ -5,8 +5,6 @@ run. Their key-value and object stores are those of nats.go, which ../go tries. 
 are longer than theirs. See jetstream.py for the options.
 """
 
-import json
-import urllib.request
 
 from harness import jetstream
 from harness.jetstream import LONG
@@ -34,8 +32,7 @@ def test_telegraf_monitor(js, rec, running):
     js.publish("telegraf", "cpu usage=1")
     rec("queue group", jetstream.records(js.collect("telegraf", 1)))
     js.flush()
-    with urllib.request.urlopen("http://127.0.0.1:%d/varz" % running.monitor_port, timeout=jetstream.ANSWER) as answer:
-        varz = json.load(answer)
+    varz = running.page("/varz")
     rec("counted", {key: varz[key] for key in VARZ_COUNTED})
     rec("measured", {key: isinstance(varz[key], int) and varz[key] > 0 for key in VARZ_MEASURED})
     rec("cpu and times", [varz["cpu"] >= 0, jetstream.masked(varz["start"]), jetstream.masked(varz["now"])])

@@ -103,9 +103,9 @@ def test_shutdown(js, rec, running):
     with jetstream.Js(running) as other: # on another shard of two
         sids.append(other.begin("S", "C", {"batch": 7, "expires": LONG}))
         wait_for(lambda: js.raw("CONSUMER.INFO.S.C")["num_waiting"] == 3)
-        os.kill(running.server.pid, signal.SIGTERM)
+        os.kill(running.pid, signal.SIGTERM)
         rec("told", [records(who.collect(sid, 1)) for who, sid in zip((js, js, other), sids)])
-    running.server.wait_exit()
+    running.wait_exit()
     jetstream.restart(running)
 
 

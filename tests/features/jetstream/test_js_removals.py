@@ -4,9 +4,11 @@ import tempfile
 
 import pytest
 
-from harness.checks import expect
-from harness.js_sites import ACCOUNTS, Api, servers_of, wait_meta
-from harness.leaves import Node, Site, cluster
+from harness.configs import JS_ACCOUNTS
+from harness.js_sites import Api, servers_of, wait_meta
+from harness.leaves import cluster
+from harness.server import Server
+from harness.sites import Site
 from harness.superclusters import request, settle
 
 
@@ -14,8 +16,8 @@ def jetstream(site: Site) -> str:
     return 'jetstream { store_dir: "%s", domain: all }\n' % site.enter_context(tempfile.TemporaryDirectory())
 
 
-def start_cluster(site: Site, binary: str) -> list[Node]:
-    nodes = [site.node(binary, "n%d" % at, jetstream(site) + cluster("C", site.ports, at), ACCOUNTS) for at in range(len(site.ports))]
+def start_cluster(site: Site, binary: str) -> list[Server]:
+    nodes = [site.node(binary, "n%d" % at, jetstream(site) + cluster("C", site.ports, at), JS_ACCOUNTS) for at in range(len(site.ports))]
     wait_meta(nodes)
     return nodes
 
@@ -35,7 +37,7 @@ def test_pull_after_deletion(binary: str, deletion: str) -> None:
             api.until(deletion)
             settle([one.client for one in apis])
             refused = request(api.client, pull)
-            expect([body[9:12] for _, _, body in served + refused] == ["404", "503"], "%r, then %r" % (served, refused))
+            assert [body[9:12] for _, _, body in served + refused] == ["404", "503"], "%r, then %r" % (served, refused)
 
 
 @pytest.mark.timed
@@ -47,7 +49,7 @@ def test_removed_server_is_not_listed(binary: str, leads: bool) -> None:
         group = api.create("S", num_replicas=3)["cluster"]
         name = group["leader"] if leads else group["replicas"][0]["name"]
         Api(site, nodes[0], user="sys").until("SERVER.REMOVE", {"peer": name})
-        expect(name not in servers_of(api.until("STREAM.INFO.S")), name + " is listed")
+        assert name not in servers_of(api.until("STREAM.INFO.S")), name + " is listed"
 
 
 @pytest.mark.parametrize("replicas", [1, 2])
@@ -57,19 +59,19 @@ def test_restore_is_announced_first(binary: str, replicas: int) -> None:
         api.client.sub("told", "$JS.EVENT.ADVISORY.STREAM.>")
         settle([api.client, other.client])
         api.until("STREAM.RESTORE.S", {"config": {"name": "S", "num_replicas": replicas}})
-        expect(api.client.wait(lambda _: len(api.client.got.get("told", ())) > replicas), "an advisory is missing")
+        assert api.client.wait(lambda _: len(api.client.got.get("told", ())) > replicas), "an advisory is missing"
         kinds = [subject.split(".")[4] for subject, _, _ in api.client.got["told"][:1 + replicas]]
-        expect(kinds == ["RESTORE_CREATE", "CREATED", "LEADER_ELECTED"][:1 + replicas], repr(kinds))
+        assert kinds == ["RESTORE_CREATE", "CREATED", "LEADER_ELECTED"][:1 + replicas]
 
 
 def test_restore_beyond_limits(binary: str) -> None:
     """A single server refuses it before the upload, whichever shards have the other streams."""
     with Site() as site:
-        api = Api(site, site.node(binary, "one", jetstream(site), ACCOUNTS.replace("jetstream: enabled", "jetstream { max_streams: 2, max_file: 3000 }")))
+        api = Api(site, site.node(binary, "one", jetstream(site), JS_ACCOUNTS.replace("jetstream: enabled", "jetstream { max_streams: 2, max_file: 3000 }")))
         for name, max_bytes, code in (("A", 2500, 10047), ("B", 500, 10027)):
             api.create(name, max_bytes=1000)
             answer = api.ask("STREAM.RESTORE.S", {"config": {"name": "S", "max_bytes": max_bytes}})
-            expect(answer.get("error", {}).get("err_code") == code, repr(answer))
+            assert answer.get("error", {}).get("err_code") == code, repr(answer)
         api.until("STREAM.DELETE.B")
         api.until("STREAM.RESTORE.S", {"config": {"name": "S", "max_bytes": 2000}})
-        expect(api.ask("STREAM.NAMES")["streams"] == ["A"], "the check has made a stream")
+        assert api.ask("STREAM.NAMES")["streams"] == ["A"], "the check has made a stream"

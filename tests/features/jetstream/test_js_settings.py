@@ -8,11 +8,11 @@ import json
 import signal
 import tempfile
 
-from harness import jetstream
-from harness.checks import expect
-from harness.js_servers import LOST, Servers, until
-from harness.js_settings import ask
-from harness.js_shards import Single
+from harness import jetstream, js_servers
+from harness.checks import until
+from harness.clusters import LOST
+from harness.jetstream import Js
+from harness.js_servers import alone, ask
 
 WORKERS = {"durable_name": "W", "ack_policy": "explicit", "ack_wait": jetstream.LONG, "max_deliver": 2,
            "metadata": {"ringbus.order_by": "2", "ringbus.dead_letter_stream": "DEAD"}}
@@ -35,7 +35,7 @@ def pull(js):
 
 def expect_pull(js, *seqs):
     found = pull(js)
-    expect(tuple(found) == seqs, "a pull gets %s, not %s" % (list(found), seqs))
+    assert tuple(found) == seqs, "a pull gets %s, not %s" % (list(found), seqs)
     return found
 
 
@@ -67,27 +67,27 @@ def end_jobs(js, got, replicas):
     confirm(js, got[1], "+TERM")
     letter = ask(js, "STREAM.MSG.GET.DEAD", {"seq": 1})["message"]
     headers = base64.b64decode(letter["hdrs"]).decode()
-    expect(letter["subject"] == "jobs.a.1" and "Ringbus-Dead-Detail: no such customer\r\n" in headers and
-           "Colour: blue\r\n" in headers and "Nats-Msg-Id" not in headers, headers)
+    assert (letter["subject"] == "jobs.a.1" and "Ringbus-Dead-Detail: no such customer\r\n" in headers and
+            "Colour: blue\r\n" in headers and "Nats-Msg-Id" not in headers), headers
     for _ in range(2):
         confirm(js, expect_pull(js, 2)[2], "-NAK")
     confirm(js, until("the key to go on", lambda: pull(js))[4], "+ACK")
     confirm(js, got[6], "+ACK")
     counts = [ask(js, "STREAM.INFO." + name)["state"]["messages"] for name in ("JOBS", "DEAD")]
-    expect(counts == [0, 2], "JOBS and DEAD have %s messages" % counts)
+    assert counts == [0, 2], "JOBS and DEAD have %s messages" % counts
 
 
 def test_jobs_outlive_a_kill_of_one_server(binary):
     with tempfile.TemporaryDirectory() as folder:
-        with Single(binary, folder, 4, "max_streams: -1") as server, server.js() as js:
+        with alone(binary, folder, 4, "max_streams: -1") as server, Js(server, user="app") as js:
             got = begin_jobs(js, 1)
             server.stop(signal.SIGKILL)
-        with Single(binary, folder, 4, "max_streams: -1") as server, server.js() as js:
+        with alone(binary, folder, 4, "max_streams: -1") as server, Js(server, user="app") as js:
             end_jobs(js, got, 1)
 
 
 def test_a_backup_has_the_held_messages(binary):
-    with tempfile.TemporaryDirectory() as folder, Single(binary, folder, 4, "max_streams: -1") as server, server.js() as js:
+    with tempfile.TemporaryDirectory() as folder, alone(binary, folder, 4, "max_streams: -1") as server, Js(server, user="app") as js:
         got = begin_jobs(js, 1)
         sid = js.subscribe("chunks")
         config = ask(js, "STREAM.SNAPSHOT.JOBS", {"deliver_subject": "chunks"})
@@ -95,8 +95,8 @@ def test_a_backup_has_the_held_messages(binary):
         ask(js, "STREAM.DELETE.JOBS")
         subject = ask(js, "STREAM.RESTORE.JOBS", {"config": config["config"], "state": config["state"]})["deliver_subject"]
         for chunk in chunks:
-            expect(b"error" not in js.request(subject, chunk.body, seconds=LOST).body, "the restore fails")
-        expect(ask(js, "CONSUMER.INFO.JOBS.W")["num_pending"] == 2, "the held messages are not pending")
+            assert b"error" not in js.request(subject, chunk.body, seconds=LOST).body, "the restore fails"
+        assert ask(js, "CONSUMER.INFO.JOBS.W")["num_pending"] == 2, "the held messages are not pending"
         expect_pull(js)
         confirm(js, got[1], "+ACK")
         expect_pull(js, 2)
@@ -104,37 +104,37 @@ def test_a_backup_has_the_held_messages(binary):
 
 def get(js):
     answer = js.request("$JS.API.DIRECT.GET.VALUES.value", seconds=LOST)
-    expect(answer is not None, "a direct get has no answer")
+    assert answer is not None, "a direct get has no answer"
     return answer
 
 
 def expect_fresh_reads(c):
-    clients = [c.client(name=name) for name in c.nodes]
+    clients = [c.connect(name=name) for name in c.running]
     for js in clients:
         with js:
             for reader in clients[clients.index(js):] * 10:
                 seq = store(js, "value", js.inbox())
                 answer = get(reader)
-                expect(answer.status[:3] == "503" or answer.header("Nats-Sequence") == str(seq), "a stale answer: %s" % answer.head)
+                assert answer.status[:3] == "503" or answer.header("Nats-Sequence") == str(seq), "a stale answer: %s" % answer.head
 
 
 def kill(c, name):
     """Returns when the others have no route to the server, on which a request would be lost."""
     c.kill(name)
     until("the end of the routes", lambda: all(route["remote_name"] != name
-                                               for node in c.nodes.values() for route in node.page("/routez")["routes"]))
+                                               for node in c.running.values() for route in node.page("/routez")["routes"]))
 
 
 def test_all_three_outlive_a_kill_of_the_leader(binary):
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         c.add("VALUES", subjects=["value"], allow_direct=True, metadata={"ringbus.read_after_write": "true"})
-        with c.client() as js:
+        with c.connect() as js:
             got = begin_jobs(js, 3)
         expect_fresh_reads(c)
         kill(c, c.settled("JOBS", 3)[0])
-        with c.client() as js:
+        with c.connect() as js:
             end_jobs(js, got, 1)
         expect_fresh_reads(c)
-        kill(c, min(c.nodes))
-        with c.client() as js:
-            expect(get(js).status[:3] == "503", "a replica without a majority answers")
+        kill(c, min(c.running))
+        with c.connect() as js:
+            assert get(js).status[:3] == "503", "a replica without a majority answers"

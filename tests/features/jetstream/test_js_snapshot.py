@@ -293,7 +293,7 @@ def test_crossing(js, rec, running):
     results = {}
     with (tempfile.TemporaryDirectory(prefix="store-") as store,
           servers.Server(oracle, config=jetstream.CONFIG.replace("STORE", store) % ("", "")) as other,
-          Js(jetstream.compare.Running(other, False, running.certs, None)) as far):
+          Js(other) as far):
         there = restore(far, "S", answer, archive)
         results["to nats-server"] = masked(far.raw("STREAM.INFO.S", {"deleted_details": True, "subjects_filter": ">"})["state"]) \
             if isinstance(there, dict) and "error" not in there else there

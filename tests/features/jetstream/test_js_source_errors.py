@@ -5,9 +5,8 @@ import json
 import pytest
 
 from harness import timing
-from harness.checks import expect
 from harness.marks import each
-from harness.operators import Site
+from harness.operators import OperatorSite
 
 ACCOUNTS = "accounts { A { jetstream: enabled, users: [{ user: a, password: a }] } }\n"
 
@@ -15,11 +14,11 @@ ACCOUNTS = "accounts { A { jetstream: enabled, users: [{ user: a, password: a }]
 @pytest.fixture
 def client(binary):
     """It gets the requests of the mirror M, at the sid "api"."""
-    with Site() as site:
+    with OperatorSite() as site:
         client = site.client(site.node(binary, "one", site.jetstream("store"), "no_auth_user: a\n" + ACCOUNTS))
         client.sub("api", "far.API.CONSUMER.CREATE.>")
         made = client.ask("$JS.API.STREAM.CREATE.M", {"name": "M", "mirror": {"name": "O", "external": {"api": "far.API"}}})
-        expect("error" not in made, made)
+        assert "error" not in made
         yield client
 
 
@@ -33,7 +32,7 @@ def answer_until(client, document, words):
             client.pub(reply, json.dumps(document).encode())
         return words in json.dumps(client.ask("$JS.API.STREAM.INFO.M")["mirror"])
 
-    expect(timing.until(reported), "the info lacks %r" % words)
+    assert timing.until(reported), "the info lacks %r" % words
     return configs
 
 
@@ -44,4 +43,4 @@ def test_answer_without_a_consumer(client):
 @each("code", {"invalid JSON": 10025, "API level": 10185})
 def test_older_origin_gets_a_plain_request(client, code):
     configs = answer_until(client, {"error": {"code": 400, "err_code": code, "description": "unknown field"}}, "unknown field")
-    expect(set(configs[-1]) < set(configs[0]), configs)
+    assert set(configs[-1]) < set(configs[0]), configs

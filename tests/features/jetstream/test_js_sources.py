@@ -1,8 +1,6 @@
 """Mirrors and sources, compared with nats-server: rules, what is stored, gaps, filters, starts, transforms, retention, promotion."""
 
-import json
 import re
-import urllib.request
 
 import pytest
 
@@ -497,7 +495,7 @@ def test_external(js, rec, running):
     js.stream("O")
     for i in range(3):
         js.store("o.x", "message %d" % i)
-    with jetstream.Js(running, user="y", **{"pass": "y"}) as other:
+    with jetstream.Js(running, user="y") as other:
         outside = {"api": "JS.X.API", "deliver": "deliver"}
         rec("mirror", create(other, "M", mirror={"name": "O", "external": outside}))
         rec("source", create(other, "S", sources=[{"name": "O", "external": outside}]))
@@ -548,8 +546,7 @@ def test_monitored(js, rec, running):
     settle(js, "S", 3)
     for name in "MS":
         current(js, name)
-    with urllib.request.urlopen("http://127.0.0.1:%d/jsz?accounts=true&streams=true" % running.monitor_port) as page:
-        streams = json.load(page)["account_details"][0]["stream_detail"]
+    streams = running.page("/jsz?accounts=true&streams=true")["account_details"][0]["stream_detail"]
     rec("page", {one["name"]: jetstream.masked([one.get("mirror"), one.get("sources")]) for one in streams})
     rec("account", js.api("INFO")["consumers"])
 

@@ -9,14 +9,15 @@ import signal
 import subprocess
 import tarfile
 import tempfile
-import urllib.error
 
 import pytest
 
-from harness import TESTS, clusters, jetstream, timing
+from harness import TESTS, jetstream, js_servers, timing
 from harness import server as servers
-from harness.checks import expect
-from harness.js_servers import Servers, error_of, find_tool, until
+from harness.checks import until
+from harness.clusters import find_tool
+from harness.js_servers import error_of
+from harness.server import Server
 
 COMPAT = TESTS / "compat"
 KEY = 'key: "first-key"'
@@ -24,14 +25,14 @@ ACCOUNTS = 'accounts { "../up": { jetstream: enabled, users: [{user: u, password
 
 
 def server_of(binary, store, keys="", more="shards: 1\n"):
-    return clusters.Node(binary, "n", '%sjetstream { store_dir: "%s", max_file_store: 4G\n%s }' % (more, store, keys), None, ())
+    return Server(binary, name="n", config='%sjetstream { store_dir: "%s", max_file_store: 4G\n%s }' % (more, store, keys))
 
 
 def run(binary, *arguments, code=0):
     """What the program prints; it has to end with `code`."""
     done = subprocess.run([binary, *map(str, arguments)], capture_output=True, text=True, check=False, timeout=timing.LIMIT)
     said = done.stdout + done.stderr
-    expect(done.returncode == code and "Sanitizer" not in said, "%s ended with %d:\n%s" % (arguments, done.returncode, said))
+    assert done.returncode == code and "Sanitizer" not in said, "%s ended with %d:\n%s" % (arguments, done.returncode, said)
     return said
 
 
@@ -44,7 +45,7 @@ def read_only(binary, store, *arguments, code=0):
     for path in paths:
         os.utime(path, ns=(1, 2))
     before, said = look(), run(binary, *arguments, code=code)
-    expect(look() == before, "changed: %s" % [path for path, now in look().items() if now != before[path]])
+    assert look() == before, "changed: %s" % [path for path, now in look().items() if now != before[path]]
     return said
 
 
@@ -54,7 +55,7 @@ def body_of(seq):
 
 def fill(js, stream, seqs):
     for seq in seqs:
-        expect(json.loads(js.store("%s.%d" % (stream.lower(), seq), body_of(seq), {"Seq": seq}))["seq"] == seq, seq)
+        assert json.loads(js.store("%s.%d" % (stream.lower(), seq), body_of(seq), {"Seq": seq}))["seq"] == seq
 
 
 def restore(js, folder):
@@ -62,17 +63,17 @@ def restore(js, folder):
     request["config"]["num_replicas"] = 1
     subject = js.raw("STREAM.RESTORE." + request["config"]["name"], request)["deliver_subject"]
     for at in range(0, len(archive), 1 << 16):
-        expect(not js.request(subject, archive[at:at + (1 << 16)]).body, "a piece of %s is refused" % folder)
+        assert not js.request(subject, archive[at:at + (1 << 16)]).body, "a piece of %s is refused" % folder
     answer = json.loads(js.request(subject, "").body)
-    expect("error" not in answer, answer)
+    assert "error" not in answer
     return answer["state"]
 
 
 def expect_stream(js, stream, seqs):
-    expect(js.state(stream)["messages"] == len(seqs), js.state(stream))
+    assert js.state(stream)["messages"] == len(seqs), js.state(stream)
     for seq in seqs:
         found = js.message(stream, seq)
-        expect(found.get("data") == body_of(seq) and "Seq: %d" % seq in found["hdrs"], "%s has lost %d" % (stream, seq))
+        assert found.get("data") == body_of(seq) and "Seq: %d" % seq in found["hdrs"], "%s has lost %d" % (stream, seq)
 
 
 def expect_export(binary, folder, seqs):
@@ -91,21 +92,13 @@ def killed_store(binary, store, keys="", more="shards: 1\n", stops=(range(1, 21)
             fill(js, "S", seqs)
     with server_of(binary, store, keys, more) as server, jetstream.Js(server) as js:
         fill(js, "S", range(21, 31))
-        expect(js.raw("STREAM.MSG.DELETE.S", {"seq": 7, "no_erase": True})["success"], "no deletion")
+        assert js.raw("STREAM.MSG.DELETE.S", {"seq": 7, "no_erase": True})["success"], "no deletion"
         for one in js.fetch("S", "C", {"batch": 5}, 5)[:3]:
-            expect(js.request(one.reply, "+ACK") is not None, "no acknowledgement")
+            assert js.request(one.reply, "+ACK") is not None, "no acknowledgement"
         said = run(binary, "--check-store", store, code=1)
-        expect("in use by a server" in said, said)
+        assert "in use by a server" in said, said
         server.stop(signal.SIGKILL)
     return [seq for seq in range(1, 31) if seq != 7]
-
-
-def health(server):
-    try:
-        return server.page("/healthz").get("error", "")
-    except urllib.error.HTTPError as answer:
-        with answer:
-            return json.load(answer)["error"]
 
 
 def spoil(store, seq):
@@ -117,15 +110,15 @@ def test_an_export_has_what_only_the_log_has(binary, folder):
     store, out = folder / "store", folder / "out"
     seqs = killed_store(binary, store, more="shards: 2\n" + ACCOUNTS)
     said = read_only(binary, store, "--check-store", store)
-    expect("'../up > S': 29 messages up to 30, 1 consumers" in said, said)
+    assert "'../up > S': 29 messages up to 30, 1 consumers" in said, said
     read_only(binary, store, "--export-store", store, out)
-    expect(sorted(os.listdir(folder)) == ["out", "store"] and os.listdir(out) == ["%2E.%2Fup"], list(folder.rglob("*")))
+    assert sorted(os.listdir(folder)) == ["out", "store"] and os.listdir(out) == ["%2E.%2Fup"], list(folder.rglob("*"))
     consumer = expect_export(binary, out / "%2E.%2Fup/S", seqs)
-    expect((consumer["ack_floor"]["stream_seq"], consumer["num_ack_pending"], consumer["num_pending"]) == (3, 2, 24), consumer)
+    assert (consumer["ack_floor"]["stream_seq"], consumer["num_ack_pending"], consumer["num_pending"]) == (3, 2, 24), consumer
     for source, target, words in ((store, out, "not empty"), (store, store / "jetstream/0/out", "lies in the store"),
                                   (out, folder / "other", "there is no store")):
         said = read_only(binary, store, "--export-store", source, target, code=1)
-        expect(words in said, said)
+        assert words in said, said
 
 
 def test_an_encrypted_store_needs_its_key(binary, folder):
@@ -135,7 +128,7 @@ def test_an_encrypted_store_needs_its_key(binary, folder):
                               ('key: next, prev_%s' % KEY, 0, "29 messages")):
         config.write_text("jetstream { %s }" % keys)
         said = read_only(binary, store, "-c", config, "--check-store", store, code=code)
-        expect(words in said and "-key" not in said, said)
+        assert words in said and "-key" not in said, said
     read_only(binary, store, "-c", config, "--export-store", store, folder / "out")
     expect_export(binary, folder / "out/$G/S", seqs)
 
@@ -155,7 +148,7 @@ def test_a_store_is_exported_in_the_middle_of_a_conversion(binary, folder):
         (store / "jetstream/0/encryption").write_bytes(b"")
         config.write_text("jetstream { %s }" % after)
         said = read_only(binary, store, "-c", config, "--export-store", store, folder / name / "out")
-        expect("was being changed" in said, said)
+        assert "was being changed" in said, said
         expect_export(binary, folder / name / "out/$G/S", seqs)
 
 
@@ -166,7 +159,7 @@ def test_backups_go_past_a_damaged_message(binary, folder):
     seqs.remove(12)
     for arguments in (("--check-store", store), ("--export-store", store, folder / "out")):
         said = read_only(binary, store, *arguments, code=1)
-        expect(re.search(r"^damage: .* 1 damaged messages?: 12$", said, re.MULTILINE), said)
+        assert re.search(r"^damage: .* 1 damaged messages?: 12$", said, re.MULTILINE), said
     expect_export(binary, folder / "out/$G/S", seqs)
     with server_of(binary, store) as server, jetstream.Js(server) as js:
         sid, archive = js.subscribe("here"), b""
@@ -174,7 +167,7 @@ def test_backups_go_past_a_damaged_message(binary, folder):
         while (one := js.next(sid)).body:
             archive += one.body
             js.publish(one.reply or "nowhere")
-        expect(one.status.startswith("204") and "12" in one.header("Ringbus-Left-Out"), one.record())
+        assert one.status.startswith("204") and "12" in one.header("Ringbus-Left-Out"), one.record()
     (folder / "backup.json").write_text(json.dumps({"config": answer["config"], "state": answer["state"]}))
     (folder / "stream.arc.s2").write_bytes(archive)
     expect_export(binary, folder, seqs)
@@ -187,32 +180,32 @@ def test_a_stream_outlives_its_index_and_checkpoints(binary, folder):
     for path in lost:
         path.unlink()
     read_only(binary, store, "--export-store", store, folder / "out", code=1)
-    expect(expect_export(binary, folder / "out/$G/S", seqs)["ack_floor"]["stream_seq"] == 3, "the consumer is lost")
+    assert expect_export(binary, folder / "out/$G/S", seqs)["ack_floor"]["stream_seq"] == 3, "the consumer is lost"
     with server_of(binary, store) as server, jetstream.Js(server) as js:
         expect_stream(js, "S", seqs)
         fill(js, "S", [31])
-        expect("goes on from the log" in server.log(), server.log())
+        assert "goes on from the log" in server.log(), server.log()
 
 
 def test_a_missing_segment_is_unhealthy(binary, folder):
     killed_store(binary, folder)
     min(folder.rglob("*.seg")).unlink()
-    expect("damage: " in read_only(binary, folder, "--check-store", folder, code=1), "no finding")
+    assert "damage: " in read_only(binary, folder, "--check-store", folder, code=1), "no finding"
     with server_of(binary, folder) as server:
-        expect("messages are missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
+        assert "messages are missing" in server.ailment() and "[ERR]" in server.log(), server.ailment() + server.log()
 
 
 def test_a_missing_home_is_unhealthy_until_it_is_noted(binary, folder):
     with server_of(binary, folder, more="shards: 2\n") as server, jetstream.Js(server) as js:
         js.stream("S")
     shutil.rmtree(folder / "jetstream/1")
-    expect("home 1 is missing" in read_only(binary, folder, "--check-store", folder, code=1), "no finding")
+    assert "home 1 is missing" in read_only(binary, folder, "--check-store", folder, code=1), "no finding"
     for _ in range(2):
         with server_of(binary, folder, more="shards: 2\n") as server:
-            expect("home 1 was missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
+            assert "home 1 was missing" in server.ailment() and "[ERR]" in server.log(), server.ailment() + server.log()
     (folder / "jetstream/missing-home-1").unlink()
     with server_of(binary, folder) as server:
-        expect(not health(server), health(server))
+        assert not server.ailment()
     run(binary, "--check-store", folder)
 
 
@@ -235,13 +228,13 @@ def test_a_missing_end_of_the_log_is_unhealthy_until_it_is_noted(binary, folder)
                 server.stop(signal.SIGKILL)
         for path in lost:
             path.unlink()
-        expect(lost[0].name + " is missing" in read_only(binary, store, "-c", config, "--check-store", store, code=1), "no finding")
+        assert lost[0].name + " is missing" in read_only(binary, store, "-c", config, "--check-store", store, code=1), "no finding"
         for _ in range(2):
             with server_of(binary, store, keys) as server:
-                expect("home 0 was missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
+                assert "home 0 was missing" in server.ailment() and "[ERR]" in server.log(), server.ailment() + server.log()
         (store / "jetstream/missing-home-0").unlink()
         with server_of(binary, store, keys) as server, jetstream.Js(server) as js:
-            expect(not health(server), health(server))
+            assert not server.ailment()
             expect_stream(js, "S", range(1, 21))
             fill(js, "S", [21])
         if not idle:
@@ -252,69 +245,69 @@ def test_a_missing_marker_of_the_log_is_unhealthy_until_it_is_noted(binary, fold
     killed_store(binary, folder, "")
     marker, = (folder / "jetstream/0/log").glob("*.newest-*")
     marker.unlink()
-    expect(".newest-* is missing" in read_only(binary, folder, "--check-store", folder, code=1), "no finding")
+    assert ".newest-* is missing" in read_only(binary, folder, "--check-store", folder, code=1), "no finding"
     for _ in range(2):
         with server_of(binary, folder) as server:
-            expect("home 0 was missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
+            assert "home 0 was missing" in server.ailment() and "[ERR]" in server.log(), server.ailment() + server.log()
     (folder / "jetstream/missing-home-0").unlink()
     with server_of(binary, folder) as server:
-        expect(not health(server), health(server))
+        assert not server.ailment()
     run(binary, "--check-store", folder)
 
 
 @pytest.mark.timed
 def test_a_replica_without_the_end_of_its_log_elects_nobody(binary, folder):
     """Only the leader and `hurt` have the messages from 6 on, and no running server has heard of them."""
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         until("a stream", lambda: c.add("S"))
         c.fill("S", 5)
         c.kill(*c.names)
-        c.start(*c.names)
+        c.start()
         leader, hurt, behind = c.settled("S", 3)
         c.kill(behind)
         c.kill(hurt)
         c.start(hurt)
         c.fill("S", 5, 6)
         c.kill(leader, hurt)
-        for home in range(c.shards[hurt]):
+        for home in range(c[hurt].shards):
             newest_files(c.store(hurt), home)[0].unlink()
         c.start(hurt, behind)
-        with c.client(name=behind) as js:
+        with c.connect(name=behind) as js:
             for _ in range(8):
                 answer = js.request("S", "too early", seconds=1.0)
-                expect(answer is None or b'"seq"' not in answer.body or b'"error"' in answer.body, "a leader without all messages")
+                assert answer is None or b'"seq"' not in answer.body or b'"error"' in answer.body, "a leader without all messages"
                 timing.pause(1)
-        expect(".wal is missing" in c.nodes[hurt].log(), c.nodes[hurt].log())
+        assert ".wal is missing" in c[hurt].log(), c[hurt].log()
         c.start(leader)
         c.settled("S", 3)
         c.expect_messages("S", range(1, 11))
-        until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 10) and not health(c.nodes[hurt]))
+        until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 10) and not c[hurt].ailment())
 
 
 @pytest.mark.timed
 def test_an_only_replica_without_the_end_of_its_log_is_unhealthy(binary, folder):
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         until("a stream", lambda: c.add("S", num_replicas=1))
         name, = c.settled("S", 1)
-        c.nodes.pop(name).stop()
+        c[name].stop()
         c.start(name)
         c.fill("S", 5)
         c.kill(name)
-        for home in range(c.shards[name]):
+        for home in range(c[name].shards):
             newest_files(c.store(name), home)[0].unlink()
         for _ in range(2):
             c.start(name)
-            until("a finding", lambda: "was missing" in health(c.nodes[name]))
-            c.nodes.pop(name).stop()
+            until("a finding", lambda: "was missing" in c[name].ailment())
+            c[name].stop()
         note, = pathlib.Path(c.store(name)).glob("jetstream/missing-home-*")
         note.unlink()
         c.start(name)
-        until("health", lambda: not health(c.nodes[name]))
+        until("health", lambda: not c[name].ailment())
 
 
 def stores_of_earlier_releases_are_exported(binary, top):
     archives = sorted(COMPAT.glob("*-*.tar.gz"))
-    expect(archives, "no archives in %s" % COMPAT)
+    assert archives, "no archives in %s" % COMPAT
     (top / "key.conf").write_text('jetstream { key: "no secret" }')
     for archive in archives:
         keys = ("-c", top / "key.conf") if re.search("keys|aes|chacha", archive.name) else ()
@@ -324,14 +317,14 @@ def stores_of_earlier_releases_are_exported(binary, top):
             out = pathlib.Path(tempfile.mkdtemp(dir=top))
             said = read_only(binary, lock.parent, *keys, "--export-store", lock.parent, out)
             counts = re.findall(r": (\d+) messages up to (\d+), (\d+) consumers, in ([^,\n]+)", said)
-            expect(counts, said)
+            assert counts, said
             with tempfile.TemporaryDirectory() as store, server_of(binary, store) as server, jetstream.Js(server) as js:
                 for messages, last, consumers, folder in counts:
                     config = json.loads((out / folder / "backup.json").read_text())["config"]
                     state = restore(js, out / folder)
-                    expect(config["max_age"] or config.get("allow_msg_ttl") or config.get("mirror") or config.get("sources") or
-                           (state["messages"], state["last_seq"], state["consumer_count"]) == (int(messages), int(last), int(consumers)),
-                           "%s %s: %s, not %s" % (archive.name, folder, state, (messages, last, consumers)))
+                    assert (config["max_age"] or config.get("allow_msg_ttl") or config.get("mirror") or config.get("sources") or
+                            (state["messages"], state["last_seq"], state["consumer_count"]) == (int(messages), int(last), int(consumers))), \
+                        "%s %s: %s, not %s" % (archive.name, folder, state, (messages, last, consumers))
                     js.raw("STREAM.DELETE." + config["name"])
 
 
@@ -345,15 +338,15 @@ def test_the_tool_restores_an_export_into_both_servers(binary, folder):
         with server_of(target, tempfile.mkdtemp(dir=folder), more="") as server, jetstream.Js(server) as js:
             run(find_tool(), "--no-context", "--server", "nats://%s:%d" % server.address, "stream", "restore", folder / "out/$G/S")
             expect_stream(js, "S", seqs)
-            expect(js.about("S", "C")["num_ack_pending"] == 2, js.about("S", "C"))
+            assert js.about("S", "C")["num_ack_pending"] == 2, js.about("S", "C")
 
 
 @pytest.mark.timed
 def test_each_member_of_a_cluster_exports_its_replica(binary, folder):
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         until("a stream", lambda: c.add("S", subjects=["s.*"]))
         c.settled("S", 3)
-        with c.client() as js:
+        with c.connect() as js:
             js.consumer("S", "C")
             fill(js, "S", range(1, 21))
         until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 20))
@@ -361,44 +354,44 @@ def test_each_member_of_a_cluster_exports_its_replica(binary, folder):
         for name in c.names:
             store = pathlib.Path(c.store(name))
             read_only(binary, store, "--export-store", store, folder / name)
-            expect(os.listdir(folder / name) == ["APP"], os.listdir(folder / name))
-            expect(expect_export(binary, folder / name / "APP/S", range(1, 21))["num_pending"] == 20, "the consumer is lost")
+            assert os.listdir(folder / name) == ["APP"]
+            assert expect_export(binary, folder / name / "APP/S", range(1, 21))["num_pending"] == 20, "the consumer is lost"
 
 
 @pytest.mark.timed
 def test_followers_take_what_a_reload_lets_the_leader_take(binary, folder):
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         until("a stream", lambda: c.add("S"))
         leader, _, away = c.settled("S", 3)
         c.kill(away)
-        line = c.nodes[leader].reload(c.nodes[leader].config + "\nmax_payload: 32MB\n")
-        with c.client(name=leader) as js:
-            expect('"seq":1' in js.store("S", "x" * (30 << 20)).replace(" ", ""), line)
+        line = c[leader].reload(c[leader].config + "\nmax_payload: 32MB\n")
+        with c.connect(name=leader) as js:
+            assert '"seq":1' in js.store("S", "x" * (30 << 20)).replace(" ", ""), line
         c.start(away)
         c.fill("S", 1, 2)
         until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 2))
         c.kill(*c.names)
-        c.start(*c.names)
+        c.start()
         c.wait_whole()
         until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 2))
 
 
 @pytest.mark.timed
 def test_a_stream_in_memory_holds_as_much_with_any_number_of_replicas(binary, folder):
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         until("a stream", lambda: c.add("M", storage="memory", max_bytes=2000, num_replicas=1))
         seen = []
         for count in (1, 3, 1):
-            expect(not error_of(c.edit("M", num_replicas=count)), "not scaled")
+            assert not error_of(c.edit("M", num_replicas=count)), "not scaled"
             c.settled("M", count)
             for _ in range(2):
-                with c.client() as js:
+                with c.connect() as js:
                     for _ in range(100):
                         js.store("M", "12345678")
                 state = c.done("STREAM.INFO.M")["state"]
                 seen.append((state["messages"], state["bytes"]))
             until("equal replicas", lambda count=count: list(c.holders("M").values()) == [80] * count)
-        expect(set(seen) == {(80, 2000)}, seen)
+        assert set(seen) == {(80, 2000)}, seen
 
 
 @pytest.mark.timed
@@ -408,15 +401,15 @@ def test_an_erasure_waits_for_no_follower_for_ever(binary, folder):
             return any(b"~secret~" in path.read_bytes() for path in pathlib.Path(c.store(name)).rglob("*") if path.is_file())
         except FileNotFoundError:  # renamed meanwhile
             return holds(name)
-    with Servers(binary, 3) as c:
+    with js_servers.started(binary, 3) as c:
         until("a stream", lambda: c.add("S", subjects=["s.*"]))
         leader, follower, paused = c.settled("S", 3)
-        with c.client(name=leader) as js:
+        with c.connect(name=leader) as js:
             js.store("s.~secret~", "~secret~", {"A": "~secret~"})
             until("all replicas", lambda: all(map(holds, c.names)))
-            c.nodes[paused].process.send_signal(signal.SIGSTOP)
+            c[paused].process.send_signal(signal.SIGSTOP)
             fill(js, "S", range(2, 6))
-            expect(js.raw("STREAM.MSG.DELETE.S", {"seq": 1})["success"], "no deletion")
+            assert js.raw("STREAM.MSG.DELETE.S", {"seq": 1})["success"], "no deletion"
         until("clean files", lambda: not holds(leader) and not holds(follower), 60)
         c.kill(paused)
         c.start(paused)

@@ -2,18 +2,17 @@
 
 import json
 import pathlib
-import tempfile
 
 import pytest
 
-from harness import mqtt_wire, operators, timing
+from harness import mqtt_wire, timing
 from harness.bindings import NAMES, NAMINGS, accounts, comes_to_answer, documents, remotes
-from harness.checks import expect
 from harness.js_sites import Api, servers_of, wait_meta
-from harness.leaves import Site, block, cluster, remote, url
+from harness.leaves import block, cluster, raw_leaf, remote, url, wait_leafs
 from harness.marks import each
-from harness.operators import same
+from harness.operators import OperatorSite
 from harness.relay import Relay
+from harness.sites import Site
 from harness.superclusters import request, settle
 from harness.tokens import JETSTREAM
 
@@ -27,7 +26,6 @@ class Extended(Site):
     def __init__(self, binary):
         super().__init__(6)
         self.binary, self.port = binary, self.ports[0]
-        self.folder = self.enter_context(tempfile.TemporaryDirectory())
 
     def jetstream(self, name, hint="extension_hint: will_extend"):
         return 'jetstream { store_dir: "%s/%s", domain: all, %s }\n' % (self.folder, name, hint)
@@ -59,13 +57,13 @@ class Extended(Site):
     def expect_refused(self, edge, local, code):
         api = Api(self, edge, user=local)
         comes_to_answer(api.client, "$JS.API.STREAM.NAMES", lambda answer: answer.get("error", {}).get("err_code") == code)
-        same(api.ask("STREAM.INFO.E")["error"]["err_code"], code)
+        assert api.ask("STREAM.INFO.E")["error"]["err_code"] == code
         expect_absent(api)
 
 
 def expect_absent(api):
     for subject in ("e", "DIRECT.GET.E", "CONSUMER.MSG.NEXT.E.PULL"):
-        expect(timing.until(lambda: api.ask(subject, {"seq": 1}) == {"error": {"code": 503, "description": "no responders"}}), subject)
+        assert timing.until(lambda: api.ask(subject, {"seq": 1}) == {"error": {"code": 503, "description": "no responders"}}), subject
 
 
 def make_at_edge(api, **config):
@@ -80,10 +78,10 @@ def use_at_edge(api, seq):
     body = {"by": api.client.user, "seq": seq}
     comes_to_answer(api.client, "$JS.API.CONSUMER.INFO.E.PULL", lambda answer: "error" not in answer)
     api.client.sub("pushed", "pushed")
-    same(api.until("e", body)["seq"], seq)
-    same(api.until("CONSUMER.MSG.NEXT.E.PULL"), body)
-    expect(timing.until(lambda: request(api.client, "$JS.API.DIRECT.GET.E.e")[0][2].endswith(json.dumps(body))), "no direct get")
-    expect(timing.until(lambda: body in documents(api.client, "pushed")), "nothing is pushed")
+    assert api.until("e", body)["seq"] == seq
+    assert api.until("CONSUMER.MSG.NEXT.E.PULL") == body
+    assert timing.until(lambda: request(api.client, "$JS.API.DIRECT.GET.E.e")[0][2].endswith(json.dumps(body))), "no direct get"
+    assert timing.until(lambda: body in documents(api.client, "pushed")), "nothing is pushed"
     api.holds("M", seq)
 
 
@@ -101,25 +99,25 @@ def test_streams(binary, naming, chained):
         wait_meta(site.nodes)
         nears = {local: site.near(edge, local, name) for local, name in naming.items()}
         site.expect_refused(edge, "C", 10039)
-        expect("no remote for the account" in site.far["C"].ask("STREAM.CREATE.X", {"name": "X", "placement": AT_EDGE})["error"]["description"], "placed")
+        assert "no remote for the account" in site.far["C"].ask("STREAM.CREATE.X", {"name": "X", "placement": AT_EDGE})["error"]["description"], "placed"
         near, far = nears["A"], site.far[naming["A"]]
         others = [site.client(node, name) for node, own in ((edge, "A"), (site.hubs[0], naming["A"])) for name in NAMES if name != own]
         for client in (*others, far.client):
             client.sub("all", "$JS.>" if client in others else "$JS.EVENT.>")
             client.flush()
         settle([far.client, near.client])
-        same(near.until("$KV.hub.key", 1)["stream"], naming["A"])
+        assert near.until("$KV.hub.key", 1)["stream"] == naming["A"]
         make_at_edge(near)
         use_at_edge(near, 1)
         use_at_edge(far, 2)
-        expect(any(subject.endswith("STREAM.CREATED.E") for subject, _, _ in far.client.got["all"]), "no advisory")
+        assert any(subject.endswith("STREAM.CREATED.E") for subject, _, _ in far.client.got["all"]), "no advisory"
         far.until("STREAM.UPDATE." + naming["A"], {"name": naming["A"], "subjects": ["$KV.hub.>"], "placement": AT_EDGE})
         comes_to_answer(near.client, "$JS.API.STREAM.INFO." + naming["A"], lambda info: "cluster" in info and servers_of(info) == ["edge"])
-        same(near.until("$KV.hub.key", 2)["seq"], 2)
+        assert near.until("$KV.hub.key", 2)["seq"] == 2
         for client in others:
             client.flush()
-            same([message for message in client.got.get("all", ()) if "STREAM.NAMES" not in str(message) and "CREATE.X" not in str(message)], [])
-        same(Api(site, edge, user="B").ask("e")["error"]["description"], "no responders")
+            assert [message for message in client.got.get("all", ()) if "STREAM.NAMES" not in str(message) and "CREATE.X" not in str(message)] == []
+        assert Api(site, edge, user="B").ask("e")["error"]["description"] == "no responders"
 
 
 def test_changes(binary):
@@ -136,7 +134,7 @@ def test_changes(binary):
         near = site.near(edge, "B", "A")
         use_at_edge(near, 2)
         line.cut()
-        edge.wait_leafs(0)
+        wait_leafs(edge, 0)
         use_at_edge(near, 3)
         edge.stop()
         edge = site.edge(swapped, port=line.port)
@@ -176,7 +174,7 @@ def test_edge_cluster(binary):
         near = Api(site, edges[0], user="A")
         comes_to_answer(near.client, "$JS.API.STREAM.MSG.GET.E", lambda answer: answer.get("error", {}).get("err_code") == 10003)
         settle([near.client] + [site.client(edge, "A") for edge in edges[1:]])
-        same(near.until("e", 2)["seq"], 2)
+        assert near.until("e", 2)["seq"] == 2
         for edge in edges:
             expect_absent(Api(site, edge, user="B"))
 
@@ -190,7 +188,7 @@ def test_two_edges(binary):
         use_at_edge(site.near(other, "B", "B"), 1)
         expect_absent(site.near(other, "A", "C"))
         other.wait_log('gives account "C" no JetStream')
-        same(Api(site, other, user="C").ask("STREAM.NAMES")["error"]["err_code"], 10039)
+        assert Api(site, other, user="C").ask("STREAM.NAMES")["error"]["err_code"] == 10039
 
 
 @each("naming", NAMINGS)
@@ -206,7 +204,7 @@ def test_streams_from_before(binary, naming):
             comes_to_answer(site.far["A"].client, "$JS.API.STREAM.INFO.E", lambda info: "state" in info)
         else:
             edge.wait_log("not bound to one of the same name")
-            same(site.far["A"].ask("STREAM.NAMES")["streams"], ["A"])
+            assert site.far["A"].ask("STREAM.NAMES")["streams"] == ["A"]
             expect_absent(Api(site, edge, user="B"))
 
 
@@ -220,8 +218,8 @@ def test_edge_leaves(binary, naming):
         edge.stop()
         edge = site.node(binary, "edge", site.jetstream("edge", ""), EDGE_ACCOUNTS)
         api = Api(site, edge, user=naming["A"])
-        same("error" in api.ask("STREAM.INFO.E"), naming["A"] != "A")
-        same("belongs to the hub's account" in edge.log(), naming["A"] != "A")
+        assert ("error" in api.ask("STREAM.INFO.E")) == (naming["A"] != "A")
+        assert ("belongs to the hub's account" in edge.log()) == (naming["A"] != "A")
 
 
 def test_edge_cluster_leaves(binary):
@@ -236,7 +234,7 @@ def test_edge_cluster_leaves(binary):
             edge.stop()
         edge = site.node(binary, "edge0", site.jetstream("edge0", "") + routes["edge0"], EDGE_ACCOUNTS)
         api = Api(site, edge, user="ADMIN")
-        expect(timing.until(lambda: "the records are a hub's" in api.ask("META.RESCUE", {"quorum_needed": 1})["error"]["description"]), "no refusal")
+        assert timing.until(lambda: "the records are a hub's" in api.ask("META.RESCUE", {"quorum_needed": 1})["error"]["description"]), "no refusal"
 
 
 def test_mqtt(binary):
@@ -244,17 +242,17 @@ def test_mqtt(binary):
         site.start()
         edge = site.node(binary, "edge", site.edge_text(NAMINGS["swapped"]) + 'mqtt { listen: "127.0.0.1:%d" }' % site.ports[3], "")
         site.near(edge, "A", "B")
-        device = mqtt_wire.Client(site.ports[3], 4)
+        device = mqtt_wire.MqttClient(site.ports[3], 4)
         site.callback(device.close)
         device.connect("device", login=("A", "A"))
         device.publish("state", "on", 1, retain=True)
         site.far["B"].until("STREAM.MSG.GET.$MQTT_rmsgs", {"last_by_subj": "$MQTT.rmsgs.state"})
-        same(site.far["A"].ask("STREAM.NAMES")["streams"], ["A"])
+        assert site.far["A"].ask("STREAM.NAMES")["streams"] == ["A"]
 
 
 def test_operator_mode(binary):
     """A key needs no link, but a link may bind it to another one."""
-    with operators.Site(3) as site:
+    with OperatorSite(3) as site:
         own, bound, unlinked = known = [site.account(limits=JETSTREAM) for _ in range(3)]
 
         def dial(local, account):
@@ -272,7 +270,7 @@ def test_operator_mode(binary):
             api.create(account.public)
         for local, account in ((own, bound), (unlinked, unlinked)):
             answers = comes_to_answer(site.client(edge, local), "$JS.API.STREAM.NAMES", lambda answer: answer.get("streams"))
-            same({name for answer in answers for name in answer.get("streams") or ()}, {account.public})
+            assert {name for answer in answers for name in answer.get("streams") or ()} == {account.public}
 
 
 def test_operators(binary):
@@ -285,20 +283,20 @@ def test_operators(binary):
         admins[0].sub("traces", "traces")
         settle(admins)
         site.client(edge, "C")
-        expect(timing.until(lambda: "$LEAF:C" in [event["client"]["acc"] for event in documents(admins[0], "events")]), "no event")
+        assert timing.until(lambda: "$LEAF:C" in [event["client"]["acc"] for event in documents(admins[0], "events")]), "no event"
         comes_to_answer(admins[0], "$SYS.REQ.ACCOUNT.C.CONNZ", lambda answer: answer["data"]["num_connections"] == 1)
         user = site.client(hubs[0], "B")
         user.pub("$SYS.REQ.ACCOUNT.PING.CONNZ", b"", "answer", b"NATS/1.0\r\nNats-Trace-Dest: traces\r\n\r\n")
         comes_to_answer(user, "$SYS.REQ.ACCOUNT.PING.CONNZ", lambda answer: answer["server"]["name"] == "edge")
         settle(admins)
-        same(documents(admins[0], "traces"), [])
+        assert documents(admins[0], "traces") == []
 
 
 def test_edge_that_does_not_translate(binary):
     """The hub takes only names that some link binds to the same name, also one to another of its servers."""
     with Site(4) as site:
         hubs = [site.node(binary, "hub%d" % at, cluster("hub", site.ports[2:], at) + block(site.ports[at]), accounts()) for at in range(2)]
-        links = [site.raw(site.ports[at], server_id="EDGE", name="edge", remote_account=local, user=user, **{"pass": user})
+        links = [raw_leaf(site, site.ports[at], server_id="EDGE", name="edge", remote_account=local, user=user, **{"pass": user})
                  for at, local, user in ((0, "SYS", "SYS"), (1, "A", "A"), (1, "B", "C"))]
         for link in links:
             link.lines()
@@ -311,7 +309,7 @@ def test_edge_that_does_not_translate(binary):
         for kind in ("REQ.ACCOUNT", "ACCOUNT"):
             links[0].send("".join("LMSG $SYS.%s.%s.TEST _R_.a.b 0\r\n\r\n" % (kind, name) for name in NAMES).encode())
         admin.wait(lambda _: len(admin.got.get("events", ())) == len(NAMES))
-        same([[subject.split(".")[-2] for subject, _, _ in admin.got[sid]] for sid in ("events", "requests")], [["A", "$LEAF:B", "$LEAF:C"], ["A"]])
+        assert [[subject.split(".")[-2] for subject, _, _ in admin.got[sid]] for sid in ("events", "requests")] == [["A", "$LEAF:B", "$LEAF:C"], ["A"]]
 
 
 def test_sender_without_reply(binary):
@@ -320,5 +318,5 @@ def test_sender_without_reply(binary):
         client.sub("help", "help")
         client.flush()
         headers = b'NATS/1.0\r\nNats-Request-Info: {"acc":"B"}\r\n\r\n'
-        site.raw(site.ports[0], name="edge").send(b"HMSG help %d %d\r\n%s\r\n" % (len(headers), len(headers), headers))
-        expect(client.wait(lambda _: "help" in client.got) and '"acc":"A"' in client.got["help"][0][2], "another account's name")
+        raw_leaf(site, site.ports[0], name="edge").send(b"HMSG help %d %d\r\n%s\r\n" % (len(headers), len(headers), headers))
+        assert client.wait(lambda _: "help" in client.got) and '"acc":"A"' in client.got["help"][0][2], "another account's name"

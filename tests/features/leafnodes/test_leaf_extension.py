@@ -5,10 +5,11 @@ import tempfile
 import pytest
 
 from harness import timing
-from harness.checks import expect
-from harness.js_sites import ACCOUNTS, Api, expect_once, servers_of, wait_meta
-from harness.leaves import Site, block, cluster, remote, url
+from harness.configs import JS_ACCOUNTS
+from harness.js_sites import Api, expect_once, servers_of, wait_meta
+from harness.leaves import block, cluster, remote, url, wait_leafs
 from harness.relay import Relay
+from harness.sites import Site
 from harness.superclusters import request, settle
 
 HUB, ROUTES, EDGE_ROUTES = 0, slice(1, 3), slice(3, 5)  # of the site's ports
@@ -19,7 +20,7 @@ def jetstream(site, more):
 
 
 def start_hub(site, binary):
-    nodes = [site.node(binary, "hub%d" % at, jetstream(site, "") + cluster("hub", site.ports[ROUTES], at) + block(None if at else site.ports[HUB]), ACCOUNTS)
+    nodes = [site.node(binary, "hub%d" % at, jetstream(site, "") + cluster("hub", site.ports[ROUTES], at) + block(None if at else site.ports[HUB]), JS_ACCOUNTS)
              for at in range(2)]
     wait_meta(nodes)
     return nodes
@@ -30,7 +31,7 @@ def remotes(port):
 
 
 def start_edge(site, binary, port, text=""):
-    return site.node(binary, "edge", jetstream(site, "extension_hint: will_extend") + remotes(port) + text, ACCOUNTS)
+    return site.node(binary, "edge", jetstream(site, "extension_hint: will_extend") + remotes(port) + text, JS_ACCOUNTS)
 
 
 def test_single_edge(binary):
@@ -39,24 +40,24 @@ def test_single_edge(binary):
         hubs, line = start_hub(site, binary), site.enter_context(Relay(site.ports[HUB]))
         edge = start_edge(site, binary, line.port, text="max_payload: 4096\n")
         wait_meta([*hubs, edge])
-        expect(edge.page("/jsz")["meta_cluster"]["quorum_needed"] == 2 and hubs[0].page("/jsz")["meta_cluster"]["cluster_size"] == 3, "members")
+        assert edge.page("/jsz")["meta_cluster"]["quorum_needed"] == 2 and hubs[0].page("/jsz")["meta_cluster"]["cluster_size"] == 3, "members"
         apis = far, near = Api(site, hubs[1]), Api(site, edge)
         near.create("first", placement={"cluster": "edge"})  # the hub has heard of the account's link
         for api, other, name in ((far, near, "hub"), (near, far, "edge")):
-            expect(api.create(name, subjects=["$KV.%s.>" % name], allow_direct=True)["cluster"]["name"] == name, "the place of " + name)
+            assert api.create(name, subjects=["$KV.%s.>" % name], allow_direct=True)["cluster"]["name"] == name, "the place of " + name
             other.until("CONSUMER.CREATE.%s.C" % name, {"stream_name": name, "config": {"durable_name": "C"}})
             settle([site.client(hubs[0]), far.client, near.client])
-            expect(other.ask("$KV.%s.key" % name, 7)["seq"] == 1, "put")
+            assert other.ask("$KV.%s.key" % name, 7)["seq"] == 1, "put"
             for subject, body in (("DIRECT.GET." + name, b'{"seq":1}'), ("CONSUMER.MSG.NEXT.%s.C" % name, b"")):
-                expect(request(other.client, "$JS.API." + subject, body)[0][2].endswith("7"), subject)
+                assert request(other.client, "$JS.API." + subject, body)[0][2].endswith("7"), subject
         expect_once(apis)
         for _ in range(100):
             far.until("$KV.hub.key", "x" * 3000)
         far.until("STREAM.UPDATE.hub", {"name": "hub", "subjects": ["$KV.hub.>"], "placement": {"cluster": "edge"}})
         near.until("STREAM.INFO.hub", good=lambda info: servers_of(info) == ["edge"] and "desired" not in info["cluster"])
         line.cut()
-        edge.wait_leafs(0)
-        expect(near.until("$KV.hub.key", 8)["seq"] == 102, "a publish without the link")
+        wait_leafs(edge, 0)
+        assert near.until("$KV.hub.key", 8)["seq"] == 102, "a publish without the link"
         line.mend()
         settle([site.client(node, "sys") for node in (*hubs, edge)])
         wait_meta([*hubs, edge])
@@ -68,21 +69,21 @@ def test_server_without_jetstream(binary):
     with Site(3) as site:
         hubs = start_hub(site, binary)
         edge = start_edge(site, binary, site.ports[HUB])
-        bare = site.node(binary, "bare", "jetstream { enabled: false, domain: all }\n" + remotes(site.ports[HUB]), ACCOUNTS)
+        bare = site.node(binary, "bare", "jetstream { enabled: false, domain: all }\n" + remotes(site.ports[HUB]), JS_ACCOUNTS)
         wait_meta([*hubs, edge])
         apis = [Api(site, node) for node in (hubs[1], edge, bare)]
         settle([site.client(node, "sys") for node in (*hubs, edge, bare)])
         for api, name, place in zip(apis, "ABC", ("edge", "hub", "edge"), strict=True):
-            expect(api.create(name, placement={"cluster": place})["cluster"]["name"] == place, name)
+            assert api.create(name, placement={"cluster": place})["cluster"]["name"] == place, name
         for api in apis:
-            expect([info["config"]["name"] for info in api.ask("STREAM.LIST")["streams"]] == list("ABC"), "the list")
+            assert [info["config"]["name"] for info in api.ask("STREAM.LIST")["streams"]] == list("ABC"), "the list"
         operator = Api(site, edge, user="sys")
-        expect(operator.ask("META.LEADER.STEPDOWN", {"placement": {"preferred": "edge"}})["error"]["err_code"] == 10005, "an edge leads")
+        assert operator.ask("META.LEADER.STEPDOWN", {"placement": {"preferred": "edge"}})["error"]["err_code"] == 10005, "an edge leads"
 
 
 def test_requests_stay_in_their_account(binary):
     """Neither a header of its own nor an import lets a client of an edge act for another account."""
-    accounts = ACCOUNTS.replace("SYS { users", """B { users: [{ user: b, password: b }], imports: [{ service: { account: SYS, subject: "$JS.API.>" }, to: "system.>" }] }
+    accounts = JS_ACCOUNTS.replace("SYS { users", """B { users: [{ user: b, password: b }], imports: [{ service: { account: SYS, subject: "$JS.API.>" }, to: "system.>" }] }
                                                   SYS { exports: [{ service: "$JS.API.>" }], users""")
     with Site(3) as site:
         hubs = start_hub(site, binary)
@@ -97,7 +98,7 @@ def test_requests_stay_in_their_account(binary):
                 intruder.pub(subject, b"", "", headers)
         intruder.flush()
         owner.create("T")  # follows those over the same link
-        expect(owner.ask("STREAM.NAMES")["streams"] == ["S", "T"], "a stream is gone")
+        assert owner.ask("STREAM.NAMES")["streams"] == ["S", "T"], "a stream is gone"
 
 
 @pytest.mark.parametrize("has_stream", [False, True])
@@ -106,21 +107,21 @@ def test_edge_with_its_own(binary, has_stream):
     with Site(5) as site:
         hubs = start_hub(site, binary)
         texts = [jetstream(site, "") + cluster("edge", site.ports[EDGE_ROUTES], at) for at in range(2)]
-        edges = [site.node(binary, "edge%d" % at, texts[at], ACCOUNTS) for at in range(2)]
+        edges = [site.node(binary, "edge%d" % at, texts[at], JS_ACCOUNTS) for at in range(2)]
         wait_meta(edges)
         apis = far, near = Api(site, hubs[0]), Api(site, edges[0])
         if has_stream:
             near.create("E", subjects=["$KV.b.>"])
         for edge, text in zip(edges, texts, strict=True):
-            edge.rewrite(ACCOUNTS + text + remotes(site.ports[HUB]))
+            edge.rewrite(JS_ACCOUNTS + text + remotes(site.ports[HUB]))
         if has_stream:
             edges[0].wait_log("the two stay apart")
         else:
             wait_meta(hubs + edges)
         far.create("H", subjects=["$KV.b.>"])
         settle([far.client, near.client, site.client(hubs[1]), site.client(edges[1])])
-        expect(near.ask("$KV.b.key", 1)["stream"] == ("E" if has_stream else "H"), "the put")
-        expect([near.ask("STREAM.NAMES")["streams"], far.ask("STREAM.NAMES")["streams"]] == [["E" if has_stream else "H"], ["H"]], "names")
+        assert near.ask("$KV.b.key", 1)["stream"] == ("E" if has_stream else "H"), "the put"
+        assert [near.ask("STREAM.NAMES")["streams"], far.ask("STREAM.NAMES")["streams"]] == [["E" if has_stream else "H"], ["H"]], "names"
         expect_once(apis)
 
 
@@ -129,17 +130,17 @@ def test_no_extend(binary):
         hubs = start_hub(site, binary)
         Api(site, hubs[0]).create("H")
         edges = [site.node(binary, "edge%d" % at, jetstream(site, "extension_hint: no_extend") + cluster("edge", site.ports[EDGE_ROUTES], at) +
-                           remotes(site.ports[HUB]), ACCOUNTS) for at in range(2)]
+                           remotes(site.ports[HUB]), JS_ACCOUNTS) for at in range(2)]
         settle([site.client(node, "sys") for node in hubs + edges])
-        expect(not any("Extending" in node.log() for node in site.nodes), "a link extends")
+        assert not any("Extending" in node.log() for node in site.nodes), "a link extends"
         wait_meta(edges)
-        expect(not Api(site, edges[0]).until("STREAM.NAMES")["streams"], "the hub's streams")
+        assert not Api(site, edges[0]).until("STREAM.NAMES")["streams"], "the hub's streams"
 
 
 def test_waits_for_hub(binary):
     """An edge says why it has no JetStream yet, and founds its own when the hub has another domain."""
     with Site() as site:
         edge = start_edge(site, binary, site.ports[HUB])
-        expect(timing.until(lambda: "extension_hint: no_extend" in edge.ailment()), edge.ailment())
-        site.node(binary, "hub", block(site.ports[HUB]), ACCOUNTS)
+        assert timing.until(lambda: "extension_hint: no_extend" in edge.ailment()), edge.ailment()
+        site.node(binary, "hub", block(site.ports[HUB]), JS_ACCOUNTS)
         wait_meta([edge])

@@ -1,17 +1,16 @@
 """A hub sends a copy to each server of an edge cluster, and one comes after another server has handled the message."""
 
 import signal
-import tempfile
 
 import pytest
 
 from harness import timing
-from harness.checks import expect
 from harness.js_sites import Api, wait_meta
-from harness.leaves import Site, block, bodies, cluster, remote
+from harness.leaves import block, cluster, raw_leaf, remote, wanted_by
 from harness.marks import LIVE, LONG
 from harness.relay import Relay
 from harness.server import find_oracle
+from harness.sites import Site
 
 ACCOUNTS = "accounts { A { jetstream: enabled, users: [{ user: a, password: a }], mappings { %s } } }\n"
 OLD = '"old.*": "new.$1"'
@@ -22,13 +21,13 @@ STALL_SECONDS = 15  # a new leader needs its queue group for half of that
 def hear(hub, text):
     """Returns the rest of the first line with `text`."""
     hub.receive_until(lambda stream: b"\r\n" in stream.partition(text)[2])
-    expect(text in hub.stream, "no %r in %r" % (text, hub.stream))
+    assert text in hub.stream, "no %r in %r" % (text, hub.stream)
     return hub.stream.partition(text)[2].partition(b"\r\n")[0]
 
 
 def edge_cluster(site, binary, blocks):
     """Servers a, b and c on the first three ports, and a stream that a leads."""
-    store = 'jetstream { store_dir: "%s/%%s", domain: e }\n' % site.enter_context(tempfile.TemporaryDirectory())
+    store = 'jetstream { store_dir: "%s/%%s", domain: e }\n' % site.folder
     edges = [site.node(binary, name, store % name + cluster("E", site.ports[:3], at) + blocks[at], ACCOUNTS % OLD)
              for at, name in enumerate("abc")]
     wait_meta(edges)
@@ -46,7 +45,7 @@ def move_lead(api, name):
 def test_mapped_message_must_name_the_leader(binary):
     with Site(6) as site:
         api = edge_cluster(site, binary, [block(port) for port in site.ports[3:]])
-        hub = site.raw(site.ports[4], name="hub", cluster="H", is_hub=True)
+        hub = raw_leaf(site, site.ports[4], name="hub", cluster="H", is_hub=True)
         hear(hub, b"LS+ old.*")
         move_lead(api, "b")
         queue = b"_rb_lead_" + hear(hub, b"LS+ old.* _rb_lead_").split()[0]
@@ -55,7 +54,7 @@ def test_mapped_message_must_name_the_leader(binary):
         hub.send(b"LMSG $JS.e.API.$KV.s.k | %s 0\r\n\r\nLMSG old.3 + r.named %s 0\r\n\r\n" % (queue, queue))
         hear(hub, b"MSG r.named")
         stored = api.until("STREAM.INFO.S", {"subjects_filter": ">"})["state"]["subjects"]
-        expect(sorted(stored) == ["$KV.s.k", "new.3"], repr(stored))
+        assert sorted(stored) == ["$KV.s.k", "new.3"], repr(stored)
         api.until("STREAM.DELETE.S")
         hear(hub, b"LS- old.* " + queue)
 
@@ -64,17 +63,17 @@ def test_mapping_between_hub_and_leader(binary):
     accounts = ACCOUNTS.replace("jetstream: enabled, ", "")
     with Site() as site:
         middle = site.node(binary, "middle", block(site.ports[0]), accounts % OLD)
-        hub, leader = site.raw(site.ports[0], name="hub", is_hub=True), site.raw(site.ports[0], name="leader")
+        hub, leader = raw_leaf(site, site.ports[0], name="hub", is_hub=True), raw_leaf(site, site.ports[0], name="leader")
         leader.send(b"LS+ new.1 _rb_lead_1_ 1\r\nLS+ old.1 _rb_lead_1_ 1\r\nLS+ next _rb_lead_1_ 1\r\n")
         hear(hub, b"LS+ next _rb_lead_1_")
         hub.send(b"LMSG old.1 4\r\nlate\r\nLMSG old.1 | _rb_lead_1_ 5\r\nnamed\r\n")
         hear(leader, b"named")
-        expect(b"\r\nlate" not in leader.stream, repr(leader.stream))
+        assert b"\r\nlate" not in leader.stream
         middle.rewrite(accounts % (OLD + ", older: next") + block(site.ports[0]))
         hear(hub, b"LS+ older _rb_lead_1_")
         leader.send(b"LS- old.1 _rb_lead_1_\r\nLS- next _rb_lead_1_\r\n")
         hear(hub, b"LS- next _rb_lead_1_")
-        expect(b"LS- old.1" not in hub.stream, "the source has ended before its destination")
+        assert b"LS- old.1" not in hub.stream, "the source has ended before its destination"
         leader.send(b"LS- new.1 _rb_lead_1_\r\n")
         hear(hub, b"LS- old.1 _rb_lead_1_")
         hear(hub, b"LS- older _rb_lead_1_")
@@ -98,19 +97,19 @@ def test_next_server_imports_each_message_once(binary, killed, lags):
         def got_with(body):
             timing.pause(2)
             publisher.pub("s", body.encode())
-            worker.wait(lambda _: any(text.endswith(body) for text in bodies(worker, "w")))
+            worker.wait(lambda _: any(text.endswith(body) for text in worker.bodies("w")))
             return [text.split()[-1] for _, _, text in worker.got["w"]]
-        expect(got_with("first") == ["first"], repr(worker.got))
+        assert got_with("first") == ["first"], repr(worker.got)
         if lags:
             links[second].stall()
-        expect(got_with("late") == ["first", "late"], repr(worker.got))
+        assert got_with("late") == ["first", "late"], repr(worker.got)
         if killed:
             first.stop(signal.SIGKILL)
         else:
             links[first].cut()
         timing.pause(1)
         links[second].mend()
-        expect(got_with("next") == ["first", "late", "next"], repr(worker.got))
+        assert got_with("next") == ["first", "late", "next"], repr(worker.got)
 
 
 @LONG
@@ -131,7 +130,7 @@ def test_route_of_the_hub_is_late(binary, kind):
             publisher.client.pub("new.0")
             listener.flush()
             return listener.got.get("all") and api.until("STREAM.INFO.S")["state"]["messages"] > 0
-        expect(timing.until(reaches_both), "the links are not up")
+        assert timing.until(reaches_both), "the links are not up"
         route.stall()
         publisher.until("new.late")
         if kind == "link_down":
@@ -139,11 +138,11 @@ def test_route_of_the_hub_is_late(binary, kind):
         move_lead(api, "b")
         timing.pause(STALL_SECONDS)
         link.mend()
-        expect(timing.until(lambda: "new.*" in far.wanted_by("b")), "the link stays down")
+        assert timing.until(lambda: "new.*" in wanted_by(far, "b")), "the link stays down"
         route.mend()
-        expect(listener.wait(lambda _: listener.got["all"][-1][0] == "new.late"), "the route has lost its copy")
+        assert listener.wait(lambda _: listener.got["all"][-1][0] == "new.late"), "the route has lost its copy"
         Api(site, far).until("new.next")
         stored = api.until("STREAM.INFO.S", {"subjects_filter": ">"})["state"]["subjects"]
-        expect(stored["new.late"] == 1, repr(stored))
+        assert stored["new.late"] == 1, repr(stored)
         if kind != "nats-server":
-            expect(timing.until(lambda: far.wanted_by("b").count("new.*") == 1), "the leader stays in its queue group")
+            assert timing.until(lambda: wanted_by(far, "b").count("new.*") == 1), "the leader stays in its queue group"

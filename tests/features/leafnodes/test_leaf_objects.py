@@ -11,10 +11,11 @@ import tempfile
 import pytest
 
 from harness import timing
-from harness.checks import expect
-from harness.js_sites import ACCOUNTS, Api, wait_meta
-from harness.leaves import Site, block, cluster, remote
+from harness.configs import JS_ACCOUNTS
+from harness.js_sites import Api, wait_meta
+from harness.leaves import block, cluster, remote, wait_leafs
 from harness.server import find_oracle
+from harness.sites import Site
 
 REFUSED = 10077
 _inboxes = itertools.count()
@@ -35,14 +36,14 @@ def send(api, messages):
     api.client.sub(inbox, inbox + ".*")
     for at, (subject, body) in enumerate(messages):
         api.client.pub(subject, body, "%s.%05d" % (inbox, at))
-    expect(api.client.wait(lambda _: len(api.client.got.get(inbox, ())) == len(messages)), "a publish has no answer")
+    assert api.client.wait(lambda _: len(api.client.got.get(inbox, ())) == len(messages)), "a publish has no answer"
     return [json.loads(answer[2]) for answer in sorted(api.client.got[inbox])]
 
 
 def ends_with(code, api, messages):
     """All are stored, except that the last gets the error `code`."""
     codes = [answer.get("error", {}).get("err_code") for answer in send(api, messages)]
-    expect(codes == [None] * (len(messages) - 1) + [code], "%s: %r" % (messages[-1][0], codes))
+    assert codes == [None] * (len(messages) - 1) + [code], "%s: %r" % (messages[-1][0], codes)
 
 
 def store_block(site):
@@ -52,7 +53,7 @@ def store_block(site):
 @pytest.fixture(name="bucket")
 def bucket_at_hub(binary):
     with Site() as site:
-        hub = site.node(binary, "hub", "max_payload: 4MB\n" + store_block(site) + block(site.ports[0]), ACCOUNTS)
+        hub = site.node(binary, "hub", "max_payload: 4MB\n" + store_block(site) + block(site.ports[0]), JS_ACCOUNTS)
         own = Api(site, hub)
         own.create("OBJ_f", subjects=["$O.f.>"], max_msg_size=3 << 20)
         edge = Api(site, site.node(binary, "edge", "max_payload: 4MB\n" + block(remotes=[remote(site.ports[0])])))
@@ -76,7 +77,7 @@ def test_digest_decides(bucket):
     ends_with(None, edge, metadata("deleted", chunks=0))
     ends_with(None, own, chunks("own", b"2") + metadata("own"))
     names = own.until("STREAM.INFO.OBJ_f", {"subjects_filter": "$O.f.M.*"})["state"]["subjects"]
-    expect(sorted(names) == ["$O.f.M." + name for name in ("alike", "deleted", "empty", "js", "own", "renamed", "whole")], repr(names))
+    assert sorted(names) == ["$O.f.M." + name for name in ("alike", "deleted", "empty", "js", "own", "renamed", "whole")], repr(names)
 
 
 @pytest.mark.timed
@@ -103,7 +104,7 @@ def test_full_bucket_is_named(bucket):
     _, own, edge = bucket
     own.until("STREAM.UPDATE.OBJ_f", {"name": "OBJ_f", "subjects": ["$O.f.>"], "max_bytes": 3000, "discard": "new"})
     _, chunk, last = send(edge, chunks("x", bytes(2000), bytes(2000)) + metadata("x", bytes(4000)))
-    expect(chunk == last and last["error"]["description"] == "maximum bytes exceeded", repr((chunk, last)))
+    assert chunk == last and last["error"]["description"] == "maximum bytes exceeded", repr((chunk, last))
 
 
 def test_waiting_metadata_does_not_undo_a_deletion(bucket):
@@ -111,7 +112,7 @@ def test_waiting_metadata_does_not_undo_a_deletion(bucket):
     _, _, edge = bucket
     large = bytes(2 << 20)
     _, put, deletion = send(edge, chunks("x", large) + metadata("x", large) + metadata("x", chunks=0))
-    expect(put["seq"] < deletion["seq"], repr((put, deletion)))
+    assert put["seq"] < deletion["seq"], repr((put, deletion))
 
 
 def test_more_puts_than_the_leader_follows(bucket):
@@ -128,7 +129,7 @@ def test_put_across_a_restart(bucket):
     ends_with(None, edge, chunks("whole", *bodies) + chunks("wrong", b"2", b"2"))
     hub.stop()
     hub.start()
-    hub.wait_leafs(1)
+    wait_leafs(hub, 1)
     edge.until("$O.f.M.empty")
     ends_with(REFUSED, edge, metadata("wrong"))
     ends_with(None, edge, chunks("whole", b"2") + metadata("whole", b"".join(bodies) + b"2"))
@@ -137,10 +138,10 @@ def test_put_across_a_restart(bucket):
 @pytest.mark.live
 def test_put_through_a_route_of_nats_server(binary):
     with Site(3) as site:
-        own = [site.node(binary, name, store_block(site) + cluster("C", site.ports[:2], at), ACCOUNTS) for at, name in enumerate("ab")]
+        own = [site.node(binary, name, store_block(site) + cluster("C", site.ports[:2], at), JS_ACCOUNTS) for at, name in enumerate("ab")]
         wait_meta(own)
         Api(site, own[0]).create("OBJ_f", subjects=["$O.f.>"])
-        other = Api(site, site.node(find_oracle(), "other", cluster("C", site.ports, 2), ACCOUNTS))
+        other = Api(site, site.node(find_oracle(), "other", cluster("C", site.ports, 2), JS_ACCOUNTS))
         other.until("$O.f.M.empty")
         ends_with(REFUSED, other, chunks("wrong", b"2", b"2") + metadata("wrong"))
         ends_with(None, other, chunks("whole", b"1", b"2") + metadata("whole"))
@@ -150,7 +151,7 @@ def test_put_through_a_route_of_nats_server(binary):
 def test_put_across_a_change_of_leader(binary, planned):
     with Site(6) as site:
         ports = dict(zip("abc", site.ports[3:], strict=True))
-        hubs = {name: site.node(binary, name, store_block(site) + cluster("C", site.ports[:3], at) + block(ports[name]), ACCOUNTS)
+        hubs = {name: site.node(binary, name, store_block(site) + cluster("C", site.ports[:3], at) + block(ports[name]), JS_ACCOUNTS)
                 for at, name in enumerate(ports)}
         wait_meta(list(hubs.values()))
         former = Api(site, hubs["a"]).create("OBJ_f", subjects=["$O.f.>"], num_replicas=3)["cluster"]["leader"]
@@ -171,10 +172,10 @@ def test_put_across_a_change_of_leader(binary, planned):
             client.pub("$O.f.M.empty", b"", "probe")
             client.flush()
             return any(answer[2].startswith('{"stream"') for answer in client.got.get("probe", ()))
-        expect(timing.until(lambda: any(map(leads, edges))), "no other server leads")
+        assert timing.until(lambda: any(map(leads, edges))), "no other server leads"
         for name, edge in edges.items():
             edge.client.sub("probe", "probe")
-            expect(timing.until(lambda client=edge.client: is_stored(client)), "the next leader stores nothing")
+            assert timing.until(lambda client=edge.client: is_stored(client)), "the next leader stores nothing"
             ends_with(REFUSED, edge, metadata("ended" + name))
             ends_with(REFUSED, edge, chunks("wrong" + name, b"1") + metadata("wrong" + name))
             ends_with(None, edge, chunks("whole" + name, b"2") + metadata("whole" + name))

@@ -13,12 +13,13 @@ import threading
 
 import pytest
 
-from harness import route_dials, timing
-from harness.checks import expect
-from harness.leaves import ACCOUNTS, Node, Site, block, bodies, cluster, remote, url
+from harness import timing
+from harness.configs import ACCOUNTS, HASH, tls_block
+from harness.leaves import block, cluster, leafs_of, raw_leaf, remote, url, wait_leafs, wait_wanted
 from harness.marks import each, mixtures
-from harness.peers import sync, tls_block
-from harness.routes import HASH
+from harness.natsclient import sync
+from harness.route_dials import make_resolver, resolving, set_addresses
+from harness.sites import Site
 
 pytestmark = pytest.mark.paired
 
@@ -31,7 +32,7 @@ system_account: SYS
 
 
 def joined(site, hub, leaf, hub_user="a"):
-    hub.wait_leafs(1)
+    wait_leafs(hub, 1)
     clients = [site.client(hub, hub_user), site.client(leaf)]
     sync(clients)
     return clients
@@ -63,7 +64,7 @@ def test_token(binaries):
     with Site() as site:
         hub = site.node(binaries[0], "hub", block(site.ports[0]), "authorization { token: secret }\n")
         site.node(binaries[1], "leaf", block(remotes=[remote(url(site.ports[0], "secret"))]))
-        hub.wait_leafs(1)
+        wait_leafs(hub, 1)
 
 
 def test_wrong_logins(binary):
@@ -76,23 +77,23 @@ def test_wrong_logins(binary):
         own.flush()
         for fields, why in (({"pass": "guessed"}, "wrong password"), ({"user": "nobody"}, "unknown user"),
                             ({"user": "c", "pass": "c"}, "connection type not allowed")):
-            raw = site.raw(site.ports[0], **fields)
+            raw = raw_leaf(site, site.ports[0], **fields)
             raw.send(b"LS+ >\r\nLMSG secret.subject 1\r\nx\r\n")
-            expect(raw.end() == "-ERR 'Authorization Violation'\r\n", "%r got %r" % (fields, raw.stream))
+            assert raw.end() == "-ERR 'Authorization Violation'\r\n", "%r got %r" % (fields, raw.stream)
             hub.wait_log("authentication error: " + why)
         for first in (b"LS+ >\r\n", b"LMSG secret.subject 0\r\n\r\n", b"PING\r\n", b"INFO {}\r\nINFO {}\r\n"):
-            raw = site.raw(site.ports[0])
+            raw = raw_leaf(site, site.ports[0])
             raw.send(first)
-            expect(raw.end() == "-ERR 'Authorization Violation'\r\n", "%r got %r" % (first, raw.stream))
+            assert raw.end() == "-ERR 'Authorization Violation'\r\n", "%r got %r" % (first, raw.stream)
         for first in (b"CONNECT " + b" " * 70000, b"LMSG a 1000000\r\n", b"CONNECT {\r\n", b"GET / HTTP/1.1\r\n\r\n"):
-            raw = site.raw(site.ports[0])
+            raw = raw_leaf(site, site.ports[0])
             raw.send(first)
-            expect("secret" not in raw.end(), "%.20r got %r" % (first, raw.stream))
+            assert "secret" not in raw.end(), "%.20r got %r" % (first, raw.stream)
         own.flush()
-        expect(not own.got and "guessed" not in hub.log(), "a stranger has published, or the log has a password")
+        assert not own.got and "guessed" not in hub.log(), "a stranger has published, or the log has a password"
         leaf = site.node(binary, "leaf", block(remotes=[remote(url(site.ports[0], "a:guessed"))]))
         leaf.wait_log("(attempt 1): the server answers: Authorization Violation")
-        expect("guessed" not in leaf.log(), "the log has the password")
+        assert "guessed" not in leaf.log(), "the log has the password"
 
 
 def test_credentials_file(binary):
@@ -111,13 +112,13 @@ def test_credentials_file(binary):
                 sock.sendall(b'INFO {"server_id":"HUB","client_id":1,"nonce":"abc","info_on_connect":true}\r\n')
                 return sock.makefile("rb").readline()
 
-        expect(first_line() == b"", "a CONNECT without credentials")
+        assert first_line() == b"", "a CONNECT without credentials"
         leaf.wait_log("leaf.creds has no JWT and seed")
         with open(path, "w", encoding="utf-8", newline="") as file:
             file.write(text)
         connect = json.loads(timing.until(first_line)[8:])
-        expect(connect["jwt"] == "the.token.itself" and len(base64.urlsafe_b64decode(connect["sig"] + "==")) == 64 and "nkey" not in connect,
-               "CONNECT is %r" % connect)
+        assert connect["jwt"] == "the.token.itself" and len(base64.urlsafe_b64decode(connect["sig"] + "==")) == 64 and "nkey" not in connect, \
+            "CONNECT is %r" % connect
 
 
 REFUSALS = (({"lang": "go"}, "attempted to connect to leaf node port"),
@@ -135,12 +136,12 @@ def test_refusals(binaries):
                         'cluster { name: HUB, listen: "127.0.0.1:%d" }' % site.ports[1],
                         "accounts { A { users: [{ user: a, password: a }], limits { max_leafnodes: 1 } } }\n")
         for fields, text in REFUSALS:
-            found = site.raw(site.ports[0], **fields).end()
-            expect("-ERR '%s'" % text in found, "%r got %r" % (fields, found))
-        site.raw(site.ports[0], name="first").lines()
-        expect("maximum account active connections exceeded" in site.raw(site.ports[0], name="second").end(), "max_leafnodes does not count")
+            found = raw_leaf(site, site.ports[0], **fields).end()
+            assert "-ERR '%s'" % text in found, "%r got %r" % (fields, found)
+        raw_leaf(site, site.ports[0], name="first").lines()
+        assert "maximum account active connections exceeded" in raw_leaf(site, site.ports[0], name="second").end(), "max_leafnodes does not count"
         if hub.ringbus:
-            expect("cannot contain spaces" in site.raw(site.ports[0], cluster="a\r\nRS+").end(), "a line break in the cluster's name")
+            assert "cannot contain spaces" in raw_leaf(site, site.ports[0], cluster="a\r\nRS+").end(), "a line break in the cluster's name"
 
 
 def test_wrong_port(binary):
@@ -155,27 +156,21 @@ def test_addresses(binary):
         hub = site.node(binary, "hub", block(site.ports[0]))
         urls = url(site.ports[1]), url(site.ports[0], host="no..name"), url(site.ports[0], host="localhost")
         leaf = site.node(binary, "leaf", block(remotes=[remote(*urls, more="no_randomize: true")]).replace("100ms", "1h"))
-        hub.wait_leafs(1)
+        wait_leafs(hub, 1)
         for text in ("refused or unreachable", "the name has no address"):
             leaf.wait_log(text)
 
 
-class Resolving(Node):
-    run = route_dials.Node.run
-
-
 def test_names(binary):
     """Each address of a name is tried, although the name of another remote is never resolved."""
-    with Site() as site, tempfile.TemporaryDirectory(prefix="interop-leafs-") as site.folder:
-        site.resolver = route_dials.make_resolver(site.folder)
-        route_dials.Site.name(site, "hub.test", ["127.0.0.%d" % at for at in range(9, 0, -1)])
+    with Site() as site:
+        set_addresses(site, "hub.test", ["127.0.0.%d" % at for at in range(9, 0, -1)])
         hub = site.node(binary, "hub", block(site.ports[0]))
         remotes = [remote(url(site.ports[0], "b:b", host="silent.test"), account="B"), remote(url(site.ports[0], host="hub.test"))]
-        leaf = Resolving(binary, "leaf", ACCOUNTS + block(remotes=remotes).replace("100ms", "1h"), 1)
-        leaf.site = site
-        site.enter_context(leaf)
+        site.shards = 1
+        leaf = site.node(binary, "leaf", block(remotes=remotes).replace("100ms", "1h"), launcher=resolving(site, make_resolver(site.folder)))
         sync([site.client(hub), site.client(leaf)])
-        expect(leaf.stop() == 0, "the silent name server holds up the end")
+        assert leaf.stop() == 0, "the silent name server holds up the end"
 
 
 @mixtures("r n")
@@ -185,14 +180,14 @@ def test_return(binaries):
         hub = site.node(binaries[0], "hub", block(site.ports[0]))
         own, old = site.client(hub), None
         for _ in range(8):
-            new = site.raw(site.ports[0], name="edge", cluster="edge", remote_account="A")
+            new = raw_leaf(site, site.ports[0], name="edge", cluster="edge", remote_account="A")
             new.send(b"LS+ work team 1\r\n")
             new.lines()
-            expect(old is None or "Duplicate Remote LeafNode Connection" in old.end(), "the old connection stays")
+            assert old is None or "Duplicate Remote LeafNode Connection" in old.end(), "the old connection stays"
             old = new
-        hub.wait_wanted("edge", ["work"])
+        wait_wanted(hub, "edge", ["work"])
         own.pub("work", b"x")
-        expect(old.receive_until(lambda stream: b"LMSG work | team 1" in stream.replace(b"  ", b" ")), "the work went to an old connection")
+        assert old.receive_until(lambda stream: b"LMSG work | team 1" in stream.replace(b"  ", b" ")), "the work went to an old connection"
 
 
 # Permissions
@@ -219,8 +214,8 @@ def check_permissions(binaries, padding):
         clients = joined(site, hub, leaf)
         clients[1].sub("forbidden", "t.none")
         found = passed(clients, ["t.up.yes", "t.up.no", "t.down.yes", "t.both", "t.none"])
-        expect(found == [["t.up.yes", "t.both"], ["t.down.yes", "t.both"]], "passed: %r" % found)
-        expect("Violation" not in hub.log(), "the leaf node broke the rules")
+        assert found == [["t.up.yes", "t.both"], ["t.down.yes", "t.both"]], "passed: %r" % found
+        assert "Violation" not in hub.log(), "the leaf node broke the rules"
 
 
 @mixtures("rr rn nr")
@@ -229,7 +224,7 @@ def test_deny_lists(binaries):
         hub = site.node(binaries[0], "hub", block(site.ports[0]))
         leaf = site.node(binaries[1], "leaf", block(remotes=[remote(site.ports[0], more='deny_imports: ["t.in.>"], deny_exports: ["t.out", "t.{{account-hash()}}"]')]))
         found = passed(joined(site, hub, leaf), ["t.in.x", "t.out", "t.free", "t.NUmM6cRx"])
-        expect(found == [["t.in.x", "t.free"], ["t.out", "t.free", "t.NUmM6cRx"]], "passed: %r" % found)
+        assert found == [["t.in.x", "t.free"], ["t.out", "t.free", "t.NUmM6cRx"]], "passed: %r" % found
 
 
 @mixtures("r n")
@@ -242,33 +237,33 @@ def test_violations(binaries):
         own.flush()
         login = {"user": "l", "pass": "l"}
         for line, text in ((b"LMSG other 0\r\n\r\n", 'Publish to "other"'), (b"LS+ other\r\n", 'Subscription to "other"')):
-            raw = site.raw(site.ports[0], **login)
+            raw = raw_leaf(site, site.ports[0], **login)
             raw.send(line)
-            expect("-ERR 'Permissions Violation for %s'" % text in raw.end(), "%r got %r" % (line, raw.stream))
-        raw = site.raw(site.ports[0], **login)
+            assert "-ERR 'Permissions Violation for %s'" % text in raw.end(), "%r got %r" % (line, raw.stream)
+        raw = raw_leaf(site, site.ports[0], **login)
         raw.send(b"LS+ >\r\n")
         raw.lines()
         own.pub("other")
         own.pub("down")
         raw.receive_until(lambda stream: b"LMSG down" in stream)
-        expect(b"LMSG other" not in raw.stream, "a wildcard got what is forbidden")
+        assert b"LMSG other" not in raw.stream, "a wildcard got what is forbidden"
         own.flush()
-        expect([subject for subject, _, _ in own.got["1"]] == ["other", "down"], "the client got %r" % own.got)
+        assert [subject for subject, _, _ in own.got["1"]] == ["other", "down"], "the client got %r" % own.got
 
 
 def test_mapping_beside_a_new_leader(binary):
     """The queue group of a stream's new leader and those of clients do not hide each other behind a mapping."""
     with Site() as site:
         hub = site.node(binary, "hub", block(site.ports[0]), "accounts { A { users: [{ user: a, password: a }], mappings { old: new } } }\n")
-        worker, leader, sender = site.client(hub), site.raw(site.ports[0], name="leader"), site.raw(site.ports[0], name="sender")
+        worker, leader, sender = site.client(hub), raw_leaf(site, site.ports[0], name="leader"), raw_leaf(site, site.ports[0], name="sender")
         worker.sub("w", "new", "workers")
         worker.flush()
         leader.send(b"LS+ new _rb_lead_1_ 1\r\n")
         leader.lines()
         sender.send(b"LMSG old | _rb_lead_1_ 1\r\na\r\nLMSG old | workers 1\r\nb\r\n")
-        expect(worker.wait(lambda _: "b" in bodies(worker, "w")) and bodies(worker, "w") == ["a", "b"], repr(worker.got))
+        assert worker.wait(lambda _: "b" in worker.bodies("w")) and sorted(worker.bodies("w")) == ["a", "b"], repr(worker.got)
         leader.receive_until(lambda stream: b"\r\nb\r\n" in stream)
-        expect(leader.stream.count(b"| _rb_lead_1_ 1") == 2, repr(leader.stream))
+        assert leader.stream.count(b"| _rb_lead_1_ 1") == 2, repr(leader.stream)
 
 
 def test_mapped_replies(binary):
@@ -278,7 +273,7 @@ def test_mapped_replies(binary):
         gateway = 'gateway { name: %s, listen: "127.0.0.1:%d", gateways: [{ name: H, url: "nats://127.0.0.1:%d" }] }'
         hub = site.node(binary, "hub", block(site.ports[0]) + gateway % ("H", site.ports[1], site.ports[1]), rights)
         far, own = site.client(site.node(binary, "far", gateway % ("F", site.ports[2], site.ports[1]), rights)), site.client(hub)
-        raw = site.raw(site.ports[0], user="l", **{"pass": "l"})
+        raw = raw_leaf(site, site.ports[0], user="l", **{"pass": "l"})
         raw.send(b"LS+ down\r\nLS+ _GR_.>\r\n")
         sync([far, own])
 
@@ -289,13 +284,13 @@ def test_mapped_replies(binary):
         prefix = timing.until(mapped_reply).removesuffix("asked")
         raw.send("".join("LMSG %s%s 0\r\n\r\n" % (prefix, subject) for subject in ("other", "asked", "up")).encode())
         far.wait(lambda client: ("up", "", "") in client.got.get("1", ()))
-        expect([subject for subject, _, _ in far.got["1"] if subject != "down"] == ["asked", "up"], "the client got %r" % far.got)
+        assert [subject for subject, _, _ in far.got["1"] if subject != "down"] == ["asked", "up"], "the client got %r" % far.got
         raw.send(b"LMSG up _GR_.AAAAAA.AAAAAA.secret 0\r\n\r\n")
         raw.lines()
         own.pub("secret")
         own.pub("down", b"end")
         raw.receive_until(lambda stream: b"end" in stream)
-        expect(b"secret" not in raw.stream, "the leaf node got %r" % raw.stream)
+        assert b"secret" not in raw.stream, "the leaf node got %r" % raw.stream
 
 
 def test_forged_prefixes(binary):
@@ -305,12 +300,12 @@ def test_forged_prefixes(binary):
         own = site.client(site.node(binary, "hub", block(site.ports[0]), rights))
         own.sub("1", ">")
         own.flush()
-        raw = site.raw(site.ports[0], user="l", **{"pass": "l"})
+        raw = raw_leaf(site, site.ports[0], user="l", **{"pass": "l"})
         for subject in ("$GR.abcd.up", "$GR.a.b..up", "$GR.abcd.inner", "_GR_.AAAAAA.AAAAAA.$GR.abcd.inner", "_GR_.orders.AAAAAA.up",
                         "_R_.orders.new", "up"):
             raw.send(b"LMSG %s 0\r\n\r\n" % subject.encode())
         own.wait(lambda client: ("up", "", "") in client.got.get("1", ()))
-        expect([subject for subject, _, _ in own.got["1"]] == ["_R_.orders.new", "up"], "the client got %r" % own.got)
+        assert [subject for subject, _, _ in own.got["1"]] == ["_R_.orders.new", "up"], "the client got %r" % own.got
 
 
 def test_isolated_messages(binary):
@@ -318,8 +313,8 @@ def test_isolated_messages(binary):
     with Site(4) as site:
         hubs = [site.node(binary, "hub%d" % at, block(site.ports[at]) + cluster("H", site.ports[2:], at)) for at in range(2)]
         clients = [site.client(hub) for hub in hubs]
-        isolated = [site.raw(site.ports[at], isolate=True) for at in (0, 0, 1)]
-        sender, member = site.raw(site.ports[0], isolate=True), site.raw(site.ports[0], isolate=False)
+        isolated = [raw_leaf(site, site.ports[at], isolate=True) for at in (0, 0, 1)]
+        sender, member = raw_leaf(site, site.ports[0], isolate=True), raw_leaf(site, site.ports[0], isolate=False)
         for raw in (*isolated, member):
             raw.send(b"LS+ news\r\n" + (b"" if raw is isolated[2] else b"LS+ jobs crew 1\r\n"))
             raw.lines()
@@ -328,12 +323,12 @@ def test_isolated_messages(binary):
         sync(clients)
         sender.send(b"LMSG jobs | crew 0\r\n\r\n" * 20 + b"LMSG news 7\r\nprivate\r\n")
         member.receive_until(lambda stream: b"private" in stream)
-        expect(member.stream.count(b"LMSG jobs") == 20, "the member got %r" % member.stream)
-        expect(all(client.wait(lambda client: bodies(client, "1")) for client in clients), "the hub's clients got nothing")
+        assert member.stream.count(b"LMSG jobs") == 20, "the member got %r" % member.stream
+        assert all(client.wait(lambda client: client.bodies("1")) for client in clients), "the hub's clients got nothing"
         clients[1].pub("news", b"public")
         for raw in isolated:
             raw.receive_until(lambda stream: b"public" in stream)
-            expect(raw.stream.count(b"LMSG") == 1, "an isolated leaf node got %r" % raw.stream)
+            assert raw.stream.count(b"LMSG") == 1, "an isolated leaf node got %r" % raw.stream
 
 
 def test_isolated_clusters(binary):
@@ -343,8 +338,8 @@ def test_isolated_clusters(binary):
         gateway = 'gateway { name: G%d, listen: "127.0.0.1:%d", gateways: [{ name: G0, url: "nats://127.0.0.1:%d" }] }'
         near, far = (site.client(site.node(binary, "hub%d" % at, block(site.ports[at]) + gateway % (at, site.ports[2 + at], site.ports[2]), accounts))
                      for at in range(2))
-        senders = [site.raw(site.ports[0], isolate=True) for _ in range(4)]  # on both shards
-        isolated, other = site.raw(site.ports[1], isolate=True), site.raw(site.ports[1], isolate=False)
+        senders = [raw_leaf(site, site.ports[0], isolate=True) for _ in range(4)]  # on both shards
+        isolated, other = raw_leaf(site, site.ports[1], isolate=True), raw_leaf(site, site.ports[1], isolate=False)
         for raw in (isolated, other, senders[0]):
             raw.send(b"LS+ ask\r\n" if raw is senders[0] else b"LS+ news\r\n")
             raw.lines()
@@ -359,14 +354,14 @@ def test_isolated_clusters(binary):
             return "public" in other.lines()
 
         mapped = timing.until(prefix).encode()
-        expect(timing.until(arrives), "the interest does not cross")
+        assert timing.until(arrives), "the interest does not cross"
         for raw in senders:
             raw.send(b"LMSG news 7\r\nprivate\r\nLMSG %snews 7\r\nprivate\r\n" % mapped)
         other.receive_until(lambda stream: stream.count(b"private") == 8)
-        expect(other.stream.count(b"private") == 8, "the other leaf node got %r" % other.stream)
+        assert other.stream.count(b"private") == 8, "the other leaf node got %r" % other.stream
         near.pub("news", b"last")
         isolated.receive_until(lambda stream: b"last" in stream)
-        expect(b"last" in isolated.stream and b"private" not in isolated.stream, "the isolated leaf node got %r" % isolated.stream)
+        assert b"last" in isolated.stream and b"private" not in isolated.stream, "the isolated leaf node got %r" % isolated.stream
 
 
 def test_payload_limits(binary):
@@ -378,17 +373,17 @@ def test_payload_limits(binary):
         for user, headers, size, passes in (("a", b"", 100, True), ("a", b"", 101, False), ("a", of_server, 100, False), ("b", b"", 201, False),
                                             ("b", of_server, 200, True), ("b", of_server, 201, False), ("b", of_client, 200, False),
                                             ("c", b"", 200, True), ("c", of_server, 200, False), ("d", of_server, 200, True), ("d", b"", 201, False)):
-            raw = site.raw(site.ports[0], user=user, **{"pass": user})
+            raw = raw_leaf(site, site.ports[0], user=user, **{"pass": user})
             line = b"HMSG x %d" % len(headers) if headers else b"LMSG x"
             raw.send(b"%s %d\r\n%s\r\n" % (line, len(headers) + size, headers + b"x" * size))
-            expect(("-ERR 'Maximum Payload Violation'" not in raw.lines()) == passes, "%s with %r and %d bytes" % (user, headers, size))
+            assert ("-ERR 'Maximum Payload Violation'" not in raw.lines()) == passes, "%s with %r and %d bytes" % (user, headers, size)
 
 
 def test_forged_headers(binary):
     """Advisories 2026-08 and 2026-20: a leaf node speaks for its own account, and is sent no trace where it may not publish."""
     with Site() as site:
         hub = site.node(binary, "hub", block(site.ports[0]), limited('publish: ["up", "trace.ok"]'))
-        own, raw = site.client(hub), site.raw(site.ports[0], **{"user": "l", "pass": "l"})
+        own, raw = site.client(hub), raw_leaf(site, site.ports[0], **{"user": "l", "pass": "l"})
         own.sub("1", "up")
         own.sub("2", "trace.*")
         own.flush()
@@ -397,10 +392,10 @@ def test_forged_headers(binary):
         for line in [*(b"Nats-Request-Info: " + claim for claim in claims), b"Nats-Trace-Dest: trace.no", b"Nats-Trace-Dest: trace.ok"]:
             headers = b"NATS/1.0\r\n%s\r\n\r\n" % line
             raw.send(b"HMSG up inbox %d %d\r\n%s\r\n" % (len(headers), len(headers), headers))
-        expect(own.wait(lambda client: "2" in client.got), "no trace")
-        expect([subject for subject, _, _ in own.got["2"]] == ["trace.ok"], "traces: %r" % own.got["2"])
+        assert own.wait(lambda client: "2" in client.got), "no trace"
+        assert [subject for subject, _, _ in own.got["2"]] == ["trace.ok"], "traces: %r" % own.got["2"]
         got = [body for _, _, body in own.got["1"][:len(claims)]]
-        expect(all('"acc":"A"' in body and '"B"' not in body for body in got), "the service got %r" % got)
+        assert all('"acc":"A"' in body and '"B"' not in body for body in got), "the service got %r" % got
 
 
 def test_interest_lines(binary):
@@ -410,16 +405,16 @@ def test_interest_lines(binary):
 
     with Site(shards=4) as site:
         hub = site.node(binary, "hub", block(site.ports[0]))
-        raws = [site.raw(site.ports[0], name=name, cluster=name[0]) for name in ("x1", "x2", "y", "z")]
+        raws = [raw_leaf(site, site.ports[0], name=name, cluster=name[0]) for name in ("x1", "x2", "y", "z")]
         clients = [site.client(hub) for _ in range(6)]
 
         def step(actors, line, expected):
             for actor in actors:
                 actor.send(line)
                 found = [actor.flush()] if actor in clients else news(actor)
-                expect(not any(found), "its own interest returns: %r" % found)
+                assert not any(found), "its own interest returns: %r" % found
             found = ["".join(line[2] for line in news(raw)) for raw in raws]
-            expect(found == expected, "after %r: %r, not %r" % (line, found, expected))
+            assert found == expected, "after %r: %r, not %r" % (line, found, expected)
 
         step(raws[:2], b"LS+ wanted\r\n", ["", "", "+", "+"])
         step(raws[2:3], b"LS+ wanted\r\n", ["+", "+", "", ""])
@@ -435,10 +430,10 @@ def test_long_list(binary):
     count = 60000
     with Site() as site:
         hub = site.node(binary, "hub", block(site.ports[0]))
-        own, other = site.client(hub), site.raw(site.ports[0], name="other")
+        own, other = site.client(hub), raw_leaf(site, site.ports[0], name="other")
         other.send(b"".join(b"LS+ s.%d\r\n" % number for number in range(count)))
         other.lines()
-        raw = site.raw(site.ports[0], name="late")
+        raw = raw_leaf(site, site.ports[0], name="late")
         own.send(b"".join(b"SUB s.%d %d\r\n" % (number, number) for number in range(0, count, 2)))
         own.flush()
         other.sock.close()
@@ -450,7 +445,7 @@ def test_long_list(binary):
                     (told.add if line[2] == "+" else told.discard)(int(line[6:]))
             return told == set(range(0, count, 2))
 
-        expect(timing.until(is_right), "the leaf node knows %d subjects" % len(told))
+        assert timing.until(is_right), "the leaf node knows %d subjects" % len(told)
 
 
 def test_slow_link(binary):
@@ -458,18 +453,18 @@ def test_slow_link(binary):
     count, body = 3000, b"x" * 30000
     with Site() as site:
         hub = site.node(binary, "hub", block(site.ports[0], more="write_deadline: 10m") + "max_pending: 4MB")
-        raw, own = site.raw(site.ports[0], receive_bytes=65536, name="slow"), site.client(hub)
+        raw, own = raw_leaf(site, site.ports[0], receive_bytes=65536, name="slow"), site.client(hub)
         raw.send(b"LS+ bulk\r\n")
         raw.lines()
         own.sock.settimeout(timing.LIMIT)
         publisher = threading.Thread(target=own.send, args=(b"PUB bulk %d\r\n%s\r\n" % (len(body), body) * count,))
         publisher.start()
-        expect(timing.until(lambda: hub.page("/varz")["stalled_clients"] > 0), "the publisher is not held back")
+        assert timing.until(lambda: hub.page("/varz")["stalled_clients"] > 0), "the publisher is not held back"
         got = 0
         while got < count * len(body) and raw.receive(timing.LIMIT):
             got, raw.stream = got + raw.stream.count(b"x"), b""
         publisher.join()
-        expect(got == count * len(body), "%d of %d messages came" % (got // len(body), count))
+        assert got == count * len(body), "%d of %d messages came" % (got // len(body), count)
 
 
 @pytest.mark.timed
@@ -477,9 +472,9 @@ def test_stale(binary):
     with Site() as site:
         hub = site.node(binary, "hub", block(site.ports[0], more="ping_interval: 200ms, ping_max: 2"))
         leaf = site.node(binary, "leaf", block(remotes=[remote(site.ports[0])]))
-        hub.wait_leafs(1)
+        wait_leafs(hub, 1)
         timing.pause(1.5)
-        expect("Stale" not in hub.log(), "a leaf node that answers is stale")
+        assert "Stale" not in hub.log(), "a leaf node that answers is stale"
         leaf.process.send_signal(signal.SIGSTOP)
         hub.wait_log("Stale Connection")
         leaf.process.send_signal(signal.SIGCONT)
@@ -497,12 +492,12 @@ def test_reload_remotes(binaries):
         leaf = site.node(binaries[1], "leaf", "", only_b)
         for more, count in (("", 1), ("disabled: true", 0), ("", 1), ("compression: off", 1)):
             leaf.rewrite(ACCOUNTS + block(remotes=[remote(site.ports[0], more=more)]))
-            expect(timing.until(lambda count=count, more=more: [one["compression"] == "off" for one in leaf.leafs()] == ["off" in more] * count),
-                   "with %r: %r" % (more, leaf.leafs()))
-            hub.wait_leafs(count)
+            assert timing.until(lambda count=count, more=more: [one["compression"] == "off" for one in leafs_of(leaf)] == ["off" in more] * count), \
+                "with %r: %r" % (more, leafs_of(leaf))
+            wait_leafs(hub, count)
         joined(site, hub, leaf)
         leaf.rewrite(only_b)
-        hub.wait_leafs(0)
+        wait_leafs(hub, 0)
 
 
 def test_reload_passwords(binary):
@@ -514,15 +509,15 @@ def test_reload_passwords(binary):
 
     with Site() as site:
         hub, leaf = site.node(binary, "hub", hub_text("old")), site.node(binary, "leaf", leaf_text("old"))
-        other = site.raw(site.ports[0], name="other", user="m", **{"pass": "m"})
-        hub.wait_leafs(2)
+        other = raw_leaf(site, site.ports[0], name="other", user="m", **{"pass": "m"})
+        wait_leafs(hub, 2)
         hub.rewrite(ACCOUNTS + hub_text("new"))
         hub.wait_log("authentication error: credentials changed")
         hub.wait_log("authentication error: wrong password")
         leaf.rewrite(ACCOUNTS + leaf_text("new"))
-        hub.wait_leafs(2)
+        wait_leafs(hub, 2)
         other.lines()
-        expect(other.error is None, "a leaf node with the same password was closed")
+        assert other.error is None, "a leaf node with the same password was closed"
 
 
 def test_reload_certificate(binary, certs):
@@ -534,7 +529,7 @@ def test_reload_certificate(binary, certs):
         leaf = site.node(binary, "leaf", leaf_text("other-client"))
         hub.wait_log("handshake error")
         leaf.rewrite(ACCOUNTS + leaf_text("client"))
-        hub.wait_leafs(1)
+        wait_leafs(hub, 1)
 
 
 def test_reload_account(binary):
@@ -548,26 +543,26 @@ def test_reload_account(binary):
         leaf = site.node(binary, "leaf", block(remotes=[remote(url(site.ports[0], "l:l"))]))
         own, edge = joined(site, hub, leaf)
         edge.sub("1", "news")
-        leaf.wait_wanted("hub", ["gone"])
-        hub.wait_wanted("leaf", ["news"])
+        wait_wanted(leaf, "hub", ["gone"])
+        wait_wanted(hub, "leaf", ["news"])
         shared = ", mappings: { added: x }, imports: [{ stream: { account: B, subject: news } }]"
         hub.rewrite(accounts(shared) + block(site.ports[0]))
-        leaf.wait_wanted("hub", ["added"])
+        wait_wanted(leaf, "hub", ["added"])
         site.client(hub, "b").pub("news", b"imported")
-        expect(edge.wait(lambda client: bodies(client, "1") == ["imported"]) and "closed" not in hub.log(), "the import does not apply")
+        assert edge.wait(lambda client: client.bodies("1") == ["imported"]) and "closed" not in hub.log(), "the import does not apply"
         hub.rewrite(accounts(shared, ', permissions: { subscribe: { deny: "t.no" } }') + block(site.ports[0]))
-        expect(timing.until(lambda: leaf.log().count("Leafnode connection created") == 2), "the leaf node does not connect again")
-        expect(passed([own, edge], ["t.no", "t.yes"])[1] == ["t.yes"], "the new permissions do not apply")
+        assert timing.until(lambda: leaf.log().count("Leafnode connection created") == 2), "the leaf node does not connect again"
+        assert passed([own, edge], ["t.no", "t.yes"])[1] == ["t.yes"], "the new permissions do not apply"
 
 
 def test_lame_duck(binary):
     with Site() as site:
         hub = site.node(binary, "hub", block(site.ports[0]) + "lame_duck_grace_period: 1ms, lame_duck_duration: 30s")
-        raw = site.raw(site.ports[0], name="edge")
+        raw = raw_leaf(site, site.ports[0], name="edge")
         raw.lines()
         hub.process.send_signal(signal.SIGUSR2)
         raw.end()
-        expect(hub.wait_exit() == 0, "the hub does not end")
+        assert hub.wait_exit() == 0, "the hub does not end"
 
 
 # System accounts and JetStream
@@ -594,9 +589,9 @@ def test_system(binaries, hub_js, leaf_js):
         sync(clients)
         clients[0].sub("1", "inbox")
         clients[0].pub("$SYS.REQ.SERVER.PING", reply="inbox")
-        expect(clients[0].wait(lambda client: len(client.got.get("1", ())) == 2), "the servers' answers: %r" % clients[0].got)
+        assert clients[0].wait(lambda client: len(client.got.get("1", ())) == 2), "the servers' answers: %r" % clients[0].got
         sync(clients)
-        expect("set jetstream" not in hub.log() + leaf.log(), "the connection was refused")
+        assert "set jetstream" not in hub.log() + leaf.log(), "the connection was refused"
 
 
 @mixtures("rn nr")

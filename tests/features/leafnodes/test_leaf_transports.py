@@ -9,21 +9,23 @@ import ssl
 
 import pytest
 
-from harness import clusters, peers
 from harness import server as servers
-from harness.checks import Failed, expect
-from harness.js_servers import until
+from harness.checks import until
+from harness.configs import tls_block
 from harness.marks import each, mixtures
+from harness.natsclient import logged_in, sync
 from harness.ports import free_ports
 from harness.relay import Relay
+from harness.server import Server
+from harness.sites import Site
 
 pytestmark = pytest.mark.paired
 
 LOGIN = b"Proxy-Authorization: Basic " + base64.b64encode(b"pu:pp")
 PROXY = 'proxy { url: "%s://localhost:PROXY", username: pu, password: pp, timeout: "60s", %s }'
 HTTP, HTTPS = PROXY % ("http", ""), PROXY % ("https", "tls { ca_file: 'CERTS/ca.pem' }")
-TLS = peers.tls_block("CERTS")
-FIRST, FALLBACK = peers.tls_block("CERTS", more="handshake_first: true"), peers.tls_block("CERTS", more='handshake_first: "%s"')
+TLS = tls_block("CERTS")
+FIRST, FALLBACK = tls_block("CERTS", more="handshake_first: true"), tls_block("CERTS", more='handshake_first: "%s"')
 PLAIN_WS, BEST = "no_tls: true, compression: true", "compression: s2_best"
 # name: the URL's scheme, options of the hub's listener and of the remote, the compression in /leafz
 LINKS = {
@@ -64,7 +66,7 @@ def proxy_to(port, certs, secure):
 
 
 def node(binary, name, text, certs):
-    return clusters.Node(binary, name, text.replace("CERTS", certs) + ("\nshards: 2" if servers.is_ringbus(binary) else ""), None, ())
+    return Server(binary, name=name, config=text, shards=2, certs=certs)
 
 
 def edge_node(binary, url, remote, proxy, certs):
@@ -75,14 +77,14 @@ def edge_node(binary, url, remote, proxy, certs):
 def exchange(hub, edge):
     """Small and large messages pass in both directions."""
     bodies = [b"x", b"text " * 100_000, random.Random(1).randbytes(700_000), b""]
-    with peers.Client(hub, "") as one, peers.Client(edge, "") as other:
+    with logged_in(hub, "") as one, logged_in(edge, "") as other:
         for client in (one, other):
             client.send(b"SUB to.%s 1\r\n" % client.node.name.encode())
-        peers.sync([one, other])
+        sync([one, other])
         for source, target in ((one, other), (other, one)):
             source.send(b"".join(b"PUB to.%s %d\r\n%s\r\n" % (target.node.name.encode(), len(body), body) for body in bodies))
-            expect(target.wait(lambda client: len(client.got.get("1", ())) == len(bodies)), "messages are missing")
-            expect([body.encode("latin-1") for _, _, body in target.got["1"]] == bodies, "messages differ")
+            assert target.wait(lambda client: len(client.got.get("1", ())) == len(bodies)), "messages are missing"
+            assert [body.encode("latin-1") for _, _, body in target.got["1"]] == bodies, "messages differ"
 
 
 def check_link(binaries, certs, scheme, listener, remote, compression):
@@ -91,19 +93,17 @@ def check_link(binaries, certs, scheme, listener, remote, compression):
     text = ('websocket { listen: "127.0.0.1:%d", %s }\nleafnodes { listen: "127.0.0.1:%d" }' % (port, listener, other_port) if websocket
             else 'leafnodes { listen: "127.0.0.1:%d", %s }' % (port, listener))
     url = "%s://localhost:%d%s" % (scheme, port, "/a/path" if websocket else "")
-    with proxy_to(port, certs, "https" in remote) as proxy, node(binaries[0], "hub", text, certs) as hub, \
-            edge_node(binaries[1], url, remote, proxy, certs) as edge:
-        try:
-            until("the link", lambda: hub.page("/leafz")["leafnodes"] == edge.page("/leafz")["leafnodes"] == 1)
-            varz = hub.page("/varz")
-            clients = (varz["total_connections"], varz["connections"], hub.page("/connz?state=closed")["connections"])
-            expect(not hub.ringbus or clients == (0, 0, []), "the link counts as a client: %s" % (clients,))
-            exchange(hub, edge)
-            used = edge.page("/leafz")["leafs"][0]["compression"]
-            expect(used == compression, "compression is %s" % used)
-            expect((proxy.returned_bytes > 0) == ("proxy" in remote), "the proxy has passed %d bytes" % proxy.returned_bytes)
-        except (Failed, AssertionError) as error:
-            raise Failed("%s\n%s\n%s" % (error, hub.log()[-800:], edge.log()[-800:])) from error
+    with proxy_to(port, certs, "https" in remote) as proxy, Site() as site:
+        hub = site.keep(node(binaries[0], "hub", text, certs)).start()
+        edge = site.keep(edge_node(binaries[1], url, remote, proxy, certs)).start()
+        until("the link", lambda: hub.page("/leafz")["leafnodes"] == edge.page("/leafz")["leafnodes"] == 1)
+        varz = hub.page("/varz")
+        clients = (varz["total_connections"], varz["connections"], hub.page("/connz?state=closed")["connections"])
+        assert not hub.ringbus or clients == (0, 0, []), "the link counts as a client: %s" % (clients,)
+        exchange(hub, edge)
+        used = edge.page("/leafz")["leafs"][0]["compression"]
+        assert used == compression, "compression is %s" % used
+        assert (proxy.returned_bytes > 0) == ("proxy" in remote), "the proxy has passed %d bytes" % proxy.returned_bytes
 
 
 def answering(text):
@@ -117,7 +117,7 @@ def answering(text):
 
 def check_failure(binary, certs, scheme, remote, answer, why):
     with answering(answer) as other, edge_node(binary, "%s://127.0.0.1:%d" % (scheme, other.port), remote, other, certs) as edge:
-        expect(edge.wait_line(lambda line: why in line), edge.log()[-1500:])
+        edge.wait_log(why)
 
 
 def test_block_before_login(binary, certs):
@@ -126,7 +126,7 @@ def test_block_before_login(binary, certs):
     with node(binary, "hub", 'leafnodes { listen: "127.0.0.1:%d", authorization { user: u, password: p } }' % port, certs) as hub, \
             servers.connect(("127.0.0.1", port)) as sock:
         sock.sendall(b'INFO {"server_id":"X","compression":"s2_fast"}\r\n\xff\x06\x00\x00S2sTwO\x01\x00\x00\x10')
-        expect(hub.wait_line(lambda line: "chunk is too long" in line), hub.log()[-1500:])
+        hub.wait_log("chunk is too long")
 
 
 FAILURES = (

@@ -9,10 +9,11 @@ import signal
 import pytest
 
 from harness import routes, timing
-from harness.checks import expect, expect_recorded
-from harness.leaves import Site, block, bodies, cluster, remote, url
+from harness.checks import expect_recorded
+from harness.leaves import block, cluster, leafs_of, remote, url, wait_leafs, wait_wanted
 from harness.marks import mixtures
-from harness.peers import sync
+from harness.natsclient import sync
+from harness.sites import Site
 
 pytestmark = pytest.mark.paired
 
@@ -38,7 +39,7 @@ def check_star(binaries, shards, listener="", dialler=""):
         first = site.node(binaries[1], "one", block(remotes=remotes), edge)  # before its hub
         hub = site.node(binaries[0], "hub", block(port, more=listener))
         second = site.node(binaries[2], "two", block(remotes=remotes), edge)
-        hub.wait_leafs(4)
+        wait_leafs(hub, 4)
         tell_story([first, hub, second], "ab")
 
 
@@ -49,7 +50,7 @@ def test_chain(binaries):
         top = site.node(binaries[0], "top", block(site.ports[0]))
         bottom = site.node(binaries[2], "bottom", block(site.ports[1]))
         middle = site.node(binaries[1], "middle", block(remotes=[remote(site.ports[0]), remote(site.ports[1], more="hub: true")]))
-        middle.wait_leafs(2)
+        wait_leafs(middle, 2)
         tell_story([top, middle, bottom])
 
 
@@ -60,7 +61,7 @@ def test_websocket(binaries, remote_options):
         hub = site.node(binaries[0], "hub", block(site.ports[0]) + WEBSOCKET % site.ports[1])
         leafs = [site.node(binary, "leaf%d" % at, block(remotes=[remote(url(site.ports[1], scheme="ws"), more=remote_options)]))
                  for at, binary in enumerate(binaries[1:])]
-        hub.wait_leafs(2)
+        wait_leafs(hub, 2)
         tell_story([hub, *leafs])
 
 
@@ -71,7 +72,7 @@ def two_clusters(site, binaries):
     edges = [site.node(binaries[2 + at], "edge%d" % at, cluster("EDGE", edge_routes, at) +
                        block(remotes=[remote(ports[at], more="ignore_discovered_servers: true")])) for at in (0, 1)]
     for hub in hubs:
-        hub.wait_leafs(1)
+        wait_leafs(hub, 1)
     return hubs, edges
 
 
@@ -93,13 +94,13 @@ def test_interest_stays_home(binaries):
         clients[2].sub("2", "work", "team")
         sync(clients)
         sync(clients)
-        edges[1].wait_wanted("hub1", ["at.hub"])
-        hubs[0].wait_wanted("edge0", ["at.edge", "work"])
-        hubs[1].wait_wanted("edge1", [])
+        wait_wanted(edges[1], "hub1", ["at.hub"])
+        wait_wanted(hubs[0], "edge0", ["at.edge", "work"])
+        wait_wanted(hubs[1], "edge1", [])
         clients[0].send(b"UNSUB 1\r\n")
         clients[2].send(b"UNSUB 1\r\nUNSUB 2\r\n")
-        edges[1].wait_wanted("hub1", [])
-        hubs[0].wait_wanted("edge0", [])
+        wait_wanted(edges[1], "hub1", [])
+        wait_wanted(hubs[0], "edge0", [])
 
 
 @mixtures("rrr rnn nrr")
@@ -123,14 +124,14 @@ def test_queue_order(binaries):
             for _ in range(count):
                 publisher.pub("work")
             sync(clients)
-            expect(len(few.got.get("plain", ())) == count, "the plain subscriber got %d of %d" % (len(few.got.get("plain", ())), count))
+            assert len(few.got.get("plain", ())) == count, "the plain subscriber got %d of %d" % (len(few.got.get("plain", ())), count)
             return [sum(len(got) for sid, got in client.got.items() if sid != "plain") for client in (near, few, many)]
 
         sync(clients)
-        expect(spread(50) == [50, 0, 0], "leaf nodes got work of the cluster")
+        assert spread(50) == [50, 0, 0], "leaf nodes got work of the cluster"
         near.send(b"UNSUB w\r\n")
         counts = spread(1000)
-        expect(counts[0] == 0 and sum(counts) == 1000 and 80 < counts[1] < 350, "1 and 4 members got %r" % counts)
+        assert counts[0] == 0 and sum(counts) == 1000 and 80 < counts[1] < 350, "1 and 4 members got %r" % counts
 
 
 @mixtures("rr rn nr")
@@ -148,7 +149,7 @@ def test_many_groups(binaries):
         clients[0].pub("work", b"once")
         sync(clients)
         counts = [len(got) for client in clients for got in client.got.values()]
-        expect(counts == [1] * 600, "%d of 600 groups got it, %d times" % (len(counts), sum(counts)))
+        assert counts == [1] * 600, "%d of 600 groups got it, %d times" % (len(counts), sum(counts))
 
 
 def check_isolation(binaries, listener, dialler):
@@ -157,13 +158,13 @@ def check_isolation(binaries, listener, dialler):
         leafs = [site.node(binaries[1], name, block(remotes=[remote(site.ports[0], more=dialler)])) for name in ("one", "two")]
         center, one, two = [site.client(node) for node in [hub, *leafs]]
         one.sub("1", "of.one")
-        hub.wait_wanted("one", ["of.one"])
+        wait_wanted(hub, "one", ["of.one"])
         center.sub("1", "of.hub")
-        leafs[1].wait_wanted("hub", ["of.hub"])
+        wait_wanted(leafs[1], "hub", ["of.hub"])
         center.pub("of.one", b"down")
         two.pub("of.hub", b"up")
-        expect(one.wait(lambda client: bodies(client, "1") == ["down"]) and center.wait(lambda client: bodies(client, "1") == ["up"]),
-               "no messages between hub and leaf nodes")
+        assert one.wait(lambda client: client.bodies("1") == ["down"]) and center.wait(lambda client: client.bodies("1") == ["up"]), \
+            "no messages between hub and leaf nodes"
 
 
 SHARES = """
@@ -195,14 +196,14 @@ def test_shares(binaries):
         other.pub("help", b"please", "inbox")
         edge.pub("old.1", b"mapped")
         edge.pub("ask.b", b"question", "inbox", b'NATS/1.0\r\nNats-Request-Info: {"acc":"B"}\r\n\r\n')
-        expect(other.wait(lambda client: "ask" in client.got) and edge.wait(lambda client: "help" in client.got), "no requests")
-        expect('"acc":"A"' in other.got["ask"][0][2] and '"acc":"B"' not in other.got["ask"][0][2], "the request says %r" % other.got["ask"])
+        assert other.wait(lambda client: "ask" in client.got) and edge.wait(lambda client: "help" in client.got), "no requests"
+        assert '"acc":"A"' in other.got["ask"][0][2] and '"acc":"B"' not in other.got["ask"][0][2], "the request says %r" % other.got["ask"]
         other.pub(other.got["ask"][0][1], b"answer")
         edge.pub(edge.got["help"][0][1], b"here")
-        expect(edge.wait(lambda client: "inbox" in client.got) and other.wait(lambda client: "inbox" in client.got), "no answers")
+        assert edge.wait(lambda client: "inbox" in client.got) and other.wait(lambda client: "inbox" in client.got), "no answers"
         sync([own, edge])
         found = [edge.got.get(sid) for sid in ("one", "two", "q")], own.got.get("new")
-        expect(found == ([[("b.news.x", "", "once")]] * 3, [("new.1", "", "mapped")]), "deliveries: %r" % (found,))
+        assert found == ([[("b.news.x", "", "once")]] * 3, [("new.1", "", "mapped")]), "deliveries: %r" % (found,)
 
 
 @mixtures("rr nr")
@@ -215,7 +216,7 @@ def test_imports_once(binaries):
         edges = [site.node(binaries[1], "edge%d" % at, cluster("EDGE", site.ports[:3], at) + block(remotes=[remote(site.ports[3])]), accounts)
                  for at in range(3)]
         while edges:
-            hub.wait_leafs(len(edges))
+            wait_leafs(hub, len(edges))
             asker, watchers, workers = site.client(hub), [site.client(edge) for edge in edges], [site.client(edge, "b") for edge in edges]
             for worker in workers:
                 worker.sub("job", "pay", "workers")
@@ -226,14 +227,14 @@ def test_imports_once(binaries):
                 asker.pub("pay", b"%d" % number)
             for clients in ([asker, *watchers], workers):
                 sync(clients)
-            for got in (bodies(workers[-1], "all"), [body for worker in workers for body in bodies(worker, "job")]):
-                expect(sorted(body[-1] for body in got) == list("0123456789"), "%d servers: %r" % (len(edges), got))
+            for got in (workers[-1].bodies("all"), [body for worker in workers for body in worker.bodies("job")]):
+                assert sorted(body[-1] for body in got) == list("0123456789"), "%d servers: %r" % (len(edges), got)
             for worker in workers:
                 worker.send(b"UNSUB job\r\n")
             sync(workers)
             edges.sort(key=lambda edge: edge.page("/varz")["server_id"])
             edges.pop(0).stop()  # the one that has applied the import
-            expect(timing.until(lambda: all(edge.page("/varz")["remotes"] == len(edges) - 1 for edge in edges)), "routes stay")
+            assert timing.until(lambda: all(edge.page("/varz")["remotes"] == len(edges) - 1 for edge in edges)), "routes stay"
 
 
 @mixtures("rr rn nr")
@@ -242,25 +243,25 @@ def test_failover(binaries):
     with Site(4) as site:
         hubs = [site.node(binaries[0], "hub%d" % at, cluster("HUB", site.ports[:2], at) + block(site.ports[2 + at])) for at in (0,)]
         leaf = site.node(binaries[1], "leaf", block(remotes=[remote(site.ports[2])]))
-        hubs[0].wait_leafs(1)
+        wait_leafs(hubs[0], 1)
         hubs.append(site.node(binaries[0], "hub1", cluster("HUB", site.ports[:2], 1) + block(site.ports[3])))
         edge, far = site.client(leaf), site.client(hubs[1])
         edge.sub("1", "kept")
         sync([edge, far])
         sync([edge, far])
         hubs[0].stop(signal.SIGKILL)
-        hubs[1].wait_wanted("leaf", ["kept"])
+        wait_wanted(hubs[1], "leaf", ["kept"])
         far.pub("kept", b"again")
-        expect(edge.wait(lambda client: bodies(client, "1") == ["again"]), "no message after the move")
+        assert edge.wait(lambda client: client.bodies("1") == ["again"]), "no message after the move"
 
 
 def check_loop(binaries, names):
     """Each server dials the next one. `names`: whether they have a name of their own."""
     with Site(len(binaries)) as site:
-        nodes = [site.node(binary, "n%d" % at if names else '""', block(site.ports[at], [remote(site.ports[at - 1])]))
+        nodes = [site.node(binary, "n%d" % at if names else "", block(site.ports[at], [remote(site.ports[at - 1])]))
                  for at, binary in enumerate(binaries)]
-        expect(timing.until(lambda: any('Loop detected for leafnode account="A"' in node.log() for node in nodes)), "no loop is found")
-        expect(timing.until(lambda: sum(len(node.leafs()) for node in nodes) < 2 * len(nodes)), "the loop stays")
+        assert timing.until(lambda: any('Loop detected for leafnode account="A"' in node.log() for node in nodes)), "no loop is found"
+        assert timing.until(lambda: sum(len(leafs_of(node)) for node in nodes) < 2 * len(nodes)), "the loop stays"
 
 
 @mixtures("rr rn nr")
@@ -276,12 +277,12 @@ def test_trace(binaries):
         sync(clients)
         sync(clients)
         clients[0].pub("traced", b"x", headers=b"NATS/1.0\r\nNats-Trace-Dest: trace\r\n\r\n")
-        expect(clients[0].wait(lambda client: len(client.got.get("trace", ())) == 5), "reports: %r" % clients[0].got)
+        assert clients[0].wait(lambda client: len(client.got.get("trace", ())) == 5), "reports: %r" % clients[0].got
         reports = {doc["server"]["name"]: doc for doc in (json.loads(body[body.index("{"):]) for _, _, body in clients[0].got["trace"])}
         sent = {event["name"]: event["hop"] for doc in reports.values() for event in doc["events"] if event["type"] == "eg" and event["kind"] == 4}
         came = {name: doc["request"]["header"]["Nats-Trace-Hop"][0] for name, doc in reports.items() if doc["events"][0]["kind"] == 4}
-        expect(sent == came and len(set(sent.values())) == 4 and sent["hub"] == "1", "sent %r, came %r" % (sent, came))
-        expect((reports["leaf0"]["hops"], reports["hub"]["hops"]) == (1, 3), "hops: %r" % reports)
+        assert sent == came and len(set(sent.values())) == 4 and sent["hub"] == "1", "sent %r, came %r" % (sent, came)
+        assert (reports["leaf0"]["hops"], reports["hub"]["hops"]) == (1, 3), "hops: %r" % reports
 
 
 @mixtures("rrr rnn nrr")

@@ -13,10 +13,10 @@ import signal
 import pytest
 
 from harness import timing
-from harness.checks import expect
-from harness.leaves import Site, block, cluster, remote
+from harness.leaves import block, cluster, remote
 from harness.marks import mixtures
 from harness.relay import Relay
+from harness.sites import Site
 from harness.superclusters import ACCOUNTS, settle
 
 pytestmark = pytest.mark.paired
@@ -90,11 +90,11 @@ class Load:
         """Waits for all links, and then demands a whole burst."""
         settle(self.clients)
         sent = self.burst()
-        expect(timing.until(lambda: not self.missing(sent)), "missing: %r" % self.missing(sent))
+        assert timing.until(lambda: not self.missing(sent)), "missing: %r" % self.missing(sent)
         everybody = self.clients + self.ended
         for sid, clients in [("team", everybody), *(("all", [client]) for client in everybody)]:
             doubled = [number for number, count in self.counts(sid, clients).items() if count > 1]
-            expect(not doubled, "%s at %s got these twice: %r" % (sid, clients[0].node.name, doubled[:10]))
+            assert not doubled, "%s at %s got these twice: %r" % (sid, clients[0].node.name, doubled[:10])
 
 
 def check_faults(binaries, seed):

@@ -9,7 +9,6 @@ import re
 
 from harness import prom
 from harness.boards import BOARDS, DEPLOY, variables
-from harness.checks import expect
 from harness.marks import each
 from harness.watched import Watched
 
@@ -48,31 +47,31 @@ def test_board(path, binary):
     board = json.loads(path.read_text())
     queries = [(title, target["expr"], set(re.findall(r"\{\{(\w+)\}\}", target.get("legendFormat", ""))))
                for title, target in prom.targets(path)]
-    expect({title for title, _, _ in queries} == {panel["title"] for panel in board["panels"]}, "a panel has no query")
-    expect(len({panel["id"] for panel in board["panels"]}) == len(board["panels"]), "two panels have one id")
+    assert {title for title, _, _ in queries} == {panel["title"] for panel in board["panels"]}, "a panel has no query"
+    assert len({panel["id"] for panel in board["panels"]}) == len(board["panels"]), "two panels have one id"
     queries += [(name, selector, {label}) for name, selector, label in variables(path)]
     faults = ["%s: %s" % (title, fault) for title, query, shown in queries for fault in faults_of(query, shown, exposed(binary))]
     known = OF_GRAFANA | {one["name"] for one in board["templating"]["list"]}
     faults += ["no variable " + name for name in set(re.findall(r"\$\{?(\w+)", path.read_text())) - known]
-    expect(not faults, "\n  ".join(faults))
+    assert not faults, "\n  ".join(faults)
 
 
 def test_rules(binary):
     """Each kind of finding has one alert, whose summary names only labels that it keeps."""
     text = (DEPLOY / "prometheus-rules.yml").read_text()
     kinds = [labels["kind"] for labels, _ in exposed(binary)["ringbus_findings"]]
-    expect(re.findall(r'ringbus_finding\{kind="(\w+)"', text) == list(dict.fromkeys(kinds)), "the kinds are %s" % kinds)
+    assert re.findall(r'ringbus_finding\{kind="(\w+)"', text) == list(dict.fromkeys(kinds)), "the kinds are %s" % kinds
     for query, summary in re.findall(r"expr: (max .*)\n(?:.*for.*\n)?.*summary: (.*)", text):
         samples = {"ringbus_finding": [(dict.fromkeys("severity account stream_name consumer_name about".split()) | {"kind": kind}, 1) for kind in kinds]}
         faults = faults_of(query, set(re.findall(r"\$labels\.(\w+)", summary)), samples)
-        expect(not faults, "%s: %s" % (query, faults))
+        assert not faults, "%s: %s" % (query, faults)
 
 
 def test_wrong_queries(binary):
     for query, shown in (("sum(ringbus_conections)", ""), ('ringbus_connections{peer=~"x"}', ""), ("vector(0)", ""),
                          ("sum by (peer) (ringbus_connections)", ""), ("sum by (job) (ringbus_connections)", "shard"),
                          ('jetstream_stream_last_seq{is_stream_leader="yes"}', "")):
-        expect(faults_of(query, set(shown.split()), exposed(binary)), "%s is accepted" % query)
+        assert faults_of(query, set(shown.split()), exposed(binary)), "%s is accepted" % query
 
 
 def test_odd_names(binary):
@@ -82,11 +81,11 @@ def test_odd_names(binary):
         for name in (b"c\xff", b"c\xfe", "c\u00e9".encode()):
             inbox = js.inbox()
             js.send(b"PUB $JS.API.CONSUMER.CREATE.ORDERS.%s %s %d\r\n%s\r\n" % (name, inbox.encode(), len(body), body))
-            expect(b'"error"' not in js.collect(inbox, 1)[0].body, "no consumer %r" % name)
+            assert b'"error"' not in js.collect(inbox, 1)[0].body, "no consumer %r" % name
         js.stream("TWICE", subjects=None, sources=[{"name": "ORDERS", "filter_subject": "orders." + one} for one in ("new", "old")])
         text = watched.nodes[0].page("/metrics")
     series = [match[:2] for match in prom.SAMPLE.findall(text)]
-    expect(len(series) == len(set(series)), "twice: %s" % {one for one in series if series.count(one) > 1})
+    assert len(series) == len(set(series)), "twice: %s" % {one for one in series if series.count(one) > 1}
     names = {labels["consumer_name"] for labels, _ in prom.samples(text)["ringbus_consumer_stalled"]}
-    expect(names == {"billing", "audit", "c%FF", "c%FE", "c\u00e9"}, "consumers are %s" % names)
-    expect(any(labels["stream_name"] == "TWICE" for labels, _ in prom.samples(text)["jetstream_stream_source_lag"]), "no lag of sources")
+    assert names == {"billing", "audit", "c%FF", "c%FE", "c\u00e9"}, "consumers are %s" % names
+    assert any(labels["stream_name"] == "TWICE" for labels, _ in prom.samples(text)["jetstream_stream_source_lag"]), "no lag of sources"

@@ -2,8 +2,7 @@
 
 import concurrent.futures
 
-from harness.checks import expect
-from harness.leaves import Site
+from harness.sites import Site
 
 CROWD = 400  # more than a shard reports in one slice
 
@@ -17,4 +16,4 @@ def test_each_is_listed_once(binary):
             closes = [pool.submit(client.sock.close) for client in clients]
             listed = {node.page("/connz?state=all&limit=1")["total"] for _ in range(10)}
             concurrent.futures.wait(closes)
-            expect(listed == {total}, "%r of %d connections" % (listed, total))
+            assert listed == {total}, "%r of %d connections" % (listed, total)

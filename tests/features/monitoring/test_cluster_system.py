@@ -5,7 +5,6 @@ one of nats-servers.
 """
 
 import concurrent.futures
-import contextlib
 import json
 import os
 import re
@@ -16,11 +15,12 @@ import pytest
 
 from harness import server as servers
 from harness import timing
-from harness.checks import expect
-from harness.clusters import ROUTES, Cluster, Node, compared, eventually
+from harness.clusters import compared, find_tool, joined
+from harness.configs import cluster_block
 from harness.marks import mixtures
 from harness.ports import free_ports
-from harness.system import Conn, document, find_cli
+from harness.server import Server
+from harness.system import answer_to, before_marker, document, probe, send_request
 
 CONFIG = """
 accounts {
@@ -50,21 +50,21 @@ def plain(ids, text):
 def ask(conn, requests):
     """The answers to requests made all at once: {label: [payload]} for {label: (subject, number of answers, body)}. Waits for all, and
     then for any that come before both servers have answered a marker."""
-    inboxes = {label: conn.ask(subject, body) for label, (subject, _, body) in requests.items()}
+    inboxes = {label: send_request(conn, subject, body) for label, (subject, _, body) in requests.items()}
     messages = []
 
     def answers(label):
-        return [payload for subject, _, payload in messages if subject == inboxes[label]]
+        return [payload for subject, _, _, payload in messages if subject == inboxes[label]]
 
     while any(len(answers(label)) < count for label, (_, count, _) in requests.items()):
         messages.append(conn.message())
-    messages += conn.rest(2)
+    messages += before_marker(conn, 2)
     return {label: answers(label) for label in requests}
 
 
 def heard_all(conn):
     """Returns when the connection's server has acted on all that it has delivered so far."""
-    conn.request("$SYS.REQ.SERVER.%s.CONNZ" % conn.info["server_id"])
+    answer_to(conn, "$SYS.REQ.SERVER.%s.CONNZ" % conn.info["server_id"])
 
 
 def documents(ids, payloads):
@@ -85,9 +85,9 @@ def documents(ids, payloads):
 
 def pages(cluster):
     """What each server shows of the others."""
-    with Conn(cluster[1].address, "a", "a") as client:
+    with probe(cluster[1], "a", "a") as client:
         client.subscribe("orders.eu")
-        client.flush("SUB orders.* workers 2\r\n")
+        client.drain(b"SUB orders.* workers 2\r\n")
         cluster.wait_known(client)
         ids = ids_of(cluster)
         for node in cluster.nodes:
@@ -117,8 +117,8 @@ def requests(cluster):
         wanted["cluster varz " + name] = ("$SYS.REQ.SERVER.PING.VARZ", count, body)
     for kind in "SUBSZ CONNZ INFO STATZ CONNS".split():
         wanted["ACCOUNT." + kind] = ("$SYS.REQ.ACCOUNT.A." + kind, 2, "")
-    with Conn(cluster[0].address, "admin", "pw") as system, Conn(cluster[0].address, "a", "a") as near, \
-            Conn(cluster[1].address, "a", "a") as far:
+    with probe(cluster[0], "admin", "pw") as system, probe(cluster[0], "a", "a") as near, \
+            probe(cluster[1], "a", "a") as far:
         near.subscribe("orders")
         far.subscribe("orders")
         cluster.wait_known(near, far)
@@ -126,33 +126,25 @@ def requests(cluster):
             yield label, len(payloads) if "EXPVARZ" in label else documents(ids, payloads)
 
 
-def last_words(conn):
-    """What comes until the server ends the connection."""
-    with contextlib.suppress(ConnectionError):
-        while True:
-            conn.fill()
-    return conn.buffer
-
-
 def commands(cluster):
     """An administrator of one server reloads the other, and ends a client there."""
     ids = ids_of(cluster)
-    with Conn(cluster[0].address, "admin", "pw") as system, Conn(cluster[1].address, "a", "a") as client:
+    with probe(cluster[0], "admin", "pw") as system, probe(cluster[1], "a", "a") as client:
         subject = "$SYS.REQ.SERVER.%s." % ids["two"]
         body = '{"cid":%d}' % client.info["client_id"]
         for label, wanted in (("reload", (subject + "RELOAD", 1, "")), ("unknown", (subject + "KICK", 1, '{"cid":999999}')),
                               ("kick", (subject + "KICK", 1, body))):
             yield label, documents(ids, ask(system, {"": wanted})[""])
-        last_words(client)
+        client.last_words()
 
 
 def counted(cluster):
     """Subscribers of a subject on all servers: those of servers that answer within half a second."""
     one, two = cluster.nodes
-    with Conn(one.address, "admin", "pw") as near, Conn(two.address, "admin", "pw") as far:
+    with probe(one, "admin", "pw") as near, probe(two, "admin", "pw") as far:
         for conn in (near, far):
             conn.subscribe("count.me")
-            conn.flush("SUB count.* group 2\r\n")
+            conn.drain(b"SUB count.* group 2\r\n")
         cluster.wait_known(near, far)
         timing.pause(0.5)  # until each has heard that the other has connections of the account
         for body in ("count.me", "count.me group", "count.>", "none"):
@@ -163,8 +155,8 @@ def own_account(cluster):
     """An account asks about itself: all servers answer, about it alone."""
     ids = ids_of(cluster)
     subjects = ["$SYS.REQ.ACCOUNT.PING.CONNZ", "$SYS.REQ.ACCOUNT.PING.STATZ", "$SYS.REQ.SERVER.PING.CONNZ"]
-    with Conn(cluster[0].address, "a", "a") as near, Conn(cluster[1].address, "a", "a") as far, \
-            Conn(cluster[1].address, "b", "b"):
+    with probe(cluster[0], "a", "a") as near, probe(cluster[1], "a", "a") as far, \
+            probe(cluster[1], "b", "b"):
         far.subscribe("orders")
         cluster.wait_known(near, far)
         for label, payloads in ask(near, {subject: (subject, 2, '{"acc":"B"}') for subject in subjects}).items():
@@ -175,7 +167,7 @@ def own_account(cluster):
 def refused(node, user):
     """A client that is to be refused: True when it was."""
     try:
-        Conn(node.address, user, user).__exit__()
+        probe(node, user, user).close()
     except ConnectionError:
         return True
     return False
@@ -187,12 +179,12 @@ def log_in(node, user):
 
     def let_in():
         try:
-            conns.append(Conn(node.address, user, user))
+            conns.append(probe(node, user, user))
         except ConnectionError:
             return False
         return True
 
-    expect(eventually(let_in), "no room for %s on %s" % (user, node.name))
+    assert timing.until(let_in), "no room for %s on %s" % (user, node.name)
     return conns[0]
 
 
@@ -202,7 +194,7 @@ def wait_told(watchers, wanted):
     for conn in watchers:
         counts: dict[str, int] = {}
         while counts != wanted:
-            event = json.loads(conn.message()[2])
+            event = json.loads(conn.message().body)
             counts[event["server"]["name"]] = event["conns"]
             counts = {name: count for name, count in counts.items() if count}
         heard_all(conn)
@@ -211,7 +203,7 @@ def wait_told(watchers, wanted):
 def limits(cluster):
     """An account's connections are counted over all servers."""
     one, two = cluster.nodes
-    with Conn(one.address, "admin", "pw") as near, Conn(two.address, "admin", "pw") as far:
+    with probe(one, "admin", "pw") as near, probe(two, "admin", "pw") as far:
         watchers = (near, far)
         for conn in watchers:
             conn.subscribe("$SYS.SERVER.ACCOUNT.L.CONNS")
@@ -228,22 +220,22 @@ def limits(cluster):
 def events(cluster):
     """What happens on one server is told on the other."""
     ids = ids_of(cluster)
-    with Conn(cluster[0].address, "admin", "pw") as system:
+    with probe(cluster[0], "admin", "pw") as system:
         system.subscribe("$SYS.ACCOUNT.B.>")
-        system.flush("SUB $SYS.SERVER.ACCOUNT.B.> 2\r\nSUB $SYS.SERVER.*.SHUTDOWN 3\r\nSUB $SYS.SERVER.*.LAMEDUCK 4\r\n")
+        system.drain(b"SUB $SYS.SERVER.ACCOUNT.B.> 2\r\nSUB $SYS.SERVER.*.SHUTDOWN 3\r\nSUB $SYS.SERVER.*.LAMEDUCK 4\r\n")
         cluster.wait_known(system)
         found = []
 
         def gather(last):
             while True:
                 message = system.message()
-                found.append((plain(ids, message[0]), documents(ids, [message[2]])))
+                found.append((plain(ids, message.subject), documents(ids, [message.body])))
                 if found[-1][0].endswith(last):
                     break
 
-        with Conn(cluster[1].address, "b", "b") as client:
+        with probe(cluster[1], "b", "b") as client:
             gather(".CONNECT")
-            client.flush("PUB x 3\r\nabc\r\n")
+            client.drain(b"PUB x 3\r\nabc\r\n")
         gather(".DISCONNECT")
         os.kill(cluster[1].pid, signal.SIGUSR2)  # lame duck mode, which ends at once without clients
         gather(".SHUTDOWN")
@@ -255,7 +247,7 @@ def closed(conn):
     """Whether the server has ended the connection, and said why."""
     conn.sock.setblocking(False)
     try:
-        return b"maximum account active connections exceeded" in last_words(conn)
+        return b"maximum account active connections exceeded" in conn.last_words()
     except BlockingIOError:
         return False
     finally:
@@ -265,29 +257,29 @@ def closed(conn):
 def test_limits_meet(binary):
     """Two servers that are full on their own end what is too much when they meet; one that is killed leaves its room to the others."""
     port, = free_ports(1)
-    two = Node(binary, "two", CONFIG + "shards: 3\n", "pool_size: -1", [port]).start()
-    one = Node(binary, "one", CONFIG + "shards: 3\n", "pool_size: -1", [], port)
+    two = Server(binary, name="two", config=cluster_block(-1, [port], "pool_size: -1") + CONFIG + "shards: 3\n").start()
+    one = Server(binary, name="one", config=cluster_block(port, [], "pool_size: -1") + CONFIG + "shards: 3\n")
     conns = []
     try:
-        conns += [Conn(two.address, "l", "l") for _ in range(2)]
+        conns += [probe(two, "l", "l") for _ in range(2)]
         two.process.send_signal(signal.SIGSTOP)  # it dials only when both are full
         one.start()
-        conns += [Conn(one.address, "l", "l") for _ in range(2)]
+        conns += [probe(one, "l", "l") for _ in range(2)]
         two.process.send_signal(signal.SIGCONT)
-        expect(timing.until(lambda: sum(map(closed, conns)) >= 2), "more than two connections are left")
+        assert timing.until(lambda: sum(map(closed, conns)) >= 2), "more than two connections are left"
         for conn in conns:
-            conn.__exit__()
-        watch = Conn(one.address, "admin", "pw")
+            conn.close()
+        watch = probe(one, "admin", "pw")
         # Each has heard that the other is empty: an older number would end the next clients.
-        expect(timing.until(lambda: not watch.request("$SYS.REQ.SERVER.%s.CONNZ" % conns[0].info["server_id"])[0]), "no route")
+        assert timing.until(lambda: not answer_to(watch, "$SYS.REQ.SERVER.%s.CONNZ" % conns[0].info["server_id"])[0]), "no route"
         heard_all(watch)
         watch.subscribe("$SYS.SERVER.ACCOUNT.L.CONNS")
         conns += [watch] + [log_in(two, "l") for _ in range(2)]
         wait_told([watch], {"two": 2})
-        expect(refused(one, "l"), "a third connection is let in")
+        assert refused(one, "l"), "a third connection is let in"
         two.stop(signal.SIGKILL)
         conns += [log_in(one, "l") for _ in range(2)]
-        expect(refused(one, "l"), "a third connection is let in by the server that is left")
+        assert refused(one, "l"), "a third connection is let in by the server that is left"
     finally:
         for conn in conns:
             conn.sock.close()
@@ -298,21 +290,21 @@ def test_limits_meet(binary):
 def check_compression(binary, other):
     """Servers that want the same compression, or know of none, join and say so."""
     for mode in ("s2_fast", "not supported"):
-        with Cluster((binary, other), CONFIG, 'pool_size: -1, compression: "%s"' % mode) as cluster:
+        with joined((binary, other), CONFIG, 'pool_size: -1, compression: "%s"' % mode) as cluster:
             shown = [route["compression"] for node in cluster.nodes for route in node.page("/routez")["routes"]]
-            expect(shown == [mode, mode], "compression %s is shown as %s" % (mode, shown))
+            assert shown == [mode, mode], "compression %s is shown as %s" % (mode, shown)
 
 
 def test_passed_on(binary):
     """A server that is chosen for a queue group whose members have just left it passes the message on to one that has some."""
     hello = b'CONNECT {"name":"X","cluster":"C","headers":true}\r\nINFO {"server_id":"X","server_name":"X","cluster":"C","headers":true}\r\n'
-    with Cluster((binary, binary), CONFIG, 'pool_size: -1, authorization { timeout: "10m" }', "shards: 2\n") as cluster, Conn(cluster[1].address, "a", "a") as member:
-        member.flush("SUB asked members 1\r\n")
+    with joined((binary, binary), CONFIG, 'pool_size: -1, authorization { timeout: "10m" }', shards=2) as cluster, probe(cluster[1], "a", "a") as member:
+        member.drain(b"SUB asked members 1\r\n")
         cluster.wait_known(member)
-        with servers.connect(("127.0.0.1", cluster[0].port_of(ROUTES))) as route:
+        with servers.connect(("127.0.0.1", cluster[0].port_of("route"))) as route:
             route.sendall(hello + b"RMSG A asked | members 2\r\nhi\r\n")
             found = member.message()
-        expect(found[0] == "asked", "the member got %r" % (found,))
+        assert found.subject == "asked", "the member got %r" % (found,)
 
 
 # Commands of the nats tool, and what each must show of a cluster of three.
@@ -329,9 +321,9 @@ COMMANDS = [
 @pytest.mark.timed
 def test_tool(binary):
     """The nats tool sees the whole cluster from any of its servers; a trace leads through all."""
-    tool = find_cli()
-    with Cluster((binary, servers.find_oracle() or binary, binary), CONFIG, own="shards: 2\n") as cluster, \
-            Conn(cluster[0].address, "a", "a"), Conn(cluster[1].address, "a", "a") as two, Conn(cluster[2].address, "a", "a") as three:
+    tool = find_tool()
+    with joined((binary, servers.find_oracle() or binary, binary), CONFIG, shards=2) as cluster, \
+            probe(cluster[0], "a", "a"), probe(cluster[1], "a", "a") as two, probe(cluster[2], "a", "a") as three:
         for conn in (two, three):
             conn.subscribe("orders")
         cluster.wait_known(two, three)
@@ -340,9 +332,9 @@ def test_tool(binary):
             done = subprocess.run([tool, "-s", "nats://%s@127.0.0.1:%d" % (user, cluster[0].port), *line.split()], capture_output=True,
                                   timeout=timing.LIMIT, check=False, stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
             text = (done.stdout + done.stderr).decode("utf-8", "replace")
-            expect(done.returncode == 0, "nats %s ended with %d: %s" % (line, done.returncode, text[-400:]))
+            assert done.returncode == 0, "nats %s ended with %d: %s" % (line, done.returncode, text[-400:])
             for word in wanted:
-                expect(word in text, "nats %s: %r is not in %s" % (line, word, text[:1500]))
+                assert word in text, "nats %s: %r is not in %s" % (line, word, text[:1500])
 
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
             jobs = [pool.submit(run, line, wanted) for line, wanted in COMMANDS]

@@ -16,7 +16,6 @@ import urllib.parse
 import pytest
 
 from harness import browser, timing
-from harness.checks import expect
 from harness.watched import Names, Watched, monitor_of
 
 pytestmark = pytest.mark.part("clients")
@@ -40,14 +39,14 @@ def rows(tab, table):
 def expect_row(tab, table, wanted):
     """Waits for a row with these cells, and returns it."""
     found = timing.until(lambda: [row for row in rows(tab, table) if wanted.items() <= row.items()])
-    expect(found, "%s has no row with %s: %s" % (table, wanted, rows(tab, table)))
+    assert found, "%s has no row with %s: %s" % (table, wanted, rows(tab, table))
     return found[0]
 
 
 def expect_tiles(tab, wanted):
     def tiles():
         return tab.value("Object.fromEntries([...document.querySelectorAll('.tile')].map(tile => [tile.lastChild.textContent, tile.firstChild.textContent]))")
-    expect(timing.until(lambda: wanted.items() <= tiles().items() and "–" not in tiles().values()), "tiles are %s, wanted %s" % (tiles(), wanted))
+    assert timing.until(lambda: wanted.items() <= tiles().items() and "–" not in tiles().values()), "tiles are %s, wanted %s" % (tiles(), wanted)
 
 
 def expect_text(tab, selector, *parts):
@@ -73,7 +72,7 @@ def expect_column(tab, column, wanted):
     """The column begins with these cells."""
     def cells():
         return [row.get(column) for row in rows(tab, "rows")][:len(wanted)]
-    expect(timing.until(lambda: cells() == wanted), "%s begins with %s, wanted %s" % (column, cells(), wanted))
+    assert timing.until(lambda: cells() == wanted), "%s begins with %s, wanted %s" % (column, cells(), wanted)
 
 
 def show(tab, node, width, address=""):
@@ -85,27 +84,27 @@ def look(tab, name, width):
     """What must hold for every view of the page."""
     if os.environ.get("SCREENSHOTS"):
         tab.screenshot(os.path.join(os.environ["SCREENSHOTS"], "%s-%d.png" % (name, width)))
-    expect(tab.value(INJECTED) == 0, "a name became markup")
-    expect(not tab.complaints, "the page complained: %s" % tab.complaints)
-    expect(not re.search(r"undefined|NaN|\[object", tab.value("document.body.innerText")), "a value is missing in the view " + name)
-    expect(tab.value("document.documentElement.scrollWidth") <= width, "the page is wider than the screen")
+    assert tab.value(INJECTED) == 0, "a name became markup"
+    assert not tab.complaints, "the page complained: %s" % tab.complaints
+    assert not re.search(r"undefined|NaN|\[object", tab.value("document.body.innerText")), "a value is missing in the view " + name
+    assert tab.value("document.documentElement.scrollWidth") <= width, "the page is wider than the screen"
     if width == PHONE:
         cut_off = tab.value(CUT_OFF % width)
-        expect(not cut_off, "cut off on a phone: %s" % cut_off[:5])
+        assert not cut_off, "cut off on a phone: %s" % cut_off[:5]
 
 
 def expect_past(tab):
     """Each curve has the traffic that ended before the page was opened."""
     for graph in ("msgs", "bytes", "stored", "clients"):
         points = tab.value("[...document.querySelector('#%s polyline').points].map(point => point.y)" % graph)
-        expect(len(points) >= 2 and min(points) < max(points), "graph %s begins with %s" % (graph, points))
+        assert len(points) >= 2 and min(points) < max(points), "graph %s begins with %s" % (graph, points)
 
 
 def follow_the_fault(tab, name, width):
     """From the first lines of the page to the consumer that stands still, its stream, and the lists."""
     expect_text(tab, "#findings li", "Consumer %s of %s in account %s" % (MARKUP.consumer, MARKUP.stream, MARKUP.account),
                 "max_ack_pending of 5 is reached", "raise max_ack_pending")
-    expect(tab.value("document.querySelector('main > :first-child').id") == "findings", "the page begins with something else")
+    assert tab.value("document.querySelector('main > :first-child').id") == "findings", "the page begins with something else"
     look(tab, name, width)
     click(tab, "#findings", MARKUP.consumer)
     expect_fact(tab, "config", "ack_wait", "1 h 0 min")
@@ -135,13 +134,13 @@ def test_one_server(binary):
         for _ in range(2000):
             watched.js.publish("heard." + MARKUP.subject, "x" * 100)
         watched.js.flush()
-        expect(timing.until(lambda: len(node.page("/dashboardz")["history"]["age_ms"]) >= 3), "the server keeps no history")
+        assert timing.until(lambda: len(node.page("/dashboardz")["history"]["age_ms"]) >= 3), "the server keeps no history"
         for width in (DESKTOP, PHONE):
             show(tab, node, width)
             expect_past(tab)
             expect_tiles(tab, {"connections": "1", "slow consumers": "0", "streams served": "3", "messages stored": "60", "to deliver": "15"})
             expect_row(tab, "subjects", {"Subject": "heard." + MARKUP.subject, "Account": MARKUP.account})
-            expect(tab.value("!document.querySelector('#routes, #lanes')"), "a single server shows a cluster")
+            assert tab.value("!document.querySelector('#routes, #lanes')"), "a single server shows a cluster"
             follow_the_fault(tab, "one", width)
         for address, text in (("cid=999999", "does not remember"), ("view=stream&acc=<u>&stream=<u>", "No server has a stream <u>"),
                               ("view=constructor", "What is wrong")):
@@ -151,7 +150,7 @@ def test_one_server(binary):
         show(tab, node, DESKTOP, "#" + urllib.parse.urlencode({"view": "stream", "acc": MARKUP.account, "stream": "COPY"}))
         expect_row(tab, "origins", {"Origin": MARKUP.stream, "Lag": "0"})
         stored = "parseFloat(document.querySelector('.tile b').textContent) > 0"
-        expect(timing.until(lambda: watched.js.store(MARKUP.subject, "more") and tab.value(stored)), "the stream shows no rate")
+        assert timing.until(lambda: watched.js.store(MARKUP.subject, "more") and tab.value(stored)), "the stream shows no rate"
         node.stop()
         expect_text(tab, "#state.bad", "no answer")
 
@@ -173,16 +172,16 @@ def test_three_servers(binary):
         alone = next(name for name in ("<s%d" % number for number in range(30)) if js.stream(name)["cluster"]["leader"] == lost.name)
         lost.stop(signal.SIGKILL)
         for _ in range(7):
-            expect('"seq"' in js.store(MARKUP.subject, "more"), "two servers of three store nothing")
+            assert '"seq"' in js.store(MARKUP.subject, "more"), "two servers of three store nothing"
         show(tab, follower, DESKTOP)
         expect_row(tab, "servers", {"Server": lost.name, "State": "offline"})
         expect_text(tab, "#findings li.critical", lost.name + " is away, and", "Stream %s in account" % alone)
-        expect(tab.value("document.querySelectorAll('#findings [data-kind=server_offline]').length") == 1, "two servers' reports are two lines")
+        assert tab.value("document.querySelectorAll('#findings [data-kind=server_offline]').length") == 1, "two servers' reports are two lines"
         look(tab, "three-lost", DESKTOP)
         click(tab, "#findings", MARKUP.stream)
         expect_row(tab, "replicas", {"Server": follower.name, "State": "follower", "Messages": "27"})
         lacks = expect_row(tab, "replicas", {"Server": lost.name, "State": "offline"})["Lacks"]
-        expect(int(lacks) >= 7, "the lost replica lacks " + lacks)  # commands of consumers count too
+        assert int(lacks) >= 7, "the lost replica lacks " + lacks  # commands of consumers count too
         look(tab, "three-lost-stream", DESKTOP)
 
 
@@ -201,7 +200,7 @@ def test_ten_thousand_of_each(binary):
                 inbox = js.inbox()
                 for number in range(first, first + 100):
                     js.publish(subject % number, body % number, reply=inbox)
-                expect(all(b'"error"' not in answer.body for answer in js.collect(inbox, 100)), "one is not made")
+                assert all(b'"error"' not in answer.body for answer in js.collect(inbox, 100)), "one is not made"
         for number in range(many):
             client = stack.enter_context(socket.create_connection(watched.nodes[number % 3].address))
             client.sendall(b'CONNECT {"user":"a","pass":"a","verbose":false,"name":"<q>%05d"}\r\n' % number)

@@ -7,11 +7,11 @@ import subprocess
 import pytest
 
 from harness import prom, timing
-from harness.checks import expect
-from harness.clusters import Node
+from harness.configs import cluster_block
 from harness.dashboards import OF_THIS_MACHINE, expect_findings, findings, whole
 from harness.jetstream import Js
 from harness.ports import free_ports
+from harness.server import Server
 from harness.watched import Watched
 
 pytestmark = pytest.mark.waits
@@ -31,15 +31,15 @@ def test_streams(binary):
             js.stream(name, discard="new", **limits)
         js.stream("OLD", max_msgs=1)
         for name in ("count", "bytes", "roomy", "old"):
-            expect(all('"seq"' in js.store(name + ".a", "x" * 400) for _ in range(2)), "a message is refused")
-        expect(all("error" in js.store(name + ".a", "x" * 400) for name in ("count", "bytes")), "a stream is not full")
+            assert all('"seq"' in js.store(name + ".a", "x" * 400) for _ in range(2)), "a message is refused"
+        assert all("error" in js.store(name + ".a", "x" * 400) for name in ("count", "bytes")), "a stream is not full"
         js.stream("LATE", subjects=None, mirror={"name": "NEXT"})
         js.stream("FAR", subjects=None, sources=[{"name": "ORDERS"}, {"name": "THERE", "external": {"api": "$JS.nowhere.API"}}])
         far = {("origin_dead", "FAR", "", ""): "it sources nothing from THERE"}
         expect_findings(node, {("stream_full", "COUNT", "", ""): "max_msgs of 2", ("stream_full", "BYTES", "", ""): "max_bytes of 1000 B",
                                ("origin_dead", "LATE", "", ""): "it mirrors nothing from NEXT: stream not found", **far}, BESIDE)
-        expect(unhealthy(node) == {"COUNT", "BYTES", "LATE", "FAR"}, unhealthy(node))
-        expect(node.page("/healthz") == {"status": "ok"}, "a restart would not mend these")
+        assert unhealthy(node) == {"COUNT", "BYTES", "LATE", "FAR"}
+        assert node.page("/healthz") == {"status": "ok"}, "a restart would not mend these"
         js.stream("NEXT")
         for name in ("COUNT", "BYTES"):
             js.raw("STREAM.PURGE." + name)
@@ -63,7 +63,7 @@ def test_consumers(binary):
         expect_findings(node, {**STUCK, ("consumer_stuck", "ORDERS", "forgotten", ""): "20 messages to deliver: no pull request is waiting",
                                ("consumer_redelivering", "ORDERS", "poisoned", ""): "message 20 4 times",
                                ("consumer_redelivering", "ORDERS", "hasty", ""): "20 of its 20 unacknowledged"})
-        expect("raise max_ack_pending" in findings(node)[next(iter(STUCK))]["advice"], "no advice")
+        assert "raise max_ack_pending" in findings(node)[next(iter(STUCK))]["advice"], "no advice"
         for message in (last, *again, *js.fetch("ORDERS", "forgotten", {"batch": 20}, until=20)):
             js.request(message.reply, "+ACK")
         expect_findings(node, STUCK)
@@ -71,7 +71,7 @@ def test_consumers(binary):
 
 def test_limits(binary, folder):
     config = 'jetstream { store_dir: "%s", max_file: 1M }\naccounts { A { jetstream { max_mem: 100K }, users: [{user: a, password: a}] } }' % folder
-    with Node(binary, "one", config, None, ()) as node, Js(node, user="a", **{"pass": "a"}) as js:
+    with Server(binary, name="one", config=config) as node, Js(node, user="a") as js:
         js.stream("DISK")
         js.stream("MEMORY", storage="memory")
         for count, wanted in ((85, {}), (10, {("limit_near", "", "", "max_file_store"): "of 976.56 KB are used",
@@ -96,12 +96,12 @@ def test_certificates_and_links(binary, folder, certs):
 
     links = {("route_missing", "", "", ""): "127.0.0.1:%d" % route, ("gateway_missing", "", "", "west"): "west",
              ("remote_missing", "", "", "remote 0"): "127.0.0.1:%d" % hub}
-    with Node(binary, "one", config(folder / "near", certs + "/client-expired", folder / "near"), "", [route]) as node:
+    with Server(binary, name="one", config=cluster_block(-1, [route]) + config(folder / "near", certs + "/client-expired", folder / "near")) as node:
         expect_findings(node, {**links, ("certificate_expiring", "", "", "clients"): "expires in 19d23h",
                                ("certificate_expiring", "", "", "a hub"): "expires in 19d23h",
                                ("certificate_expired", "", "", "WebSocket clients"): "expired"})
-        expect("secret" not in str(whole(node)), "a password is shown")
-    with Node(binary, "one", config(*[certs + "/peer"] * 3), "", [route]) as node:
+        assert "secret" not in str(whole(node)), "a password is shown"
+    with Server(binary, name="one", config=cluster_block(-1, [route]) + config(*[certs + "/peer"] * 3)) as node:
         expect_findings(node, links)
 
 
@@ -109,7 +109,7 @@ def test_lost_servers(binary):
     with Watched([binary] * 3) as watched:
         leader = watched.leader()
         follower = next(node for node in watched.nodes if node is not leader)
-        expect(timing.until(lambda: any(one["consumer"] == "billing" for one in whole(follower)[leader.name]["findings"])), "a follower does not show it")
+        assert timing.until(lambda: any(one["consumer"] == "billing" for one in whole(follower)[leader.name]["findings"])), "a follower does not show it"
         for node in watched.nodes:
             expect_findings(node, {}, BESIDE)
         home = watched.js.stream("ALONE")["cluster"]["leader"]
@@ -120,15 +120,15 @@ def test_lost_servers(binary):
         wanted = {("server_offline", "", "", home): "is away", ("stream_offline", "ALONE", "", ""): "its only server, %s, is away" % home}
         for node in (second, last):
             expect_findings(node, wanted, BESIDE)
-            expect(unhealthy(node) == {"ALONE"}, unhealthy(node))
+            assert unhealthy(node) == {"ALONE"}
         rows = [row["name"] for data in whole(last, view="streams").values() for row in data["table"]["rows"]]
-        expect(sorted(rows) == ["ALONE", "ORDERS"], "the cluster lists %s" % rows)
-        expect(whole(last, view="stream", acc="A", stream="ALONE")[last.name]["detail"]["config"]["subjects"] == ["alone.>"], "no configuration")
+        assert sorted(rows) == ["ALONE", "ORDERS"], "the cluster lists %s" % rows
+        assert whole(last, view="stream", acc="A", stream="ALONE")[last.name]["detail"]["config"]["subjects"] == ["alone.>"], "no configuration"
         second.stop(signal.SIGKILL)
         expect_findings(last, {**wanted, ("server_offline", "", "", second.name): "is away", ("meta_leaderless", "", "", ""): "has no leader",
                                ("stream_leaderless", "ORDERS", "", ""): "has no leader"}, BESIDE)
         rows = [row["name"] for row in whole(last, view="streams")[last.name]["table"]["rows"]]
-        expect(rows == ["ALONE", "ORDERS"], "the last server lists %s" % rows)
+        assert rows == ["ALONE", "ORDERS"], "the last server lists %s" % rows
 
 
 @contextlib.contextmanager
@@ -142,19 +142,19 @@ def own_disk(folder):
     try:
         yield disk
     finally:
-        expect(timing.until(lambda: subprocess.run(["umount", disk], check=False).returncode == 0), "the disk stays busy")
+        assert timing.until(lambda: subprocess.run(["umount", disk], check=False).returncode == 0), "the disk stays busy"
 
 
 @pytest.mark.timed
 def test_disk_that_fills_and_stands_still(binary, folder):
     ports = free_ports(3)
     with own_disk(folder) as disk, contextlib.ExitStack() as stack:
-        one, _, slow = (stack.enter_context(Node(binary, "n%d" % port, 'shards: 2, jetstream { store_dir: "%s" }' % store, "", ports, port))
+        one, _, slow = (stack.enter_context(Server(binary, name="n%d" % port, config=cluster_block(port, ports) + 'shards: 2, jetstream { store_dir: "%s" }' % store))
                         for port, store in zip(ports, (folder / "a", folder / "b", disk)))
         js = stack.enter_context(Js(one))
-        expect(timing.until(lambda: "config" in js.raw("STREAM.CREATE.S", {"name": "S", "num_replicas": 3}, seconds=2)), "no stream")
-        expect(timing.until(lambda: js.raw("STREAM.INFO.S")["cluster"]["leader"] == one.name or
-                            not js.raw("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": one.name}})), "the lead does not move")
+        assert timing.until(lambda: "config" in js.raw("STREAM.CREATE.S", {"name": "S", "num_replicas": 3}, seconds=2)), "no stream"
+        assert timing.until(lambda: js.raw("STREAM.INFO.S")["cluster"]["leader"] == one.name or
+                            not js.raw("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": one.name}})), "the lead does not move"
         expect_findings(slow, {}, ())
         subprocess.run("fallocate -l $(($(stat -f -c '%a * %S' .) - 40000000)) ballast", shell=True, cwd=disk, check=True)
         expect_findings(slow, {("disk_low", "", "", ""): str(disk)}, ())
@@ -162,7 +162,7 @@ def test_disk_that_fills_and_stands_still(binary, folder):
         expect_findings(slow, {}, ())
         subprocess.run(["fsfreeze", "--freeze", disk], check=True)
         try:
-            expect(timing.until(lambda: '"seq"' in js.store("S", "x")), "two servers of three store nothing")
+            assert timing.until(lambda: '"seq"' in js.store("S", "x")), "two servers of three store nothing"
             expect_findings(one, {("replica_lagging", "S", "", slow.name): "more than a second behind"})
         finally:
             subprocess.run(["fsfreeze", "--unfreeze", disk], check=True)

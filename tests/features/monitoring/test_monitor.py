@@ -18,6 +18,7 @@ import pytest
 from harness import checks, timing
 from harness import server as servers
 from harness.checks import recording, write_recording
+from harness.natsclient import connected
 
 # What only one of them has, and why.
 ONLY_NATS = {
@@ -201,17 +202,10 @@ class Clients:
         timing.until(lambda: json.loads(Answer(base, "/connz?state=closed&cid=%d" % self.cids[-1]).body)["connections"])
 
     def open(self, host, port, options, lines):
-        sock = servers.connect((host, port))
-        info = json.loads(sock.recv(65536).split(b"\r\n")[0][5:])
-        self.cids.append(info["client_id"])
-        sock.sendall(b"CONNECT " + options.encode() + b"\r\n" + lines + b"PING\r\n")
-        data = b""
-        while b"PONG" not in data:
-            got = sock.recv(65536)
-            if not got:
-                raise ConnectionError("closed by the server: %r" % data)
-            data += got
-        self.socks.append(sock)
+        client = connected((host, port), options)
+        client.drain(lines)
+        self.cids.append(client.info["client_id"])
+        self.socks.append(client.sock)
 
     def close(self):
         for sock in self.socks:
@@ -276,8 +270,7 @@ def check_methods(base):
 def start(stack, binary):
     """Starts a server with a monitor; the monitor's base URL."""
     server = stack.enter_context(servers.Server(binary, args=["-m", "-1"]))
-    line = next(l for l in server.lines if "Starting http monitor on" in l)
-    return "http://" + line.rpartition(" ")[2]
+    return "http://%s:%d" % server.listener("monitor")
 
 
 def watch(base):
@@ -300,7 +293,7 @@ def theirs():
 
 
 def expect_none(faults):
-    checks.expect(not faults, "\n".join(faults))
+    assert not faults, "\n".join(faults)
 
 
 def expect_alike(path, answer, other):

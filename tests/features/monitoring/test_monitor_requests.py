@@ -12,8 +12,8 @@ import subprocess
 import pytest
 
 from harness import timing
-from harness.checks import RECORD, expect, recording, write_recording
-from harness.system import find_cli
+from harness.checks import RECORD, recording, write_recording
+from harness.clusters import find_tool
 from harness.watched import Watched
 
 # The exporter's, with all its flags.
@@ -43,7 +43,7 @@ def ask_all(system, subject, body):
     inbox = system.inbox()
     system.publish("$SYS.REQ." + subject, "" if body is None else json.dumps(body), None, inbox)
     answers = [json.loads(one.body) for one in system.collect(inbox, 3, timing.LIMIT)]
-    expect(len(answers) == 3 and not any("error" in one for one in answers), "%s: %s" % (subject, answers))
+    assert len(answers) == 3 and not any("error" in one for one in answers), "%s: %s" % (subject, answers)
     return answers
 
 
@@ -70,14 +70,14 @@ def by_parent(paths):
 
 def check_members(watched, wanted):
     missing = wanted - all_members(watched)
-    expect(not missing, "only nats-server has %s" % sorted(missing))
+    assert not missing, "only nats-server has %s" % sorted(missing)
 
 
 def test_recorded(cluster):
     if RECORD:
         write_recording("monitor_requests", by_parent(needed(cluster)))
     wanted = {(parent + "." + name).lstrip(".") for parent, names in recording("monitor_requests").items() for name in names}
-    expect(wanted, "nothing is recorded")
+    assert wanted, "nothing is recorded"
     check_members(cluster, wanted)
 
 
@@ -91,7 +91,7 @@ def test_statsz(cluster):
     """The surveyor's boards take each list of members for another group."""
     metas = {one["server"]["name"]: one["statsz"]["jetstream"]["meta"] for one in ask_all(cluster.connect(system=True), "SERVER.PING", None)}
     listing = {name: len(meta["replicas"]) for name, meta in metas.items() if "replicas" in meta}
-    expect(listing == {metas["one"]["leader"]: 2}, "only the leader must list the others: %s" % metas)
+    assert listing == {metas["one"]["leader"]: 2}, "only the leader must list the others: %s" % metas
 
 
 def test_jsz(cluster):
@@ -99,13 +99,13 @@ def test_jsz(cluster):
     answers = ask_all(cluster.connect(system=True), "SERVER.PING.JSZ", REQUESTS["SERVER.PING.JSZ"])
     streams = [stream for one in answers for account in one["data"]["account_details"] for stream in account.get("stream_detail", [])]
     messages = sorted((stream["name"], stream["state"]["messages"]) for stream in streams)
-    expect(messages == [("ALL", 20), ("COPY", 20)] + [("ORDERS", 20)] * 3, "streams are %s" % messages)
+    assert messages == [("ALL", 20), ("COPY", 20)] + [("ORDERS", 20)] * 3, "streams are %s" % messages
     consumers = [one for stream in streams for one in stream.get("consumer_detail", [])]
-    expect(sum(one["num_pending"] for one in consumers) == 15, "consumers are %s" % consumers)
+    assert sum(one["num_pending"] for one in consumers) == 15, "consumers are %s" % consumers
     groups = {(stream["name"], stream.get("stream_raft_group")) for stream in streams}
     groups |= {(one["name"], one["raft_group"]) for stream in streams for one in stream.get("consumer_raft_groups", [])}
     groups |= {(one["name"], one["cluster"]["raft_group"]) for one in consumers}
-    expect(len(groups) == 5 == len({group for _, group in groups if group}), "groups are %s" % groups)
+    assert len(groups) == 5 == len({group for _, group in groups if group}), "groups are %s" % groups
 
 
 def test_page_requests(cluster):
@@ -114,13 +114,13 @@ def test_page_requests(cluster):
     paged = {node.name: node.page("/varz")["http_req_stats"]["/leafz"] for node in cluster.nodes}
     told = {one["server"]["name"]: one["data"]["http_req_stats"].get("/leafz")
             for one in ask_all(cluster.connect(system=True), "SERVER.PING.VARZ", None)}
-    expect(told == paged, "VARZ counts %s, /varz %s" % (told, paged))
+    assert told == paged, "VARZ counts %s, /varz %s" % (told, paged)
 
 
 @pytest.mark.timed
 def test_tool(cluster):
     """The commands with which operators and Nagios look at a cluster; each text with the times that it must appear."""
-    tool = find_cli()
+    tool = find_tool()
     for user, line, wanted in (
             ("admin:pw", "server stream-check", {"IN SYNC": 5}),
             ("admin:pw", "server consumer-check", {" billing ": 3, " audit ": 3}),
@@ -132,8 +132,8 @@ def test_tool(cluster):
             ("a:a", "server check consumer --stream ORDERS --consumer billing --unprocessed-critical 99", {" pending=15;": 1})):
         done = subprocess.run([tool, "-s", "nats://%s@127.0.0.1:%d" % (user, cluster.nodes[0].port), *line.split()], capture_output=True,
                               text=True, timeout=timing.LIMIT, check=False, stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
-        expect(done.returncode == 0 and {text: done.stdout.count(text) for text in wanted} == wanted,
-               "nats %s ended with %d:\n%s%s" % (line, done.returncode, done.stdout, done.stderr))
+        assert done.returncode == 0 and {text: done.stdout.count(text) for text in wanted} == wanted, \
+            "nats %s ended with %d:\n%s%s" % (line, done.returncode, done.stdout, done.stderr)
 
 
 @pytest.fixture(scope="module")

@@ -1,7 +1,6 @@
 """What monitoring pages count, with every filter, compared with nats-server's (expected/monitor_totals.json)."""
 
 import json
-import urllib.request
 
 from harness import compare, natsclient, timing
 
@@ -26,8 +25,8 @@ class Clients:
         self.s = s
         self.closed = [self.log_in(user) for user in ("a1", "a2", "b")]
         for client in self.closed:
-            client.sock.close()
-        timing.until(lambda: [get(s, page)["total"] for page in ("/connz", "/connz?state=closed", "/subsz?subs=1&test=all.1")] == [0, 3, 0])
+            client.close()
+        timing.until(lambda: [s.page(page)["total"] for page in ("/connz", "/connz?state=closed", "/subsz?subs=1&test=all.1")] == [0, 3, 0])
         self.open = [self.log_in(user) for user in ("a1", "a1", "a2", "b", "c")]
 
     def log_in(self, user):
@@ -42,12 +41,7 @@ class Clients:
 
     def __exit__(self, *about):
         for client in self.open:
-            client.sock.close()
-
-
-def get(s, path):
-    with urllib.request.urlopen("http://127.0.0.1:%d%s" % (s.monitor_port, path), timeout=timing.LIMIT) as page:
-        return json.load(page)
+            client.close()
 
 
 def numbers(page, *names):
@@ -58,7 +52,7 @@ def numbers(page, *names):
 def test_connz(s):
     result = {}
     with Clients(s) as clients:
-        first = min(conn["cid"] for conn in get(s, "/connz")["connections"])
+        first = min(conn["cid"] for conn in s.page("/connz")["connections"])
         for query in ("", "limit=2", "offset=3", "offset=9", "limit=2&offset=4", "acc=A", "acc=C", "acc=nobody",
                       "user=a1", "user=nobody", "user=a1&acc=A", "user=a1&acc=B", "user=a1&limit=1", "state=closed",
                       "state=any", "state=all", "state=closed&acc=A", "state=any&acc=A", "state=any&acc=A&limit=2",
@@ -69,7 +63,7 @@ def test_connz(s):
                       "acc=A&filter_subject=a1.*", "acc=A&filter_subject=nothing", "acc=A&filter_subject=all.9&limit=1",
                       "filter_subject=%3E", "acc=A&filter_subject=%3E", "acc=A&filter_subject=a1.x&state=any",
                       "acc=A&filter_subject=nothing&state=closed", "acc=A&subs=1&limit=1"):
-            page = get(s, "/connz?" + query)
+            page = s.page("/connz?" + query)
             name = query.replace("cid=%d" % first, "cid=FIRST").replace("cid=%d" % (first - 1), "cid=CLOSED")
             result[name] = numbers(page, "num_connections", "total", "offset", "limit")
             result[name]["listed"] = None if page["connections"] is None else len(page["connections"])
@@ -84,15 +78,15 @@ def test_subsz(s):
     with Clients(s):
         for query in ("test=a1.x", "test=all.5", "test=q.a.b", "test=q.a.b&limit=1", "test=q.a.b&offset=3",
                       "test=q.a.b&limit=2&offset=4", "test=q.a.b&offset=70", "test=q.a.b&acc=A", "test=q.a.b&acc=nobody"):
-            page = get(s, "/subsz?subs=1&" + query)
+            page = s.page("/subsz?subs=1&" + query)
             result[query] = numbers(page, "total", "offset", "limit")
             listed = page.get("subscriptions_list") or []
             result[query]["listed"] = [sub["account"] + " " + sub["subject"] for sub in listed]
         for query in ("acc=A", "acc=C", "acc=nobody", "test=q.a.b"):
-            result[query] = numbers(get(s, "/subsz?" + query), "total") # of a list that was not asked for
+            result[query] = numbers(s.page("/subsz?" + query), "total") # of a list that was not asked for
         for name in "ABC":
-            result["num_subscriptions " + name] = get(s, "/subsz?acc=" + name)["num_subscriptions"]
-        result["as in varz"] = get(s, "/subsz")["num_subscriptions"] == get(s, "/varz")["subscriptions"]
+            result["num_subscriptions " + name] = s.page("/subsz?acc=" + name)["num_subscriptions"]
+        result["as in varz"] = s.page("/subsz")["num_subscriptions"] == s.page("/varz")["subscriptions"]
     return result
 
 
@@ -105,12 +99,12 @@ def test_accounts(s):
             client.ping()
         natsclient.settle(clients.open)
         for query in ("", "unused=1"):
-            stats = get(s, "/accstatz?" + query)["account_statz"]
+            stats = s.page("/accstatz?" + query)["account_statz"]
             result["accstatz " + query] = {
                 stat["acc"]: numbers(stat, "conns", "total_conns", "leafnodes", "num_subscriptions", "sent", "received")
                 for stat in stats if stat["acc"] in ("A", "B", "C")}
         for name in ("A", "B", "C"):
-            detail = get(s, "/accountz?acc=" + name)["account_detail"]
+            detail = s.page("/accountz?acc=" + name)["account_detail"]
             result["accountz " + name] = numbers(detail, "client_cnt", "leafnode_cnt", "jetstream_enabled")
     return result
 
@@ -138,7 +132,7 @@ def test_jsz(s):
         for query in ("", "acc=A", "acc=B", "acc=C", "accounts=1", "accounts=1&limit=1", "accounts=1&offset=1",
                       "accounts=1&limit=1&offset=1", "accounts=1&offset=9", "acc=A&streams=1", "acc=A&streams=1&consumers=1",
                       "streams=1", "accounts=1&streams=1&limit=1", "acc=A&streams=1&limit=1", "acc=A&streams=1&offset=1"):
-            page = get(s, "/jsz?" + query)
+            page = s.page("/jsz?" + query)
             result[query] = numbers(page, "streams", "consumers", "messages", "bytes", "accounts", "total")
             result[query]["details"] = {
                 detail["name"]: [len(detail.get("stream_detail") or []),

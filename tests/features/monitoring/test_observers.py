@@ -21,8 +21,7 @@ import pytest
 
 from harness import boards, prom, telegraf, timing
 from harness import server as servers
-from harness.checks import Skipped, expect
-from harness.clusters import eventually
+from harness.checks import Skipped
 from harness.ports import free_ports
 from harness.watched import Watched, monitor_of
 
@@ -60,7 +59,7 @@ def scraped(name, *args):
     url = "http://127.0.0.1:%d/metrics" % port
     with prom.serving([program(name), "-a", "127.0.0.1", "-p", str(port), *FLAGS[name], *args], url) as log:
         text = prom.get(url)
-        expect(not re.search(r"\[(ERR|WARN)", log()), "%s complains:\n%s" % (name, log()))
+        assert not re.search(r"\[(ERR|WARN)", log()), "%s complains:\n%s" % (name, log())
     return text
 
 
@@ -94,7 +93,7 @@ def test_metrics(name, binary, count):
             compared += 1
             sums = [sum(value for _, value in one[metric]) for one in (ours, theirs)]
             faults += ["%s is %s, with nats-server %s" % (metric, *sums)] if sums[0] != sums[1] else []
-    expect(not faults and compared >= 15, "%d values were compared\n  %s" % (compared, "\n  ".join(faults)))
+    assert not faults and compared >= 15, "%d values were compared\n  %s" % (compared, "\n  ".join(faults))
 
 
 def published_boards(name):
@@ -115,7 +114,7 @@ def check_published(name, through, binary):
     used = {metric for path in published_boards(name) for _, target in prom.targets(path) for metric, _ in prom.selectors(target["expr"])}
     used &= set(observed(name, servers.find_oracle(), 3))
     missing = sorted(metric for metric in used - set(observed(through, binary, 3)) if not matches(metric, LACKING))
-    expect(not missing and len(used) >= 10, "of %d metrics these are missing: %s" % (len(used), missing))
+    assert not missing and len(used) >= 10, "of %d metrics these are missing: %s" % (len(used), missing)
 
 
 def prometheus_config(watched):
@@ -144,7 +143,7 @@ def test_prometheus(binary):
         def shown():
             return {title: values(next(query for name, query in queries if name == title)) for title in wanted}
 
-        expect(eventually(lambda: shown() == wanted), "the boards show %s" % shown())
+        assert timing.until(lambda: shown() == wanted), "the boards show %s" % shown()
 
     with Watched([binary] * 3) as watched, tempfile.TemporaryDirectory() as directory:
         config = os.path.join(directory, "prometheus.yml")
@@ -154,16 +153,16 @@ def test_prometheus(binary):
                            "--web.listen-address", "127.0.0.1:%d" % port], base + "/-/ready"):
             expect_figures({"Servers": [3], "Streams": [3], "Messages": [60], "Messages to deliver": [15], "Consumers that stand still": [1],
                             "Streams without a leader": [0], "Replicas offline": [0], "Servers without a meta leader": [0]})
-            expect(eventually(lambda: len(values("rate(ringbus_build_info[1m])")) == 3), "no second scrape")
+            assert timing.until(lambda: len(values("rate(ringbus_build_info[1m])")) == 3), "no second scrape"
             empty = [title for title, query in queries if not values(query)]
-            expect(empty == ["Replicas that are offline"], "of %d queries these have no result: %s" % (len(queries), empty))
+            assert empty == ["Replicas that are offline"], "of %d queries these have no result: %s" % (len(queries), empty)
             leader = watched.leader()
             next(node for node in watched.nodes if node is not leader).stop()
-            expect('"seq"' in watched.connect(leader).store(watched.names.subject), "two servers of three store nothing")
+            assert '"seq"' in watched.connect(leader).store(watched.names.subject), "two servers of three store nothing"
             expect_figures({"Servers": [2], "Replicas offline": [1], "Replicas that are offline": [0], "Members of the meta group": [3]})
-            expect(eventually(lambda: values(dict(queries)["Largest lag of a replica"])[0] > 0), "no lag is shown")
+            assert timing.until(lambda: values(dict(queries)["Largest lag of a replica"])[0] > 0), "no lag is shown"
             for labels in ('alertname="RingbusServerOffline"', 'alertname="RingbusConsumerStuck",consumer_name="billing"', 'alertname="RingbusDown"'):
-                expect(eventually(lambda: values("ALERTS{%s}" % labels) == [1]), "not one with %s among %s" % (labels, prom.get(base + "/api/v1/alerts")))
+                assert timing.until(lambda: values("ALERTS{%s}" % labels) == [1]), "not one with %s among %s" % (labels, prom.get(base + "/api/v1/alerts"))
 
 
 @pytest.mark.parametrize("count", [1, 3])
@@ -172,7 +171,7 @@ def test_prometheus(binary):
 def test_telegraf(binary, count):
     path = program("telegraf")
     theirs, ours = (telegraf.observe(path, [one] * count) for one in (servers.find_oracle(), binary))
-    expect(ours == theirs, "Telegraf saw\n  %s\nand with nats-server\n  %s" % (ours, theirs))
+    assert ours == theirs, "Telegraf saw\n  %s\nand with nats-server\n  %s" % (ours, theirs)
 
 
 @pytest.mark.parametrize("name", [EXPORTER, SURVEYOR])
@@ -192,4 +191,4 @@ def test_alerts_for_samples_that_end() -> None:
     promtool = shutil.which("promtool") or pytest.skip("needs promtool")
     done = subprocess.run([promtool, "test", "rules", pathlib.Path(__file__).with_name("alerts.yml")],
                           capture_output=True, text=True, timeout=timing.LIMIT, check=False)
-    expect(done.returncode == 0, done.stdout + done.stderr)
+    assert done.returncode == 0, done.stdout + done.stderr

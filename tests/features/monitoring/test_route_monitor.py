@@ -1,8 +1,8 @@
 """What the monitor says about the other side of a route."""
 
 from harness import timing
-from harness.checks import expect
-from harness.leaves import Site, cluster
+from harness.leaves import cluster
+from harness.sites import Site
 from harness.superclusters import settle
 
 
@@ -16,7 +16,7 @@ def test_routez(binary: str) -> None:
         def shows(node, *permissions) -> None:
             def seen():
                 return [tuple(map(route.get, ("did_solicit", "is_configured", "import", "export"))) for route in node.page("/routez")["routes"]]
-            expect(timing.until(lambda: (routes := seen()) and all(route == (True, True, *permissions) for route in routes)), repr(seen()))
+            assert timing.until(lambda: (routes := seen()) and all(route == (True, True, *permissions) for route in routes)), repr(seen())
 
         shows(one, None, None)
         shows(two, {"allow": ["in"]}, {"allow": ["*"], "deny": ["out"]})
@@ -38,8 +38,8 @@ def test_subscriptions_of_peers(binary: str) -> None:
         before = count()
         for sid, queue in enumerate(("", "", "q", "q", "r")):
             far.sub(str(sid), "work", queue)
-        expect(timing.until(lambda: count() == before + 3 and one.page("/varz")["subscriptions"] == one.page("/subsz")["num_subscriptions"]), "after SUB")
+        assert timing.until(lambda: count() == before + 3 and one.page("/varz")["subscriptions"] == one.page("/subsz")["num_subscriptions"]), "after SUB"
         far.send(b"UNSUB 0\r\nUNSUB 2\r\nUNSUB 4\r\n")
-        expect(timing.until(lambda: count() == before + 2), "after UNSUB")
+        assert timing.until(lambda: count() == before + 2), "after UNSUB"
         two.stop()
-        expect(timing.until(lambda: count() < before), "without the peer")
+        assert timing.until(lambda: count() < before), "without the peer"

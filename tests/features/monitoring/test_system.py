@@ -8,7 +8,6 @@ tool, which has time limits of its own, are timed.
 import contextlib
 import gzip
 import os
-import re
 import subprocess
 import tempfile
 
@@ -16,10 +15,11 @@ import pytest
 
 from harness import server as servers
 from harness import timing
-from harness.checks import Skipped, expect, expect_recorded
+from harness.checks import expect_recorded
+from harness.clusters import find_tool
 from harness.marks import on_both
-from harness.server import Server, ServerError
-from harness.system import Conn, document, find_cli
+from harness.server import Server
+from harness.system import answer_to, before_marker, document, probe
 
 CONFIG = """
 server_name: one
@@ -47,22 +47,22 @@ def server_id_of(conn):
 
 def events(server):
     """Connect, disconnect, refused login, accounts' connections."""
-    with Conn(server.address, "admin", "pw") as system:
+    with probe(server, "admin", "pw") as system:
         sid = server_id_of(system)
         system.subscribe("$SYS.ACCOUNT.>", "$SYS.SERVER.ACCOUNT.>", "$SYS.SERVER.*.CLIENT.AUTH.ERR")
         messages = []
 
         def gather(*ends):
-            while not all(any(message[0].endswith(end) for message in messages) for end in ends):
+            while not all(any(message.subject.endswith(end) for message in messages) for end in ends):
                 messages.append(system.message())
 
-        with Conn(server.address, "a", "a") as client:
+        with probe(server, "a", "a") as client:
             gather(".A.CONNECT")
-            client.flush("PUB x 3\r\nabc\r\n")
+            client.drain(b"PUB x 3\r\nabc\r\n")
         with contextlib.suppress(ConnectionError):
-            Conn(server.address, "a", "wrong")
+            probe(server, "a", "wrong")
         gather(".A.DISCONNECT", ".$G.DISCONNECT", ".AUTH.ERR")
-        found = [(subject.replace(sid, "ID"), document(payload, sid)) for subject, _, payload in messages + system.rest()
+        found = [(subject.replace(sid, "ID"), document(payload, sid)) for subject, _, _, payload in messages + before_marker(system)
                  if ".$SYS." not in subject]  # our own: nats-server tells of it before or after we listen
         # Events of different connections may cross.
         for subject in sorted({subject for subject, _ in found}):
@@ -72,34 +72,34 @@ def events(server):
 
 
 def statsz(server):
-    with Conn(server.address, "admin", "pw") as system:
+    with probe(server, "admin", "pw") as system:
         sid = server_id_of(system)
         system.subscribe("$SYS.SERVER.*.STATSZ")
-        yield "heartbeat", [system.message()[0].replace(sid, "ID")]
-        system.send("PUB $SYS.REQ.SERVER.PING 0\r\n\r\n")  # no reply: broadcast now
+        yield "heartbeat", [system.message().subject.replace(sid, "ID")]
+        system.send(b"PUB $SYS.REQ.SERVER.PING 0\r\n\r\n")  # no reply: broadcast now
         message = system.message()
-        yield "broadcast", document(message[2], sid)
+        yield "broadcast", document(message.body, sid)
 
 
 def requests(server):
     names = ("IDZ STATSZ VARZ SUBSZ CONNZ ROUTEZ GATEWAYZ LEAFZ ACCOUNTZ JSZ HEALTHZ PROFILEZ EXPVARZ "
              "RAFTZ").split()
-    with Conn(server.address, "admin", "pw") as system, Conn(server.address, "a", "a") as client:
+    with probe(server, "admin", "pw") as system, probe(server, "a", "a") as client:
         client.subscribe("orders")
         sid = server_id_of(system)
         for name in names:
             for target in ("PING", sid):
-                head, payload = system.request("$SYS.REQ.SERVER.%s.%s" % (target, name))
+                head, payload = answer_to(system, "$SYS.REQ.SERVER.%s.%s" % (target, name))
                 found = document(payload, sid)
                 if name == "EXPVARZ":
                     found = sorted(found[1][1])
                 yield "%s.%s" % (target.replace(sid, "ID"), name), (head, found)
-        head, payload = system.request("$SYS.REQ.SERVER.PING")
+        head, payload = answer_to(system, "$SYS.REQ.SERVER.PING")
         yield "PING", (head, document(payload, sid))
         for account in ("A", "nope", "PING"):
             for name in "SUBSZ CONNZ LEAFZ JSZ INFO STATZ CONNS".split():
                 silent = (account, name) in (("nope", "STATZ"), ("nope", "CONNS"), ("PING", "CONNS"))
-                answer = system.request("$SYS.REQ.ACCOUNT.%s.%s" % (account, name), silent=silent)
+                answer = answer_to(system, "$SYS.REQ.ACCOUNT.%s.%s" % (account, name), silent=silent)
                 found = answer and document(answer[1], sid)
                 yield "ACCOUNT.%s.%s" % (account, name), found
 
@@ -117,31 +117,31 @@ def options(server):
         '{"limit":1}', '{"acc":"A"}', '{"user":"admin","auth":true}', '{"state":1}')]
     bodies += [("SUBSZ", '{"subscriptions":1}'), ("ACCOUNTZ", '{"account":"nope"}'),
                ("ACCOUNTZ", '{"account":"A"}'), ("PROFILEZ", '{"name":"zzz"}')]
-    with Conn(server.address, "admin", "pw") as system:
+    with probe(server, "admin", "pw") as system:
         sid = server_id_of(system)
         for name, body in bodies:
-            answer = system.request("$SYS.REQ.SERVER.PING." + name, body, silent=body in FOR_OTHERS)
+            answer = answer_to(system, "$SYS.REQ.SERVER.PING." + name, body, silent=body in FOR_OTHERS)
             yield "%s %s" % (name, body), answer and (answer[0], document(answer[1], sid))
 
 
 def commands(server):
-    with Conn(server.address, "admin", "pw") as system:
+    with probe(server, "admin", "pw") as system:
         sid = server_id_of(system)
         for name in ("KICK", "LDM"):
             for body in ("", "{", '{"cid":999}', '{"cid":"a"}', '{"cid":999,"server_name":"zz"}'):
-                answer = system.request("$SYS.REQ.SERVER.%s.%s" % (sid, name), body, silent=body != '{"cid":999}')
+                answer = answer_to(system, "$SYS.REQ.SERVER.%s.%s" % (sid, name), body, silent=body != '{"cid":999}')
                 yield "%s %s" % (name, body), answer and document(answer[1], sid)
-        with Conn(server.address, "a", "a") as client:
+        with probe(server, "a", "a") as client:
             body = '{"cid":%d}' % client.info["client_id"]
-            client.flush()
-            answer = system.request("$SYS.REQ.SERVER.%s.LDM" % sid, body)
+            client.drain()
+            answer = answer_to(system, "$SYS.REQ.SERVER.%s.LDM" % sid, body)
             yield "LDM", document(answer[1], sid)
-            client.send("PING\r\n")  # nats-server sends the INFO along with something else
+            client.send(b"PING\r\n")  # nats-server sends the INFO along with something else
             while True:
                 line = client.line()
                 if line.startswith(b"INFO ") and b'"ldm":true' in line:
                     break
-            answer = system.request("$SYS.REQ.SERVER.%s.KICK" % sid, body)
+            answer = answer_to(system, "$SYS.REQ.SERVER.%s.KICK" % sid, body)
             yield "KICK", document(answer[1], sid)
             try:
                 while True:
@@ -151,44 +151,43 @@ def commands(server):
 
 
 def imported(server):
-    with Conn(server.address, "a", "a") as a, Conn(server.address, "p", "p") as p, \
-            Conn(server.address, "b", "b"), Conn(server.address, "admin", "pw") as system:
+    with probe(server, "a", "a") as a, probe(server, "p", "p") as p, \
+            probe(server, "b", "b"), probe(server, "admin", "pw") as system:
         sid = server_id_of(a)
         for who, conn in (("a", a), ("p", p), ("admin", system)):
-            answer = conn.request("$SYS.REQ.USER.INFO")
+            answer = answer_to(conn, "$SYS.REQ.USER.INFO")
             yield "USER.INFO of " + who, document(answer[1], sid)
         for subject in ("$SYS.REQ.ACCOUNT.PING.CONNZ", "$SYS.REQ.SERVER.PING.CONNZ",
                         "$SYS.REQ.ACCOUNT.PING.STATZ"):
             for body in ("", '{"acc":"B","accounts":["B"]}', "{", '{"server_name":"zz"}'):
-                answer = a.request(subject, body, silent="zz" in body)
+                answer = answer_to(a, subject, body, silent="zz" in body)
                 yield "%s %s" % (subject, body), answer and document(answer[1], sid)
         for subject in ("$SYS.REQ.SERVER.PING", "$SYS.REQ.ACCOUNT.A.CONNZ", "$SYS.REQ.SERVER.PING.VARZ",
                         "$SYS.REQ.USER.A.INFO", "$SYS.DEBUG.SUBSCRIBERS", "$SYS.REQ.SERVER.%s.KICK" % sid):
-            yield subject.replace(sid, "ID"), a.request(subject)[0].replace(sid.encode(), b"ID")
+            yield subject.replace(sid, "ID"), answer_to(a, subject)[0].replace(sid.encode(), b"ID")
 
 
 def counted(server):
-    with Conn(server.address, "a", "a") as a, Conn(server.address, "p", "p") as p, \
-            Conn(server.address, "admin", "pw") as system:
+    with probe(server, "a", "a") as a, probe(server, "p", "p") as p, \
+            probe(server, "admin", "pw") as system:
         for conn in (a, p):
             conn.subscribe("orders.eu")
-            conn.flush("SUB orders.* workers 2\r\n")
+            conn.drain(b"SUB orders.* workers 2\r\n")
         for body in ('{"acc":"A","subject":"orders.eu"}', '{"acc":"A","subject":"orders.>"}',
                      '{"acc":"A","subject":"orders.us"}',
                      '{"acc":"A","subject":"orders.eu","queue":"d29ya2Vycw=="}', '{"acc":"nope","subject":"a"}',
                      "", "{"):
-            yield "NSUBS " + body, system.request("$SYS.REQ.ACCOUNT.NSUBS", body, silent='"A"' not in body)
+            yield "NSUBS " + body, answer_to(system, "$SYS.REQ.ACCOUNT.NSUBS", body, silent='"A"' not in body)
         for body in ("", "orders.eu", "_INBOX.none", "a b"):
-            yield "SUBSCRIBERS " + body, system.request("$SYS.DEBUG.SUBSCRIBERS", body)
+            yield "SUBSCRIBERS " + body, answer_to(system, "$SYS.DEBUG.SUBSCRIBERS", body)
 
 
 def encodings(server):
-    with Conn(server.address, "admin", "pw") as system:
+    with probe(server, "admin", "pw") as system:
         sid = server_id_of(system)
         for name in ("IDZ", "STATSZ", "LEAFZ"):
             for encoding in ("gzip", "br", "x, GZIP"):
-                head, payload = system.request("$SYS.REQ.SERVER.PING." + name,
-                                               headers="Accept-Encoding: " + encoding)
+                head, payload = answer_to(system, "$SYS.REQ.SERVER.PING." + name, headers={"Accept-Encoding": encoding})
                 if b"gzip" in head:
                     payload = gzip.decompress(payload)
                 yield "%s %s" % (name, encoding), (head, document(payload, sid))
@@ -202,36 +201,22 @@ SHUTDOWN = ("$SYS.SERVER.ID.SHUTDOWN",
 
 
 def shutdown(server):
-    system = Conn(server.address, "admin", "pw")
+    system = probe(server, "admin", "pw")
     sid = server_id_of(system)
     system.subscribe("$SYS.SERVER.>")
     server.stop()
     try:
-        message = next(message for message in iter(system.message, None) if "SHUTDOWN" in message[0])
-        yield "SHUTDOWN", (message[0].replace(sid, "ID"), document(message[2], sid))
+        message = next(message for message in iter(system.message, None) if "SHUTDOWN" in message.subject)
+        yield "SHUTDOWN", (message.subject.replace(sid, "ID"), document(message.body, sid))
     except ConnectionError:
-        if servers.is_ringbus(server.binary):
+        if server.ringbus:
             raise
         yield "SHUTDOWN", SHUTDOWN
     system.sock.close()
 
 
-@contextlib.contextmanager
 def start(binary):
-    """A running server, ended afterwards."""
-    config = CONFIG + ("shards: 3\n" if servers.is_ringbus(binary) else "")
-    server = Server(binary, config=servers.patient(config))
-    try:
-        server.start()
-    except ServerError as error:
-        missing = re.search(r"[^\n]*not supported by ringbus[^\n]*", str(error))
-        if missing:
-            raise Skipped(missing.group(0).strip()) from error
-        raise
-    try:
-        yield server
-    finally:
-        server.stop()
+    return Server(binary, config=servers.patient(CONFIG), shards=3)
 
 
 def scenario(name, steps, binary):
@@ -261,29 +246,29 @@ COMMANDS = [
 
 @pytest.mark.timed
 def test_cli(binary):
-    tool = find_cli()
-    with start(binary) as server, Conn(server.address, "a", "a"):
+    tool = find_tool()
+    with start(binary) as server, probe(server, "a", "a"):
         base = [tool, "-s", "nats://admin:pw@127.0.0.1:%d" % server.port]
         for line, wanted in COMMANDS:
             done = subprocess.run(base + line.split(), capture_output=True, timeout=timing.LIMIT, check=False,
                                   stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
             text = (done.stdout + done.stderr).decode("utf-8", "replace")
-            expect(done.returncode == 0, "nats %s ended with %d: %s" % (line, done.returncode, text[-400:]))
-            expect(wanted in text, "nats %s: %r is not in %s" % (line, wanted, text[:600]))
+            assert done.returncode == 0, "nats %s ended with %d: %s" % (line, done.returncode, text[-400:])
+            assert wanted in text, "nats %s: %r is not in %s" % (line, wanted, text[:600])
 
 
 @pytest.mark.timed
 def test_cli_events(binary):
-    tool = find_cli()
+    tool = find_tool()
     with start(binary) as server, tempfile.NamedTemporaryFile() as output:
         watch = subprocess.Popen([tool, "-s", "nats://admin:pw@127.0.0.1:%d" % server.port, "events", "--all"],
                                  stdout=output, stderr=output, stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
 
         def shown():
-            with Conn(server.address, "a", "a"):
+            with probe(server, "a", "a"):
                 return all(wanted in servers.text_of(output.name) for wanted in ("Client Connection", "Client Disconnect"))
         try:
-            expect(timing.until(shown), "nats events does not show a client come and go: " + servers.text_of(output.name)[:800])
+            assert timing.until(shown), "nats events does not show a client come and go: " + servers.text_of(output.name)[:800]
         finally:
             watch.kill()
             watch.wait()

@@ -20,4 +20,4 @@ def shared_node(request, options):
 def stage(request, binary, certs, shared_node):
     with Stage(binary, certs, *request.node.get_closest_marker("stage").args, shared_node) as made:
         yield made
-        print("\n---\n".join(node.log()[-1500:] for node in made.nodes))
+        print(made.log())

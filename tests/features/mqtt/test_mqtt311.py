@@ -5,9 +5,9 @@ import time
 
 import pytest
 
-from harness import callout, natsclient, operators, peers, timing, tokens
+from harness import callout, natsclient, timing, tokens
 from harness import server as servers
-from harness.checks import expect
+from harness.configs import HASH, tls_block
 from harness.marks import each
 from harness.mqtt_servers import fields, hear, login
 from harness.mqtt_wire import (
@@ -25,16 +25,15 @@ from harness.mqtt_wire import (
     SUBSCRIBE,
     UNSUBSCRIBE,
     V4,
+    Decoder,
     Encoder,
-    Reader,
     ack,
     packet,
-    same,
     text,
     u16,
 )
+from harness.natsclient import try_login
 from harness.ports import free_ports
-from harness.route_rules import HASH
 
 pytestmark = [pytest.mark.paired, pytest.mark.stage(4)]
 
@@ -51,8 +50,8 @@ def test_qos_matrix(stage):
         pub.publish(stage.topic, EVERY_BYTE * 200, sent)
         pub.publish(stage.topic, "", sent)
         for granted, sub in enumerate(subs):
-            same(fields(sub.messages(2), "payload", "qos", "dup", "retain"),
-                 [(payload, min(sent, granted), False, False) for payload in (EVERY_BYTE.decode("latin-1") * 200, "")])
+            assert fields(sub.messages(2), "payload", "qos", "dup", "retain") == \
+                [(payload, min(sent, granted), False, False) for payload in (EVERY_BYTE.decode("latin-1") * 200, "")]
 
 
 def test_order(stage):
@@ -60,8 +59,8 @@ def test_order(stage):
     pub, sub, numbers = stage.client(), stage.client().subscribe(stage.topic, 1), range(1, 301)
     for qos in (0, 1):
         pub.send(*(V4.publish(stage.topic, str(number), qos, number=number) for number in numbers))
-        same(sub.payloads(300), [str(number) for number in numbers])
-    same([pub.take(PUBACK).number for _ in numbers], list(numbers))
+        assert sub.payloads(300) == [str(number) for number in numbers]
+    assert [pub.take(PUBACK).number for _ in numbers] == list(numbers)
 
 
 def test_duplicates(stage):
@@ -74,20 +73,20 @@ def test_duplicates(stage):
     pub.release(7)
     pub.send(V4.publish(stage.topic, "c", 2, number=7))
     pub.release(pub.take(PUBREC, 7).number)
-    same(fields(sub.rest(pub, stage.topic, 2), "payload", "dup"), [(payload, False) for payload in "aabc"])
+    assert fields(sub.rest(pub, stage.topic, 2), "payload", "dup") == [(payload, False) for payload in "aabc"]
 
 
 def test_subscriptions(stage):
     """Each filter gets its own copy; the same filter again replaces its QoS."""
     pub, sub, exact, wide = stage.client(), stage.client(), stage.topic + "/a", stage.topic + "/+"
-    same(sub.try_subscribe([(exact, 2), ("a/#/b", 0), (wide, 1)]), [2, REFUSED, 1])
+    assert sub.try_subscribe([(exact, 2), ("a/#/b", 0), (wide, 1)]) == [2, REFUSED, 1]
     pub.publish(exact, "x", 2)
-    same(sorted(fields(sub.messages(2), "qos")), [(1,), (2,)])
+    assert sorted(fields(sub.messages(2), "qos")) == [(1,), (2,)]
     sub.unsubscribe(exact, "never")
     for qos in (0, 2):
         sub.subscribe(wide, qos)
         pub.publish(exact, "y", 2)
-        same(fields(sub.rest(pub, stage.topic + "/b", 2), "payload", "qos"), [("y", qos)])
+        assert fields(sub.rest(pub, stage.topic + "/b", 2), "payload", "qos") == [("y", qos)]
 
 
 def test_ack_wait(stage):
@@ -99,8 +98,8 @@ def test_ack_wait(stage):
         sub, began = stage.client().subscribe("q%d" % qos, qos), time.monotonic()
         pub.publish("q%d" % qos, "x", qos)
         first, again = sub.take(PUBLISH), sub.take(PUBLISH)
-        expect(time.monotonic() - began >= 0.24, "the message comes again too early")
-        same(fields([first, again], "number", "payload", "dup"), [(first.number, "x", False), (first.number, "x", True)])
+        assert time.monotonic() - began >= 0.24, "the message comes again too early"
+        assert fields([first, again], "number", "payload", "dup") == [(first.number, "x", False), (first.number, "x", True)]
     sub.send(ack(PUBREC, first.number))
     sub.take(PUBREL, first.number)
     sub.take(PUBREL, first.number)
@@ -113,9 +112,9 @@ def test_max_ack_pending(stage):
         for number in range(limit + 1):
             pub.publish("w%d" % limit, str(number), 1)
         window = [sub.take(PUBLISH) for _ in range(limit)]
-        same(sub.rest(pub, "w%d" % limit), [], "beyond the window")
+        assert sub.rest(pub, "w%d" % limit) == [], "beyond the window"
         sub.finish(window[0])
-        same(sub.payloads(1), [str(limit)])
+        assert sub.payloads(1) == [str(limit)]
         node.rewrite(node.text(mqtt="max_ack_pending: 3"))
 
 
@@ -124,14 +123,14 @@ def test_retained(stage):
     for level, payload, qos, retain in (("0", "old", 1, True), ("0", "a", 0, True), ("0", "passing", 1, False), ("0/x", "gone", 1, True),
                                         ("0/x", "", 1, True), ("1", "b", 1, True), ("2", "c", 2, True)):
         pub.publish(root + "/" + level, payload, qos, retain=retain)
-    same(sorted(fields(live.messages(3), "payload", "retain")), [("a", False), ("old", False), ("passing", False)])
+    assert sorted(fields(live.messages(3), "payload", "retain")) == [("a", False), ("old", False), ("passing", False)]
     pub.disconnect()
     sub = stage.client()
     for granted in (2, 2, 1, 0):  # each SUBSCRIBE brings them again
         sub.subscribe(root + "/#", granted)
-        same(sorted(fields(sub.messages(3), "topic", "payload", "qos", "retain")),
-             [("%s/%d" % (root, qos), "abc"[qos], min(qos, granted), True) for qos in range(3)])
-        same(sub.rest(live, root + "/end", granted), [])
+        assert sorted(fields(sub.messages(3), "topic", "payload", "qos", "retain")) == \
+            [("%s/%d" % (root, qos), "abc"[qos], min(qos, granted), True) for qos in range(3)]
+        assert sub.rest(live, root + "/end", granted) == []
 
 
 def test_wills(stage):
@@ -140,16 +139,16 @@ def test_wills(stage):
     stage.client(will={"topic": stage.topic, "payload": "dropped", "qos": 1}).disconnect()
     for qos, end in enumerate((lambda one: one.close(), lambda one: one.send(packet(PINGRESP)), lambda one: one.close())):
         end(stage.client(will={"topic": stage.topic, "payload": "will %d" % qos, "qos": qos, "retain": qos == 1}))
-        same(fields(sub.messages(1), "payload", "qos", "retain"), [("will %d" % qos, qos, False)])
-    same(fields(stage.client().subscribe(stage.topic, 2).messages(1), "payload", "qos", "retain"), [("will 1", 1, True)])
+        assert fields(sub.messages(1), "payload", "qos", "retain") == [("will %d" % qos, qos, False)]
+    assert fields(stage.client().subscribe(stage.topic, 2).messages(1), "payload", "qos", "retain") == [("will 1", 1, True)]
 
 
 def test_keep_alive(stage):
     sub, began = stage.client().subscribe(stage.topic), time.monotonic()
     silent = stage.client(keep_alive=1, will={"topic": stage.topic})
-    same((silent.end(), silent.held), (None, []))
-    expect(time.monotonic() - began >= (1.45 if stage.ringbus else 0.95), "closed too early")  # nats-server rounds down to seconds
-    same(sub.payloads(1), ["gone"])
+    assert (silent.end(), silent.held) == (None, [])
+    assert time.monotonic() - began >= (1.45 if stage.ringbus else 0.95), "closed too early"  # nats-server rounds down to seconds
+    assert sub.payloads(1) == ["gone"]
 
 
 @pytest.mark.timed
@@ -166,21 +165,21 @@ def test_session(stage):
     """Subscriptions and messages of QoS 1 and 2 wait for their client, until a clean session discards them."""
     pub, sub = stage.client(), stage.session()
     pub.publish(stage.topic + "/0", "kept", retain=True)
-    same(sub.try_subscribe([(stage.topic + "/0", 0), (stage.topic + "/2", 2), (stage.topic + "/left", 1)]), [0, 2, 1])
-    same(sub.payloads(1), ["kept"])
+    assert sub.try_subscribe([(stage.topic + "/0", 0), (stage.topic + "/2", 2), (stage.topic + "/left", 1)]) == [0, 2, 1]
+    assert sub.payloads(1) == ["kept"]
     sub.unsubscribe(stage.topic + "/left")
     sub.disconnect()
     for level, qos in (("/left", 1), ("/0", 0), ("/2", 0), ("/2", 1), ("/2", 2)):
         pub.publish(stage.topic + level, level, qos)
     sub = stage.resume()
-    same(fields(sub.rest(pub, stage.topic + "/2", 1), "payload", "qos"), [("/2", 1), ("/2", 2)])
-    same(sub.rest(pub, stage.topic + "/0"), [])
+    assert fields(sub.rest(pub, stage.topic + "/2", 1), "payload", "qos") == [("/2", 1), ("/2", 2)]
+    assert sub.rest(pub, stage.topic + "/0") == []
     sub.disconnect()
     pub.publish(stage.topic + "/2", "discarded", 1)
     stage.client("s").disconnect()
     sub = stage.session().subscribe(stage.topic + "/end", 1)
     pub.publish(stage.topic + "/2", "unsubscribed", 1)
-    same(sub.rest(pub, stage.topic + "/end", 1), [])
+    assert sub.rest(pub, stage.topic + "/end", 1) == []
 
 
 def test_same_client_id(stage):
@@ -189,23 +188,23 @@ def test_same_client_id(stage):
     old = stage.session(will={"topic": stage.topic + "/will"}).subscribe(stage.topic, 1)
     new = stage.resume()
     old.end()
-    same(new.rest(watcher, stage.topic, 1), [])
-    same(fields(watcher.rest(new, stage.topic + "/will"), "payload"), [("gone",)] * stage.ringbus)
+    assert new.rest(watcher, stage.topic, 1) == []
+    assert fields(watcher.rest(new, stage.topic + "/will"), "payload") == [("gone",)] * stage.ringbus
 
 
 def test_client_ids(stage):
     anonymous = [stage.raw(), stage.raw()]
-    same([client.connect("") for client in anonymous], [0, 0])
+    assert [client.connect("") for client in anonymous] == [0, 0]
     anonymous[0].ping()
-    same(stage.raw().connect("", clean=False), 2)
+    assert stage.raw().connect("", clean=False) == 2
     for name in ("x" * 300, "zürich/$1#+"):
         stage.client(name)
     names = [stage.topic + odd for odd in (".a", "*", ">", " a", "_a")]
     for present in (False, True)[:1 + stage.ringbus]:
         for name in names:
             client = stage.raw()
-            same(client.connect(name, clean=False), 0 if stage.ringbus or "_" in name else 2, name)
-            same(client.connack.present, present, name)
+            assert client.connect(name, clean=False) == (0 if stage.ringbus or "_" in name else 2), name
+            assert client.connack.present == present, name
 
 
 def test_killed(stage):
@@ -228,15 +227,15 @@ def test_killed(stage):
     pub = stage.resume("pub")
     pub.send(V4.publish("queue/half", "queue/half", 2, dup=True, number=900))
     pub.release(pub.take(PUBREC, 900).number)
-    same(fields(stage.resume("away").rest(pub, "queue/end", 1), "payload", "qos"), [("queue/1", 1), ("queue/2", 2), ("queue/half", 2)])
+    assert fields(stage.resume("away").rest(pub, "queue/end", 1), "payload", "qos") == [("queue/1", 1), ("queue/2", 2), ("queue/half", 2)]
     for first in sent[:2]:
         again = stage.resume(first.topic).message()
-        same((again.payload, again.qos), (first.payload, first.qos))
-        expect(not stage.ringbus or (again.number, again.dup) == (first.number, True), "%s after %s" % (again, first))
+        assert (again.payload, again.qos) == (first.payload, first.qos)
+        assert not stage.ringbus or (again.number, again.dup) == (first.number, True), "%s after %s" % (again, first)
     released = stage.resume("released")
     released.send(ack(PUBCOMP, released.take(PUBREL, sent[2].number).number))
-    same(released.rest(pub, "released", 2), [])
-    same(fields(stage.client().subscribe("kept", 1).messages(1), "payload", "retain"), [("kept", True)])
+    assert released.rest(pub, "released", 2) == []
+    assert fields(stage.client().subscribe("kept", 1).messages(1), "payload", "retain") == [("kept", True)]
 
 
 def test_resent_on_resume(stage):
@@ -246,7 +245,7 @@ def test_resent_on_resume(stage):
         pub.publish(stage.topic, "x", qos)
     sent = [sub.take(PUBLISH) for _ in range(3)]
     sub.close()
-    same(fields(stage.resume().messages(3), "number", "qos", "dup"), [(one.number, one.qos, True) for one in sent])
+    assert fields(stage.resume().messages(3), "number", "qos", "dup") == [(one.number, one.qos, True) for one in sent]
 
 
 # ---------------------------------------------------------------- topics and subjects
@@ -266,10 +265,10 @@ def test_conversion(stage):
         sid = nats.subscribe(subject)
         client.publish(topic, "from MQTT", 1)
         message = hear(nats, sid)
-        same((message.body, message.header("Nmqtt-Pub")), (b"from MQTT", "1"), topic)
+        assert (message.body, message.header("Nmqtt-Pub")) == (b"from MQTT", "1"), topic
         client.subscribe(topic, 1)
         nats.publish(subject, "from NATS", {"Any": "header"})
-        same(fields(client.messages(1), "topic", "payload", "qos"), [(topic, "from NATS", 0)])
+        assert fields(client.messages(1), "topic", "payload", "qos") == [(topic, "from NATS", 0)]
 
 
 def test_wildcards(stage):
@@ -283,16 +282,16 @@ def test_wildcards(stage):
         late = {pattern: stage.client().subscribe(pattern, qos) for pattern in MATCHES
                 if retain and (stage.ringbus or pattern not in ("#", "+/+", "+/a"))}  # nats-server gives these the retained $own/a
         for pattern, sub in [*subs.items(), *late.items()]:
-            same(sorted(one.topic for one in sub.messages(len(MATCHES[pattern].split()))), sorted(MATCHES[pattern].split()), pattern)
+            assert sorted(one.topic for one in sub.messages(len(MATCHES[pattern].split()))) == sorted(MATCHES[pattern].split()), pattern
         for pattern, sub in [*subs.items(), *late.items()]:
-            same(sub.subscribe("$own/%d" % id(sub), qos).rest(pub, "$own/%d" % id(sub), qos), [], pattern)
+            assert sub.subscribe("$own/%d" % id(sub), qos).rest(pub, "$own/%d" % id(sub), qos) == [], pattern
             sub.disconnect()
 
 
 def test_invalid_filters(stage):
     """Control characters would be protocol lines on a route (advisory 2026-22)."""
     filters = ["a/#/b", "a\tb", "a\r\nPUB b 0", "a\x7f", *["a#", "a/+b", "a\x01"] * stage.ringbus]
-    same(stage.client().try_subscribe([(one, qos) for one in filters for qos in (0, 1)]), [REFUSED] * 2 * len(filters))
+    assert stage.client().try_subscribe([(one, qos) for one in filters for qos in (0, 1)]) == [REFUSED] * 2 * len(filters)
 
 
 def plain_levels(t, *levels):
@@ -304,7 +303,7 @@ def plain_levels(t, *levels):
         sub = t.client().subscribe(topic, 1)
         pub.publish(t.topic + "/other", "other", 1)
         pub.publish(topic, "x", 1, retain=True)
-        same(fields(sub.messages(1) + t.client().subscribe(topic).messages(1), "topic", "payload"), [(topic, "x")] * 2)
+        assert fields(sub.messages(1) + t.client().subscribe(topic).messages(1), "topic", "payload") == [(topic, "x")] * 2
 
 
 def test_mappings(stage):
@@ -312,7 +311,7 @@ def test_mappings(stage):
     pub, sub = stage.client(), stage.client().subscribe("+/x", 2)
     for qos in range(3):
         pub.publish("from/x", "mapped", qos)
-        same(fields(sub.rest(pub, "end/x", qos), "topic", "qos"), [("to/x", qos)])
+        assert fields(sub.rest(pub, "end/x", qos), "topic", "qos") == [("to/x", qos)]
 
 
 def test_imports(stage):
@@ -329,10 +328,10 @@ def test_imports(stage):
     for topic, qos, wanted in (("news/0", 0, "a/news/0"), ("news/0", 1, "a/news/0"), ("news/1", 0, "a/news/1"), ("out/x", 0, "in/x"),
                                ("out/old", 1, "in/new"), *[("out/x", 1, "in/x"), ("news/1", 1, "a/news/1")] * stage.ringbus):
         a.publish(topic, "x", qos)
-        same(fields(b.messages(1), "topic"), [(wanted,)])
+        assert fields(b.messages(1), "topic") == [(wanted,)]
     b.disconnect()
     a.publish("out/old", "stored", 1)
-    same(fields(stage.resume(**login("b")).rest(a, "out/old", 1), "payload", "qos"), [("stored", 1)])
+    assert fields(stage.resume(**login("b")).rest(a, "out/old", 1), "payload", "qos") == [("stored", 1)]
 
 
 def test_sparkplug(stage):
@@ -342,30 +341,30 @@ def test_sparkplug(stage):
     for topic in (root + "/NDATA/node", *births):
         pub.publish(topic, "birth")
     wanted = [("$sparkplug/certificates/" + topic, "birth", True) for topic in births]
-    same(sorted(fields(live.messages(2), "topic", "payload", "retain")), wanted)
+    assert sorted(fields(live.messages(2), "topic", "payload", "retain")) == wanted
     pub.publish(stage.topic, "stored behind them", 1)
-    same(sorted(fields(stage.client().subscribe("$sparkplug/certificates/" + root + "/#").messages(2), "topic", "payload", "retain")), wanted)
+    assert sorted(fields(stage.client().subscribe("$sparkplug/certificates/" + root + "/#").messages(2), "topic", "payload", "retain")) == wanted
     sub = stage.client().subscribe(root + "/NDEATH/+")
     stage.client(will={"topic": root + "/NDEATH/node", "payload": b"\x08\x01\x18\x07"}).close()
-    death = Reader(sub.message().payload.encode("latin-1"))
-    same(death.take(1), b"\x08")
+    death = Decoder(sub.message().payload.encode("latin-1"))
+    assert death.take(1) == b"\x08"
     digits = death.take(6)
-    expect(began <= sum((digit & 127) << 7 * at for at, digit in enumerate(digits)) <= time.time() * 1000, "the time is %r" % digits)
-    same(death.rest, b"\x18\x07")
+    assert began <= sum((digit & 127) << 7 * at for at, digit in enumerate(digits)) <= time.time() * 1000, "the time is %r" % digits
+    assert death.rest == b"\x18\x07"
 
 
 # ---------------------------------------------------------------- transports and logins
 
 def test_tls(stage):
-    block = peers.tls_block(stage.certs, "server-ecdsa")
+    block = tls_block(stage.certs, "server-ecdsa")
     stage.serve(mqtt=block, websocket=block)
     context = natsclient.tls(stage.certs + "/ca.pem")
     sub = stage.client(tls=context, websocket=True).subscribe("a", 1)
     stage.client(tls=context).publish("a", "x" * 100000, 1)
-    same(sub.payloads(1), ["x" * 100000])
+    assert sub.payloads(1) == ["x" * 100000]
     plain = stage.raw()
     plain.send(V4.connect("plain"))
-    expect(not plain.receive().startswith(b"\x20"), "CONNACK without TLS")
+    assert not plain.receive().startswith(b"\x20"), "CONNACK without TLS"
 
 
 def test_split_packets(stage):
@@ -376,9 +375,9 @@ def test_split_packets(stage):
             stream = V4.connect() + V4.subscribe([(stage.topic, 1)]) + V4.publish(stage.topic, "x" * 200, 1, number=2)
             for at in range(0, len(stream), step):
                 client.send(stream[at:at + step])
-            same((client.read().kind, client.take(SUBACK).codes, client.take(PUBACK).number, client.payloads(1)), (CONNACK, (1,), 2, ["x" * 200]))
+            assert (client.read().kind, client.take(SUBACK).codes, client.take(PUBACK).number, client.payloads(1)) == (CONNACK, (1,), 2, ["x" * 200])
             client.disconnect()
-    same(client.ws.headers["sec-websocket-protocol"], "mqtt")
+    assert client.ws.headers["sec-websocket-protocol"] == "mqtt"
 
 
 USERS = """authorization { users: [{ user: a, password: a }, { user: hashed, password: "%s" }
@@ -402,7 +401,7 @@ def expect_logins(t, accepted, refused, **options):
     for pair in accepted:
         t.client(login=pair, **options).publish("a", "x", 1)
     for pair in refused:
-        same(t.raw(**options).connect("refused", login=pair), NOT_AUTHORIZED, pair)
+        assert t.raw(**options).connect("refused", login=pair) == NOT_AUTHORIZED, pair
 
 
 def logins(t, config, mqtt, accepted, refused):
@@ -410,14 +409,14 @@ def logins(t, config, mqtt, accepted, refused):
     expect_logins(t, accepted, refused)
     if config == USERS:
         expect_logins(t, [("ws", "ws")], [("tcp", "tcp"), ("nats", "nats")], websocket=True)
-        expect("Authorization Violation" in t.nats("tcp").said, "a user for MQTT logs in with NATS")
+        assert "Authorization Violation" in t.nats("tcp").said, "a user for MQTT logs in with NATS"
 
 
 def test_certificates(stage):
-    stage.serve('authorization { users: [{ user: "derek@example.org" }] }', mqtt=peers.tls_block(stage.certs, "server-ecdsa", "verify_and_map: true"))
+    stage.serve('authorization { users: [{ user: "derek@example.org" }] }', mqtt=tls_block(stage.certs, "server-ecdsa", "verify_and_map: true"))
     for name, accepted, refused in (("client", [NOBODY], []), ("client-multi", [], [NOBODY, ("derek@example.org", "")])):
         expect_logins(stage, accepted, refused, tls=natsclient.tls(stage.certs + "/ca.pem", "%s/%s.pem" % (stage.certs, name)))
-    same(stage.raw(tls=natsclient.tls(stage.certs + "/ca.pem")).connect("without"), None)
+    assert stage.raw(tls=natsclient.tls(stage.certs + "/ca.pem")).connect("without") == None
 
 
 def test_bearer_tokens(stage):
@@ -435,17 +434,17 @@ def test_bearer_tokens(stage):
 def test_auth_callout(stage):
     issuer = tokens.Key("A")
     node = stage.serve(callout.config(issuer.public).replace("APP {", "APP { jetstream: on,"))
-    service = callout.Service(stage.enter_context(operators.Client(node, callout.Password("auth"))), issuer)
+    service = callout.Service(stage.enter_context(try_login(node, "auth")), issuer)
     for code in (NOT_AUTHORIZED, 0):
         client = stage.raw()
         client.send(V4.connect("device", login=("joe", "secret")), V4.publish("a", "behind CONNECT", 1, retain=True))
         request = service.take()
-        same([request["connect_opts"][key] for key in ("user", "pass")] + [request["client_info"][key] for key in ("type", "mqtt_id")],
-             ["joe", "secret", "mqtt", "device"])
+        assert [request["connect_opts"][key] for key in ("user", "pass")] + [request["client_info"][key] for key in ("type", "mqtt_id")] == \
+            ["joe", "secret", "mqtt", "device"]
         service.answer(request, **{"error": "no"} if code else {"jwt": service.user(request)})
-        same(client.take(CONNACK).code, code)
+        assert client.take(CONNACK).code == code
     client.take(PUBACK)
-    same(client.subscribe("a").payloads(1), ["behind CONNECT"])
+    assert client.subscribe("a").payloads(1) == ["behind CONNECT"]
 
 
 def test_login_timeout(stage):
@@ -454,7 +453,7 @@ def test_login_timeout(stage):
     began, client = time.monotonic(), stage.raw()
     client.send(V4.connect("slow", login=("m", "m"))[:-1])
     client.end()
-    expect(time.monotonic() - began >= 0.24, "closed before the timeout")
+    assert time.monotonic() - began >= 0.24, "closed before the timeout"
 
 
 # ---------------------------------------------------------------- permissions
@@ -471,11 +470,11 @@ def test_publish_permissions(stage):
     for qos in range(3):
         few.publish("closed/x", "denied", qos, retain=True)
         few.publish("open/fixed", "denied", qos, retain=True)
-        same(sub.rest(few, "open/x", qos), [])
+        assert sub.rest(few, "open/x", qos) == []
     few.send(packet(PINGRESP))
     few.end()
     for one in (sub, stage.client(**login("a")).subscribe("+/+", 2)):
-        same(one.rest(one, "open/x", 1), [])
+        assert one.rest(one, "open/x", 1) == []
 
 
 def test_subscribe_permissions(stage):
@@ -483,15 +482,15 @@ def test_subscribe_permissions(stage):
     node = stage.serve(guarded())
     pub, few = stage.client(**login("a")), stage.session(**login("few"))
     pub.publish("open/secret", "retained", 1, retain=True)
-    same(few.try_subscribe([("closed", 0), ("closed", 1), ("open/secret", 1), ("open/#", 1)]), [REFUSED, REFUSED, REFUSED, 1])
+    assert few.try_subscribe([("closed", 0), ("closed", 1), ("open/secret", 1), ("open/#", 1)]) == [REFUSED, REFUSED, REFUSED, 1]
     for qos in (0, 1):
         pub.publish("open/secret", "live", qos)
-        same(few.rest(pub, "open/x", qos), [])
+        assert few.rest(pub, "open/x", qos) == []
     few.disconnect()
     for topic in ("open/later", "open/x"):
         pub.publish(topic, "stored", 1)
     node.rewrite(node.text(guarded("open.later")))
-    same(fields(stage.resume(**login("few")).rest(pub, "open/x", 1), "topic"), [("open/x",)])
+    assert fields(stage.resume(**login("few")).rest(pub, "open/x", 1), "topic") == [("open/x",)]
 
 
 def test_reloaded_users(stage):
@@ -503,7 +502,7 @@ def test_reloaded_users(stage):
     node.rewrite(node.text(guarded().replace("open.fixed", "open.old").replace("{ user: b, password: b }, ", "")))
     removed.end()
     sub = stage.client(**login("a")).subscribe("open/+", 1)
-    same(fields(sub.messages(1) + sub.rest(few, "open/end", 1), "topic"), [("open/x",)])
+    assert fields(sub.messages(1) + sub.rest(few, "open/end", 1), "topic") == [("open/x",)]
 
 
 def test_internal_subjects(stage):
@@ -512,12 +511,12 @@ def test_internal_subjects(stage):
     sub, free, few = stage.client(**login("a")).subscribe("closed", 1), stage.client(**login("a")), stage.client(**login("few"))
     filters = ["$MQTT/#", "$MQTT/msgs/#", "$MQTT/sess/+", "$MQTT/rmsgs/closed", "$MQTT/sub/+", "$MQTT/JSA/#", "$MQTT/deliver/pubrel/+"]
     for client in (free, few):
-        same(client.try_subscribe([(one, qos) for one in filters for qos in (0, 1)]), [REFUSED] * 2 * len(filters))
+        assert client.try_subscribe([(one, qos) for one in filters for qos in (0, 1)]) == [REFUSED] * 2 * len(filters)
     for client in (few, free)[:1 + stage.ringbus]:
         client.publish("$MQTT/msgs/closed", "forged", 1)
         client.publish("$MQTT/rmsgs/closed", "forged", 1)
     for one in (sub, stage.client(**login("a")).subscribe("closed", 1)):
-        same(one.rest(free, "closed", 1), [])
+        assert one.rest(free, "closed", 1) == []
 
 
 def test_foreign_session(stage):
@@ -529,7 +528,7 @@ def test_foreign_session(stage):
         pub.publish(topic, "stored", 1)
     other = stage.resume(**login("few"))
     pub.publish("closed", "live")
-    same(fields(other.rest(pub, "open/end", 1) + other.rest(pub, "open/end"), "topic"), [("open/x",)])
+    assert fields(other.rest(pub, "open/end", 1) + other.rest(pub, "open/end"), "topic") == [("open/x",)]
 
 
 # ---------------------------------------------------------------- options, limits and the monitor
@@ -537,10 +536,10 @@ def test_foreign_session(stage):
 def test_qos2_options(stage):
     stage.serve(mqtt="reject_qos2_publish: true, downgrade_qos2_subscribe: true")
     client = stage.client()
-    same(client.try_subscribe([("a", 2)]), [1])
+    assert client.try_subscribe([("a", 2)]) == [1]
     client.send(V4.publish("a", "x", 2))
-    same((client.end(), client.held), (None, []))
-    same(stage.raw().connect("w", will={"topic": "a", "qos": 2}), 0x10)
+    assert (client.end(), client.held) == (None, [])
+    assert stage.raw().connect("w", will={"topic": "a", "qos": 2}) == 0x10
 
 
 @pytest.mark.bounded
@@ -550,7 +549,7 @@ def test_consumer_options(stage):
     pub = stage.client()
     stage.session().subscribe("a", 1).disconnect()
     pub.publish("a", "kept", 1)
-    same(stage.resume().payloads(1), ["kept"])
+    assert stage.resume().payloads(1) == ["kept"]
     node.rewrite(node.text(mqtt='stream_replicas: 1, consumer_memory_storage: false, consumer_inactive_threshold: "100ms"'))
     if timing.GATE:
         return
@@ -558,15 +557,15 @@ def test_consumer_options(stage):
     pub.publish("b", "lost", 1)
     timing.pause(3)
     sub = stage.raw()
-    same(sub.connect(stage.topic + "short", clean=False), 0)
-    same(sub.subscribe("end", 1).rest(pub, "end", 1), [])
+    assert sub.connect(stage.topic + "short", clean=False) == 0
+    assert sub.subscribe("end", 1).rest(pub, "end", 1) == []
 
 
 def test_reloaded_replicas(stage):
     stage.only_ringbus("it waits before it tries an account's streams again")
     node = stage.serve()
     node.rewrite(node.text(mqtt='stream_replicas: 3, js_api_timeout: "100ms"'))
-    expect(stage.raw().connect("c") != 0, "a single server makes three replicas")
+    assert stage.raw().connect("c") != 0, "a single server makes three replicas"
     node.wait_log("replicas > 1 not supported")
 
 
@@ -577,7 +576,7 @@ def test_reloaded_timeout(stage):
     silent.subscribe("$JS.far.API.>")
     silent.flush()
     node.rewrite(node.text(mqtt='js_domain: far, js_api_timeout: "100ms"'))
-    expect(stage.raw().connect("c") != 0, "a client gets in without streams")
+    assert stage.raw().connect("c") != 0, "a client gets in without streams"
     node.wait_log("no answer within js_api_timeout")
 
 
@@ -592,12 +591,12 @@ def test_configurations(stage):
     for mqtt, rest in [("max_ack_pending: 65535", "jetstream {}"), *WRONG_CONFIGS]:
         with open(stage.folder + "/try.conf", "w", encoding="utf-8") as file:
             file.write('mqtt { host: "127.0.0.1", port: 1883\n%s }\n%s\n' % (mqtt, rest))
-        same(servers.try_config(stage.binary, file.name)[0], int((mqtt, rest) in WRONG_CONFIGS), (mqtt, rest))
+        assert servers.try_config(stage.binary, file.name)[0] == int((mqtt, rest) in WRONG_CONFIGS), (mqtt, rest)
 
 
 def test_refused_reload(stage):
     node, client = stage.serve(), stage.client()
-    expect("Failed" in node.reload(node.config.replace(":%d" % node.mqtt_port, ":%d" % free_ports(1)[0])), "a reload moves the listener")
+    assert "Failed" in node.reload(node.config.replace(":%d" % node.mqtt_port, ":%d" % free_ports(1)[0])), "a reload moves the listener"
     client.publish("a", "x", 1)
 
 
@@ -608,18 +607,18 @@ def test_max_payload(stage):
     for client, data in ((stage.client(), V4.publish("a", "x" * 2001)), (stage.client(), V4.publish("a", "x" * 2001, 1)),
                          (stage.client(), b"\x30\xff\xff\xff\x7f"), (stage.raw(), b"\x10\xff\xff\xff\x7f"), (stage.raw(), V4.connect("x" * 2001))):
         client.send(data)
-        same((client.end(), client.held), (None, []))
+        assert (client.end(), client.held) == (None, [])
     stage.client().publish("a", "x" * 1900, 1)
-    same(fields(sub.rest(sub, "a", 1), "payload"), [("x" * 1900,)])
+    assert fields(sub.rest(sub, "a", 1), "payload") == [("x" * 1900,)]
 
 
 def test_max_connections_and_subscriptions(stage):
     stage.serve("max_connections: 2, max_subscriptions: 3")
     first, second = stage.client(), stage.client()
-    expect(stage.raw().connect("third") != 0, "a third connection is accepted")
+    assert stage.raw().connect("third") != 0, "a third connection is accepted"
     second.disconnect()
-    expect(timing.until(lambda: stage.raw().connect("third") == 0), "a closed connection still counts")
-    same(first.try_subscribe([(topic, 0) for topic in "abcd"]), [0, 0, 0, REFUSED])
+    assert timing.until(lambda: stage.raw().connect("third") == 0), "a closed connection still counts"
+    assert first.try_subscribe([(topic, 0) for topic in "abcd"]) == [0, 0, 0, REFUSED]
 
 
 def test_monitor(stage):
@@ -632,16 +631,16 @@ def test_monitor(stage):
     client.subscribe("a/+").publish("a/b", "12345")
     client.message()
     page = node.page("/connz?subs=1&auth=1&mqtt_client=" + name)
-    same([(one["type"], one["mqtt_client"], one["authorized_user"], one["account"], one["subscriptions_list"], one["in_msgs"], one["out_msgs"])
-          for one in page["connections"]], [("mqtt", name, "a", "A", ["a.*"], 1, int(stage.ringbus))])  # nats-server counts no deliveries
+    assert [(one["type"], one["mqtt_client"], one["authorized_user"], one["account"], one["subscriptions_list"], one["in_msgs"], one["out_msgs"])
+            for one in page["connections"]] == [("mqtt", name, "a", "A", ["a.*"], 1, int(stage.ringbus))]  # nats-server counts no deliveries
     block = node.page("/varz")["mqtt"]
-    same([block[key] for key in ("host", "port", "ack_wait", "max_ack_pending")], ["127.0.0.1", node.mqtt_port, 3600 * 10**9, 77])
+    assert [block[key] for key in ("host", "port", "ack_wait", "max_ack_pending")] == ["127.0.0.1", node.mqtt_port, 3600 * 10**9, 77]
     client.disconnect()
     events = [json.loads(admin.take(lambda one, sid=sid: getattr(one, "sid", "") == sid and name.encode() in one.body).body) for sid in (came, left)]
-    same([(one["client"]["client_type"], one["client"]["client_id"], one["client"]["acc"]) for one in events], [("mqtt", name, "A")] * 2)
-    same(events[1]["reason"], "Client Closed")
-    expect(timing.until(lambda: node.page("/connz?state=closed&auth=1&mqtt_client=" + name)["connections"]), "no closed connection")
-    expect("hunter2" not in json.dumps([page, events, node.page("/connz?state=all&auth=1")]) + node.log(), "the password shows (advisory 2026-05)")
+    assert [(one["client"]["client_type"], one["client"]["client_id"], one["client"]["acc"]) for one in events] == [("mqtt", name, "A")] * 2
+    assert events[1]["reason"] == "Client Closed"
+    assert timing.until(lambda: node.page("/connz?state=closed&auth=1&mqtt_client=" + name)["connections"]), "no closed connection"
+    assert "hunter2" not in json.dumps([page, events, node.page("/connz?state=all&auth=1")]) + node.log(), "the password shows (advisory 2026-05)"
     other.ping()
 
 
@@ -680,8 +679,8 @@ def test_malformed(stage):
         client, seen = stage.raw() if name in WRONG_CONNECTS else stage.client(), len(node.log())
         address = "127.0.0.1:%d" % client.sock.getsockname()[1]
         client.send(data)
-        same((client.end(), len(client.held)), (code, int(code is not None)), name)
-        expect(timing.until(lambda: address in node.log()[seen:]), "the log has no line for: " + name)
+        assert (client.end(), len(client.held)) == (code, int(code is not None)), name
+        assert timing.until(lambda: address in node.log()[seen:]), "the log has no line for: " + name
     bystander.ping()
 
 

@@ -9,7 +9,6 @@ import time
 import pytest
 
 from harness import TESTS, timing
-from harness.checks import expect
 from harness.mqtt_servers import fields, gather, hear, login
 from harness.mqtt_wire import (
     AS_PUBLISHED,
@@ -35,7 +34,6 @@ from harness.mqtt_wire import (
     Encoder,
     ack,
     packet,
-    same,
     text,
     u16,
 )
@@ -59,7 +57,7 @@ pytestmark = [pytest.mark.paired, pytest.mark.stage(5, text=CONFIG)]
 def expect_end(t, client, *codes, what=""):
     """mosquitto often closes without a word."""
     code = client.end()
-    expect(code in codes or not t.ringbus and code is None, "%s ends with the code %s, not with one of %s" % (what, code, codes))
+    assert code in codes or not t.ringbus and code is None, "%s ends with the code %s, not with one of %s" % (what, code, codes)
 
 
 def let_pass(t, seconds):
@@ -75,22 +73,22 @@ def let_pass(t, seconds):
 def test_connack(stage):
     """What the server offers, although the client asks for more."""
     offers = stage.client(want_response_info=1, alias_max=10, keep_alive=600, user=[("a", "b")]).connack.properties
-    expect(offers["alias_max"] > 0 and 99900 <= offers["packet_max"] <= 100000, offers)
-    same([offers.get(name, 1) for name in ("has_retain", "has_wildcards", "has_sub_ids", "has_shared")], [1] * 4)
-    same(offers.keys() & {"qos_max", "assigned_id", "server_keep_alive", "response_info", "server_reference", "auth_method", "auth_data"}, set())
-    expect(not stage.ringbus or offers["receive_max"] == 1024, offers)
+    assert offers["alias_max"] > 0 and 99900 <= offers["packet_max"] <= 100000, offers
+    assert [offers.get(name, 1) for name in ("has_retain", "has_wildcards", "has_sub_ids", "has_shared")] == [1] * 4
+    assert offers.keys() & {"qos_max", "assigned_id", "server_keep_alive", "response_info", "server_reference", "auth_method", "auth_data"} == set()
+    assert not stage.ringbus or offers["receive_max"] == 1024, offers
 
 
 def test_client_ids(stage):
     """An assigned id is new, and names a session like any other."""
     first, second = stage.raw(), stage.raw()
-    same([first.connect("", session_expiry=3600), second.connect("", clean=not stage.ringbus)], [0, 0])
+    assert [first.connect("", session_expiry=3600), second.connect("", clean=not stage.ringbus)] == [0, 0]
     names = [client.connack.properties["assigned_id"] for client in (first, second)]
-    expect(all(names) and names[0] != names[1], names)
+    assert all(names) and names[0] != names[1], names
     first.disconnect()
     for name, present in ((names[0], True), ("7", False), ("0123456789abcxyzABCXYZ5", False), ("a.b *> ü", False), ("x" * 1000, False)):
         client = stage.raw()
-        same((client.connect(name, clean=False), client.connack.present), (0, present), name)
+        assert (client.connect(name, clean=False), client.connack.present) == (0, present), name
 
 
 def test_logins(stage):
@@ -102,26 +100,26 @@ def test_logins(stage):
         client = stage.raw()
         client.send(V5.connect(stage.topic, login=pair, will={"topic": "a"}), V5.publish("a", "behind a refusal", 1))
         expect_end(stage, client, 0x86, NOT_AUTHORIZED, what=pair)
-        same(len(client.held), 1)
-    same(sub.rest(stage.client(login=("any", "secret")), "a", 1), [])
+        assert len(client.held) == 1
+    assert sub.rest(stage.client(login=("any", "secret")), "a", 1) == []
 
 
 def test_early_packets(stage):
     """A client need not wait for CONNACK."""
     client = stage.raw()
     client.send(V5.connect(stage.topic), V5.subscribe([(stage.topic, 1)], 65535), V5.publish(stage.topic, "x", 1, number=256), packet(PINGREQ))
-    same(client.read().kind, CONNACK)
-    same((client.take(SUBACK, 65535).codes, client.take(PUBACK, 256).code, client.payloads(1)), ((1,), 0, ["x"]))
+    assert client.read().kind == CONNACK
+    assert (client.take(SUBACK, 65535).codes, client.take(PUBACK, 256).code, client.payloads(1)) == ((1,), 0, ["x"])
     client.take(PINGRESP)
     client.disconnect(reason="done", user=[("a", "b")])
-    same(client.held, [])
+    assert client.held == []
 
 
 def test_keep_alive(stage):
     sub, began = stage.client().subscribe(stage.topic), time.monotonic()
     expect_end(stage, stage.client(keep_alive=1, will={"topic": stage.topic}), 0x8D)
-    expect(time.monotonic() - began >= (1.45 if stage.ringbus else 0.95), "closed too early")
-    same(sub.payloads(1), ["gone"])
+    assert time.monotonic() - began >= (1.45 if stage.ringbus else 0.95), "closed too early"
+    assert sub.payloads(1) == ["gone"]
 
 
 def test_taken_over(stage):
@@ -131,7 +129,7 @@ def test_taken_over(stage):
         old = stage.session(name, will={"topic": stage.topic, "will_delay": delay})
         new = stage.session(name, present=not clean, clean=clean)
         expect_end(stage, old, TAKEN_OVER)
-        same(watcher.payloads(wanted) + watcher.rest(new, stage.topic), ["gone"] * wanted, name)
+        assert watcher.payloads(wanted) + watcher.rest(new, stage.topic) == ["gone"] * wanted, name
 
 
 def test_shutdown(stage):
@@ -143,10 +141,10 @@ def test_shutdown(stage):
 def test_websocket(stage):
     for step in (1, 7, 1000):
         client, stream = stage.raw(websocket=True), V5.connect() + V5.subscribe([(stage.topic, 0)]) + V5.publish(stage.topic, "x" * 200)
-        same(client.ws.headers["sec-websocket-protocol"], "mqtt")
+        assert client.ws.headers["sec-websocket-protocol"] == "mqtt"
         for at in range(0, len(stream), step):
             client.send(stream[at:at + step])
-        same(client.payloads(1), ["x" * 200])
+        assert client.payloads(1) == ["x" * 200]
     if stage.ringbus:
         client.ws.send_text("0\x04\0\1a\0")  # a PUBLISH, but in a text frame
         client.end()
@@ -159,7 +157,7 @@ def test_session(stage):
     pub = stage.client()
     for clean, expiry, present in ((False, 3600, False), (False, 0xFFFFFFFF, True), (True, 3600, False), (False, 0, True), (False, 0, False)):
         sub = stage.session(present=present, clean=clean, session_expiry=expiry).subscribe(stage.topic + "/end", 1)
-        same(fields(sub.messages(present) + sub.rest(pub, stage.topic + "/end", 1), "payload"), [("waits",)] * present)
+        assert fields(sub.messages(present) + sub.rest(pub, stage.topic + "/end", 1), "payload") == [("waits",)] * present
         sub.subscribe(stage.topic, 1).disconnect()
         pub.publish(stage.topic, "waits", 1)
 
@@ -177,8 +175,8 @@ def test_session_expiry(stage):
     let_pass(stage, 2)
     for name, present in (("short", False), ("shortened", False), ("extended", True)):
         stage.session(name, present)
-    same(stays.rest(pub, stage.topic, 1), [])
-    same(pub.subscribe(stage.topic + "/kept").payloads(1), ["kept"])
+    assert stays.rest(pub, stage.topic, 1) == []
+    assert pub.subscribe(stage.topic + "/kept").payloads(1) == ["kept"]
 
 
 def test_restart(stage):
@@ -191,12 +189,12 @@ def test_restart(stage):
     stage.session("open", session_expiry=1)
     node.restart()
     sub = stage.resume()
-    same(fields(sub.messages(1), "number", "dup", "retain", "properties"), [(sent.number, True, True, sent.properties)])
-    same(stage.client().subscribe("a").message().properties, PROPERTIES)
+    assert fields(sub.messages(1), "number", "dup", "retain", "properties") == [(sent.number, True, True, sent.properties)]
+    assert stage.client().subscribe("a").message().properties == PROPERTIES
     if stage.ringbus:
         sub.publish("a", "own", 1)
         stage.client().publish("a", "later", 1, retain=True)
-        same(fields(sub.messages(1), "payload", "retain", "properties"), [("later", True, {"sub_id": [77]})])
+        assert fields(sub.messages(1), "payload", "retain", "properties") == [("later", True, {"sub_id": [77]})]
         let_pass(stage, 2)
         stage.session("short")
         stage.session("open")
@@ -208,10 +206,10 @@ def test_wills(stage):
     stage.client(will={"topic": stage.topic, "payload": "dropped"}).disconnect()
     for qos, end in enumerate((lambda one: one.close(), lambda one: one.disconnect(4), lambda one: one.send(packet(0)))):
         end(stage.session(str(qos), will={"topic": stage.topic, "payload": str(qos), "qos": qos, "retain": qos == 1, "will_delay": 0, **PROPERTIES}))
-        same(fields(sub.messages(1), "payload", "qos", "retain", "properties"), [(str(qos), qos, False, PROPERTIES)])
+        assert fields(sub.messages(1), "payload", "qos", "retain", "properties") == [(str(qos), qos, False, PROPERTIES)]
     stage.resume("0").close()
-    same(sub.rest(stage.client("0"), stage.topic), [])
-    same(fields(stage.client().subscribe(stage.topic).messages(1), "payload", "retain"), [("1", True)])
+    assert sub.rest(stage.client("0"), stage.topic) == []
+    assert fields(stage.client().subscribe(stage.topic).messages(1), "payload", "retain") == [("1", True)]
 
 
 def test_will_delay(stage):
@@ -223,15 +221,15 @@ def test_will_delay(stage):
 
     if stage.ringbus:
         leave("no session", 3600, 0)
-        same(sub.payloads(1), ["no session"])
+        assert sub.payloads(1) == ["no session"]
     leave("back", 3600, 3600)
     stage.resume("back").disconnect(session_expiry=0)
     began = time.monotonic()
     leave("delay", 1, 3600)
     leave("expiry", 3600, 1)
     first = sub.payloads(1)
-    expect(time.monotonic() - began >= 0.95 or not stage.ringbus, "a will comes before its time")  # mosquitto counts whole seconds
-    same(sorted(first + sub.payloads(1)), ["delay", "expiry"])
+    assert time.monotonic() - began >= 0.95 or not stage.ringbus, "a will comes before its time"  # mosquitto counts whole seconds
+    assert sorted(first + sub.payloads(1)) == ["delay", "expiry"]
 
 
 # ---------------------------------------------------------------- messages
@@ -241,10 +239,10 @@ def test_qos_matrix(stage):
     for sent in range(3):
         payloads = ["x" * size for size in (0, 127, 128, 16384, 90000)]
         for payload in payloads:
-            same(pub.publish(stage.topic, payload, sent, dup=sent > 0) or 0, 0)
+            assert (pub.publish(stage.topic, payload, sent, dup=sent > 0) or 0) == 0
         for granted, sub in enumerate(subs):
-            same(fields(sub.messages(5), "payload", "qos", "dup", "properties"), [(one, min(sent, granted), False, {}) for one in payloads])
-    same([pub.publish(stage.topic + "/nobody", "x", qos) for qos in (1, 2)], [0 if stage.ringbus else 0x10, 0])
+            assert fields(sub.messages(5), "payload", "qos", "dup", "properties") == [(one, min(sent, granted), False, {}) for one in payloads]
+    assert [pub.publish(stage.topic + "/nobody", "x", qos) for qos in (1, 2)] == [0 if stage.ringbus else 0x10, 0]
 
 
 def test_order(stage):
@@ -256,8 +254,8 @@ def test_order(stage):
         for number in numbers if qos == 2 else ():
             pub.release(number)
         got = [sub.take(PUBLISH) for _ in numbers]
-        same([one.payload for one in got], [str(number) for number in numbers])
-        same(len({one.number for one in got}), len(got) if qos else 1, "different packet ids")
+        assert [one.payload for one in got] == [str(number) for number in numbers]
+        assert len({one.number for one in got}) == (len(got) if qos else 1), "different packet ids"
         sub.send(*(ack(PUBACK if qos == 1 else PUBREC, one.number) for one in got if qos))
         for one in got if qos == 2 else ():
             sub.send(ack(PUBCOMP, sub.take(PUBREL, one.number).number))
@@ -269,13 +267,13 @@ def test_duplicates(stage):
     refused = [(2, "denied/a", "-", False)] * stage.ringbus  # mosquitto closes behind a refusal
     for qos, topic, payload, dup in ((1, stage.topic, "a", False), (1, stage.topic, "a", True), *refused, (2, stage.topic, "b", False), (2, stage.topic, "b", True)):
         pub.send(V5.publish(topic, payload, qos, dup=dup, number=7))
-        same(pub.take(PUBACK if qos == 1 else PUBREC, 7).code, 0 if topic == stage.topic else NOT_AUTHORIZED)
+        assert pub.take(PUBACK if qos == 1 else PUBREC, 7).code == (0 if topic == stage.topic else NOT_AUTHORIZED)
     pub.close()
     pub = stage.resume()
-    same([pub.release(7), pub.release(7)], [0, 0x92 if stage.ringbus else 0])
+    assert [pub.release(7), pub.release(7)] == [0, 0x92 if stage.ringbus else 0]
     pub.send(V5.publish(stage.topic, "c", 2, number=7))
     pub.release(pub.take(PUBREC, 7).number)
-    same([one.payload for one in sub.rest(pub, stage.topic, 2)], list("aabc"))
+    assert [one.payload for one in sub.rest(pub, stage.topic, 2)] == list("aabc")
 
 
 def test_no_resending(stage):
@@ -289,7 +287,7 @@ def test_no_resending(stage):
     sub.take(PUBREL, number)
     let_pass(stage, 1)
     sub.disconnect()
-    same(sub.held, [])
+    assert sub.held == []
 
 
 def test_resending(stage):
@@ -304,10 +302,10 @@ def test_resending(stage):
     sub.disconnect()
     sub = stage.resume()
     sub.send(ack(PUBCOMP, sub.take(PUBREL, sent[2].number).number))
-    same(fields(sub.rest(pub, "a", 1), "number", "qos", "dup"), [(one.number, one.qos, True) for one in sent[3:]])
+    assert fields(sub.rest(pub, "a", 1), "number", "qos", "dup") == [(one.number, one.qos, True) for one in sent[3:]]
     sub.disconnect()
     sub = stage.resume()
-    same(sub.rest(pub, "a", 1) + sub.held, [])
+    assert sub.rest(pub, "a", 1) + sub.held == []
 
 
 def test_properties(stage):
@@ -315,11 +313,11 @@ def test_properties(stage):
     pub, old, subs = stage.client(), stage.client(version=4).subscribe(stage.topic, 1), [stage.client().subscribe(stage.topic, qos) for qos in (0, 2)]
     for qos in (0, 1, 1, 2):  # twice, because JetStream must not read Nats-Msg-Id
         pub.publish(stage.topic, "ü", qos, retain=True, **PROPERTIES)
-        same([sub.message().properties for sub in subs], [PROPERTIES] * 2)
-        same(old.payloads(1), ["Ã¼"])
-    same(stage.client().subscribe(stage.topic).message().properties, PROPERTIES)
+        assert [sub.message().properties for sub in subs] == [PROPERTIES] * 2
+        assert old.payloads(1) == ["Ã¼"]
+    assert stage.client().subscribe(stage.topic).message().properties == PROPERTIES
     old.publish(stage.topic, "plain", 1)
-    same(fields(subs[1].messages(1), "payload", "properties"), [("plain", {})])
+    assert fields(subs[1].messages(1), "payload", "properties") == [("plain", {})]
 
 
 def test_message_expiry(stage):
@@ -336,11 +334,11 @@ def test_message_expiry(stage):
     let_pass(stage, 3)
     for sub in (stage.resume(), stage.client().subscribe(stage.topic + "/q/+", 1)):
         got = sub.messages(1) + sub.rest(pub, stage.topic + "/q/end", 1)
-        same(fields(got, "topic"), [(stage.topic + "/q/long",)])
-        expect(1000 - timing.LIMIT - 3 <= got[0].properties["expiry"] <= 998, got)
-    same(pub.release(99), 0)
+        assert fields(got, "topic") == [(stage.topic + "/q/long",)]
+        assert 1000 - timing.LIMIT - 3 <= got[0].properties["expiry"] <= 998, got
+    assert pub.release(99) == 0
     if stage.ringbus:
-        same(fields(stage.resume("started").messages(1), "number", "dup"), [(sent.number, True)])
+        assert fields(stage.resume("started").messages(1), "number", "dup") == [(sent.number, True)]
 
 
 def test_topic_aliases(stage):
@@ -349,7 +347,7 @@ def test_topic_aliases(stage):
     last = pub.connack.properties["alias_max"]
     for topic, alias, wanted in (("/a", 1, "/a"), ("/b", last, "/b"), ("", 1, "/a"), ("", last, "/b"), ("/c", 1, "/c"), ("", 1, "/c")):
         pub.publish(topic and stage.topic + topic, "x", 1, alias=alias)
-        same(fields(sub.messages(1), "topic", "properties"), [(stage.topic + wanted, {})])
+        assert fields(sub.messages(1), "topic", "properties") == [(stage.topic + wanted, {})]
     pub.disconnect()
     for client, topic, alias in ((stage.resume(), "", 1), *[(stage.client(), "a", last + 1)] * (last < 65535)):
         client.send(V5.publish(topic, alias=alias))
@@ -364,7 +362,7 @@ def test_receive_maximum(stage):
         window = [sub.take(PUBLISH) for _ in range(count)]
         sub.subscribe(stage.topic + "/other", 1).publish(stage.topic + "/nobody", "x", 2)
         sub.ping()
-        same(sub.held, [], "beyond the window")
+        assert sub.held == [], "beyond the window"
         return window
 
     pub.publish(stage.topic + "/kept", "x", 1, retain=True)
@@ -389,10 +387,10 @@ def test_receive_maximum_of_qos2(stage):
     sub.send(ack(PUBREC, number))
     sub.take(PUBREL, number)
     sub.publish(stage.topic + "/nobody", "x", 1)
-    same(sub.held, [])
+    assert sub.held == []
     sub.send(ack(PUBCOMP, number))
     sub.send(ack(PUBREC, sub.take(PUBLISH).number, 0x80))
-    same(sub.payloads(1), ["c"])
+    assert sub.payloads(1) == ["c"]
 
 
 def test_server_limits(stage):
@@ -402,7 +400,7 @@ def test_server_limits(stage):
     expect_end(stage, client, 0x95)
     client = stage.client()
     client.send(*(V5.publish(stage.topic, "x", 2, number=number + 1) for number in range(offers["receive_max"])))
-    same({client.take(PUBREC).code for _ in range(offers["receive_max"])}, {0})
+    assert {client.take(PUBREC).code for _ in range(offers["receive_max"])} == {0}
     client.send(V5.publish(stage.topic, "x", 2, number=65535))
     expect_end(stage, client, 0x93)
 
@@ -416,7 +414,7 @@ def test_maximum_packet_size(stage):
         sizes = [room + (1 if stage.ringbus else 3), room]  # mosquitto does not count the fixed header
         for size in sizes:
             pub.publish(stage.topic, "x" * size, 1)
-        same([len(one) for one in other.payloads(2) + sub.payloads(1)], [*sizes, room])
+        assert [len(one) for one in other.payloads(2) + sub.payloads(1)] == [*sizes, room]
     stage.only_ringbus("mosquitto closes behind a refusal")
     client = stage.client(packet_max=32)
     client.send(V5.publish("denied/a", qos=1), V5.publish("denied/a", qos=2, number=2), ack(PUBREL, 3), V5.subscribe([("denied/a", 0)], 4),
@@ -424,7 +422,7 @@ def test_maximum_packet_size(stage):
     answers = [client.connack, *(client.take(kind) for kind in (PUBACK, PUBREC, PUBCOMP, SUBACK, UNSUBACK))]
     client.send(packet(0))
     client.end()
-    expect(all(one.size <= 32 for one in answers + client.held), answers + client.held)
+    assert all(one.size <= 32 for one in answers + client.held), answers + client.held
 
 
 def test_refusals(stage):
@@ -432,23 +430,23 @@ def test_refusals(stage):
     stage.only_ringbus("mosquitto closes behind a refusal")
     sub, client = stage.client(**login("a")).subscribe("denied/" + stage.topic, 1), stage.client(want_problems=0)
     client.send(*(V5.publish("denied/" + stage.topic, "x", qos, number=qos) for qos in range(3)), V5.unsubscribe(["never"], 3))
-    same(fields([client.take(PUBACK, 1), client.take(PUBREC, 2), client.take(UNSUBACK, 3)], "code", "codes", "properties"),
-         [(NOT_AUTHORIZED, (), {}), (NOT_AUTHORIZED, (), {}), (0, (0x11,), {})])
-    same(sub.rest(sub, "denied/" + stage.topic, 1), [])
+    assert fields([client.take(PUBACK, 1), client.take(PUBREC, 2), client.take(UNSUBACK, 3)], "code", "codes", "properties") == \
+        [(NOT_AUTHORIZED, (), {}), (NOT_AUTHORIZED, (), {}), (0, (0x11,), {})]
+    assert sub.rest(sub, "denied/" + stage.topic, 1) == []
     invalid = ["a/#/b", "a#", "a/+b", "a\r\nb", "$share/g", "$share//a", "$share/g/", "$share/+/a", "$share/g#/a", "$share/g/a/#/b"]
     client.send(V5.subscribe([(stage.topic, 2), ("denied/a", 1), ("$share/g/denied/a", 0), *((one, 1) for one in invalid), (stage.topic + "/a", 0)]))
-    same(fields([client.take(SUBACK)], "codes", "properties"), [((2, NOT_AUTHORIZED, NOT_AUTHORIZED, *[0x8F] * len(invalid), 0), {})])
+    assert fields([client.take(SUBACK)], "codes", "properties") == [((2, NOT_AUTHORIZED, NOT_AUTHORIZED, *[0x8F] * len(invalid), 0), {})]
 
 
 def test_maximum_qos(stage):
     stage.only_ringbus("needs reject_qos2_publish")
     stage.serve(mqtt="reject_qos2_publish: true")
     client = stage.client()
-    same(client.connack.properties["qos_max"], 1)
-    expect(client.try_subscribe([("a", 2)]) in ([1], [2]), "a subscription with QoS 2 is refused")
+    assert client.connack.properties["qos_max"] == 1
+    assert client.try_subscribe([("a", 2)]) in ([1], [2]), "a subscription with QoS 2 is refused"
     client.send(V5.publish("a", "x", 2))
     expect_end(stage, client, 0x9B)
-    same(stage.raw().connect(will={"topic": "a", "qos": 2}), 0x9B)
+    assert stage.raw().connect(will={"topic": "a", "qos": 2}) == 0x9B
 
 
 # ---------------------------------------------------------------- subscriptions
@@ -461,15 +459,15 @@ def test_matching(stage):
         sub.subscribe("%s/%s" % (stage.topic, level), 1, sub_id=at + 1)
     for at, level in enumerate(levels):
         pub.publish("%s/%s" % (stage.topic, level), "x", 1)
-        same(fields(sub.messages(1), "topic", "properties"), [("%s/%s" % (stage.topic, level), {"sub_id": [at + 1]})])
-    same(sub.rest(pub, stage.topic + "/a", 1), [])
+        assert fields(sub.messages(1), "topic", "properties") == [("%s/%s" % (stage.topic, level), {"sub_id": [at + 1]})]
+    assert sub.rest(pub, stage.topic + "/a", 1) == []
 
 
 def test_dollar_topics(stage):
     pub, own, wide = stage.client(), stage.client().subscribe("$own/" + stage.topic, 1), stage.client().subscribe("+/" + stage.topic, 1)
     for qos in (0, 1):
         pub.publish("$own/" + stage.topic, "x", qos, retain=True)
-        same((own.payloads(1), wide.subscribe("+/" + stage.topic, 1).rest(pub, "end/" + stage.topic, qos)), (["x"], []))
+        assert (own.payloads(1), wide.subscribe("+/" + stage.topic, 1).rest(pub, "end/" + stage.topic, qos)) == (["x"], [])
 
 
 def test_retained(stage):
@@ -477,12 +475,12 @@ def test_retained(stage):
     sent = [("a", "old", True), ("a", "new", True), ("a", "passing", False), ("b", "gone", True), ("b", "", True)]
     for level, payload, retain in sent:
         pub.publish(stage.topic + "/" + level, payload, 1, retain=retain)
-    same(fields(live.messages(5), "payload", "retain"), [(payload, False) for _, payload, _ in sent])
+    assert fields(live.messages(5), "payload", "retain") == [(payload, False) for _, payload, _ in sent]
     for handling, counts in ((0, (1, 1)), (RETAINED_IF_NEW, (1, 0)), (NO_RETAINED, (0, 0))):
         sub = stage.client()
         for count in counts:
             sub.subscribe(stage.topic + "/+", 1 | handling)
-            same(fields(sub.messages(count) + sub.rest(pub, stage.topic + "/end", 1), "payload", "retain"), [("new", True)] * count)
+            assert fields(sub.messages(count) + sub.rest(pub, stage.topic + "/end", 1), "payload", "retain") == [("new", True)] * count
 
 
 def test_subscription_options(stage):
@@ -497,21 +495,21 @@ def test_subscription_options(stage):
         sub.publish(topic, "own", qos)
         for retain in (True, False):
             other.publish(topic, "other", qos, retain=retain)
-        same(fields(sub.messages(2), "payload", "retain"), [("other", True), ("other", False)])
+        assert fields(sub.messages(2), "payload", "retain") == [("other", True), ("other", False)]
         if stage.ringbus:  # mosquitto keeps the old options
             sub.subscribe(topic, qos | NO_RETAINED).publish(topic, "own", qos, retain=True)
-            same(fields(sub.messages(1), "payload", "retain"), [("own", False)])
+            assert fields(sub.messages(1), "payload", "retain") == [("own", False)]
 
 
 def test_subscription_identifiers(stage):
     """Each of overlapping subscriptions gets a copy with its own QoS and identifier."""
     pub, sub = stage.client(), stage.client()
     pub.publish(stage.topic + "/a", "kept", retain=True)
-    same(sub.subscribe(stage.topic + "/a", 2, sub_id=268435455).message().properties, {"sub_id": [268435455]})
-    same(sub.try_subscribe([(stage.topic + "/+", 1 | NO_RETAINED), (stage.topic + "/#", NO_RETAINED)], sub_id=128), [1, 0])
+    assert sub.subscribe(stage.topic + "/a", 2, sub_id=268435455).message().properties == {"sub_id": [268435455]}
+    assert sub.try_subscribe([(stage.topic + "/+", 1 | NO_RETAINED), (stage.topic + "/#", NO_RETAINED)], sub_id=128) == [1, 0]
     for last in ([268435455], []):
         pub.publish(stage.topic + "/a", "x", 2)
-        same(sorted((one.qos, one.properties.get("sub_id", [])) for one in sub.messages(3)), [(0, [128]), (1, [128]), (2, last)])
+        assert sorted((one.qos, one.properties.get("sub_id", [])) for one in sub.messages(3)) == [(0, [128]), (1, [128]), (2, last)]
         sub.subscribe(stage.topic + "/a", 2 | NO_RETAINED)
 
 
@@ -522,21 +520,21 @@ def test_replaced_subscription(stage):
         pub.publish(stage.topic, payload, 1)
     first = sub.take(PUBLISH)
     sub.subscribe(stage.topic, 2, sub_id=5).finish(first)
-    same([one.payload for one in [first, *sub.rest(pub, stage.topic, 2)]], list("abc"))
+    assert [one.payload for one in [first, *sub.rest(pub, stage.topic, 2)]] == list("abc")
 
 
 def test_unsubscribe(stage):
     """Only the very same filter ends a subscription, and an exchange that has begun is finished."""
     pub, sub = stage.client(), stage.client().subscribe(stage.topic + "/+", 2).subscribe(stage.topic + "/end", 2).subscribe(stage.topic)
-    same(sub.unsubscribe(stage.topic + "/a", stage.topic + "/#"), [0x11, 0x11])
+    assert sub.unsubscribe(stage.topic + "/a", stage.topic + "/#") == [0x11, 0x11]
     pub.publish(stage.topic + "/a", "begun", 2)
     begun = sub.take(PUBLISH)
-    same(sub.unsubscribe(stage.topic + "/+", "never", stage.topic, stage.topic), [0, 0x11, 0, 0x11])
+    assert sub.unsubscribe(stage.topic + "/+", "never", stage.topic, stage.topic) == [0, 0x11, 0, 0x11]
     sub.finish(begun)
     for qos in (0, 2):
         pub.publish(stage.topic + "/a", "x", qos)
         pub.publish(stage.topic, "x", qos)
-        same(sub.rest(pub, stage.topic + "/end", qos), [])
+        assert sub.rest(pub, stage.topic + "/end", qos) == []
 
 
 def test_shared(stage):
@@ -550,27 +548,27 @@ def test_shared(stage):
         for payload in payloads:
             pub.publish(topic, payload, qos)
         got = gather(members, 60)
-        same(sorted(one.payload for own in got for one in own), payloads)
-        same([set(fields(own, "topic", "qos")) for own in got], [{(topic, qos)}] * 2)
-        same(fields(alone.messages(60), "payload", "properties"), [(payload, {"sub_id": [9]}) for payload in payloads])
-        same(members[0].unsubscribe(topic, "$share/g/" + topic), [0x11, 0])
+        assert sorted(one.payload for own in got for one in own) == payloads
+        assert [set(fields(own, "topic", "qos")) for own in got] == [{(topic, qos)}] * 2
+        assert fields(alone.messages(60), "payload", "properties") == [(payload, {"sub_id": [9]}) for payload in payloads]
+        assert members[0].unsubscribe(topic, "$share/g/" + topic) == [0x11, 0]
         for payload in "abcdef":
             pub.publish(topic, payload, qos)
-        same(members[1].payloads(6), list("abcdef"))
+        assert members[1].payloads(6) == list("abcdef")
 
 
 def test_shared_qos(stage):
     """Each member gets its own QoS at most, and each message goes to one. ringbus grants no more than 1."""
     pub, members, payloads = stage.client(), [stage.client(), stage.client()], sorted(str(number) for number in range(60))
     granted = [member.try_subscribe([("$share/g/" + stage.topic, qos)])[0] for member, qos in zip(members, (0, 2))]
-    same(granted, [0, 1 if stage.ringbus else 2])
+    assert granted == [0, 1 if stage.ringbus else 2]
     for payload in payloads:
         pub.publish(stage.topic, payload, 2)
     got = gather(members, 60)
-    same(sorted(one.payload for own in got for one in own), payloads)
-    expect(all(one.qos == qos for own, qos in zip(got, granted) for one in own), got)
+    assert sorted(one.payload for own in got for one in own) == payloads
+    assert all(one.qos == qos for own, qos in zip(got, granted) for one in own), got
     members[1].disconnect()
-    expect(timing.until(lambda: pub.publish(stage.topic, "alone", 1) == 0 and not members[0].ping() and members[0].held), "the last member gets nothing")
+    assert timing.until(lambda: pub.publish(stage.topic, "alone", 1) == 0 and not members[0].ping() and members[0].held), "the last member gets nothing"
 
 
 def test_shared_sessions(stage):
@@ -585,7 +583,7 @@ def test_shared_sessions(stage):
     second = stage.client().subscribe(group, 1)
     first.disconnect(session_expiry=0)
     stage.client("s")
-    same([one.payload for one in second.rest(pub, stage.topic, 1)], ["open"] * stage.ringbus)
+    assert [one.payload for one in second.rest(pub, stage.topic, 1)] == ["open"] * stage.ringbus
 
 
 # ---------------------------------------------------------------- NATS
@@ -598,12 +596,12 @@ def test_headers(stage):
         client.publish(stage.topic + "/out", "x", qos, content_type="text/plain",
                        user=[("b", "1"), ("a", "2"), ("Nats-Msg-Id", "7"), ("Nmqtt-Pub", "9"), ("c d", "3"), ("e", "4\r\nf: 5"), ("b", "1")])
         got = hear(nats, sid)
-        same([pair for pair in got.headers if not pair[0].startswith(("Nmqtt-", "Content-Type"))], [("b", "1"), ("a", "2"), ("b", "1")])
-        same((got.header("Content-Type"), got.header("Nmqtt-Pub"), got.body), ("text/plain", str(qos), b"x"))
+        assert [pair for pair in got.headers if not pair[0].startswith(("Nmqtt-", "Content-Type"))] == [("b", "1"), ("a", "2"), ("b", "1")]
+        assert (got.header("Content-Type"), got.header("Nmqtt-Pub"), got.body) == ("text/plain", str(qos), b"x")
     nats.publish(stage.topic + ".in", "x", [("b", "1"), ("Content-Type", "text/plain"), ("a", "2"), ("b", "3")])
-    same(client.message().properties, {"content_type": "text/plain", "user": [("b", "1"), ("a", "2"), ("b", "3")]})
+    assert client.message().properties == {"content_type": "text/plain", "user": [("b", "1"), ("a", "2"), ("b", "3")]}
     nats.publish(stage.topic + ".in", "x", b"NATS/1.0\r\na: \xff\r\nb: \0\r\n\r\n")  # no strings of MQTT
-    same(client.payloads(1), ["x"])
+    assert client.payloads(1) == ["x"]
 
 
 def test_requests(stage):
@@ -614,13 +612,13 @@ def test_requests(stage):
     for qos in range(3):
         client.publish(stage.topic + "/nats", "question", qos, response_topic=stage.topic + "/answers", correlation=b"\0\xff\r\n")
         request = hear(nats, sid)
-        same(request.reply, stage.topic + ".answers")
+        assert request.reply == stage.topic + ".answers"
         nats.publish(request.reply, "answer", request.head)
-        same([(one.payload, one.properties.get("correlation")) for one in client.messages(1)], [("answer", b"\0\xff\r\n")])
+        assert [(one.payload, one.properties.get("correlation")) for one in client.messages(1)] == [("answer", b"\0\xff\r\n")]
     inbox = nats.subscribe("_INBOX.%s.1" % stage.topic)
     nats.publish(stage.topic + ".mqtt", "question", reply="_INBOX.%s.1" % stage.topic)
     client.publish(client.message().properties["response_topic"], "answer", 1)
-    same(hear(nats, inbox).body, b"answer")
+    assert hear(nats, inbox).body == b"answer"
 
 
 def test_queue_groups(stage):
@@ -639,8 +637,8 @@ def test_queue_groups(stage):
         theirs[:] = [one.body.decode() for one in nats.got if getattr(one, "sid", None) == sid]
         return len(theirs) + len(member.held) >= 100
 
-    expect(timing.until(enough) and theirs and member.held, "%d and %d messages" % (len(theirs), len(member.held)))
-    same(sorted(map(int, theirs + member.payloads(len(member.held)))), list(range(100)))
+    assert timing.until(enough) and theirs and member.held, "%d and %d messages" % (len(theirs), len(member.held))
+    assert sorted(map(int, theirs + member.payloads(len(member.held)))) == list(range(100))
 
 
 # ---------------------------------------------------------------- errors
@@ -700,13 +698,13 @@ MOSQUITTO_TAKES = ("authentication data alone", "SUBACK", "padded length", "DUP 
 def test_wrong_connects(stage):
     client = stage.raw(version=4)  # a client of an unknown version is told so in the shortest form, or in that of version 5
     client.send(Encoder(6).connect())
-    expect(client.receive()[3:4] in (b"\x01", b"\x84"), "version 6 is not refused")
+    assert client.receive()[3:4] in (b"\x01", b"\x84"), "version 6 is not refused"
     for name, (data, *codes) in WRONG_CONNECTS.items():
         if stage.ringbus or name not in MOSQUITTO_TAKES:
             client = stage.raw()
             client.send(data)
             expect_end(stage, client, *codes, *EITHER * (not stage.ringbus), what=name)
-            expect(all(one.kind == CONNACK and one.code for one in client.held), "%s: %s" % (name, client.held))
+            assert all(one.kind == CONNACK and one.code for one in client.held), "%s: %s" % (name, client.held)
 
 
 def test_wrong_packets(stage):
@@ -715,11 +713,11 @@ def test_wrong_packets(stage):
             client = stage.client()
             client.send(data)
             expect_end(stage, client, *codes, *EITHER * (not stage.ringbus), what=name)
-            expect(all(one.kind == DISCONNECT for one in client.held), "%s: %s" % (name, client.held))
+            assert all(one.kind == DISCONNECT for one in client.held), "%s: %s" % (name, client.held)
     client = stage.client()
     client.send(V5.subscribe([("", 0)]))  # either answer is right
     answer = client.read()
-    expect(answer is None or answer.code in EITHER or answer.codes == (0x8F,), answer)
+    assert answer is None or answer.code in EITHER or answer.codes == (0x8F,), answer
 
 
 def test_statements(stage):
@@ -733,7 +731,7 @@ def test_statements(stage):
         if not cover.startswith(("client only", "not offered: ", "by design: ")):
             named.update(cover.split(", "))
     for section, indexes in sections.items():
-        same(indexes, list(range(1 + (section == "2.2.1"), indexes[-1] + 1)), section)  # there is no 2.2.1-1
-    same(len(rows), STATEMENT_COUNT)
+        assert indexes == list(range(1 + (section == "2.2.1"), indexes[-1] + 1)), section  # there is no 2.2.1-1
+    assert len(rows) == STATEMENT_COUNT
     tests = {name.removeprefix("test_") for name in globals() if name.startswith("test_")}
-    same(named ^ (tests - BEYOND_THE_STANDARD), set(), "in the table or among the tests only")
+    assert named ^ (tests - BEYOND_THE_STANDARD) == set(), "in the table or among the tests only"

@@ -6,9 +6,8 @@ import types
 
 import pytest
 
-from harness.checks import expect
 from harness.mqtt_servers import fields, login
-from harness.mqtt_wire import SUBACK, Encoder, same
+from harness.mqtt_wire import SUBACK, Encoder
 from harness.ports import free_ports
 
 pytestmark = pytest.mark.stage(4)
@@ -26,15 +25,15 @@ def test_version_3_1(stage):
     if not stage.mosquitto:
         stage.only_ringbus("nats-server lacks 3.1")
     publisher, old = stage.client(), stage.raw()
-    same(connect(old, stage.topic, 3, "MQIsdp", clean=False), 0)
+    assert connect(old, stage.topic, 3, "MQIsdp", clean=False) == 0
     subscribe = old.encode.subscribe([(stage.topic, 2)])
     old.send(bytes([subscribe[0] | 8]) + subscribe[1:])
-    same(old.take(SUBACK).codes, (2,))
+    assert old.take(SUBACK).codes == (2,)
     old.disconnect()
     publisher.publish(stage.topic, "waits", 2)
     old = stage.raw()
-    same((connect(old, stage.topic, 3, "MQIsdp", clean=False), old.connack.present, old.payloads(1)), (0, False, ["waits"]))
-    same([connect(stage.raw(), *one) for one in (("", 3, "MQIsdp"), ("a", 4, "MQIsdp"), ("a", 3, "MQTT"))], [2, 1, 1])
+    assert (connect(old, stage.topic, 3, "MQIsdp", clean=False), old.connack.present, old.payloads(1)) == (0, False, ["waits"])
+    assert [connect(stage.raw(), *one) for one in (("", 3, "MQIsdp"), ("a", 4, "MQIsdp"), ("a", 3, "MQTT"))] == [2, 1, 1]
 
 
 @pytest.mark.parametrize(("level", "protocol"), [(0x84, "MQTT"), (0x83, "MQIsdp")])
@@ -46,12 +45,12 @@ def test_bridge(stage, level, protocol, qos):
     other, topic = stage.client(), stage.topic + "/t"
     for first in (True, False):
         bridge = stage.raw()
-        same(connect(bridge, stage.topic, level, protocol, clean=False), 0)
+        assert connect(bridge, stage.topic, level, protocol, clean=False) == 0
         if first:
             bridge.subscribe(stage.topic + "/#", qos)
         bridge.publish(topic, "own", qos)
         other.publish(topic, "kept", qos, retain=True)
-        same(fields(bridge.rest(other, stage.topic + "/end", qos), "payload", "retain"), [("kept", True)])
+        assert fields(bridge.rest(other, stage.topic + "/end", qos), "payload", "retain") == [("kept", True)]
         bridge.disconnect()
 
 
@@ -62,20 +61,20 @@ def test_real_bridge(stage):
     here, port = stage.client().subscribe(stage.topic + "/#", 1), free_ports(1)[0]
     with open(stage.folder + "/bridge.conf", "w", encoding="ascii") as file:
         file.write("user root\nlistener %d 127.0.0.1\nallow_anonymous true\nconnection to-ringbus\naddress 127.0.0.1:%d\ntopic %s/# both 1\n" % (
-            port, stage.node.mqtt_port, stage.topic))
+            port, stage.broker.mqtt_port, stage.topic))
     here.publish(stage.topic + "/up", "yes", 1, retain=True)
     broker = subprocess.Popen(["mosquitto", "-c", file.name], stderr=subprocess.PIPE, text=True)
     stage.callback(broker.communicate)
     stage.callback(broker.terminate)
-    expect(any(line.endswith(" running\n") for line in broker.stderr), "mosquitto does not start")
+    assert any(line.endswith(" running\n") for line in broker.stderr), "mosquitto does not start"
     far = types.SimpleNamespace(mqtt_port=port)
     there = stage.client(node=far).subscribe(stage.topic + "/#", 1)
-    same((there.payloads(1), here.payloads(1)), (["yes"], ["yes"]))
+    assert (there.payloads(1), here.payloads(1)) == (["yes"], ["yes"])
     there.publish(stage.topic + "/a", "once", 1)
-    same(here.payloads(1), ["once"])
+    assert here.payloads(1) == ["once"]
     here.publish(stage.topic + "/b", "kept", 1, retain=True)
-    same(there.payloads(2), ["once", "kept"])
-    same(fields(stage.client(node=far).subscribe(stage.topic + "/b").messages(1), "payload", "retain"), [("kept", True)])
+    assert there.payloads(2) == ["once", "kept"]
+    assert fields(stage.client(node=far).subscribe(stage.topic + "/b").messages(1), "payload", "retain") == [("kept", True)]
 
 
 def test_hidden_retained_messages(stage):
@@ -86,4 +85,4 @@ def test_hidden_retained_messages(stage):
         stage.client(**login(user)).publish(topic, topic, qos, retain=True)
     reader = stage.client(**login("b"))
     node.rewrite(node.text(users % "other", "reject_qos2_publish: true"))
-    same(fields(reader.subscribe("kept/#", 1).rest(reader, "kept/end", 1), "payload"), [("kept/b",)])
+    assert fields(reader.subscribe("kept/#", 1).rest(reader, "kept/end", 1), "payload") == [("kept/b",)]

@@ -8,11 +8,11 @@ import subprocess
 
 import pytest
 
-from harness import peers, timing
-from harness.checks import Failed, Skipped, expect
+from harness import timing
+from harness.checks import Skipped
+from harness.configs import tls_block
 from harness.marks import each
 from harness.mqtt_servers import fields, hear
-from harness.mqtt_wire import same
 
 pytestmark = [pytest.mark.part("migration"), pytest.mark.paired, pytest.mark.stage(4)]
 SECURE = {"plain": False, "TLS": True}
@@ -31,8 +31,8 @@ DEVICES = 600
 def start(t, version, secure=False):
     if version == 5 and not (t.ringbus or t.mosquitto) or secure and t.mosquitto:
         raise Skipped("this server is not set up for it")
-    block = peers.tls_block(t.certs, "server-ecdsa")
-    return t.serve(mqtt=block, websocket=block) if secure else t.node
+    block = tls_block(t.certs, "server-ecdsa")
+    return t.serve(mqtt=block, websocket=block) if secure else t.broker
 
 
 # ---------------------------------------------------------------- mosquitto's tools, which have no WebSocket
@@ -56,7 +56,7 @@ class Tools:
 
 def output_of(process, lines=""):
     output = process.communicate(lines, timing.LIMIT)[0]
-    same(process.returncode, 0, "%s printed %r and ended with" % (process.args, output))
+    assert process.returncode == 0, "%s printed %r and ended with" % (process.args, output)
     return output.split()
 
 
@@ -69,18 +69,18 @@ def test_tools(stage, version, secure):
     tool.run("sub", session + "-E")
     tool.run("pub", "-q 1 -t %s/a -l" % topic, "".join("%d\n" % number for number in range(15)))
     tool.run("pub", "-q 2 -t %s/b -m last" % topic)
-    same(tool.run("sub", session + "-C 16 -F %t,%q,%p"), ["%s/a,1,%d" % (topic, number) for number in range(15)] + [topic + "/b,2,last"])
+    assert tool.run("sub", session + "-C 16 -F %t,%q,%p") == ["%s/a,1,%d" % (topic, number) for number in range(15)] + [topic + "/b,2,last"]
     tool.run("pub", "-q 1 -r -t %s-kept -m kept" % topic)
-    same(tool.run("sub", "-t %s-kept -C 1 -F %%r,%%p" % topic), ["1,kept"])
+    assert tool.run("sub", "-t %s-kept -C 1 -F %%r,%%p" % topic) == ["1,kept"]
     if not secure:
         watcher = stage.client().subscribe(topic + "-will")
         dying = tool.spawn("sub", "-t %s-kept --will-topic %s-will --will-payload gone" % (topic, topic))
-        same(dying.stdout.readline(), "kept\n")
+        assert dying.stdout.readline() == "kept\n"
         dying.kill()
-        same(watcher.payloads(1), ["gone"])
+        assert watcher.payloads(1) == ["gone"]
     if version == 5:
         tool.run("pub", "-q 1 -r -t %s-five -m x -D publish content-type a/b -D publish user-property k v -D publish response-topic r" % topic)
-        same(tool.run("sub", "-t %s-five -C 1 -D subscribe subscription-identifier 7 -F %%C,%%P,%%R,%%S" % topic), ["a/b,k:v,r,7"])
+        assert tool.run("sub", "-t %s-five -C 1 -D subscribe subscription-identifier 7 -F %%C,%%P,%%R,%%S" % topic) == ["a/b,k:v,r,7"]
 
 
 @pytest.mark.parametrize("version", [4, 5])
@@ -91,13 +91,13 @@ def test_request_tool(stage, version):
     asking = tool.spawn("rr", "-t %s/ask -e %s/answer -m question" % (topic, topic))
     request = responder.message()
     responder.publish(request.properties["response_topic"] if version == 5 else topic + "/answer", request.payload.upper())
-    same(output_of(asking), ["QUESTION"])
+    assert output_of(asking) == ["QUESTION"]
     if version == 5 and stage.ringbus:
         nats = stage.nats()
         sid = nats.subscribe(topic + ".service")
         asking = tool.spawn("rr", "-t %s/service -e %s/answer -m question" % (topic, topic))
         nats.publish(hear(nats, sid).reply, "served")
-        same(output_of(asking), ["served"])
+        assert output_of(asking) == ["served"]
 
 
 # ---------------------------------------------------------------- Paho
@@ -125,30 +125,30 @@ class Paho:
         if will:
             client.will_set(*will)
         more = {"clean_start": clean, "properties": properties_of(PacketTypes.CONNECT, SessionExpiryInterval=0 if clean else 3600)}
-        client.connect("127.0.0.1", t.node.mqtt_port if transport == "tcp" else t.node.ws_port, **more if version == 5 else {})
+        client.connect("127.0.0.1", t.broker.mqtt_port if transport == "tcp" else t.broker.ws_port, **more if version == 5 else {})
         client.loop_start()
         t.callback(client.loop_stop)
         t.callback(client.disconnect)
         flags, code, _ = self.next("connect")
-        same(code, "Success")
+        assert code == "Success"
         self.present = flags.session_present
 
     def next(self, kind):
         try:
             return self.events[kind].get(timeout=timing.LIMIT)
         except queue.Empty:
-            raise Failed("Paho reports no %s" % kind) from None
+            raise AssertionError("Paho reports no %s" % kind) from None
 
     def subscribe(self, filters, qos, **values):
         self.client.subscribe([(one, qos) for one in filters], properties=properties_of(PacketTypes.SUBSCRIBE, **values) if values else None)
-        same([code.value for code in self.next("subscribe")[1]], [qos] * len(filters))
+        assert [code.value for code in self.next("subscribe")[1]] == [qos] * len(filters)
 
     def publish(self, messages, qos, retain=False, **values):
         """`messages`: pairs of topic and payload, which are all under way at once."""
         properties = properties_of(PacketTypes.PUBLISH, **values) if values else None
         for sent in [self.client.publish(topic, payload, qos, retain, properties) for topic, payload in messages]:
             sent.wait_for_publish(timing.LIMIT)
-            expect(sent.is_published(), "a publish is not acknowledged")
+            assert sent.is_published(), "a publish is not acknowledged"
 
     def messages(self, count):
         return [self.next("message")[0] for _ in range(count)]
@@ -168,13 +168,13 @@ def test_library(stage, version, transport, secure):
     for qos in range(3):
         sent = [("%s/%d" % (stage.topic, number), b"x" * number * 300) for number in range(100)]
         pub.publish(sent, qos)
-        same(fields(sub.messages(100), "topic", "payload", "qos"), [(*one, qos) for one in sent])
+        assert fields(sub.messages(100), "topic", "payload", "qos") == [(*one, qos) for one in sent]
     sub.leave()
     values = {"ContentType": "a/b", "CorrelationData": b"\0", "ResponseTopic": "r", "UserProperty": [("k", "1"), ("k", "2")]} if version == 5 else {}
     pub.publish([(stage.topic + "/later", "later")], 1, **values)
     sub = Paho(stage, "sub", version, transport, secure, clean=False)
     message, = sub.messages(1)
-    same((sub.present, message.payload, {name: getattr(message.properties, name, None) for name in values}), (True, b"later", values))
+    assert (sub.present, message.payload, {name: getattr(message.properties, name, None) for name in values}) == (True, b"later", values)
 
 
 def test_home_automation(stage):
@@ -191,16 +191,16 @@ def test_home_automation(stage):
         home = Paho(stage, "home", 5, will=("homeassistant/status", "offline", 1))
         home.subscribe(["homeassistant/#"], 0, SubscriptionIdentifier=1)
         found = home.messages(DEVICES)
-        same(sorted(json.loads(one.payload)["state_topic"] for one in found), sorted(states))
-        same({(one.retain, *one.properties.SubscriptionIdentifier) for one in found}, {(True, 1)})
+        assert sorted(json.loads(one.payload)["state_topic"] for one in found) == sorted(states)
+        assert {(one.retain, *one.properties.SubscriptionIdentifier) for one in found} == {(True, 1)}
         home.subscribe(states, 1, SubscriptionIdentifier=2)
-        same(sorted((one.topic, one.payload, *one.properties.SubscriptionIdentifier) for one in home.messages(DEVICES)),
-             sorted((topic, b"off", 2) for topic in states))
+        assert sorted((one.topic, one.payload, *one.properties.SubscriptionIdentifier) for one in home.messages(DEVICES)) == \
+            sorted((topic, b"off", 2) for topic in states)
         home.publish([("homeassistant/status", "online")], 1)
-        same(fields(bridge.messages(1) + home.messages(1), "payload"), [(b"online",)] * 2)
+        assert fields(bridge.messages(1) + home.messages(1), "payload") == [(b"online",)] * 2
         home.publish([(states[7] + "/set", "on")], 1)
-        same(fields(bridge.messages(1), "topic"), [(states[7] + "/set",)])
+        assert fields(bridge.messages(1), "topic") == [(states[7] + "/set",)]
         bridge.publish([(states[7], "on")], 0)
-        same(fields(home.messages(1), "topic", "payload", "retain"), [(states[7], b"on", False)])
+        assert fields(home.messages(1), "topic", "payload", "retain") == [(states[7], b"on", False)]
         home.client.socket().shutdown(socket.SHUT_RDWR)
-        same(fields(bridge.messages(1), "payload"), [(b"offline",)])
+        assert fields(bridge.messages(1), "payload") == [(b"offline",)]

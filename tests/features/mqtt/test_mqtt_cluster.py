@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from harness import leaves, timing
-from harness.checks import expect
+from harness.leaves import wait_leafs
 from harness.mqtt_cluster import (
     ACCOUNT,
     TIMEOUT,
@@ -20,7 +20,7 @@ from harness.mqtt_cluster import (
     wait_ready,
 )
 from harness.mqtt_servers import fields, login
-from harness.mqtt_wire import V4, same
+from harness.mqtt_wire import V4
 from harness.ports import free_ports
 
 pytestmark = [pytest.mark.paired, pytest.mark.stage(4)]
@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.paired, pytest.mark.stage(4)]
 def three_servers(t):
     ports = free_ports(3)
     nodes = [t.serve(leaves.cluster("C", ports, at), mqtt=TIMEOUT + "stream_replicas: 3", name="n%d" % at, shards=2) for at in range(3)]
-    expect(timing.until(lambda: all(node.page("/jsz").get("meta_cluster", {}).get("leader") for node in nodes)), "no meta leader")
+    assert timing.until(lambda: all(node.page("/jsz").get("meta_cluster", {}).get("leader") for node in nodes)), "no meta leader"
     wait_ready(t, nodes)
     return nodes
 
@@ -55,15 +55,15 @@ def test_lost_server(stage):
     lost.stop(signal.SIGKILL)
     wait_ready(stage, others)
     sub = again(lambda: stage.resume(node=others[0]))
-    same(sub.payloads(20), [str(number) for number in range(20)])
-    same(sub.rest(stage.client(node=others[1]), "queue", 1), [])
+    assert sub.payloads(20) == [str(number) for number in range(20)]
+    assert sub.rest(stage.client(node=others[1]), "queue", 1) == []
     sub.disconnect()
     wait_ready(stage, [lost.start()])
     stage.client(node=others[1]).publish("queue", "later", 1)
     sub = again(lambda: stage.resume(node=lost))
     while sub.message().payload != "later":
         pass  # QoS 1 may repeat
-    same(comes(sub, lambda: sub.subscribe("kept")).payload, "kept")
+    assert comes(sub, lambda: sub.subscribe("kept")).payload == "kept"
 
 
 def hub_and_leafs(t, count, **leaf_options):
@@ -71,7 +71,7 @@ def hub_and_leafs(t, count, **leaf_options):
     hub = t.serve(ACCOUNT % "jetstream: on," + leaves.block(port), js="domain: hub", name="hub", shards=2)
     text = ACCOUNT % ("jetstream: on," * bool(leaf_options["js"])) + leaves.block(remotes=[leaves.remote(port)])
     leafs = [t.serve(text, name="leaf%d" % at, shards=2, **leaf_options) for at in range(count)]
-    hub.wait_leafs(count)
+    wait_leafs(hub, count)
     wait_ready(t, [hub, *leafs])
     return hub, *leafs
 
@@ -95,17 +95,17 @@ def test_leaf_without_its_hub(stage):
     pub = again(lambda: stage.client(node=leaf))
     hub.stop(signal.SIGKILL)
     pub.send(V4.publish("a", "x", 1))
-    same((pub.end(), pub.held), (None, []))
+    assert (pub.end(), pub.held) == (None, [])
 
 
 def test_leaf_with_own_domain(stage):
     """Messages cross the link, but each side has its own sessions, and the leaf's work without the hub."""
     hub, leaf = hub_and_leafs(stage, 1, js="domain: leaf")
     upper, lower = stage.session(node=hub, **login("a")).subscribe("up"), stage.session(node=leaf).subscribe("down").subscribe("local", 1)
-    same(comes(upper, lambda: lower.publish("up", "x", 1)).topic, "up")
-    same(comes(lower, lambda: upper.publish("down", "x", 1)).topic, "down")
+    assert comes(upper, lambda: lower.publish("up", "x", 1)).topic == "up"
+    assert comes(lower, lambda: upper.publish("down", "x", 1)).topic == "down"
     lower.disconnect()
     hub.stop()
     pub = stage.client(node=leaf)
     pub.publish("local", "alone", 1)
-    same(fields(stage.resume(node=leaf).rest(pub, "local", 1), "payload"), [("alone",)])
+    assert fields(stage.resume(node=leaf).rest(pub, "local", 1), "payload") == [("alone",)]

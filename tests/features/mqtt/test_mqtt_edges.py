@@ -3,16 +3,17 @@
 import pytest
 
 from harness import leaves, timing
-from harness.checks import expect
-from harness.js_sites import ACCOUNTS, Api, expect_once, wait_meta
+from harness.configs import JS_ACCOUNTS
+from harness.js_sites import Api, expect_once, wait_meta
+from harness.leaves import wait_leafs
 from harness.mqtt_cluster import TIMEOUT, expect_messages, wait_ready
-from harness.mqtt_wire import same
 from harness.ports import free_ports
 from harness.relay import Relay
+from harness.sites import Site
 from harness.superclusters import settle
 
 pytestmark = pytest.mark.stage(4)
-WITH = ACCOUNTS + "no_auth_user: a\n"
+WITH = JS_ACCOUNTS + "no_auth_user: a\n"
 OPEN = 'default_js_domain { A: "" }\n'
 WITHOUT = WITH.replace("jetstream: enabled,", "")
 
@@ -28,15 +29,15 @@ def test_streams_at_the_edge(stage, size: int) -> None:
     edges = [stage.serve(WITH + remotes + leaves.cluster("edge0", edge_ports, at) * (size > 1), js="extension_hint: will_extend",
                          mqtt=TIMEOUT, name="edge%d" % at, shards=2) for at in range(size)]
     wait_meta(hubs + edges)
-    api = Api(stage.enter_context(leaves.Site()), edges[0])
+    api = Api(stage.enter_context(Site()), edges[0])
     api.create("first", placement={"cluster": "edge0"}, num_replicas=size)  # the hub has heard of the account's links
     wait_ready(stage, edges[:1])
-    same([api.until("STREAM.INFO.$MQTT_" + name)["cluster"]["name"] for name in ("sess", "msgs", "qos2in", "rmsgs")], ["edge0"] * 4)
+    assert [api.until("STREAM.INFO.$MQTT_" + name)["cluster"]["name"] for name in ("sess", "msgs", "qos2in", "rmsgs")] == ["edge0"] * 4
     wait_ready(stage, hubs)
     for line in lines:
         line.cut()
     for edge in edges:
-        edge.wait_leafs(0)
+        wait_leafs(edge, 0)
     wait_ready(stage, edges)
 
 
@@ -48,17 +49,17 @@ def test_account_of_the_hub(stage, size: int) -> None:
     texts = [OPEN + leaves.block(remotes=[leaves.remote(port)]) + leaves.cluster("edge", routes, at) * (size > 1)
              for at in range(size)]
     edges = [stage.serve((WITHOUT if at else WITH) + texts[at], js="domain: edge", mqtt=TIMEOUT, name="edge%d" % at, shards=2) for at in range(size)]
-    expect(timing.until(lambda: not any(edge.ailment() for edge in edges)), "the edge has no JetStream")
+    assert timing.until(lambda: not any(edge.ailment() for edge in edges)), "the edge has no JetStream"
     edges[0].rewrite(edges[0].text(WITHOUT + texts[0], TIMEOUT))
-    hub.wait_leafs(size)
-    site = stage.enter_context(leaves.Site())
+    wait_leafs(hub, size)
+    site = stage.enter_context(Site())
     apis = [Api(site, node) for node in (hub, *edges)]
     apis[0].create("KV_b", subjects=["$KV.b.>"], allow_direct=True)
     settle([api.client for api in apis])
     for number, api in enumerate(apis, 1):
-        same(api.ask("$KV.b.key", number)["seq"], number)
-        same(api.ask("DIRECT.GET.KV_b.$KV.b.key"), number)
-        same(api.ask("STREAM.NAMES").get("streams"), ["KV_b"])
+        assert api.ask("$KV.b.key", number)["seq"] == number
+        assert api.ask("DIRECT.GET.KV_b.$KV.b.key") == number
+        assert api.ask("STREAM.NAMES").get("streams") == ["KV_b"]
     expect_once(apis)
     wait_ready(stage, edges)
     expect_messages(stage, edges[0], edges[-1], "across")

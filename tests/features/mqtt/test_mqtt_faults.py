@@ -11,10 +11,9 @@ import socket
 import pytest
 
 from harness import timing
-from harness.checks import expect
 from harness.mqtt_faults import MESSAGES, consumers, spy
 from harness.mqtt_servers import contents, fields, hear, login
-from harness.mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, V5, ack, same
+from harness.mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, V5, ack
 
 pytestmark = [pytest.mark.paired, pytest.mark.stage(5)]
 
@@ -34,32 +33,32 @@ def write(nats, subject, body, sender, number, previous=0):
 def test_numbered_writes(stage):
     """A stream stores none twice, none below the sender's last one, and none behind a gap."""
     sub, nats, subject = stage.client().subscribe(stage.topic, 1), stage.nats(), "$MQTT.msgs." + stage.topic
-    same(write(nats, subject, "gap", 7, 11, 10)["error"]["err_code"], 10008)
+    assert write(nats, subject, "gap", 7, 11, 10)["error"]["err_code"] == 10008
     for body, number, previous in (("a", 10, 0), ("b", 11, 10)):
-        expect("last" not in write(nats, subject, body, 7, number, previous), "not stored")
+        assert "last" not in write(nats, subject, body, 7, number, previous), "not stored"
     for number in (11, 10, 3):
-        same(write(nats, subject, "late", 7, number)["last"], "%016x" % 11)
-    expect("error" not in write(nats, subject + ".unwanted", "x", 7, 12, 11), "refused")
-    expect("error" not in write(nats, subject, "c", 7, 13, 12), "a message that nobody wants leaves a gap")
+        assert write(nats, subject, "late", 7, number)["last"] == "%016x" % 11
+    assert "error" not in write(nats, subject + ".unwanted", "x", 7, 12, 11), "refused"
+    assert "error" not in write(nats, subject, "c", 7, 13, 12), "a message that nobody wants leaves a gap"
     write(nats, subject, "d", 8, 1)
-    same(fields(sub.rest(sub, stage.topic, 1), "payload"), [("a",), ("b",), ("c",), ("d",)])
+    assert fields(sub.rest(sub, stage.topic, 1), "payload") == [("a",), ("b",), ("c",), ("d",)]
 
 
 def test_earlier_owner_with_a_fast_clock(stage):
     """The streams have higher numbers than the session's, which goes on above them."""
     sub, pub, nats = stage.client().subscribe(stage.topic, 2), stage.session(), stage.nats()
     sid = spy(nats, "$MQTT.msgs." + stage.topic)
-    same(sub.rest(pub, stage.topic, 1), [])
+    assert sub.rest(pub, stage.topic, 1) == []
     order = hear(nats, sid).reply[-64:]
     sender, number = int(order[:16], 16), int(order[16:32], 16)
     for at, stream in enumerate(("msgs", "rmsgs", "qos2.in")):
         write(nats, "$MQTT.%s.%s" % (stream, stage.topic), "ahead", sender, number + ((at + 1) << 50))
-    same(sub.payloads(1), ["ahead"])
+    assert sub.payloads(1) == ["ahead"]
     pub.send(*(V5.publish(stage.topic, str(at), 1, retain=True, number=at) for at in range(1, 4)))
-    same([pub.take(PUBACK, at).code for at in range(1, 4)], [0] * 3)
+    assert [pub.take(PUBACK, at).code for at in range(1, 4)] == [0] * 3
     pub.publish(stage.topic, "4", 2)
-    same(list(dict.fromkeys(one.payload for one in sub.rest(pub, stage.topic, 1))), ["1", "2", "3", "4"])
-    same(stage.client().subscribe(stage.topic).payloads(1), ["3"])
+    assert list(dict.fromkeys(one.payload for one in sub.rest(pub, stage.topic, 1))) == ["1", "2", "3", "4"]
+    assert stage.client().subscribe(stage.topic).payloads(1) == ["3"]
 
 
 def test_replaced_owner(stage):
@@ -75,9 +74,9 @@ def test_replaced_owner(stage):
     sid = spy(nats, "$JS.API.DIRECT.GET.$MQTT_sess")
     old.disconnect(4, session_expiry=0)
     hear(nats, sid)  # it finds out
-    same(watcher.rest(watcher, "will"), [])
+    assert watcher.rest(watcher, "will") == []
     found = contents(node)
-    same((found[MESSAGES][1], found["$MQTT_qos2in"][0], found["$MQTT_rmsgs"][0]), (1, 1, 0))
+    assert (found[MESSAGES][1], found["$MQTT_qos2in"][0], found["$MQTT_rmsgs"][0]) == (1, 1, 0)
 
 
 def test_session_taken_unnoticed(stage):
@@ -88,7 +87,7 @@ def test_session_taken_unnoticed(stage):
     taken, record = stage.client(), hear(nats, sid)
     nats.store(record.subject, "")
     nats.publish(json.loads(record.body)["owner"][0], "0", reply="$MQTT.JSA.nobody")
-    same(taken.end(), BUSY)
+    assert taken.end() == BUSY
     stays.publish("a", "x", 1)
 
 
@@ -101,8 +100,8 @@ def test_release_again(stage):
     pub.disconnect()
     nats.store(copy.subject, copy.body, [(name, "forgotten" if name.endswith("-Id") else value) for name, value in copy.headers])
     pub = stage.resume()
-    same(pub.release(1), 0)
-    same(fields(sub.rest(pub, stage.topic, 2), "payload"), [("once",)])
+    assert pub.release(1) == 0
+    assert fields(sub.rest(pub, stage.topic, 2), "payload") == [("once",)]
 
 
 def repeat(nats, message):
@@ -120,12 +119,12 @@ def test_senders_end(stage):
     client = stage.session(will={"topic": "a", "qos": 2})
     client.publish("a", "x", 2)
     client.disconnect(4)
-    same(sub.payloads(2), ["x", "gone"])
+    assert sub.payloads(2) == ["x", "gone"]
     released, will = (hear(nats, writes).reply[-64:-48] for _ in range(2))
-    same(hear(nats, ends).reply[-64:-48], will)
-    expect(any(b'"sent":2' in one.body for one in nats.came(records)), "the next owner would store the will again")
+    assert hear(nats, ends).reply[-64:-48] == will
+    assert any(b'"sent":2' in one.body for one in nats.came(records)), "the next owner would store the will again"
     stage.resume().disconnect(session_expiry=0)
-    same(hear(nats, ends).reply[-64:-48], released)
+    assert hear(nats, ends).reply[-64:-48] == released
 
 
 @pytest.mark.timed
@@ -156,8 +155,8 @@ def test_many_senders(stage):
     repeat(nats, release)
     repeat(nats, retained)
     pub = stage.resume()
-    same(pub.release(1), 0)
-    same((fields(stage.resume("sub").rest(pub, "sub", 2), "payload"), stage.client().subscribe("state").payloads(1)), ([("once",), ("goes on",), ("and on",)], ["new"]))
+    assert pub.release(1) == 0
+    assert (fields(stage.resume("sub").rest(pub, "sub", 2), "payload"), stage.client().subscribe("state").payloads(1)) == ([("once",), ("goes on",), ("and on",)], ["new"])
 
 
 def test_releases_out_of_order(stage):
@@ -167,7 +166,7 @@ def test_releases_out_of_order(stage):
         pub.take(PUBREC, number)
     for number in (103, 101, 102):
         pub.release(number)
-    same(fields(sub.rest(pub, stage.topic, 2), "payload"), [("103",), ("101",), ("102",)])
+    assert fields(sub.rest(pub, stage.topic, 2), "payload") == [("103",), ("101",), ("102",)]
 
 
 def test_moves_of_a_consumer(stage):
@@ -178,17 +177,17 @@ def test_moves_of_a_consumer(stage):
     first = consumers(nats)[0]["config"]
     for subject, code in (("$MQTT.sub.x~" + "7" * 16, None), (first["deliver_subject"], 10013)):
         answer = nats.raw("CONSUMER.CREATE.%s.%s" % (MESSAGES, first["name"]), {"stream_name": MESSAGES, "config": first | {"deliver_subject": subject}})
-        same(answer.get("error", {}).get("err_code"), code)
+        assert answer.get("error", {}).get("err_code") == code
     nats.raw("CONSUMER.DELETE.%s.%s" % (MESSAGES, first["name"]))
     sub.disconnect()
     sub = stage.resume()
     while b"consumer_create_response" not in (answer := hear(nats, answers).body):
         pass
-    expect(b"push_bound" not in answer, "a delivery can come before the answer")
+    assert b"push_bound" not in answer, "a delivery can come before the answer"
     subject = consumers(nats)[0]["config"]["deliver_subject"]
     while subject.encode() not in hear(nats, records).body:
         pass
-    same(sub.rest(sub, "a", 1), [])
+    assert sub.rest(sub, "a", 1) == []
 
 
 def test_late_delete_of_a_group(stage):
@@ -198,16 +197,16 @@ def test_late_delete_of_a_group(stage):
     sid = spy(nats, "$JS.API.CONSUMER.DELETE.>")
     stage.client().subscribe("$share/g/jobs", 1).disconnect()
     late = hear(nats, sid)
-    expect(timing.until(lambda: not consumers(nats)), "the consumer stays")
+    assert timing.until(lambda: not consumers(nats)), "the consumer stays"
     stage.session().subscribe("$share/g/jobs", 1).disconnect()
-    expect(timing.until(lambda: not consumers(nats)[0].get("push_bound")), "the member stays")
+    assert timing.until(lambda: not consumers(nats)[0].get("push_bound")), "the member stays"
     pub = stage.client()
     pub.publish("jobs", "waits", 1)
     reply = "$MQTT.JSA.late" + late.reply[-65:]
     spy(nats, reply)
     nats.publish(late.subject, reply=reply)
-    same(json.loads(nats.answer(reply).body)["error"]["err_code"], 10013)
-    same(stage.resume().payloads(1), ["waits"])
+    assert json.loads(nats.answer(reply).body)["error"]["err_code"] == 10013
+    assert stage.resume().payloads(1) == ["waits"]
 
 
 def test_leaving_at_once(stage):
@@ -218,17 +217,17 @@ def test_leaving_at_once(stage):
     client.take(SUBACK)
     client.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
     client.close()
-    same(sub.payloads(1), ["value"])
+    assert sub.payloads(1) == ["value"]
 
 
 def test_order_across_filters(stage):
     pub, sub, topics = stage.client(), stage.session(), ["%s/%d" % (stage.topic, at) for at in range(3)]
-    same(sub.try_subscribe([(one, 1 + at % 2) for at, one in enumerate(topics)]), [1, 2, 1])
+    assert sub.try_subscribe([(one, 1 + at % 2) for at, one in enumerate(topics)]) == [1, 2, 1]
     for number in range(30):
         if number == 10:
             sub.disconnect()
         pub.publish(topics[number * number % 7 % 3], str(number), 2)
-    same(stage.resume(receive_max=4).payloads(30), [str(number) for number in range(30)])
+    assert stage.resume(receive_max=4).payloads(30) == [str(number) for number in range(30)]
 
 
 def test_backlog_at_qos_0(stage):
@@ -238,20 +237,20 @@ def test_backlog_at_qos_0(stage):
     for number in range(20):
         pub.publish("a", str(number), 1)
     sub = stage.resume(receive_max=1).subscribe("a", 0)
-    same(fields(sub.rest(pub, "a", 1), "payload"), [(str(number),) for number in range(20)])
+    assert fields(sub.rest(pub, "a", 1), "payload") == [(str(number),) for number in range(20)]
     sub.disconnect()
-    expect(timing.until(lambda: contents(node)[MESSAGES] == (0, 0)), "the consumer stays")
+    assert timing.until(lambda: contents(node)[MESSAGES] == (0, 0)), "the consumer stays"
     sub = stage.resume()
-    same(sub.rest(pub, "a", 1), [])
+    assert sub.rest(pub, "a", 1) == []
 
 
 def test_many_filters(stage):
     filters = [("house/room %04d/sensor/availability/state" % number, 0) for number in range(5000)]
     sub = stage.session()
-    same(sub.try_subscribe(filters), [0] * len(filters))
+    assert sub.try_subscribe(filters) == [0] * len(filters)
     sub.disconnect()
     sub = stage.resume()
-    same(sub.rest(sub, filters[-1][0]), [])
+    assert sub.rest(sub, filters[-1][0]) == []
 
 
 def test_expired_messages(stage):
@@ -261,8 +260,8 @@ def test_expired_messages(stage):
     pub.publish("a", "first", 1)
     for _ in range(5):
         pub.publish("a", "x" * 30000, 1, expiry=1)
-    expect(timing.until(lambda: contents(node)[MESSAGES][0] == 1), "they are kept")
-    same(fields(sub.rest(pub, "a", 1), "payload"), [("first",)])
+    assert timing.until(lambda: contents(node)[MESSAGES][0] == 1), "they are kept"
+    assert fields(sub.rest(pub, "a", 1), "payload") == [("first",)]
 
 
 def test_id_of_a_removed_message(stage):
@@ -275,14 +274,14 @@ def test_id_of_a_removed_message(stage):
     nats.raw("STREAM.PURGE." + MESSAGES)
     sub = stage.resume()
     sub.send(ack(PUBCOMP, sub.take(PUBREL, number).number))
-    same(sub.rest(sub, "a", 2), [])
+    assert sub.rest(sub, "a", 2) == []
 
 
 def test_republished(stage):
     stage.nats().stream("S" + stage.topic, subjects=[stage.topic + ".in"], republish={"src": stage.topic + ".in", "dest": stage.topic + ".out"})
     sub = stage.client().subscribe(stage.topic + "/out", 1)
     sub.publish(stage.topic + "/in", "x", 1)
-    same(fields(sub.messages(1), "payload", "qos"), [("x", 0)])
+    assert fields(sub.messages(1), "payload", "qos") == [("x", 0)]
 
 
 def test_wills_that_cannot_be_sent(stage):
@@ -293,13 +292,13 @@ def test_wills_that_cannot_be_sent(stage):
                              ("a", {"qos": 1, "content_type": "x" * 65480}, 0x97), ("a", {"content_type": "x" * 65480}, 0),
                              ("a", {"topic": "denied"}, 0x87), ("a", {"topic": "mapped"}, 0x87), ("a", {"topic": "$MQTT/x"}, 0x87),
                              ("a", {"topic": "$NRG/x"}, 0x87), ("a", {"response_topic": "$MQTT/x"}, 0x87)):
-        same(stage.raw().connect(will={"topic": "a"} | will, **login(user)), code, "%.60r" % will)
-    same(stage.raw(version=4).connect(will={"topic": "a", "payload": "x" * 1001}, **login("small")), 3)
+        assert stage.raw().connect(will={"topic": "a"} | will, **login(user)) == code, "%.60r" % will
+    assert stage.raw(version=4).connect(will={"topic": "a", "payload": "x" * 1001}, **login("small")) == 3
     stage.client(version=4, will={"topic": "denied"}, **login("a"))
-    expect(node.wait_line(lambda line: "the will is forbidden, and" in line), "the log is silent")
+    node.wait_log("the will is forbidden, and")
     sub = stage.client(**login("a")).subscribe("largest", 1)
     stage.client(will={"topic": "largest", "qos": 1, "retain": True, "expiry": 60, "content_type": "x" * 64400}, **login("a")).close()
-    same(sub.payloads(1), ["gone"])
+    assert sub.payloads(1) == ["gone"]
 
 
 @pytest.mark.timed
@@ -315,10 +314,10 @@ def test_backlog_of_a_group(stage):
         for worker in workers:
             worker.ping()
             done += worker.payloads(sum(one.kind == PUBLISH for one in worker.held))
-    same(sorted(map(int, done)), list(range(60)))
+    assert sorted(map(int, done)) == list(range(60))
     for number in range(20):
         pub.publish("jobs", str(number), 1)
-    same(sorted(map(int, workers[0].payloads(20))), list(range(20)))
+    assert sorted(map(int, workers[0].payloads(20))) == list(range(20))
 
 
 @pytest.mark.timed
@@ -333,6 +332,6 @@ def test_wills_after_a_kill(stage):
     node.restart()
     nats = stage.nats()
     sid = spy(nats, "will.*")
-    same(hear(nats, sid).subject, "will.dead")
+    assert hear(nats, sid).subject == "will.dead"
     timing.pause(1)
-    same(nats.came(sid), [])
+    assert nats.came(sid) == []

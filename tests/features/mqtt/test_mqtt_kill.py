@@ -16,9 +16,8 @@ import threading
 import pytest
 
 from harness import leaves, mqtt_servers, mqtt_wire, timing
-from harness.checks import Failed, expect
 from harness.mqtt_cluster import again
-from harness.mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, ack, same
+from harness.mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, ack
 from harness.ports import free_ports
 
 pytestmark = [pytest.mark.part("crash"), pytest.mark.timed, pytest.mark.stage(5)]
@@ -40,7 +39,7 @@ class Actor(threading.Thread):
         self.fault, self.error, self.ends, self.count = None, None, False, 0
 
     def connect(self, clean=False):
-        client = mqtt_wire.Client(self.chance.choice(self.nodes).mqtt_port, self.version)
+        client = mqtt_wire.MqttClient(self.chance.choice(self.nodes).mqtt_port, self.version)
         if client.connect(self.name, clean, session_expiry=0 if clean else 3600, **self.options) != 0:
             client.close()
             raise ConnectionRefusedError(self.name)
@@ -57,14 +56,14 @@ class Actor(threading.Thread):
                     continue
                 if old:
                     old.close()
-                expect(client.connack.present, "the session is lost")
+                assert client.connack.present, "the session is lost"
                 self.serve(client)
                 fault, self.fault, old = self.fault, None, client
                 if fault == "leave":
                     client.send(client.encode.disconnect())
                 if fault != "take over":
                     client.close()
-        except (Failed, OSError, LookupError) as error:
+        except (AssertionError, OSError, LookupError) as error:
             self.error = "%s: %r" % (self.name, error)
 
     def serve(self, client):
@@ -86,7 +85,7 @@ class Actor(threading.Thread):
         """Between packets."""
 
 
-class Publisher(Actor):
+class MqttPublisher(Actor):
     """Its messages are the numbers below `count`."""
 
     def __init__(self, nodes, chance, name, version, qos):
@@ -114,7 +113,7 @@ class Publisher(Actor):
 
     def take(self, client, got):
         if got.kind in (PUBACK, PUBREC):
-            same(got.code, 0, "the answer to a message")
+            assert got.code == 0, "the answer to a message"
         if got.kind == PUBREC:
             self.open[got.number][1] = True
             self.send(client, got.number, False)
@@ -122,7 +121,7 @@ class Publisher(Actor):
             del self.open[got.number]
 
 
-class Subscriber(Actor):
+class MqttSubscriber(Actor):
     """`filters`: their QoS. Several need MQTT 5, whose subscription identifiers tell them apart."""
 
     def __init__(self, nodes, chance, name, version, filters, **options):
@@ -150,12 +149,12 @@ def judge(name, qos, got, publishers, ordered=True):
     counts = collections.Counter(got)
     for publisher in publishers:
         sent = [(publisher.topic(number), number) for number in range(publisher.count)]
-        same([one for one in sent if not counts[one]], [], name + " lacks")
+        assert [one for one in sent if not counts[one]] == [], name + " lacks"
         if qos == publisher.qos == 2:
-            same([one for one in sent if counts[one] > 1], [], name + " got twice")
+            assert [one for one in sent if counts[one] > 1] == [], name + " got twice"
     last = {}
     for topic, number in counts if ordered else ():
-        expect(number > last.get(topic, -1), "%s got %d of %s after %s" % (name, number, topic, last.get(topic)))
+        assert number > last.get(topic, -1), "%s got %d of %s after %s" % (name, number, topic, last.get(topic))
         last[topic] = number
 
 
@@ -168,11 +167,11 @@ def is_drained(nodes):
 
 def play(t, nodes, options):
     chance = random.Random(options.seed)
-    publishers = [Publisher(nodes, chance, "p%d%d" % (version, qos), version, qos) for version in (4, 5) for qos in (1, 2)]
-    subscribers = [Subscriber(nodes, chance, "s41", 4, {"load/#": 1}), Subscriber(nodes, chance, "s42", 4, {"load/+/+": 2}),
-                   Subscriber(nodes, chance, "s51", 5, {"load/+/+": 1}, receive_max=3),
-                   Subscriber(nodes, chance, "s52", 5, {"#": 2, "load/#": 2, "+/+/+": 1}, receive_max=40)]
-    members = [Subscriber(nodes, chance, "m%d" % version, version, {"$share/g/load/#": 1}, receive_max=5) for version in (4, 5)]
+    publishers = [MqttPublisher(nodes, chance, "p%d%d" % (version, qos), version, qos) for version in (4, 5) for qos in (1, 2)]
+    subscribers = [MqttSubscriber(nodes, chance, "s41", 4, {"load/#": 1}), MqttSubscriber(nodes, chance, "s42", 4, {"load/+/+": 2}),
+                   MqttSubscriber(nodes, chance, "s51", 5, {"load/+/+": 1}, receive_max=3),
+                   MqttSubscriber(nodes, chance, "s52", 5, {"#": 2, "load/#": 2, "+/+/+": 1}, receive_max=40)]
+    members = [MqttSubscriber(nodes, chance, "m%d" % version, version, {"$share/g/load/#": 1}, receive_max=5) for version in (4, 5)]
     actors = publishers + subscribers + members
 
     def visit(actor, clean):
@@ -183,8 +182,8 @@ def play(t, nodes, options):
 
     def wait(condition, what):
         done = timing.until(lambda: any(one.error for one in actors) or condition())
-        same([one.error for one in actors if one.error], [], "errors of clients")
-        expect(done, "%s: %s" % (what, mqtt_servers.contents(nodes[0])))
+        assert [one.error for one in actors if one.error] == [], "errors of clients"
+        assert done, "%s: %s" % (what, mqtt_servers.contents(nodes[0]))
 
     for actor in actors:
         again(lambda: visit(actor, False))
@@ -217,7 +216,7 @@ def play(t, nodes, options):
     judge("the group", 1, shared, publishers, ordered=False)
     client = again(lambda: t.client("last", node=nodes[0]))
     for publisher in publishers:
-        same(client.subscribe(publisher.topic(0)).message().payload, str((publisher.count - 1) // TOPICS * TOPICS), "the retained value")
+        assert client.subscribe(publisher.topic(0)).message().payload == str((publisher.count - 1) // TOPICS * TOPICS), "the retained value"
         client.unsubscribe(publisher.topic(0))
         client.publish(publisher.topic(0), "", 1, retain=True)
     client.disconnect()

@@ -8,11 +8,11 @@ import pytest
 
 from harness import leaves, timing
 from harness import server as servers
-from harness.checks import Failed, Skipped, expect
+from harness.checks import Skipped
 from harness.mqtt_cluster import ACCOUNT, again, wait_ready
 from harness.mqtt_faults import consumers, spy
 from harness.mqtt_servers import fields, hear
-from harness.mqtt_wire import PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, V5, ack, same
+from harness.mqtt_wire import PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, V5, ack
 from harness.ports import free_ports
 from harness.relay import Relay
 
@@ -31,7 +31,7 @@ def hub_of(t, count):
     ports, routes = free_ports(count), free_ports(count)
     hubs = [t.serve(ACCOUNT % "jetstream: on," + leaves.block(ports[at]) + leaves.cluster("C", routes, at) * (count > 1), old_server(),
                     js="domain: hub", name="hub%d" % at, shards=1) for at in range(count)]
-    expect(count == 1 or timing.until(lambda: hubs[0].page("/jsz").get("meta_cluster", {}).get("leader")), "no meta leader")
+    assert count == 1 or timing.until(lambda: hubs[0].page("/jsz").get("meta_cluster", {}).get("leader")), "no meta leader"
     return hubs[0], ports[0]
 
 
@@ -60,7 +60,7 @@ def go_on(t, node):
 def expect_no_harm(t, node, sub):
     client = t.resume(node=node)
     client.release(900)
-    same((t.client(node=node).subscribe("state").message().payload, fields(sub.rest(client, "exact", 2), "payload")), ("new", [("late",), ("new",)]))
+    assert (t.client(node=node).subscribe("state").message().payload, fields(sub.rest(client, "exact", 2), "payload")) == ("new", [("late",), ("new",)])
 
 
 def test_stalled_link(stage):
@@ -73,7 +73,7 @@ def test_stalled_link(stage):
     sub = stage.client(node=second).subscribe("exact", 2 | 0x20)
     link.stall()
     client.send(V5.publish("exact", "late", 2, number=900), V5.publish("state", "late", 1, retain=True))
-    same(near.payloads(1), ["late"])
+    assert near.payloads(1) == ["late"]
     go_on(stage, second)
     writes, answers = spy(nats, "$MQTT.rmsgs.state"), spy(nats, "$MQTT.JSA.>")
     link.mend()
@@ -91,17 +91,17 @@ def test_join_during_a_delete(stage):
     first, second, nats = edge_of(stage, link.port, "first"), edge_of(stage, port, "second"), stage.nats(node=hub)
     link.stall_at = b".CONSUMER.DELETE."
     stage.client(node=first).subscribe("$share/g/jobs", 1).disconnect()
-    expect(timing.until(lambda: link.stall_at is None), "the consumer is not deleted")
+    assert timing.until(lambda: link.stall_at is None), "the consumer is not deleted"
     joiner, requests = stage.session(node=second), spy(nats, "$JS.API.*.*.*.>")
     joiner.send(V5.subscribe([("$share/g/jobs", 1)], 1))
     for _ in range(2):
-        same(hear(nats, requests).subject, "$JS.API.STREAM.MSG.GET.$MQTT_sess", "it does not wait")
+        assert hear(nats, requests).subject == "$JS.API.STREAM.MSG.GET.$MQTT_sess", "it does not wait"
     link.mend()
     joiner.take(SUBACK)
     joiner.disconnect()
-    expect(timing.until(lambda: not consumers(nats)[0].get("push_bound")), "the member stays")
+    assert timing.until(lambda: not consumers(nats)[0].get("push_bound")), "the member stays"
     stage.client(node=second).publish("jobs", "waits", 1)
-    same(stage.resume(node=second).payloads(1), ["waits"])
+    assert stage.resume(node=second).payloads(1) == ["waits"]
 
 
 def with_a_lagging_follower(nats, stream, work):
@@ -126,7 +126,7 @@ def test_follower_lacks_a_held_copy(stage):
     client.disconnect()
     client = with_a_lagging_follower(stage.nats(node=hub), "$MQTT_qos2in", lambda: stage.resume(node=edge))
     client.release(900)
-    same(fields(sub.rest(client, "exact", 2), "payload"), [("held",)])
+    assert fields(sub.rest(client, "exact", 2), "payload") == [("held",)]
 
 
 def test_follower_lacks_the_record(stage):
@@ -140,14 +140,14 @@ def test_follower_lacks_the_record(stage):
     nats.store(record.subject, record.body)
     with_a_lagging_follower(nats, "$MQTT_sess", lambda: sub.subscribe("more", 1))
     pub.publish("jobs", "waits", 1)
-    same(sub.payloads(1), ["waits"])
+    assert sub.payloads(1) == ["waits"]
 
 
 def move_lead(nats, stream, name):
     """Fails until that server leads."""
     if nats.raw("STREAM.INFO." + stream).get("cluster", {}).get("leader") != name:
         nats.raw("STREAM.LEADER.STEPDOWN." + stream, {"placement": {"preferred": name}})
-        raise Failed("%s does not lead %s" % (name, stream))
+        raise AssertionError("%s does not lead %s" % (name, stream))
 
 
 def test_rolling_upgrade(stage):
@@ -177,10 +177,10 @@ def test_rolling_upgrade(stage):
     lead(first)
     stage.session("w", node=first, will={"topic": "exact", "qos": 2}).publish("exact", "kept", 2)
     stage.client("w", node=second)
-    same(sub.payloads(2), ["kept", "gone"])
+    assert sub.payloads(2) == ["kept", "gone"]
     lead(old)
-    same(sub.rest(stage.session("after", node=first), "exact", 2), [])
-    same(stage.client(node=old).subscribe("state").message().properties, {})
+    assert sub.rest(stage.session("after", node=first), "exact", 2) == []
+    assert stage.client(node=old).subscribe("state").message().properties == {}
 
 
 def test_lost_marks(stage):
@@ -191,8 +191,8 @@ def test_lost_marks(stage):
     for size_max, code in ((-1, 0), (-1, 0), (1, 0x97), (-1, 0)):
         nats.raw("STREAM.PURGE.$MQTT_rmsgs")
         nats.raw("STREAM.UPDATE.$MQTT_rmsgs", config | {"max_msg_size": size_max})
-        same(client.publish("state", "x", 1, retain=True), code)
-    same(fields(stage.client().subscribe("#").rest(client, "end"), "topic", "properties"), [("state", {})])
+        assert client.publish("state", "x", 1, retain=True) == code
+    assert fields(stage.client().subscribe("#").rest(client, "end"), "topic", "properties") == [("state", {})]
 
 
 def test_bursts(stage):
@@ -202,10 +202,13 @@ def test_bursts(stage):
     sid = spy(nats, "$MQTT.rmsgs.state")
     for kind, qos, topic in ((PUBACK, 1, "state"), (PUBREC, 2, "exact")):
         client.send(*(V5.publish(topic, str(number), qos, retain=qos == 1, number=number) for number in numbers))
-        same({client.take(kind, number).code for number in numbers}, {0})
+        assert {client.take(kind, number).code for number in numbers} == {0}
     client.send(*(ack(PUBREL, number) for number in numbers))
-    same({client.take(PUBCOMP, number).code for number in numbers}, {0})
-    same([one.payload for one in sub.rest(client, "exact", 2)], list(map(str, numbers)))
-    again(lambda: same(stage.client().subscribe("state").payloads(1), ["200"]))  # a follower may answer
+    assert {client.take(PUBCOMP, number).code for number in numbers} == {0}
+    assert [one.payload for one in sub.rest(client, "exact", 2)] == list(map(str, numbers))
+
+    def retained():
+        assert stage.client().subscribe("state").payloads(1) == ["200"]
+    again(retained)  # a follower may answer
     nats.sync()
-    expect(len(nats.came(sid)) < 4 * len(numbers), "the session repeats all writes for each one")
+    assert len(nats.came(sid)) < 4 * len(numbers), "the session repeats all writes for each one"

@@ -7,9 +7,8 @@ import time
 import pytest
 
 from harness import leaves, mqtt_cluster, timing
-from harness.checks import expect
 from harness.mqtt_servers import contents, expect_empty, fields, hear, login
-from harness.mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, ack, same
+from harness.mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, ack
 from harness.ports import free_ports
 
 pytestmark = [pytest.mark.paired, pytest.mark.stage(5)]
@@ -28,7 +27,7 @@ def accounts(**settings):
 def publish_all(client, messages, **options):
     """`messages`: pairs of topic and payload."""
     client.send(*(client.encode.publish(topic, payload, 1, number=at + 1, **options) for at, (topic, payload) in enumerate(messages)))
-    same({client.take(PUBACK).code for _ in messages}, {0}, "PUBACK")
+    assert {client.take(PUBACK).code for _ in messages} == {0}, "PUBACK"
 
 
 @pytest.mark.parametrize("qos", [1, 2])
@@ -41,8 +40,8 @@ def test_backlog(stage, qos):
     for payload in payloads:
         pub.publish("a", payload, qos)
     for sub in (slow, stage.resume()):
-        expect(sub.payloads(len(payloads)) == payloads, "the messages differ")
-        same(sub.rest(pub, "a", qos), [])
+        assert sub.payloads(len(payloads)) == payloads, "the messages differ"
+        assert sub.rest(pub, "a", qos) == []
 
 
 def test_many_retained(stage):
@@ -53,7 +52,7 @@ def test_many_retained(stage):
     sub.subscribe("r/#", 1)
     publish_all(pub, [(topic, "new") for topic in topics[::7]], retain=True)
     last = {one.topic: one.payload[:3] for one in sub.rest(pub, "r/end", 1)}
-    same(last, dict.fromkeys(topics, "xxx") | dict.fromkeys(topics[::7], "new"))
+    assert last == dict.fromkeys(topics, "xxx") | dict.fromkeys(topics[::7], "new")
 
 
 @pytest.mark.bounded
@@ -64,16 +63,16 @@ def test_retained_on_disk(stage):
     node.restart(signal.SIGTERM)
     sub, start = stage.client(), time.monotonic()
     for topic in topics[::-2]:
-        same(sub.subscribe(topic).message().topic, topic)
-    expect(time.monotonic() - start < timing.bound(1), "the reads wait for a timer")
+        assert sub.subscribe(topic).message().topic == topic
+    assert time.monotonic() - start < timing.bound(1), "the reads wait for a timer"
 
 
 def test_many_subscriptions(stage):
     """JetStream's default limit of 1,000 consumers is not for them."""
     node, sub = stage.serve(), stage.client()
-    same(sub.try_subscribe([("a/%d" % number, 1) for number in range(1010)]), [1] * 1010)
+    assert sub.try_subscribe([("a/%d" % number, 1) for number in range(1010)]) == [1] * 1010
     sub.publish("a/1009", "x", 1)
-    same(fields(sub.messages(1), "topic", "qos"), [("a/1009", 1)])
+    assert fields(sub.messages(1), "topic", "qos") == [("a/1009", 1)]
     sub.disconnect()
     expect_empty(node)
 
@@ -82,13 +81,13 @@ def test_record_limit(stage):
     """It holds for new filters, and for those whose QoS is raised."""
     node, filters = stage.serve(), ["%d/%s" % (number, "x" * 3000) for number in range(80)]
     raised = stage.client()
-    same(raised.try_subscribe([(one, 0) for one in filters]), [0] * 80)
+    assert raised.try_subscribe([(one, 0) for one in filters]) == [0] * 80
     for client in (raised, stage.session()):
         codes = client.try_subscribe([(one, 1) for one in filters])
-        same((codes[0], codes[-1]), (1, QUOTA))
+        assert (codes[0], codes[-1]) == (1, QUOTA)
     node.wait_log("the session's record would exceed")
     stage.client().publish(filters[0], "x", 1)
-    same(stage.resume().payloads(1), ["x"])
+    assert stage.resume().payloads(1) == ["x"]
 
 
 def leave_traces(t, name, **options):
@@ -130,9 +129,9 @@ def test_wills_at_the_end(stage):
     stage.session("late", will={"topic": "will/late", "qos": 1, "will_delay": 1})
     node.restart(signal.SIGTERM)
     sub = stage.resume()
-    same(fields(sub.messages(2), "topic"), [("will/plain",), ("will/late",)])
-    same(fields(sub.subscribe("kept").messages(1), "payload", "retain"), [("gone", True)])
-    same(sub.rest(sub, "will/end", 1), [])
+    assert fields(sub.messages(2), "topic") == [("will/plain",), ("will/late",)]
+    assert fields(sub.subscribe("kept").messages(1), "payload", "retain") == [("gone", True)]
+    assert sub.rest(sub, "will/end", 1) == []
 
 
 def test_last_member(stage):
@@ -143,44 +142,44 @@ def test_last_member(stage):
     other.unsubscribe(group)
     other.publish("jobs", "x", 1)
     last = stage.resume()
-    same(last.payloads(1), ["x"])
+    assert last.payloads(1) == ["x"]
     last.unsubscribe(group)
-    same(contents(node)[MESSAGES][1], 0, "consumers")
+    assert contents(node)[MESSAGES][1] == 0, "consumers"
 
 
 def test_limits_of_accounts(stage):
     node = stage.serve(accounts(none="", few="jetstream { max_consumers: 1 }", full="jetstream { max_file: 200KB }"))
-    same(stage.client(**login("few")).try_subscribe([("a", 1), ("b", 1), ("c", 0)]), [1, QUOTA, 0])
+    assert stage.client(**login("few")).try_subscribe([("a", 1), ("b", 1), ("c", 0)]) == [1, QUOTA, 0]
     node.wait_log("MQTT subscription refused: stream $MQTT_msgs: maximum consumers")
-    same(stage.raw().connect("a", **login("none")), UNAVAILABLE)
+    assert stage.raw().connect("a", **login("none")) == UNAVAILABLE
     node.wait_log("JetStream not enabled for account")
 
     stage.session(**login("full")).subscribe("a", 1).disconnect()
     pub, old = stage.client(**login("full")), stage.client(version=4, **login("full"))
-    same({pub.publish("a", LARGE, 1) for _ in range(8)}, {0, QUOTA})
+    assert {pub.publish("a", LARGE, 1) for _ in range(8)} == {0, QUOTA}
     node.wait_log("MQTT message not stored: stream $MQTT_msgs: resource limits exceeded")
     old.send(old.encode.publish("a", LARGE, 1))
-    same((old.end(), old.held), (None, []))
+    assert (old.end(), old.held) == (None, [])
     for size in (4000, 400, 1):
         while pub.publish("a", "x" * size, 1) == 0:
             pass
-    same(stage.resume(**login("full")).payloads(1), [LARGE], "the backlog of a full account")
+    assert stage.resume(**login("full")).payloads(1) == [LARGE], "the backlog of a full account"
 
 
 def test_deleted_streams(stage):
     """Subscribers have lost their consumers, so they must connect again. That makes the streams anew."""
     node = stage.serve()
     sub, nats = stage.session().subscribe("a", 1), stage.nats()
-    expect(nats.raw("STREAM.DELETE." + MESSAGES)["success"], "not deleted")
-    same(sub.end(), BUSY)
+    assert nats.raw("STREAM.DELETE." + MESSAGES)["success"], "not deleted"
+    assert sub.end() == BUSY
     node.wait_log("its stream was deleted")
     sub = stage.resume()
-    same(sub.rest(sub, "a", 1), [])
+    assert sub.rest(sub, "a", 1) == []
     for name in sorted(contents(node), reverse=True):
-        expect(nats.raw("STREAM.DELETE." + name)["success"], "not deleted")
+        assert nats.raw("STREAM.DELETE." + name)["success"], "not deleted"
     sub.end()
     sub = stage.session().subscribe("a", 2)
-    same(sub.rest(sub, "a", 2), [])
+    assert sub.rest(sub, "a", 2) == []
 
 
 def test_removed_account(stage):
@@ -188,9 +187,9 @@ def test_removed_account(stage):
     gone, stays = leave_traces(stage, "s", session_expiry=3600, will={"topic": "will", "qos": 1}, **login("a")), stage.client(**login("b"))
     stage.session("sleeps", session_expiry=60, **login("a")).disconnect()
     node.rewrite(node.text(accounts(b="jetstream: on")))
-    same(gone.end(), 0x87)
-    same(stays.subscribe("a", 1).rest(stays, "a", 1), [])
-    same(stage.raw().connect("s", **login("a")), 0x87)
+    assert gone.end() == 0x87
+    assert stays.subscribe("a", 1).rest(stays, "a", 1) == []
+    assert stage.raw().connect("s", **login("a")) == 0x87
     node.rewrite(node.text(accounts(a="jetstream: on", b="jetstream: on")))
     stage.resume("sleeps", **login("a"))
 
@@ -205,7 +204,7 @@ def test_lowered_qos(stage):
     sub.subscribe("a", 0).finish(first)
     sub.subscribe("a", 1).rest(pub, "a", 1)
     sub.disconnect()
-    same(stage.resume().rest(pub, "a", 1), [])
+    assert stage.resume().rest(pub, "a", 1) == []
 
 
 def test_delivery_without_subscription(stage):
@@ -217,7 +216,7 @@ def test_delivery_without_subscription(stage):
     sub.disconnect()
     sub = stage.resume()
     sub.ping()
-    same(fields(sub.held, "kind", "number"), [(PUBREL, number)])
+    assert fields(sub.held, "kind", "number") == [(PUBREL, number)]
 
 
 def test_waiting_deliveries(stage):
@@ -233,7 +232,7 @@ def test_waiting_deliveries(stage):
     sid = nats.subscribe("$MQTT.sess.*")
     nats.sync()
     sub.subscribe("b")
-    same(sorted(flight[0] for flight in json.loads(hear(nats, sid).body)["flights"]), sorted(numbers))
+    assert sorted(flight[0] for flight in json.loads(hear(nats, sid).body)["flights"]) == sorted(numbers)
 
 
 def test_retained_on_their_way(stage):

@@ -8,7 +8,7 @@ from harness import server as servers
 from harness import timing
 from harness.checks import Skipped
 from harness.mqtt_servers import fields, login
-from harness.mqtt_wire import PUBCOMP, PUBLISH, PUBREC, PUBREL, V4, ack, same
+from harness.mqtt_wire import PUBCOMP, PUBLISH, PUBREC, PUBREL, V4, ack
 
 pytestmark = [pytest.mark.part("migration"), pytest.mark.paired, pytest.mark.stage(4)]
 
@@ -21,9 +21,9 @@ RETAINED = [("kept/0", "zero", 0), ("kept/1.5", "\0\xff", 1), ("kept/2/", "two",
 def write_store(t, sig):
     """Returns the packet id of the PUBREL that is open."""
     pub, away = t.session("pub", **A), t.session("away", **A)
-    same(away.try_subscribe([("queue/#", 2), ("/other/+", 1), ("live", 0), ("left", 1)]), [2, 1, 0, 1])
+    assert away.try_subscribe([("queue/#", 2), ("/other/+", 1), ("live", 0), ("left", 1)]) == [2, 1, 0, 1]
     away.unsubscribe("left")
-    same(away.rest(pub, "queue/done", 1), [])
+    assert away.rest(pub, "queue/done", 1) == []
     away.disconnect()
     for topic, qos in QUEUED:
         pub.publish(topic, topic, qos)
@@ -50,7 +50,7 @@ def write_store(t, sig):
 
 def expect_retained(t, pub):
     sub = t.client(**A).subscribe("kept/#", 2)
-    same(sorted(fields(sub.messages(3) + sub.rest(pub, "kept/end", 2), "topic", "payload", "qos", "retain")), [(*one, True) for one in RETAINED])
+    assert sorted(fields(sub.messages(3) + sub.rest(pub, "kept/end", 2), "topic", "payload", "qos", "retain")) == [(*one, True) for one in RETAINED]
 
 
 @pytest.mark.parametrize("sig, version", [(signal.SIGTERM, 5), (signal.SIGKILL, 4)])
@@ -65,22 +65,22 @@ def test_taken_over(stage, sig, version):
     node = stage.serve(ACCOUNTS)
     stage.version = version if stage.ringbus else 4
     pub, away = stage.resume("pub", **A), stage.resume("away", **A)
-    same(sorted(fields(away.messages(len(QUEUED)), "topic", "payload", "qos")), sorted((topic, topic, qos) for topic, qos in QUEUED))
+    assert sorted(fields(away.messages(len(QUEUED)), "topic", "payload", "qos")) == sorted((topic, topic, qos) for topic, qos in QUEUED)
     pub.send(pub.encode.publish("queue/half", "half", 2, dup=True, number=900))
-    same(pub.release(pub.take(PUBREC, 900).number), 0)
+    assert pub.release(pub.take(PUBREC, 900).number) == 0
     pub.publish("left", "x", 1)
-    same(fields(away.rest(pub, "queue/end", 2), "topic", "payload"), [("queue/half", "half")])
-    same(away.rest(pub, "live"), [])
-    same(stage.resume("unacked", **A).payloads(1), ["unacked"])
+    assert fields(away.rest(pub, "queue/end", 2), "topic", "payload") == [("queue/half", "half")]
+    assert away.rest(pub, "live") == []
+    assert stage.resume("unacked", **A).payloads(1) == ["unacked"]
     released = stage.resume("released", **A)
     released.send(ack(PUBCOMP, released.take(PUBREL, number).number))
-    same(released.rest(pub, "released", 2), [])
+    assert released.rest(pub, "released", 2) == []
     stage.session("clean", **A)
     other = stage.resume("away", **login("b"))
-    same((other.rest(other, "queue/end", 1), other.subscribe("mine").payloads(1)), ([], ["of B"]))
+    assert (other.rest(other, "queue/end", 1), other.subscribe("mine").payloads(1)) == ([], ["of B"])
     expect_retained(stage, pub)
     away.disconnect()
     pub.publish("/other/y", "after the take-over", 1)
     node.restart()
-    same(stage.resume("away", **A).payloads(1), ["after the take-over"])
+    assert stage.resume("away", **A).payloads(1) == ["after the take-over"]
     expect_retained(stage, stage.client(**A))

@@ -6,9 +6,8 @@ import signal
 import pytest
 
 from harness import timing
-from harness.checks import expect
 from harness.leaves import cluster
-from harness.operators import VIOLATION, Site, comes_to_reach, reaches, same
+from harness.operators import VIOLATION, OperatorSite, comes_to_reach, reaches
 from harness.server import is_ringbus
 from harness.tokens import JETSTREAM, Key, now, scope
 
@@ -23,36 +22,36 @@ def imported(exporter, subject, kind="stream", **more):
 
 def test_revocations(binary):
     """Also CVE-2020-26892: a revocation was compared with the present time, not with that of the token."""
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account()
         node = site.serve(binary, account)
         users = [account.user(top={"iat": now() - age}) for age in (100, 100, 10)]
         named, old, young = [site.client(node, user) for user in users]
         site.push(node, account.change(revocations={users[0].public: now() - 100, users[2].public: now() - 50}))
-        same(named.end(), ["-ERR 'User Authentication Revoked'"])
+        assert named.end() == ["-ERR 'User Authentication Revoked'"]
         site.refuses(node, users[0], "User authentication revoked")
-        expect(old.answers() and young.answers(), "other users are closed")
+        assert old.answers() and young.answers(), "other users are closed"
         site.push(node, account.change(revocations={"*": now() - 50}))
-        same(old.end(), ["-ERR 'User Authentication Revoked'"])
-        expect(young.answers(), "a later JWT is revoked")
+        assert old.end() == ["-ERR 'User Authentication Revoked'"]
+        assert young.answers(), "a later JWT is revoked"
 
 
 def test_signing_keys(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         plain, scoped, kept = Key("A"), Key("A"), Key("A")
         account = site.account(signing_keys=[plain.public, scope(scoped), scope(kept)])
         node = site.serve(binary, account)
         users = (account.user(plain), account.user(scoped, scoped=True), account.user(bearer_token=True))
         clients, stays = [site.client(node, user) for user in users], site.client(node, account.user(kept, scoped=True))
         site.push(node, account.change({"disallow_bearer": True}, signing_keys=[scope(scoped, subs=5), scope(kept)]))
-        same([client.end() for client in clients], [[], [], VIOLATION])
-        expect(stays.answers(), "the user of an unchanged scope is closed")
+        assert [client.end() for client in clients] == [[], [], VIOLATION]
+        assert stays.answers(), "the user of an unchanged scope is closed"
         site.refuses(node, users[0], "User JWT issuer is not known")
         site.client(node, users[1])
 
 
 def test_limits(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account()
         node = site.serve(binary, account)
         busy, calm, late = [site.client(node, account) for _ in range(3)]
@@ -60,30 +59,30 @@ def test_limits(binary):
             busy.sub(sid, "a")
         busy.flush()
         site.push(node, account.change({"conn": 2}))
-        same(late.end(), ["-ERR 'maximum account active connections exceeded'"])
+        assert late.end() == ["-ERR 'maximum account active connections exceeded'"]
         site.push(node, account.change({"subs": 2, "payload": 10}))
-        same(busy.end(), ["-ERR 'maximum subscriptions exceeded'"])
+        assert busy.end() == ["-ERR 'maximum subscriptions exceeded'"]
         calm.pub("a", bytes(11))
-        same(calm.end(), ["-ERR 'Maximum Payload Violation'"])
+        assert calm.end() == ["-ERR 'Maximum Payload Violation'"]
 
 
 def test_default_permissions_and_mappings(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account(mappings={"old.*": [{"subject": "new.{{wildcard(1)}}"}]})
         node = site.serve(binary, account)
         plain, own = site.client(node, account), site.client(node, account.user(pub={"deny": ["x"]}))
-        expect(reaches(own, plain, "old.a", "new.a") and not reaches(own, plain, "old.a"), "no mapping")
+        assert reaches(own, plain, "old.a", "new.a") and not reaches(own, plain, "old.a"), "no mapping"
         for client in (plain, own):
             client.sub("secret", "secret")
             client.flush()
         site.push(node, account.change(default_permissions={"sub": {"deny": ["secret"]}}, mappings={}))
-        same(plain.errors(), ["-ERR 'Permissions Violation for Subscription to \"secret\" (sid \"secret\")'"])
-        expect(reaches(plain, own, "secret") and not plain.bodies("secret") and reaches(own, plain, "old.a"), "the new JWT does not hold")
+        assert plain.errors() == ["-ERR 'Permissions Violation for Subscription to \"secret\" (sid \"secret\")'"]
+        assert reaches(plain, own, "secret") and not plain.bodies("secret") and reaches(own, plain, "old.a"), "the new JWT does not hold"
 
 
 def test_imports(binary):
     """The exporter has no client until the importer has subscribed, and comes after the importer."""
-    with Site(shards=4) as site:
+    with OperatorSite(shards=4) as site:
         exporter = site.account(exports=[
             {"type": "stream", "subject": "news.>"}, {"type": "service", "subject": "help.*", "response_type": "Stream"},
             {"type": "stream", "subject": "mail.*.>", "account_token_position": 2}])
@@ -99,28 +98,28 @@ def test_imports(binary):
         site.push(node, exporter)
         giver = site.client(node, exporter)
         comes_to_reach(giver, taker, "news.a.x", "got.x")
-        expect(taker.bodies("early") and reaches(giver, taker, "news.b", "old.news.b"), "a stream is missing")
-        same([reaches(giver, taker, subject) for subject in ("mail.%s.x" % importer.public, "mail.other.x", "private")], [True, False, False])
+        assert taker.bodies("early") and reaches(giver, taker, "news.b", "old.news.b"), "a stream is missing"
+        assert [reaches(giver, taker, subject) for subject in ("mail.%s.x" % importer.public, "mail.other.x", "private")] == [True, False, False]
         giver.sub("help", "help.*")
         giver.flush()
         taker.sub("answers", "answers")
         taker.pub("ask.me", reply="answers")
-        expect(giver.wait(lambda _: giver.bodies("help")), "no request")
+        assert giver.wait(lambda _: giver.bodies("help")), "no request"
         subject, reply, body = giver.got["help"][0]
         about = json.loads(body.split("Nats-Request-Info: ")[1].split("\r\n")[0])
-        same((subject, about["acc"], about["jwt"], about["name_tag"]), ("help.me", importer.public, taker.user.jwt, "joe"))
+        assert (subject, about["acc"], about["jwt"], about["name_tag"]) == ("help.me", importer.public, taker.user.jwt, "joe")
         site.client(node, importer.user(tags=["<" * 1500])).pub("ask.long")
-        expect(giver.wait(lambda _: len(giver.bodies("help")) == 2) and importer.public in giver.bodies("help")[1], "long tags hide the account")
+        assert giver.wait(lambda _: len(giver.bodies("help")) == 2) and importer.public in giver.bodies("help")[1], "long tags hide the account"
         giver.pub(reply, b"1")
         giver.pub(reply, b"2")
-        expect(taker.wait(lambda _: taker.bodies("answers") == ["1", "2"]), "no stream of answers")
+        assert taker.wait(lambda _: taker.bodies("answers") == ["1", "2"]), "no stream of answers"
         site.push(node, exporter.change(exports=[]))
-        expect(not reaches(giver, taker, "news.a.x", "got.x") and not reaches(taker, giver, "ask.me", "help.me"), "the exports stay")
+        assert not reaches(giver, taker, "news.a.x", "got.x") and not reaches(taker, giver, "ask.me", "help.me"), "the exports stay"
 
 
 def test_activations(binary):
     """CVE-2021-3127: a token for one account let every account import."""
-    with Site() as site:
+    with OperatorSite() as site:
         signer = Key("A")
         exporter = site.account(signing_keys=[signer.public], exports=[{"type": "stream", "subject": "paid.>", "token_req": True}])
         friend, thief = site.account(), site.account()
@@ -128,7 +127,7 @@ def test_activations(binary):
         giver, taker, other = [site.client(node, account) for account in (exporter, friend, thief)]
         token = exporter.activation(friend, "paid.a", "stream", signer, iat=now() - 10)
         site.push(node, friend.change(imports=[imported(exporter, "paid.a", token=token)]))
-        expect(reaches(giver, taker, "paid.a"), "the token does not count")
+        assert reaches(giver, taker, "paid.a"), "the token does not count"
         for name, stolen in {
             "no token": "", "another's": token, "its own": thief.activation(thief, "paid.a", "stream"),
             "of another subject": exporter.activation(thief, "paid.b", "stream"),
@@ -137,15 +136,15 @@ def test_activations(binary):
             "expired": exporter.activation(thief, "paid.a", "stream", exp=now() - 10),
         }.items():
             site.admin(node).ask("$SYS.REQ.CLAIMS.UPDATE", thief.change(imports=[imported(exporter, "paid.a", token=stolen)]).jwt)
-            expect(not reaches(giver, other, "paid.a"), "%s opens the export" % name)
+            assert not reaches(giver, other, "paid.a"), "%s opens the export" % name
         exporter.nats["exports"][0]["revocations"] = {friend.public: now()}
         site.push(node, exporter.change())
-        expect(not reaches(giver, taker, "paid.a"), "a revoked token counts")
+        assert not reaches(giver, taker, "paid.a"), "a revoked token counts"
 
 
 def test_import_cycles(binary):
     """CVE-2020-28466 and CVE-2022-42709: accounts that import each other, or themselves, ended the server."""
-    with Site() as site:
+    with OperatorSite() as site:
         accounts = [site.account(exports=[{"type": "service", "subject": "ask.>"}, {"type": "stream", "subject": ">"}]) for _ in range(12)]
         for account in accounts:
             account.change(imports=[one for other in accounts for one in (
@@ -161,18 +160,18 @@ def test_import_cycles(binary):
             client.flush()
         for subject in ("ask.x", "more.x"):
             clients[0].pub(subject, reply="answer")
-        expect(all(client.answers() for client in clients * 2), "a connection has ended")
-        expect(0 < len(clients[0].bodies("all")) < 20000, "%d copies" % len(clients[0].bodies("all")))
+        assert all(client.answers() for client in clients * 2), "a connection has ended"
+        assert 0 < len(clients[0].bodies("all")) < 20000, "%d copies" % len(clients[0].bodies("all"))
 
 
 @pytest.mark.timed
 def test_activation_expiry(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         exporter, importer = site.account(exports=[{"type": "stream", "subject": "paid", "token_req": True}]), site.account()
         importer.change(imports=[imported(exporter, "paid", token=exporter.activation(importer, "paid", "stream", exp=now() + 3))])
         node = site.serve(binary, exporter, importer)
         giver, taker = site.client(node, exporter), site.client(node, importer)
-        expect(reaches(giver, taker, "paid") and timing.until(lambda: not reaches(giver, taker, "paid"), 5), "the token does not expire")
+        assert reaches(giver, taker, "paid") and timing.until(lambda: not reaches(giver, taker, "paid"), 5), "the token does not expire"
 
 
 # JetStream
@@ -188,77 +187,77 @@ def stored(client, name):
 
 
 def test_jetstream_limits(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account()
         node = site.serve(binary, account, text=site.jetstream("one"))
         client = site.client(node, account)
-        same(create(client, "S"), 10039)
+        assert create(client, "S") == 10039
         site.push(node, account.change(JETSTREAM | {"mem_storage": 0, "disk_storage": 4096, "streams": 1, "consumer": 1}))
-        same([create(client, "M", storage="memory"), create(client, "S"), create(client, "T")], [10028, 0, 10027])
-        same([client.ask("S", bytes(size)).get("error", {}).get("err_code") for size in (100, 5000)], [None, 10002])
+        assert [create(client, "M", storage="memory"), create(client, "S"), create(client, "T")] == [10028, 0, 10027]
+        assert [client.ask("S", bytes(size)).get("error", {}).get("err_code") for size in (100, 5000)] == [None, 10002]
         site.push(node, account.change({"disk_storage": 1 << 20, "streams": 2, "max_bytes_required": True}))
-        same([client.ask("S", bytes(5000))["seq"], create(client, "T"), create(client, "T", max_bytes=1000)], [2, 10113, 0])
+        assert [client.ask("S", bytes(5000))["seq"], create(client, "T"), create(client, "T", max_bytes=1000)] == [2, 10113, 0]
 
 
 def test_data_stays(binary):
     """Through expiry, deletion and a JWT without JetStream, with a restart in each state."""
-    with Site(shards=4) as site:
+    with OperatorSite(shards=4) as site:
         account = site.account(limits=JETSTREAM)
         node = site.serve(binary, text=site.jetstream("one"))
         site.push(node, account)
         client = site.client(node, account)
-        same(create(client, "S"), 0)
+        assert create(client, "S") == 0
         ends = [lambda: site.push(node, account.change(top={"exp": now() - 10})), lambda: site.delete(node, account),
                 lambda: site.push(node, account.change({"mem_storage": 0, "disk_storage": 0}))]
         for count, end in enumerate(ends * 2 if node.ringbus else ends[1:2], 1):
-            same(client.ask("S", "m")["seq"], count)
+            assert client.ask("S", "m")["seq"] == count
             end()
             if end is ends[2]:
                 client.pub("S", b"refused")
-                same(stored(client, "S"), None)
+                assert stored(client, "S") == None
             else:
-                same(client.end(), EXPIRED)
-                expect(not site.try_login(node, account.user()).admitted, "a login is admitted")
+                assert client.end() == EXPIRED
+                assert not site.try_login(node, account.user()).admitted, "a login is admitted"
             if count > len(ends):
                 node.stop(signal.SIGKILL)
                 node.start()
             site.push(node, account.change(JETSTREAM))
             client = site.client(node, account)
-            expect(timing.until(lambda: stored(client, "S") == count), "%s messages, not %d" % (stored(client, "S"), count))
+            assert timing.until(lambda: stored(client, "S") == count), "%s messages, not %d" % (stored(client, "S"), count)
 
 
 def test_streams_work_without_logins(binary):
     """After a restart a stream takes the messages that its account imports, though none of its users has come."""
-    with Site() as site:
+    with OperatorSite() as site:
         exporter = site.account(exports=[{"type": "stream", "subject": "S"}])
         account = site.account(limits=JETSTREAM, imports=[imported(exporter, "S")])
         node = site.serve(binary, account, exporter, text=site.jetstream("one"))
-        same(create(site.client(node, account), "S"), 0)
+        assert create(site.client(node, account), "S") == 0
         node.stop()
         node.start()
         site.client(node, exporter).pub("S", b"m")
-        expect(timing.until(lambda: node.page("/jsz")["messages"] == 1), "the message is not stored")
+        assert timing.until(lambda: node.page("/jsz")["messages"] == 1), "the message is not stored"
 
 
 def start_cluster(site, binary, *accounts):
     nodes = [site.serve(binary, *accounts, name=name, text=cluster("C", site.ports, at) + site.jetstream(name)) for at, name in enumerate("abc")]
-    expect(timing.until(lambda: all(len(node.page("/jsz")["meta_cluster"].get("replicas", [])) == 2 for node in nodes
+    assert timing.until(lambda: all(len(node.page("/jsz")["meta_cluster"].get("replicas", [])) == 2 for node in nodes
                                     if node.page("/jsz")["meta_cluster"].get("leader") == node.name)
-                        and all(node.page("/jsz")["meta_cluster"].get("leader") for node in nodes)), "no leader")
+                        and all(node.page("/jsz")["meta_cluster"].get("leader") for node in nodes)), "no leader"
     return nodes
 
 
 def check_purge_after_deletion(binary, count=1):
-    with Site(3, shards=4) as site:
+    with OperatorSite(3, shards=4) as site:
         account = site.account(limits=JETSTREAM)
         nodes = start_cluster(site, binary, account) if count == 3 else [site.serve(binary, account, text=site.jetstream("one"))]
         client = site.client(nodes[0], account)
         for name in "ABC":
-            expect(timing.until(lambda: create(client, name, 5, num_replicas=count) == 0), "no stream")
+            assert timing.until(lambda: create(client, name, 5, num_replicas=count) == 0), "no stream"
         site.delete(nodes[0], account)
-        expect(timing.until(lambda: not any(account.public in node.page("/accountz")["accounts"] for node in nodes if node.ringbus)), "it stays")
+        assert timing.until(lambda: not any(account.public in node.page("/accountz")["accounts"] for node in nodes if node.ringbus)), "it stays"
         site.admin(nodes[0]).ask("$JS.API.ACCOUNT.PURGE." + account.public)
-        expect(timing.until(lambda: not any(node.page("/jsz")["streams"] for node in nodes)), "the streams stay")
+        assert timing.until(lambda: not any(node.page("/jsz")["streams"] for node in nodes)), "the streams stay"
 
 
 def test_purge_in_a_cluster(binary):
@@ -266,32 +265,32 @@ def test_purge_in_a_cluster(binary):
 
 
 def test_tiers(binary):
-    with Site(3) as site:
+    with OperatorSite(3) as site:
         tiers = {"R1": JETSTREAM | {"streams": 1}, "R3": JETSTREAM | {"disk_storage": 10000, "mem_storage": 0}}
         account = site.account(limits={"tiered_limits": tiers})
         client = site.client(start_cluster(site, binary, account)[0], account)
-        expect(timing.until(lambda: "tiers" in client.ask("$JS.API.INFO", seconds=5)), "no tiers")
-        expect(timing.until(lambda: create(client, "R", 5, num_replicas=3, max_bytes=6000) == 0), "no replicated stream")
-        same([create(client, "A"), create(client, "B"), create(client, "C", num_replicas=2), create(client, "D", num_replicas=3, max_bytes=6000),
-              create(client, "E", num_replicas=3, max_bytes=4000)], [0, 10027, 10120, 10047, 0])
-        expect(timing.until(lambda: "seq" in client.ask("R", bytes(1000))), "no message is stored")
+        assert timing.until(lambda: "tiers" in client.ask("$JS.API.INFO", seconds=5)), "no tiers"
+        assert timing.until(lambda: create(client, "R", 5, num_replicas=3, max_bytes=6000) == 0), "no replicated stream"
+        assert [create(client, "A"), create(client, "B"), create(client, "C", num_replicas=2), create(client, "D", num_replicas=3, max_bytes=6000),
+                create(client, "E", num_replicas=3, max_bytes=4000)] == [0, 10027, 10120, 10047, 0]
+        assert timing.until(lambda: "seq" in client.ask("R", bytes(1000))), "no message is stored"
 
         def usage():
             found = client.ask("$JS.API.INFO")["tiers"]
             return {name: (tier["streams"], tier["storage"] // 1000, tier["reserved_storage"], tier["limits"]["max_storage"]) for name, tier in found.items()}
-        expect(timing.until(lambda: usage() == {"R1": (1, 0, 0, -1), "R3": (2, 3, 10000, 10000)}), "the usage is %r" % usage())
+        assert timing.until(lambda: usage() == {"R1": (1, 0, 0, -1), "R3": (2, 3, 10000, 10000)}), "the usage is %r" % usage()
 
 
 @pytest.mark.timed
 def test_first_request_in_a_cluster(binary):
     """No server but the client's has loaded the account."""
-    with Site(3) as site:
+    with OperatorSite(3) as site:
         accounts = [site.account(limits=JETSTREAM) for _ in range(9)]
         nodes = start_cluster(site, binary, *accounts)
         timing.pause(2)
         for at, account in enumerate(accounts):
             client = site.client(nodes[at % 3], account)
-            same((create(client, "S", num_replicas=1 + at // 3), client.ask("S", "m").get("seq")), (0, 1))
+            assert (create(client, "S", num_replicas=1 + at // 3), client.ask("S", "m").get("seq")) == (0, 1)
 
 
 def test_purge_after_deletion(binary):

@@ -5,8 +5,7 @@ import pathlib
 import pytest
 
 from harness import server as servers
-from harness.checks import expect
-from harness.operators import Site, reaches, same
+from harness.operators import OperatorSite, reaches
 from harness.tokens import JETSTREAM, Account, Key, key_text, scope
 
 pytestmark = pytest.mark.paired
@@ -28,7 +27,7 @@ def store(site, *accounts):
 
 
 def test_accounts(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         first, second = (site.account(exports=[{"subject": ">", "type": kind} for kind in ("service", "stream")]) for _ in range(2))
 
         def imports(*items, kind="service"):
@@ -66,11 +65,11 @@ def test_accounts(binary):
         accounts = [(claims, site.account().change(**claims)) for claims in invalid + served]
         store(site, first, second, *(account for _, account in accounts))
         node = site.serve(binary)
-        same([repr(claims)[:200] for claims, account in accounts if works(site, node, account.user()) != (claims in served)], [])
+        assert [repr(claims)[:200] for claims, account in accounts if works(site, node, account.user()) != (claims in served)] == []
 
 
 def test_users(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         roles = {"free": {}, "team": {"pub": {"allow": ["{{tag(Team)}}"]}}, "capital": {"pub": {"allow": ["{{Tag(team)}}"]}}, "maskless": {"src": ["127.0.0.1"]},
                  "noon": {"times": [{"start": "noon", "end": "23:59:59"}]}, "mars": {"times_location": "Mars/Base"}, "none": {"subs": -2},
                  "empty": {"pub": {"allow": [], "deny": ["b"]}}}
@@ -78,7 +77,7 @@ def test_users(binary):
         account = site.account(signing_keys=[scope(keys[name], **template) for name, template in roles.items()])
         lower = site.account(limits={"tiered_limits": {"r1": JETSTREAM}})
         node = site.serve(binary, account, lower, text=site.jetstream("one"))
-        same([(role, claims) for role, claims, wanted in [
+        assert [(role, claims) for role, claims, wanted in [
             (None, {"times_location": "Mars/Base"}, False), (None, {"times_location": "Europe/Berlin"}, True), (None, {"top": {"jti": 1}}, False),
             (None, {"subs": -2}, False), (None, {"payload": -2}, False), (None, {"data": -2}, True),
             (None, {"pub": {"allow": ["a.>.b"]}}, False), (None, {"sub": {"allow": ["a.>.b"]}}, False), (None, {"pub": {"allow": ["a.>.b", "a"]}}, True),
@@ -87,13 +86,13 @@ def test_users(binary):
             ("empty", {}, False), ("free", {"subs": -2}, False), ("free", {"src": []}, False), ("free", {"sub": {"deny": []}}, False), ("free", {"pub": {}}, True),
             ("team", {"tags": ["team:a"]}, True), ("team", {"tags": ["Team:a"]}, False), ("capital", {"tags": ["team:a"]}, False),
             ("maskless", {}, False), ("noon", {}, False), ("mars", {}, True), ("none", {}, False),
-        ] if works(site, node, account.user(keys.get(role), scoped=bool(role), **claims)) != wanted], [])
+        ] if works(site, node, account.user(keys.get(role), scoped=bool(role), **claims)) != wanted] == []
         site.try_login(node, account.user(top={"exp": -1})).end()
-        expect("error" in site.client(node, lower).ask("$JS.API.STREAM.CREATE.S", {"name": "S"}), "the tier r1 counts as R1")
+        assert "error" in site.client(node, lower).ask("$JS.API.STREAM.CREATE.S", {"name": "S"}), "the tier r1 counts as R1"
 
 
 def test_strict_account(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         signer, taker = Key("A"), site.account()
         exports = [{"subject": subject, "type": "stream", "token_req": True} for subject in ("own", "signed")]
         account, listed = site.account(signing_keys=[signer.public], exports=exports), site.account(strict_signing_key_usage=True)
@@ -101,18 +100,18 @@ def test_strict_account(binary):
                               for subject, key in (("own", None), ("signed", signer))])
         node = site.serve(binary, account, taker, listed.change(signing_keys=[listed.public, signer.public]))
         direct, signed, importer = site.client(node, account), site.client(node, account.user(signer)), site.client(node, taker)
-        expect(reaches(signed, importer, "own"), "the import does not work")
+        assert reaches(signed, importer, "own"), "the import does not work"
         site.push(node, account.change(strict_signing_key_usage=True))
         for user in (account.user(), account.user(account), listed.user(), listed.user(listed)):
             site.refuses(node, user, "User JWT issuer is not known")
         direct.end()
-        same([reaches(signed, importer, subject) for subject in ("own", "signed")], [False, True])
+        assert [reaches(signed, importer, subject) for subject in ("own", "signed")] == [False, True]
         site.client(node, listed.user(signer))
-        expect("identity key" in site.admin(node).request("$SYS.REQ.CLAIMS.UPDATE", listed.change().jwt), "a push may list the identity key")
+        assert "identity key" in site.admin(node).request("$SYS.REQ.CLAIMS.UPDATE", listed.change().jwt), "a push may list the identity key"
 
 
 def test_operator_lists_itself(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         operator, signing, signer = site.operator, Key("O"), Key("A")
         operator.change(strict_signing_key_usage=True, signing_keys=[operator.public, signing.public])
         direct, listed = site.account(signing_keys=[signer.public]), Account(signing)
@@ -122,16 +121,16 @@ def test_operator_lists_itself(binary):
 
 
 def test_other_algorithms(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account, words = site.account(), "not ML-DSA or X-Wing"
         signing, curve = key_text(bytes(1 + 1952)), key_text(b"\xb8" + bytes(1216))  # their sizes
         node = site.serve(binary, account, text="max_connect_line: 20000\n")
         site.refuses(node, account.user(top={"alg": "ML-DSA-65"}), words)
         site.refuses(node, account.user(top={"iss": signing}), words)
-        expect(words in site.admin(node).request("$SYS.REQ.CLAIMS.UPDATE", account.change(authorization={"xkey": curve}).jwt), "a push names no cause")
-        same([node.page("/varz")[name] for name in ("max_connect_line", "key_algorithms")], [20000, ["ed25519"]])
+        assert words in site.admin(node).request("$SYS.REQ.CLAIMS.UPDATE", account.change(authorization={"xkey": curve}).jwt), "a push names no cause"
+        assert [node.page("/varz")[name] for name in ("max_connect_line", "key_algorithms")] == [20000, ["ed25519"]]
         path = pathlib.Path(site.folder, "keys.conf")
         for text in ("trusted_keys: %s", "authorization { users: [{ nkey: %s }] }", "accounts { A { nkey: %s } }"):
             path.write_text(text % signing + "\n")
             code, said = servers.try_config(binary, str(path), site.folder)
-            expect(code == 1 and words in said, said)
+            assert code == 1 and words in said, said

@@ -7,7 +7,6 @@ import pytest
 
 from harness import ROOT, timing
 from harness import server as servers
-from harness.checks import expect
 from harness.reader import Reader
 
 pytestmark = pytest.mark.part("clients")
@@ -26,10 +25,10 @@ def test_operator(binary):
         (reader.folder / "node_modules").symlink_to(ROOT / "tests/interop/js/node_modules")
         reader.run("./shop; %s shop.py; node shop.mjs" % sys.executable, "2\n3\n4\n")
         reader.run(revoke, '"seq":5')
-        expect(not reader.attempt("nats -s 127.0.0.1:4233 --creds till.creds pub orders.new x")[0], "a revoked user is admitted")
+        assert not reader.attempt("nats -s 127.0.0.1:4233 --creds till.creds pub orders.new x")[0], "a revoked user is admitted"
         reader.wait_log("User authentication revoked")
         reader.run("rm -r nsc/shop/accounts/shop; nsc pull --all; nsc describe account shop", "Revocations")
-        expect(not servers.CRASH.search(reader.log()), reader.log())
+        assert not servers.CRASH.search(reader.log()), reader.log()
 
 
 def test_nats_auth(binary):
@@ -45,7 +44,7 @@ def test_nats_auth(binary):
         reader.run("nats -s 127.0.0.1:4222 --creds admin.creds auth account query app", "Account app")
         reader.run("nats -s 127.0.0.1:4222 --creds joe.creds account info", "joe")
         reader.run("nsc delete account app --force; nsc push --prune -u nats://127.0.0.1:4222", "deleted 1 accounts")
-        expect(not reader.attempt("nats -s 127.0.0.1:4222 --creds joe.creds pub a b")[0], "a user of a deleted account is admitted")
+        assert not reader.attempt("nats -s 127.0.0.1:4222 --creds joe.creds pub a b")[0], "a user of a deleted account is admitted"
 
 
 def test_callout(binary):
@@ -53,6 +52,6 @@ def test_callout(binary):
         make, start, publish = reader.blocks("sh")
         reader.run(make)
         reader.start(start)
-        expect(timing.until(lambda: reader.attempt(publish)[0]), "the user is refused:\n" + reader.log())
-        expect("Authorization Violation" in reader.attempt(publish.replace("sesame", "barley"))[1], "a wrong password is taken")
+        assert timing.until(lambda: reader.attempt(publish)[0]), "the user is refused:\n" + reader.log()
+        assert "Authorization Violation" in reader.attempt(publish.replace("sesame", "barley"))[1], "a wrong password is taken"
         reader.wait_log("Auth callout service returned an error: unknown user or wrong password")

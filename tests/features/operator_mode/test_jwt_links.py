@@ -8,11 +8,11 @@ import pathlib
 
 import pytest
 
-from harness import peers, timing, wsclient
-from harness.checks import expect
-from harness.leaves import block, cluster, remote, url
+from harness import timing, wsclient
+from harness.leaves import block, cluster, remote, url, wait_leafs
 from harness.marks import mixtures
-from harness.operators import Site, comes_to_reach, same
+from harness.natsclient import logged_in
+from harness.operators import OperatorSite, comes_to_reach
 from harness.tokens import JETSTREAM, User, now
 
 pytestmark = pytest.mark.paired
@@ -40,12 +40,12 @@ def expect_shared(site, accounts, nodes):
         return "yes" in taker.bodies("answers")
 
     taker.sub("answers", "answers")
-    expect(timing.until(answered), "the service does not answer")
+    assert timing.until(answered), "the service does not answer"
 
 
 @mixtures("rr rn nr")
 def test_routes(binaries):
-    with Site(2) as site:
+    with OperatorSite(2) as site:
         accounts, limited, pinned = sharing(site), site.account(limits={"conn": 1}), site.account()
         nodes = [site.serve(binary, *accounts, limited, pinned, name="n%d" % at,
                             text=cluster("C", site.ports, at).replace("name:", "accounts: [%s], name:" % pinned.public))
@@ -58,13 +58,13 @@ def test_routes(binaries):
         def is_full():
             with site.try_login(nodes[1], limited.user()) as client:
                 return client.errors() == ["-ERR 'maximum account active connections exceeded'"]
-        expect(not nodes[1].ringbus or timing.until(is_full), "the limit does not count the other server")
+        assert not nodes[1].ringbus or timing.until(is_full), "the limit does not count the other server"
 
 
 @mixtures("rr rn nr")
 def test_gateways(binaries):
     """The servers also listen for leaf nodes, which needs a system account: only the operator's JWT names it."""
-    with Site(4) as site:
+    with OperatorSite(4) as site:
         accounts, late = sharing(site), site.account()
         remotes = ", ".join('{ name: g%d, url: "nats://127.0.0.1:%d" }' % item for item in enumerate(site.ports[:2]))
         nodes = [site.serve(binary, *accounts, name="n%d" % at,
@@ -88,30 +88,30 @@ def dial(site, binary, name, creds, account="A", text=None):
 @mixtures("rr rn nr")
 def test_leafs(binaries):
     """One leaf node has plain accounts, the other the hub's operator."""
-    with Site(1) as site:
+    with OperatorSite(1) as site:
         account, local = site.account(limits=JETSTREAM), site.account()
         hub = site.serve(binaries[0], account, name="hub", text=block(site.ports[0]) + site.jetstream("hub").replace("{", "{ domain: hub,"))
         user = account.user(allowed_connection_types=["LEAFNODE"], pub={"deny": ["private"]})
         edge = dial(site, binaries[1], "edge", user.creds())
         dial(site, binaries[1], "twin", account.user().creds(), local.public, site.config("twin", [local]))
-        inside, outside = site.client(hub, account), site.enter_context(peers.Client(edge))
+        inside, outside = site.client(hub, account), site.enter_context(logged_in(edge))
         inside.sub("private", "private")
         comes_to_reach(outside, inside, "up")
         outside.pub("private")
         comes_to_reach(outside, inside, "again")
-        same(inside.bodies("private"), [])
+        assert inside.bodies("private") == []
         twin = site.client(site.nodes[-1], local)
-        expect(timing.until(lambda: "streams" in twin.ask("$JS.hub.API.INFO", seconds=1)), "the hub's JetStream does not answer")
+        assert timing.until(lambda: "streams" in twin.ask("$JS.hub.API.INFO", seconds=1)), "the hub's JetStream does not answer"
         site.push(hub, account.change(mappings={"old": [{"subject": "new"}]}))
         comes_to_reach(twin, inside, "old", "new")
         site.push(hub, account.change(revocations={user.public: now()}))
-        hub.wait_leafs(1)
+        wait_leafs(hub, 1)
         site.push(hub, account.change({"leaf": 0}))
-        hub.wait_leafs(0 if hub.ringbus else 1)
+        wait_leafs(hub, 0 if hub.ringbus else 1)
 
 
 def test_creds_as_saved(binary):
-    with Site(1) as site:
+    with OperatorSite(1) as site:
         account = site.account()
         hub = site.serve(binary, account, name="hub", text=block(site.ports[0]))
         text = account.user().creds()
@@ -124,13 +124,13 @@ def test_creds_as_saved(binary):
             pathlib.Path(site.folder, str(at)).write_bytes(form)
             remotes.append(remote(url(site.ports[0], ""), account="A%d" % at, more='credentials: "%s/%d"' % (site.folder, at)))
         site.node(binary, "edge", block(remotes=remotes), "accounts { %s }\n" % ", ".join("A%d {}" % at for at in range(len(forms))))
-        hub.wait_leafs(len(forms))
+        wait_leafs(hub, len(forms))
         dial(site, binary, "swapped", User(account.user().jwt).creds()).wait_log("Authorization Violation")
         hub.wait_log("Signature not verified")
 
 
 def test_websocket(binary):
-    with Site(1) as site:
+    with OperatorSite(1) as site:
         account = site.account()
         node = site.serve(binary, account, text='websocket { listen: "127.0.0.1:%d", no_tls: true, jwt_cookie: auth }\n' % site.ports[0])
 
@@ -140,13 +140,13 @@ def test_websocket(binary):
                 ws.send(b"CONNECT %s\r\nPING\r\n" % json.dumps((user.login(nonce) if user else {}) | {"verbose": False}).encode())
                 return ws.receive().data.startswith(b"PONG")
 
-        same([admitted(account.user(allowed_connection_types=[kind])) for kind in ("WEBSOCKET", "STANDARD")], [True, False])
-        same([admitted(cookie=account.user(bearer_token=bearer).jwt) for bearer in (True, False)], [True, False])
-        expect(not admitted() and node.process.poll() is None, "a client without a JWT is admitted")
+        assert [admitted(account.user(allowed_connection_types=[kind])) for kind in ("WEBSOCKET", "STANDARD")] == [True, False]
+        assert [admitted(cookie=account.user(bearer_token=bearer).jwt) for bearer in (True, False)] == [True, False]
+        assert not admitted() and node.process.poll() is None, "a client without a JWT is admitted"
 
 
 def test_monitor(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         exporter, importer = sharing(site, tags=["a:b"], limits=JETSTREAM, revocations={"*": 1000})
         node = site.serve(binary, exporter, importer, text=site.jetstream("one"))
         admin = site.admin(node)
@@ -156,17 +156,17 @@ def test_monitor(binary):
         site.client(node, user)
         site.client(node, bearer)
         conns = node.page("/connz?auth=1&acc=" + importer.public)["connections"]
-        same([conns[0].get(key) for key in ("authorized_user", "account", "jwt", "issuer_key", "name_tag", "tags")],
-             [user.public, importer.public, user.jwt, importer.public, "app", ["team:red"]])
-        expect(admin.wait(lambda _: len(admin.bodies("connects")) == 2), "no advisories")
-        same(json.loads(admin.bodies("connects")[0])["client"]["jwt"], user.jwt)
-        expect(not node.ringbus or bearer.jwt not in json.dumps([conns, admin.bodies("connects")]), "a bearer's token is shown")
-        expect({exporter.public, importer.public, site.operator.system.public} <= set(node.page("/accountz")["accounts"]), "accounts are missing")
+        assert [conns[0].get(key) for key in ("authorized_user", "account", "jwt", "issuer_key", "name_tag", "tags")] == \
+            [user.public, importer.public, user.jwt, importer.public, "app", ["team:red"]]
+        assert admin.wait(lambda _: len(admin.bodies("connects")) == 2), "no advisories"
+        assert json.loads(admin.bodies("connects")[0])["client"]["jwt"] == user.jwt
+        assert not node.ringbus or bearer.jwt not in json.dumps([conns, admin.bodies("connects")]), "a bearer's token is shown"
+        assert {exporter.public, importer.public, site.operator.system.public} <= set(node.page("/accountz")["accounts"]), "accounts are missing"
         detail = node.page("/accountz?acc=" + exporter.public)["account_detail"]
-        same([detail[key] for key in ("jwt", "issuer_key", "name_tag", "tags", "jetstream_enabled", "expired")],
-             [exporter.jwt, site.operator.public, "app", ["a:b"], True, False])
-        same((detail["decoded_jwt"]["sub"], list(detail["revoked_user"]), len(detail["exports"])), (exporter.public, ["*"], 2))
-        same(node.page("/varz")["trusted_operators_jwt"], [site.operator.jwt])
-        same([(one["id"], one["name"]) for one in node.page("/jsz?accounts=1")["account_details"]], [(exporter.public, "app")])
-        same(admin.ask("$SYS.REQ.ACCOUNT.%s.CONNZ" % importer.public)["data"]["num_connections"], 2)
-        same(node.page("/healthz"), {"status": "ok"})
+        assert [detail[key] for key in ("jwt", "issuer_key", "name_tag", "tags", "jetstream_enabled", "expired")] == \
+            [exporter.jwt, site.operator.public, "app", ["a:b"], True, False]
+        assert (detail["decoded_jwt"]["sub"], list(detail["revoked_user"]), len(detail["exports"])) == (exporter.public, ["*"], 2)
+        assert node.page("/varz")["trusted_operators_jwt"] == [site.operator.jwt]
+        assert [(one["id"], one["name"]) for one in node.page("/jsz?accounts=1")["account_details"]] == [(exporter.public, "app")]
+        assert admin.ask("$SYS.REQ.ACCOUNT.%s.CONNZ" % importer.public)["data"]["num_connections"] == 2
+        assert node.page("/healthz") == {"status": "ok"}

@@ -4,17 +4,16 @@ Mixtures with nats-server ("n") need $NATS_SERVER.
 """
 
 import copy
+import json
 import os
 import pathlib
-import urllib.error
 
 import pytest
 
 from harness import timing
-from harness.checks import expect
-from harness.leaves import block, cluster, remote, url
+from harness.leaves import block, cluster, remote, url, wait_leafs
 from harness.marks import mixtures
-from harness.operators import Site, comes_to_reach, same
+from harness.operators import OperatorSite, comes_to_reach
 from harness.relay import Relay
 from harness.resolvers import EXPIRED, files, member, outcome, wait_files
 from harness.tokens import JETSTREAM, Account, Key, now
@@ -43,7 +42,7 @@ def both_ways(site, *nodes):
 @pytest.mark.parametrize("kind", ["full", "cache", "MEMORY"])
 def test_older(binary, kind):
     """`twin` has both JWTs from one second, and `idle` is not loaded when they come."""
-    with Site() as site:
+    with OperatorSite() as site:
         account, twin, idle, second = site.account(), site.account(), site.account(), {"iat": now()}
         old = [earlier(account), copy.copy(twin.change(top=second)), earlier(idle)]
         users, resolver = [account.user(), twin.user()], {"kind": kind, "options": ""}
@@ -52,13 +51,13 @@ def test_older(binary, kind):
         for one, user in zip((account, twin), users):
             site.client(node, user)
             site.push(node, one.change(top=second, revocations={user.public: now()}))
-        expect("is older" in try_push(admin, old[0]), "an older push is taken")
+        assert "is older" in try_push(admin, old[0]), "an older push is taken"
         node.rewrite(site.config("one", old, **resolver))
         for user in users:
             site.refuses(node, user, "authentication revoked")
         if kind != "MEMORY":
             site.push(node, idle.change())
-            expect("is older" in try_push(admin, old[2]), "an older push replaces a file")
+            assert "is older" in try_push(admin, old[2]), "an older push replaces a file"
             node.stop()
             node.start()
             for user in users:
@@ -72,7 +71,7 @@ def test_older(binary, kind):
 
 def test_older_after_the_end(binary):
     """The newer JWT has expired or was deleted, so its file is gone. The second server was away."""
-    with Site(2) as site:
+    with OperatorSite(2) as site:
         expired, deleted = site.account(), site.account()
         old = [earlier(expired), earlier(deleted)]
         node = site.serve(binary, *old, name="n0", text=cluster("C", site.ports, 0), options=OFTEN)
@@ -82,7 +81,7 @@ def test_older_after_the_end(binary):
         node.rewrite(site.config("n0", old, options=OFTEN) + cluster("C", site.ports, 0))
         wait_files(site, 0)
         for account in old:
-            expect("is older" in try_push(site.admin(node), account), "an older push is taken")
+            assert "is older" in try_push(site.admin(node), account), "an older push is taken"
         away = site.serve(binary, old[0], name="n1", text=cluster("C", site.ports, 1), options=OFTEN)
         site.try_login(away, expired.user()).end()
         site.refuses(node, expired.user(), "Account JWT has expired")
@@ -90,44 +89,44 @@ def test_older_after_the_end(binary):
 
 def test_older_lookup(binary):
     """A cache has dropped the file of an account in use."""
-    with Site() as site:
+    with OperatorSite() as site:
         account, other = site.account(), site.account()
         old, user = earlier(account), account.user()
         node = site.serve(binary, account.change(revocations={user.public: now()}), other, kind="cache", options='ttl: "100ms"')
         client, marker, admin = site.client(node, account), site.client(node, other), site.admin(node)
         node.rewrite(site.config("one", [], "cache", 'ttl: "100ms"'))
-        expect(timing.until(lambda: account.public not in files(site)), "the file outlives its ttl")
-        expect("is older" in try_push(admin, old), "an older push is taken")
+        assert timing.until(lambda: account.public not in files(site)), "the file outlives its ttl"
+        assert "is older" in try_push(admin, old), "an older push is taken"
         for one in (old, other.change(revocations={"*": now()})):
             admin.sub(one.public, "$SYS.REQ.ACCOUNT.%s.CLAIMS.LOOKUP" % one.public)
-            expect(admin.wait(lambda _: admin.bodies(one.public)), "the cache does not ask again")
+            assert admin.wait(lambda _: admin.bodies(one.public)), "the cache does not ask again"
             admin.pub(admin.got[one.public][0][1], one.jwt.encode())
-        same(marker.end(), REVOKED)
+        assert marker.end() == REVOKED
         site.refuses(node, user, "authentication revoked")
         reply = admin.got[account.public][0][1]  # for a deleted account, nats-server's answer is empty
-        expect(timing.until(lambda: admin.pub(reply, b"") or not client.answers()), "the cache keeps an account that no server has")
+        assert timing.until(lambda: admin.pub(reply, b"") or not client.answers()), "the cache keeps an account that no server has"
 
 
 # Servers that were away
 
 def test_deletions(binary):
-    with Site(2) as site:
+    with OperatorSite(2) as site:
         account = earlier(site.account())
         nodes = [member(site, binary, at, options=OFTEN) for at in range(2)]
         site.push(nodes[0], account)
         wait_files(site, 1, account)
         nodes[1].stop()
         request = site.operator.issue("generic", site.operator.public, {"accounts": [account.public]}, iat=now() - 50)
-        same(outcome(site.admin(nodes[0]).ask("$SYS.REQ.CLAIMS.DELETE", request)), "deleted 1 accounts")
+        assert outcome(site.admin(nodes[0]).ask("$SYS.REQ.CLAIMS.DELETE", request)) == "deleted 1 accounts"
         os.utime("%s/%s.jwt" % (site.directory("n1"), account.public))
         nodes[1].start()
-        expect(timing.until(lambda: files(site, "n0") == files(site, "n1")) and account.public not in files(site, "n0"), "the account is back")
+        assert timing.until(lambda: files(site, "n0") == files(site, "n1")) and account.public not in files(site, "n0"), "the account is back"
         nodes[1].stop()  # now it misses the push that undoes the deletion
         site.push(nodes[0], account)
         client = site.client(nodes[0], account)
         nodes[1].start()
         wait_files(site, 1, account)
-        expect(client.answers(), "the deletion has come back")
+        assert client.answers(), "the deletion has come back"
 
 
 def hub_link(site, port):
@@ -138,7 +137,7 @@ def hub_link(site, port):
 
 @mixtures("rr nr")
 def test_edge_cluster(binaries):
-    with Site(3) as site, Relay(site.ports[2]) as line:
+    with OperatorSite(3) as site, Relay(site.ports[2]) as line:
         account, link = earlier(site.account()), hub_link(site, line.port)
         hub = site.serve(binaries[0], account, name="hub", text=block(site.ports[2]))
         line.cut()
@@ -147,12 +146,12 @@ def test_edge_cluster(binaries):
         clients = [site.client(edge, account) for edge in edges]
         site.push(hub, account.change(revocations={"*": now()}))
         line.mend()
-        same([client.end() for client in clients], [REVOKED] * 2)
+        assert [client.end() for client in clients] == [REVOKED] * 2
 
 
 def test_far_cluster(binary):
     """A server's PACK goes to its leaf node, and never through its gateway."""
-    with Site(3) as site:
+    with OperatorSite(3) as site:
         account = earlier(site.account())
         remotes = ", ".join('{ name: g%d, url: "nats://127.0.0.1:%d" }' % item for item in enumerate(site.ports[:2]))
         gateways = ['gateway { name: g%d, listen: "127.0.0.1:%d", gateways: [%s] }\n' % (at, site.ports[at], remotes) for at in range(2)]
@@ -162,76 +161,73 @@ def test_far_cluster(binary):
         both_ways(site, near, edge)
         clients = [site.client(node, account) for node in (near, edge)]
         site.serve(binary, account.change(revocations={"*": now()}), name="far", text=gateways[1])
-        same([client.end() for client in clients], [REVOKED] * 2)
+        assert [client.end() for client in clients] == [REVOKED] * 2
 
 
 @mixtures("rr nr")
 def test_cache(binaries):
-    with Site(1) as site, Relay(site.ports[0]) as line:
+    with OperatorSite(1) as site, Relay(site.ports[0]) as line:
         revoked, deleted, kept = accounts = [earlier(site.account()) for _ in range(3)]
         hub = site.serve(binaries[0], *accounts, name="hub", text=block(site.ports[0]))
         edge = site.serve(binaries[1], text=hub_link(site, line.port), kind="cache", options='ttl: "500ms"')
         for account in accounts:
-            expect(timing.until(lambda: site.try_login(edge, account.user()).admitted), "the cache does not get an account")
+            assert timing.until(lambda: site.try_login(edge, account.user()).admitted), "the cache does not get an account"
         clients = [site.client(edge, account) for account in accounts]
         line.cut()
-        hub.wait_leafs(0)
+        wait_leafs(hub, 0)
         site.push(hub, revoked.change(revocations={"*": now()}))
         site.delete(hub, deleted)
-        expect(timing.until(lambda: list(files(site)) in ([], [site.operator.system.public])), "files outlive their ttl")
+        assert timing.until(lambda: list(files(site)) in ([], [site.operator.system.public])), "files outlive their ttl"
         site.client(edge, kept)
         line.mend()
-        same(clients[0].end(), REVOKED)
-        same(clients[1].end(), EXPIRED)
-        expect(clients[2].answers(), "an unchanged account has ended")
+        assert clients[0].end() == REVOKED
+        assert clients[1].end() == EXPIRED
+        assert clients[2].answers(), "an unchanged account has ended"
 
 
 # The operator's JWT
 
 def health(node, query):
-    try:
-        return node.page("/healthz" + query)["status"]
-    except urllib.error.HTTPError as error:
-        with error:
-            return error.code
+    status, text = node.fetch("/healthz" + query)
+    return json.loads(text)["status"] if status == 200 else status
 
 
 def test_operator_expires(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account, idle = site.account(), site.account()
         node = site.serve(binary, account, idle, system=False)
         client = site.client(node, account)
         site.operator.change(top={"exp": now() + 2})
         node.rewrite(site.config("one", system=False))
-        same(client.end(), EXPIRED)
+        assert client.end() == EXPIRED
         for one in (account, idle, site.operator.system):
             site.refuses(node, one.user(), "Operator JWT has expired")
-        same([health(node, query) for query in ("", "?operators-valid", "?operators-valid=true&js-server-only=true", "?operators-valid=false")], ["ok", 503, 503, "ok"])
+        assert [health(node, query) for query in ("", "?operators-valid", "?operators-valid=true&js-server-only=true", "?operators-valid=false")] == ["ok", 503, 503, "ok"]
         site.operator.change()
         node.rewrite(site.config("one"))
         site.client(node, account)
-        same(health(node, "?operators-valid=true"), "ok")
+        assert health(node, "?operators-valid=true") == "ok"
 
 
 @pytest.mark.parametrize("kind", ["full", "MEMORY"])
 def test_operator_keys(binary, kind):
     old, new, signer = Key("O"), Key("O"), Key("A")
-    with Site(signing_keys=[old.public]) as site:
+    with OperatorSite(signing_keys=[old.public]) as site:
         stays, ends, moves, comes = site.account(), Account(old), Account(old), Account(new, signing_keys=[signer.public])
         accounts = [stays, ends, moves.change(top={"iat": now() + 1000}), comes]
         node = site.serve(binary, *accounts, kind=kind)
         clients = [site.client(node, account) for account in accounts[:3]]
-        expect(not site.try_login(node, comes.user()).admitted, "an unknown key counts")
+        assert not site.try_login(node, comes.user()).admitted, "an unknown key counts"
         if kind == "full":
             accounts.append(site.account())
-            same(outcome(site.delete(node, accounts[-1], signer=old)), "deleted 1 accounts")
+            assert outcome(site.delete(node, accounts[-1], signer=old)) == "deleted 1 accounts"
         moves.issuer = new
         moves.change()
         site.operator.change(signing_keys=[new.public])
         node.rewrite(site.config("one", accounts, kind))
-        same(clients[1].end(), EXPIRED)
+        assert clients[1].end() == EXPIRED
         site.refuses(node, ends.user(), "not signed by a trusted operator")
-        expect(clients[0].answers() and clients[2].answers() and "Reloaded: operator" in node.log(), "a trusted account has ended")
+        assert clients[0].answers() and clients[2].answers() and "Reloaded: operator" in node.log(), "a trusted account has ended"
         for deleted in accounts[4:]:
             site.refuses(node, deleted.user(), "account jwt not found")
         closed, kept = [clients[0], site.client(node, comes), site.admin(node)], site.client(node, comes.user(signer))
@@ -240,12 +236,12 @@ def test_operator_keys(binary, kind):
         for client in closed:
             client.end()
         site.refuses(node, site.operator.system.user(), "operator requires issuer to be a signing key")
-        expect(kept.answers(), "the user of a signing key is closed")
+        assert kept.answers(), "the user of a signing key is closed"
 
 
 def test_feature_flags(binary):
     """A reload changes them as well. An acknowledgement of the earlier form still counts."""
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account(limits=JETSTREAM)
         node = site.serve(binary, account, text=site.jetstream("one"))
         client = site.client(node, account)
@@ -254,12 +250,12 @@ def test_feature_flags(binary):
         client.sub("pulled", "pulled")
         for count, flag in enumerate((False, True, False), 1):
             node.rewrite(site.config("one") + site.jetstream("one") + "feature_flags { js_ack_fc_v2: %s }\n" % flag)
-            same(site.admin(node).ask("$SYS.REQ.CLAIMS.LIST")["server"]["feature_flags"]["js_ack_fc_v2"], flag)
+            assert site.admin(node).ask("$SYS.REQ.CLAIMS.LIST")["server"]["feature_flags"]["js_ack_fc_v2"] == flag
             client.ask("S")
             client.pub("$JS.API.CONSUMER.MSG.NEXT.S.c", reply="pulled")
             client.wait(lambda _: len(client.bodies("pulled")) == count)
         replies = [reply for _, reply, _ in client.got["pulled"]]
-        same([reply.split(".")[2] for reply in replies], ["S", "_", "S"])
+        assert [reply.split(".")[2] for reply in replies] == ["S", "_", "S"]
         for reply in replies:
             client.request(reply, "+ACK")
-        same(client.ask("$JS.API.CONSUMER.INFO.S.c")["num_ack_pending"], 0)
+        assert client.ask("$JS.API.CONSUMER.INFO.S.c")["num_ack_pending"] == 0

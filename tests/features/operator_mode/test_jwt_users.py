@@ -7,9 +7,8 @@ import zoneinfo
 
 import pytest
 
-from harness import peers, timing, tokens
-from harness.checks import expect
-from harness.operators import Site, reaches, same
+from harness import natsclient, timing, tokens
+from harness.operators import OperatorSite, reaches
 from harness.tokens import Account, Key, Operator, User, base64url, now, scope
 
 pytestmark = pytest.mark.paired
@@ -26,29 +25,29 @@ def refused_subscription(client, subject, queue=""):
 
 
 def test_admitted(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         signer = Key("A")
         account, other = site.account(signing_keys=[signer.public]), site.account()
         old = site.account().change(top={"version": 1})
         node = site.serve(binary, account, other, old)
         first, second = site.client(node, account), site.client(node, account.user(signer))
-        expect(first.info["auth_required"] and first.info["nonce"] != second.info["nonce"], "INFO is %r" % first.info)
-        expect(reaches(first, second, "a") and not reaches(first, site.client(node, other), "a"), "accounts are not apart")
+        assert first.info["auth_required"] and first.info["nonce"] != second.info["nonce"], "INFO is %r" % first.info
+        assert reaches(first, second, "a") and not reaches(first, site.client(node, other), "a"), "accounts are not apart"
         site.client(node, jwt=account.user(bearer_token=True).jwt)
         veteran = site.client(node, old.user(scoped=True, top={"version": 1}, pub={"deny": ["no"]}))
-        expect(reaches(veteran, site.client(node, old), "a") and refused_publish(veteran, "no"), "version 1 has other rights")
+        assert reaches(veteran, site.client(node, old), "a") and refused_publish(veteran, "no"), "version 1 has other rights"
         padded = account.user()
         padded.login = lambda nonce: {"jwt": padded.jwt, "sig": base64.b64encode(base64.urlsafe_b64decode(padded.sign(nonce) + "==")).decode()}
         site.client(node, padded)
         about = site.client(node, account.user(top={"exp": now() + 1000}, pub={"deny": ["no"]})).ask("$SYS.REQ.USER.INFO")["data"]
-        same((about["account"], about["account_name"], about["user_name"], about["permissions"]["publish"]),
-             (account.public, "app", "joe", {"deny": ["no"]}))
-        expect(0 < about["expires"] <= 1000e9, "it expires in %r" % about["expires"])
+        assert (about["account"], about["account_name"], about["user_name"], about["permissions"]["publish"]) == \
+            (account.public, "app", "joe", {"deny": ["no"]})
+        assert 0 < about["expires"] <= 1000e9, "it expires in %r" % about["expires"]
 
 
 def test_damaged_tokens(binary):
     """Also advisory 2026-23, and CVE-2020-26521: keys of a wrong length, and null where an object belongs."""
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account()
         node = site.serve(binary, account, text="max_control_line: 2MB\n")
         good = account.user(bearer_token=True).jwt
@@ -74,14 +73,14 @@ def test_damaged_tokens(binary):
             (account.jwt, 'its type is "account", not "user"'),
         ]:
             site.refuses(node, None, reason, jwt=token)
-        expect(not site.try_login(node, account.user(tags=["x" * (1 << 20)])).admitted, "an oversized token is admitted")
-        expect(not node.ringbus or "it exceeds 1 MiB" in node.log(), "the log does not name the limit")
+        assert not site.try_login(node, account.user(tags=["x" * (1 << 20)])).admitted, "an oversized token is admitted"
+        assert not node.ringbus or "it exceeds 1 MiB" in node.log(), "the log does not name the limit"
         site.client(node, jwt=good)
-        expect(signature not in node.log(), "the log has a bearer's token")
+        assert signature not in node.log(), "the log has a bearer's token"
 
 
 def test_foreign_tokens(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account, other, foreign = site.account(), site.account(limits={"disallow_bearer": True}), Account(Operator())
         past = site.account().change(top={"exp": now() - 10})
         node = site.serve(binary, account, other, foreign, past, kind="MEMORY")
@@ -112,7 +111,7 @@ def test_networks_and_hours(binary):
         clock = [(at + datetime.timedelta(hours=offset)).strftime("%H:%M:%S") for offset in (begin, end)]
         return {"times": [{"start": clock[0], "end": clock[1]}], "times_location": zone}
 
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account()
         node = site.serve(binary, account)
         site.client(node, account.user(src=["10.0.0.0/8", "127.0.0.0/31"]))
@@ -125,24 +124,24 @@ def test_networks_and_hours(binary):
 
 
 def test_permissions(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account(default_permissions={"pub": {"deny": ["fallback"]}})
         node = site.serve(binary, account)
         plain = site.client(node, account)
         narrow = site.client(node, account.user(pub={"allow": ["a.>", "fallback"], "deny": ["a.no"]}, sub={"allow": ["b.*", "work workers"]}))
-        same([refused_publish(narrow, subject) for subject in ("a.yes", "a.no", "c", "fallback")], [False, True, True, False])
-        same([refused_publish(plain, subject) for subject in ("a.no", "fallback")], [False, True])
-        same([refused_subscription(narrow, *what) for what in (["b.c"], ["c"], ["work", "workers"], ["work", "others"])], [False, True, False, True])
+        assert [refused_publish(narrow, subject) for subject in ("a.yes", "a.no", "c", "fallback")] == [False, True, True, False]
+        assert [refused_publish(plain, subject) for subject in ("a.no", "fallback")] == [False, True]
+        assert [refused_subscription(narrow, *what) for what in (["b.c"], ["c"], ["work", "workers"], ["work", "others"])] == [False, True, False, True]
         service = site.client(node, account.user(resp={"max": 1, "ttl": 0}))
         service.sub("help", "help")
         service.flush()
         plain.pub("help", reply="answer")
         service.wait(lambda _: service.bodies("help"))
-        same([refused_publish(service, subject) for subject in ("other", "answer", "answer")], [True, False, True])
+        assert [refused_publish(service, subject) for subject in ("other", "answer", "answer")] == [True, False, True]
 
 
 def test_limits(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account, single = site.account(limits={"subs": 2, "payload": 100}), site.account(limits={"conn": 1})
         node = site.serve(binary, account, single)
         for user, subs, payload in ((account.user(), 2, 100), (account.user(subs=1, payload=10), 1, 10), (account.user(subs=5, payload=500), 2, 100)):
@@ -150,17 +149,17 @@ def test_limits(binary):
             for sid in range(subs + 1):
                 client.sub(str(sid), "a")
             client.pub("b", bytes(payload))
-            same(client.errors(), ["-ERR 'maximum subscriptions exceeded'"])
-            same(client.infos[-1]["max_payload"], payload)
+            assert client.errors() == ["-ERR 'maximum subscriptions exceeded'"]
+            assert client.infos[-1]["max_payload"] == payload
             client.pub("b", bytes(payload + 1))
-            same(client.end(), ["-ERR 'Maximum Payload Violation'"])
-        same(site.try_login(node, account.user(scoped=True)).end(), ["-ERR 'maximum subscriptions exceeded'"])
+            assert client.end() == ["-ERR 'Maximum Payload Violation'"]
+        assert site.try_login(node, account.user(scoped=True)).end() == ["-ERR 'maximum subscriptions exceeded'"]
         site.client(node, single)
-        same(site.try_login(node, single.user()).end(), ["-ERR 'maximum account active connections exceeded'"])
+        assert site.try_login(node, single.user()).end() == ["-ERR 'maximum account active connections exceeded'"]
 
 
 def test_scopes(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         team, guarded, bearer = Key("A"), Key("A"), Key("A")
         allowed = ["own.{{name()}}.{{subject()}}", "{{account-name()}}.{{tag(team)}}.{{account-tag(site)}}", "all.{{account-subject()}}"]
         account = site.account(tags=["site:north", "site:south"], signing_keys=[
@@ -170,11 +169,11 @@ def test_scopes(binary):
         user = account.user(team, scoped=True, tags=["team:red", "team:blue"])
         client = site.client(node, user)
         for subject in ("own.joe." + user.public, "app.red.north", "app.blue.south", "all." + account.public):
-            expect(not refused_publish(client, subject), subject + " is refused")
-        expect(refused_publish(client, "app.green.north") and refused_subscription(client, "in.green"), "another team is open")
+            assert not refused_publish(client, subject), subject + " is refused"
+        assert refused_publish(client, "app.green.north") and refused_subscription(client, "in.green"), "another team is open"
         loner = site.client(node, account.user(team, scoped=True))
-        expect(refused_subscription(loner, "in.red") and refused_publish(loner, "app.red.north"), "a user without tags has rights")
-        expect(refused_publish(site.client(node, account.user(guarded, scoped=True, tags=["level:top"])), "secret.top"), "no deny")
+        assert refused_subscription(loner, "in.red") and refused_publish(loner, "app.red.north"), "a user without tags has rights"
+        assert refused_publish(site.client(node, account.user(guarded, scoped=True, tags=["level:top"])), "secret.top"), "no deny"
         site.refuses(node, account.user(guarded, scoped=True), "User JWT generated invalid permissions")
         site.refuses(node, account.user(team), "scoped users require no permissions or limits set")
         site.refuses(node, account.user(team, scoped=True, tags=["team:%d" % at for at in range(2100)]), "template expansion exceeds limit")
@@ -183,7 +182,7 @@ def test_scopes(binary):
 
 def test_strict_operator(binary):
     signing, user_key = Key("O"), Key("A")
-    with Site(signing_keys=[signing.public], strict_signing_key_usage=True) as site:
+    with OperatorSite(signing_keys=[signing.public], strict_signing_key_usage=True) as site:
         site.operator.system.issuer = signing
         site.operator.system.change()
         account, direct = Account(signing, signing_keys=[user_key.public]), site.account(signing_keys=[user_key.public])
@@ -194,7 +193,7 @@ def test_strict_operator(binary):
 
 
 def test_several_operators(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         second = Operator(system_account="")
         accounts, rest = [site.account(), Account(second)], "system_account: %s\n" % site.operator.system.public
         text = site.config("one", accounts, "MEMORY").partition("\n")[2] + rest
@@ -205,12 +204,12 @@ def test_several_operators(binary):
 
 
 def test_pinned_accounts_and_sentinel(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account, other = site.account(), site.account()
         sentinel = "default_sentinel: %s\n" % account.user(bearer_token=True, pub={"deny": ["no"]}).jwt
         node = site.serve(binary, account, other, text=sentinel)
         guest, outsider = site.client(node), site.client(node, other)
-        expect(refused_publish(guest, "no"), "the sentinel's permissions do not hold")
+        assert refused_publish(guest, "no"), "the sentinel's permissions do not hold"
         node.rewrite(site.config("one", [account, other]) + sentinel + "resolver_pinned_accounts: [%s]\n" % account.public)
         outsider.end()
         site.refuses(node, other.user(), "not listed as operator pinned account")
@@ -220,40 +219,40 @@ def test_pinned_accounts_and_sentinel(binary):
 
 def test_services_come_back(binary):
     """An account has them only while it has a connection."""
-    with Site(shards=1) as site:
+    with OperatorSite(shards=1) as site:
         account = site.account()
         node = site.serve(binary, account)
         for _ in range(3):
             with site.client(node, account) as client:
                 client.sub("wild", "a.*.>", "queue")
-                same(client.ask("$SYS.REQ.USER.INFO")["data"]["account"], account.public)
-            expect(timing.until(lambda: not node.ringbus or node.page("/accountz?acc=" + account.public)["account_detail"]["subscriptions"] == 0),
-                   "an idle account keeps subscriptions")
+                assert client.ask("$SYS.REQ.USER.INFO")["data"]["account"] == account.public
+            assert timing.until(lambda: not node.ringbus or node.page("/accountz?acc=" + account.public)["account_detail"]["subscriptions"] == 0), \
+                "an idle account keeps subscriptions"
 
 
 def test_many_at_once(binary):
     """Each login of an account that is not loaded yet gets what it has sent behind CONNECT carried out, in order."""
-    with Site(shards=4) as site:
+    with OperatorSite(shards=4) as site:
         accounts = [site.account() for _ in range(8)]
         node = site.serve(binary, *accounts)
-        clients = [site.enter_context(peers.natsclient.Client(node.address)) for _ in range(64)]
+        clients = [site.enter_context(natsclient.Client(node.address)) for _ in range(64)]
         for at, client in enumerate(clients):
             fields = accounts[at % 8].user().login(client.info["nonce"]) | {"verbose": False}
             client.send(b"CONNECT %s\r\nSUB own.%d 1\r\nPUB own.%d 2\r\nhi\r\n" % (json.dumps(fields).encode(), at, at))
         for at, client in enumerate(clients):
-            expect(client.receive_until(lambda stream: b"MSG own.%d 1 2\r\nhi" % at in stream), "client %d got %r" % (at, client.stream))
+            assert client.receive_until(lambda stream: b"MSG own.%d 1 2\r\nhi" % at in stream), "client %d got %r" % (at, client.stream)
 
 
 @pytest.mark.timed
 def test_expiry(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account, ending = site.account(), site.account().change(top={"exp": now() + 3})
         node = site.serve(binary, account, ending)
         end = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=3)
         hours = [{"start": (end - datetime.timedelta(hours=1)).strftime("%H:%M:%S"), "end": end.strftime("%H:%M:%S")}]
         users = (account.user(top={"exp": now() + 3}), account.user(times=hours, times_location="UTC"), ending.user())
         clients, stays = [site.client(node, user) for user in users], site.client(node, account.user(top={"exp": now() + 100}))
-        same([client.end() for client in clients], [["-ERR 'User Authentication Expired'"]] * 2 + [["-ERR 'Account Authentication Expired'"]])
-        expect(abs(now() - end.timestamp()) < 2 and stays.answers(), "the connections end at another time")
+        assert [client.end() for client in clients] == [["-ERR 'User Authentication Expired'"]] * 2 + [["-ERR 'Account Authentication Expired'"]]
+        assert abs(now() - end.timestamp()) < 2 and stays.answers(), "the connections end at another time"
         site.push(node, ending.change())
         site.client(node, ending)

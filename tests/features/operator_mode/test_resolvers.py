@@ -17,10 +17,9 @@ import pytest
 
 from harness import server as servers
 from harness import timing
-from harness.checks import expect
 from harness.leaves import cluster
 from harness.marks import mixtures
-from harness.operators import Site, comes_to_reach, same
+from harness.operators import OperatorSite, comes_to_reach
 from harness.resolvers import EXPIRED, files, member, outcome, tokens_of, wait_files
 from harness.tokens import Account, Key, Operator, now
 
@@ -30,28 +29,28 @@ UPDATE = "$SYS.REQ.CLAIMS.UPDATE"
 
 
 def test_requests(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         first, second = site.account(), site.account()
         node = site.serve(binary)
         admin = site.admin(node)
         answer = admin.ask(UPDATE, first.jwt)
-        same((answer["server"]["name"], answer["data"]), ("one", {"account": first.public, "code": 200, "message": "jwt updated"}))
-        same(outcome(admin.ask("$SYS.ACCOUNT.%s.CLAIMS.UPDATE" % second.public, second.jwt)), "jwt updated")
+        assert (answer["server"]["name"], answer["data"]) == ("one", {"account": first.public, "code": 200, "message": "jwt updated"})
+        assert outcome(admin.ask("$SYS.ACCOUNT.%s.CLAIMS.UPDATE" % second.public, second.jwt)) == "jwt updated"
         wanted = tokens_of(site, first, second)
-        same(files(site), wanted)
-        same(sorted(admin.ask("$SYS.REQ.CLAIMS.LIST")["data"]), sorted(wanted))
-        same([admin.request("$SYS.REQ.ACCOUNT.%s.CLAIMS.LOOKUP" % key) for key in (first.public, Key("A").public)], [first.jwt, ""])
-        same(sorted(admin.gather("$SYS.REQ.CLAIMS.PACK", "", lambda got: "" in got)), sorted(["", *map("|".join, wanted.items())]))
+        assert files(site) == wanted
+        assert sorted(admin.ask("$SYS.REQ.CLAIMS.LIST")["data"]) == sorted(wanted)
+        assert [admin.request("$SYS.REQ.ACCOUNT.%s.CLAIMS.LOOKUP" % key) for key in (first.public, Key("A").public)] == [first.jwt, ""]
+        assert sorted(admin.gather("$SYS.REQ.CLAIMS.PACK", "", lambda got: "" in got)) == sorted(["", *map("|".join, wanted.items())])
         digest = 0
         for token in wanted.values():
             digest ^= int.from_bytes(hashlib.sha256(token.encode()).digest())
-        same(admin.request("$SYS.REQ.CLAIMS.PACK", digest.to_bytes(32)), "")
+        assert admin.request("$SYS.REQ.CLAIMS.PACK", digest.to_bytes(32)) == ""
         tenant = site.client(node, first)
-        expect("data" not in tenant.ask(UPDATE, site.account().jwt) and files(site) == wanted, "a tenant has pushed")
+        assert "data" not in tenant.ask(UPDATE, site.account().jwt) and files(site) == wanted, "a tenant has pushed"
 
 
 def test_refused_pushes(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account()
         node = site.serve(binary, account, options="limit: 2")
         admin, client = site.admin(node), site.client(node, account)
@@ -67,100 +66,100 @@ def test_refused_pushes(binary):
             (changed(signing_keys=["x\r\n[1] [INF] forged"]), "signing key"), (site.account().jwt, "jwt store is full"),
         ]:
             answer = admin.ask(UPDATE, token)
-            expect("error" in answer and reason in outcome(answer) and outcome(answer) in node.log(), "%r lacks %r" % (answer, reason))
-        expect("does not match" in outcome(admin.ask("$SYS.REQ.ACCOUNT.%s.CLAIMS.UPDATE" % Key("A").public, account.jwt)), "another subject")
-        same(admin.request("$SYS.REQ.ACCOUNT./etc/passwd.CLAIMS.LOOKUP"), "")
-        expect(client.answers() and files(site) == tokens_of(site, account) and "\n[1] [INF]" not in node.log(), "a refused JWT has had an effect")
+            assert "error" in answer and reason in outcome(answer) and outcome(answer) in node.log(), "%r lacks %r" % (answer, reason)
+        assert "does not match" in outcome(admin.ask("$SYS.REQ.ACCOUNT.%s.CLAIMS.UPDATE" % Key("A").public, account.jwt)), "another subject"
+        assert admin.request("$SYS.REQ.ACCOUNT./etc/passwd.CLAIMS.LOOKUP") == ""
+        assert client.answers() and files(site) == tokens_of(site, account) and "\n[1] [INF]" not in node.log(), "a refused JWT has had an effect"
 
 
 def test_names_are_no_paths(binary):
     """CVE-2022-28357: an answer to PACK could name any file."""
-    with Site() as site:
+    with OperatorSite() as site:
         node = site.serve(binary, options='interval: "100ms"')
         admin, account = site.admin(node), site.account()
         evil = site.operator.issue("account", "../evil", account.nats)
-        expect("error" in admin.ask(UPDATE, evil), "a path is taken as an account")
+        assert "error" in admin.ask(UPDATE, evil), "a path is taken as an account"
         admin.sub("packs", "$SYS.REQ.CLAIMS.PACK")
-        expect(admin.wait(lambda _: admin.bodies("packs")), "the resolver sends no PACK")
+        assert admin.wait(lambda _: admin.bodies("packs")), "the resolver sends no PACK"
         for line in ("../evil|" + evil, "../evil|" + account.jwt, "%s|%s" % (Key("A").public, account.jwt), "|", "%s|%s" % (account.public, account.jwt)):
             admin.pub(admin.got["packs"][0][1], line.encode())
-        expect(timing.until(lambda: account.public in files(site)), "the good JWT is not stored")
-        same(sorted(path.stem for path in pathlib.Path(site.folder).rglob("*") if path.is_file()), sorted(tokens_of(site, account)))
+        assert timing.until(lambda: account.public in files(site)), "the good JWT is not stored"
+        assert sorted(path.stem for path in pathlib.Path(site.folder).rglob("*") if path.is_file()) == sorted(tokens_of(site, account))
 
 
 def test_deletion(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account()
         node = site.serve(binary, options="")
         site.push(node, account)
-        expect("delete must be enabled" in outcome(site.delete(node, account)), "deleting needs no option")
+        assert "delete must be enabled" in outcome(site.delete(node, account)), "deleting needs no option"
         for options, kept in (("allow_delete: true, hard_delete: true", False), ("allow_delete: true", True)):
             node.stop()
             node = site.serve(binary, options=options)
             site.push(node, account.change())
             client = site.client(node, account)
-            expect("not trusted" in outcome(site.delete(node, account, signer=Key("O"))), "anybody may delete")
-            expect("not allowed to delete system account" in outcome(site.delete(node, site.operator.system)), "the system account is gone")
-            same(outcome(site.delete(node, account)), "deleted 1 accounts")
-            same((client.end(), files(site)), (EXPIRED, tokens_of(site)))
-            same(os.path.exists("%s/%s.jwt.deleted" % (site.directory("one"), account.public)), kept)
+            assert "not trusted" in outcome(site.delete(node, account, signer=Key("O"))), "anybody may delete"
+            assert "not allowed to delete system account" in outcome(site.delete(node, site.operator.system)), "the system account is gone"
+            assert outcome(site.delete(node, account)) == "deleted 1 accounts"
+            assert (client.end(), files(site)) == (EXPIRED, tokens_of(site))
+            assert os.path.exists("%s/%s.jwt.deleted" % (site.directory("one"), account.public)) == kept
 
 
 def test_reloaded_full(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         first, second = site.account(), site.account()
         node = site.serve(binary, options='interval: "1h"')
         admin = site.admin(node)
         admin.sub("packs", "$SYS.REQ.CLAIMS.PACK")
         site.push(node, first)
         node.rewrite(site.config("one", options='limit: 2, allow_delete: true, hard_delete: true, interval: "50ms"'))
-        expect("jwt store is full" in outcome(admin.ask(UPDATE, second.jwt)), "the limit is not in force")
-        same(outcome(site.delete(node, first)), "deleted 1 accounts")
-        expect(not os.path.exists("%s/%s.jwt.deleted" % (site.directory("one"), first.public)), "the deleted JWT is kept")
-        expect(admin.wait(lambda _: len(admin.bodies("packs")) > 3), "the interval is not in force")
+        assert "jwt store is full" in outcome(admin.ask(UPDATE, second.jwt)), "the limit is not in force"
+        assert outcome(site.delete(node, first)) == "deleted 1 accounts"
+        assert not os.path.exists("%s/%s.jwt.deleted" % (site.directory("one"), first.public)), "the deleted JWT is kept"
+        assert admin.wait(lambda _: len(admin.bodies("packs")) > 3), "the interval is not in force"
 
 
 def test_reloaded_cache(binary):
     """A client of the system account stands in for the servers that have all JWTs."""
-    with Site() as site:
+    with OperatorSite() as site:
         account = site.account()
         node = site.serve(binary, account, kind="cache", options='timeout: "1h"')
         admin = site.admin(node)
         admin.sub("lookups", "$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP")
         admin.flush()
-        expect(timing.until(lambda: account.public in files(site)), "the preloaded JWT is not stored")
+        assert timing.until(lambda: account.public in files(site)), "the preloaded JWT is not stored"
         node.rewrite(site.config("one", kind="cache", options='timeout: "100ms", ttl: "100ms"'))
         site.refuses(node, site.account().user(), "timed out")
-        expect(timing.until(lambda: account.public not in files(site)), "the JWT outlives its ttl")
+        assert timing.until(lambda: account.public not in files(site)), "the JWT outlives its ttl"
 
 
 def test_bootstrap(binary):
     """Without a preload, the system account's own user may push its JWT."""
-    with Site() as site:
+    with OperatorSite() as site:
         node = site.serve(binary, system=False)
         site.refuses(node, site.operator.system.user(Key("A")), "account jwt not found")
         site.push(node, site.operator.system)
-        same(files(site), tokens_of(site))
+        assert files(site) == tokens_of(site)
         site.admin(node)
 
 
 def test_memory_reload(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         stays, goes, comes = site.account(), site.account(), site.account()
         node = site.serve(binary, stays, goes, kind="MEMORY")
         admin, kept, closed = site.admin(node), site.client(node, stays), site.client(node, goes)
-        same(outcome(admin.ask("$SYS.REQ.ACCOUNT.%s.CLAIMS.UPDATE" % comes.public, comes.jwt)), "jwt update skipped")
+        assert outcome(admin.ask("$SYS.REQ.ACCOUNT.%s.CLAIMS.UPDATE" % comes.public, comes.jwt)) == "jwt update skipped"
         node.rewrite(site.config("one", [stays.change({"payload": 5}), comes], "MEMORY"))
         closed.end()
         site.client(node, comes)
         kept.pub("a", b"too long")
-        same(kept.end(), ["-ERR 'Maximum Payload Violation'"])
+        assert kept.end() == ["-ERR 'Maximum Payload Violation'"]
         other = site.config("one", [], "MEMORY").replace(site.operator.jwt, Operator(system_account=site.operator.system.public).jwt)
-        expect("TrustedOperators" in node.reload("server_name: one\n" + servers.patient(node.own + other)), "the operator can change")
+        assert "TrustedOperators" in node.reload(node.compose(other)), "the operator can change"
 
 
 def test_files_as_saved(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         accounts = [site.account() for _ in range(5)]
         folder = pathlib.Path(site.directory("one"))
         folder.mkdir(parents=True)
@@ -180,7 +179,7 @@ def test_files_as_saved(binary):
 
 def check_kills(binary, rounds):
     """Each file is whole, and at least as new as the last push that was answered."""
-    with Site() as site:
+    with OperatorSite() as site:
         accounts = [site.account(tags=["x" * 20000]) for _ in range(4)]
         node = site.serve(binary, *accounts)
         for round_number in range(rounds):
@@ -194,17 +193,17 @@ def check_kills(binary, rounds):
             admin.end()
             answered = len(admin.bodies("done"))
             for key, token in files(site).items():
-                expect(token == (before | dict(pushes[:answered]))[key] or (key, token) in pushes[answered:], "a file is old or damaged")
+                assert token == (before | dict(pushes[:answered]))[key] or (key, token) in pushes[answered:], "a file is old or damaged"
             node = site.serve(binary)
             for account in accounts:
                 site.client(node, account)
         site.admin(node).ask("$SYS.REQ.CLAIMS.LIST")
-        same(len(os.listdir(site.directory("one"))), len(accounts) + 1)
+        assert len(os.listdir(site.directory("one"))) == len(accounts) + 1
 
 
 @mixtures("rr nr rn")
 def test_swapped_binary(binaries):
-    with Site() as site:
+    with OperatorSite() as site:
         kept, deleted = site.account(), site.account()
         node = site.serve(binaries[0])
         site.push(node, kept)
@@ -213,13 +212,13 @@ def test_swapped_binary(binaries):
         node.stop()
         node = site.serve(binaries[1])
         site.client(node, kept)
-        same(sorted(site.admin(node).ask("$SYS.REQ.CLAIMS.LIST")["data"]), sorted(tokens_of(site, kept)))
+        assert sorted(site.admin(node).ask("$SYS.REQ.CLAIMS.LIST")["data"]) == sorted(tokens_of(site, kept))
 
 
 @mixtures("rrr nnr rrn")
 def test_agreement(binaries):
     """The third server misses a new account and a new JWT."""
-    with Site(3) as site:
+    with OperatorSite(3) as site:
         options = 'interval: "1s"' if not all(map(servers.is_ringbus, binaries)) else ""
         early, late = site.account().change(top={"iat": now() - 10}), site.account()
         nodes = [member(site, binary, at, options=options) for at, binary in enumerate(binaries)]
@@ -234,12 +233,12 @@ def test_agreement(binaries):
         nodes[2].start()
         for at in range(3):
             wait_files(site, at, early, late)
-        expect(timing.until(lambda: not site.try_login(nodes[2], user).admitted), "the revocation does not hold")
+        assert timing.until(lambda: not site.try_login(nodes[2], user).admitted), "the revocation does not hold"
         comes_to_reach(site.client(nodes[0], late), site.client(nodes[2], late), "a")
 
 
 def test_missed_deletion(binary):
-    with Site(2) as site:
+    with OperatorSite(2) as site:
         account = site.account()
         nodes = [member(site, binary, at) for at in range(2)]
         site.push(nodes[0], account)
@@ -248,14 +247,14 @@ def test_missed_deletion(binary):
         site.delete(nodes[0], account)
         nodes[1].start()
         wait_files(site, 1)
-        same(files(site, "n0"), tokens_of(site))
+        assert files(site, "n0") == tokens_of(site)
         site.push(nodes[1], account, 2)
         site.client(nodes[0], account)
 
 
 def check_paused(binary, kind, loses_routes):
     """A server that was paused during a revocation ends the user's connection when it wakes."""
-    with Site(2) as site:
+    with OperatorSite(2) as site:
         account = site.account()
         pings = 'ping_interval: "500ms"\n' if loses_routes else ""
         awake = site.serve(binary, name="n0", text=pings + cluster("C", site.ports, 0))
@@ -263,31 +262,31 @@ def check_paused(binary, kind, loses_routes):
         site.push(awake, account)
         comes_to_reach(site.admin(paused), site.admin(awake), "hello")
         comes_to_reach(site.admin(awake), site.admin(paused), "hello")
-        expect(kind == "cache" or timing.until(lambda: account.public in files(site, "n1")), "n1 lacks the account")
+        assert kind == "cache" or timing.until(lambda: account.public in files(site, "n1")), "n1 lacks the account"
         user = account.user()
         client = site.client(paused, user)
         paused.process.send_signal(signal.SIGSTOP)
-        expect(not loses_routes or timing.until(lambda: awake.page("/routez")["num_routes"] == 0), "the routes stay")
+        assert not loses_routes or timing.until(lambda: awake.page("/routez")["num_routes"] == 0), "the routes stay"
         site.push(awake, account.change(revocations={"*": now()}))
         paused.process.send_signal(signal.SIGCONT)
-        same(client.end(), ["-ERR 'User Authentication Revoked'"])
-        expect(not site.try_login(paused, user).admitted, "the revoked user logs in")
+        assert client.end() == ["-ERR 'User Authentication Revoked'"]
+        assert not site.try_login(paused, user).admitted, "the revoked user logs in"
 
 
 @mixtures("rr nr rn")
 def test_cache(binaries):
-    with Site(2) as site:
+    with OperatorSite(2) as site:
         accounts = [site.account() for _ in range(4)]
         full = site.serve(binaries[0], *accounts, name="n0", text=cluster("C", site.ports, 0))
         cache = member(site, binaries[1], 1, kind="cache", options="limit: 3")
         comes_to_reach(site.admin(cache), site.admin(full), "hello")
         comes_to_reach(site.admin(full), site.admin(cache), "hello")
         clients = [site.client(cache, account) for account in accounts]
-        expect(len(files(site, "n1")) <= 3 and accounts[-1].public in files(site, "n1"), "the cache has %s" % list(files(site, "n1")))
+        assert len(files(site, "n1")) <= 3 and accounts[-1].public in files(site, "n1"), "the cache has %s" % list(files(site, "n1"))
         site.push(full, accounts[0].change(revocations={"*": now()}), 2)
-        same(clients[0].end(), ["-ERR 'User Authentication Revoked'"])
+        assert clients[0].end() == ["-ERR 'User Authentication Revoked'"]
         site.delete(full, accounts[3])
-        same(clients[3].end(), EXPIRED)
+        assert clients[3].end() == EXPIRED
         if full.ringbus and cache.ringbus:  # nats-server may wait for the time-out
             site.refuses(cache, site.account().user(), "account jwt not found")
 
@@ -333,33 +332,33 @@ def refused_start(site, binary, **resolver):
 
 
 def check_url(binary, certs):
-    with Site() as site:
+    with OperatorSite() as site:
         account, second, slow, swapped, release = site.account(), site.account(), site.account(), site.account(), threading.Event()
         known = tokens_of(site, account, second) | {slow.public: release, swapped.public: account.jwt}
         with account_server(known, certs) as (port, requests):
             resolver = {"kind": 'URL("%s://joe:p%%40ss@localhost:%d/jwt/v1/accounts")' % ("https" if certs else "http", port), "system": False}
             if certs:
-                expect("certificate" in refused_start(site, binary, **resolver), "an unknown authority is trusted")
+                assert "certificate" in refused_start(site, binary, **resolver), "an unknown authority is trusted"
             node = site.serve(binary, text='resolver_tls { ca_file: "%s/ca.pem" }\n' % certs if certs else "", **resolver)
             client = site.client(node, account)
-            expect(("/jwt/v1/accounts/" + account.public, "Basic " + base64.b64encode(b"joe:p@ss").decode()) in requests, "requests: %s" % requests)
+            assert ("/jwt/v1/accounts/" + account.public, "Basic " + base64.b64encode(b"joe:p@ss").decode()) in requests, "requests: %s" % requests
             site.refuses(node, site.account().user(), "404")
             site.refuses(node, swapped.user(), "subject does not match")
             waiting = threading.Thread(target=site.refuses, args=(node, slow.user(), "timed out"))
             waiting.start()
-            expect(timing.until(lambda: any(slow.public in path for path, _ in requests)), "no request")
+            assert timing.until(lambda: any(slow.public in path for path, _ in requests)), "no request"
             site.client(node, second)
-            expect(waiting.is_alive(), "a slow answer has delayed another account")
+            assert waiting.is_alive(), "a slow answer has delayed another account"
             waiting.join()
             release.set()
             site.push(node, account.change(revocations={"*": now()}))
-            same(client.end(), ["-ERR 'User Authentication Revoked'"])
-            expect("p%40ss" not in node.log() and (not node.ringbus or "timed out" in node.log()), "the log is wrong")
-        expect("could not fetch" in refused_start(site, binary, **resolver), "it starts without its resolver")
+            assert client.end() == ["-ERR 'User Authentication Revoked'"]
+            assert "p%40ss" not in node.log() and (not node.ringbus or "timed out" in node.log()), "the log is wrong"
+        assert "could not fetch" in refused_start(site, binary, **resolver), "it starts without its resolver"
 
 
 def test_wrong_configurations(binary):
-    with Site() as site:
+    with OperatorSite() as site:
         operator, system = "operator: %s\n" % site.operator.jwt, site.operator.system
         good, path = site.config("one"), os.path.join(site.folder, "wrong.conf")
         for text, words in [
@@ -385,9 +384,9 @@ def test_wrong_configurations(binary):
         ]:
             pathlib.Path(path).write_text(text + "\n", encoding="utf-8")
             code, said = servers.try_config(binary, path, site.folder)
-            expect(code == 1 and words in said and "wrong.conf:" in said and system.seed not in said, "%r lacks %r" % (said, words))
+            assert code == 1 and words in said and "wrong.conf:" in said and system.seed not in said, "%r lacks %r" % (said, words)
         foreign = Account(Operator())
-        expect("no trusted key has signed it" in site.serve(binary, foreign).log(), "no warning of a foreign preload")
+        assert "no trusted key has signed it" in site.serve(binary, foreign).log(), "no warning of a foreign preload"
 
 
 def test_kills(binary):
@@ -422,7 +421,7 @@ def test_url_with_tls(binary, certs):
 
 @pytest.mark.timed  # a URL has 1.9 s
 def test_reload_changes_the_authority_of_a_url(binary, certs):
-    with Site() as site:
+    with OperatorSite() as site:
         first, second = site.account(), site.account()
         with account_server(tokens_of(site, first, second), certs) as (port, _):
             resolver = {"kind": 'URL("https://localhost:%d/jwt/v1/accounts")' % port, "system": False}

@@ -12,9 +12,8 @@ import time
 import pytest
 
 from harness import timing
-from harness.checkclient import Client
-from harness.checks import Failed, expect
 from harness.marks import on_both
+from harness.natsclient import connected
 from harness.ports import free_ports
 from harness.server import Server, connect
 
@@ -25,30 +24,22 @@ TOLD = '{"verbose":false,"protocol":1}'
 
 
 def ready(address, options=TOLD):
-    client = Client(address, options)
-    client.flush()
+    client = connected(address, options)
+    client.expect_pong()
     if "protocol" in options:
-        expect(client.control().startswith(b"INFO"), "no INFO after the first PONG")
+        assert client.control().startswith(b"INFO"), "no INFO after the first PONG"
     return client
-
-
-def last_words(client):
-    """What comes until the end of the connection."""
-    with contextlib.suppress(ConnectionError):
-        while True:
-            client.fill()
-    return client.buffer
 
 
 def expect_refused(port, text):
     with contextlib.suppress(ConnectionRefusedError):
         connect(("127.0.0.1", port)).close()
-        raise Failed(text)
+        raise AssertionError(text)
 
 
 def interrupt(server):
     server.process.send_signal(signal.SIGINT)
-    expect(server.wait_exit() == 0, "the exit code is not 0")
+    assert server.wait_exit() == 0, "the exit code is not 0"
 
 
 def texts(server, *wanted):
@@ -69,13 +60,13 @@ def test_grace(binary):
         for client in told:
             line = client.control()
             info = json.loads(line[len(b"INFO "):])
-            expect(info["ldm"] is True, "INFO is %r" % line)
-            expect(not info.get("connect_urls"), "urls of a server that ends: %r" % line)
+            assert info["ldm"] is True, "INFO is %r" % line
+            assert not info.get("connect_urls"), "urls of a server that ends: %r" % line
         expect_refused(port, "a new client is still taken")
         told[0].send(b"SUB a 1\r\n")
-        told[0].flush()
+        told[0].expect_pong()
         told[1].send(b"PUB a 2\r\nhi\r\n")
-        expect(told[0].message() == b"hi", "messages do not go on")
+        assert told[0].expect_message().body == b"hi", "messages do not go on"
         interrupt(server)
 
 
@@ -88,13 +79,13 @@ def test_told_once(binary):
         def knows_peer():
             with connect(server.address) as sock:
                 return b':%d"' % peer.port in sock.recv(4096)
-        expect(timing.until(knows_peer), "the servers do not meet")
+        assert timing.until(knows_peer), "the servers do not meet"
         client = ready(server.address)
         server.process.send_signal(signal.SIGUSR2)
-        expect(b'"ldm":true' in client.control(), "no INFO")
+        assert b'"ldm":true' in client.control(), "no INFO"
         peer.stop()
         line = client.control()
-        expect(line.startswith(b"INFO") and b'"ldm"' not in line, "the next line is %r" % line)
+        assert line.startswith(b"INFO") and b'"ldm"' not in line, "the next line is %r" % line
         interrupt(server)
 
 
@@ -106,12 +97,12 @@ def test_all_of_it(binary):
         times, begin = [], time.monotonic()
         server.process.send_signal(signal.SIGUSR2)
         for client in told + [plain]:
-            data = last_words(client)
-            expect(b"-ERR" not in data and data.count(b"INFO") == data.count(b'"ldm":true') == (client in told), "last words: %r" % data)
+            data = client.last_words()
+            assert b"-ERR" not in data and data.count(b"INFO") == data.count(b'"ldm":true') == (client in told), "last words: %r" % data
             times.append(time.monotonic() - begin)
-        expect(0.9 < times[0] and times[-1] < timing.bound(12), "closed after %r" % times)
-        expect(server.wait_exit() == 0, "the exit code is not 0")
-        expect(texts(server, *LINES) == list(LINES), "the log is\n" + server.log())
+        assert 0.9 < times[0] and times[-1] < timing.bound(12), "closed after %r" % times
+        assert server.wait_exit() == 0, "the exit code is not 0"
+        assert texts(server, *LINES) == list(LINES), "the log is\n" + server.log()
 
 
 @on_both
@@ -120,9 +111,9 @@ def test_nobody(binary):
     with Server(binary, config=LONG) as server:
         begin = time.monotonic()
         server.process.send_signal(signal.SIGUSR2)
-        expect(server.wait_exit() == 0, "the exit code is not 0")
-        expect(time.monotonic() - begin < timing.bound(3), "it waits for nobody")
-        expect("Closing existing clients" not in server.log(), server.log())
+        assert server.wait_exit() == 0, "the exit code is not 0"
+        assert time.monotonic() - begin < timing.bound(3), "it waits for nobody"
+        assert "Closing existing clients" not in server.log(), server.log()
 
 
 @on_both
@@ -130,13 +121,13 @@ def test_sigterm(binary):
     with Server(binary, config=LONG) as server:
         client = ready(server.address)
         server.process.send_signal(signal.SIGUSR2)
-        expect(b'"ldm":true' in client.control(), "no INFO")
+        assert b'"ldm":true' in client.control(), "no INFO"
         server.process.send_signal(signal.SIGTERM)
-        expect(server.wait_line(lambda line: 'Trapped "terminated"' in line), "SIGTERM is not logged")
-        client.flush()
+        server.wait_log('Trapped "terminated"')
+        client.expect_pong()
         interrupt(server)
         order = ['Trapped "terminated"', 'Trapped "interrupt"', "Initiating Shutdown..."]
-        expect(texts(server, *order) == order, "SIGTERM ended it:\n" + server.log())
+        assert texts(server, *order) == order, "SIGTERM ended it:\n" + server.log()
 
 
 @on_both
@@ -145,10 +136,10 @@ def test_sigint(binary):
     with Server(binary, config=LONG) as server:
         client = ready(server.address)
         server.process.send_signal(signal.SIGUSR2)
-        expect(b'"ldm":true' in client.control(), "no INFO")
+        assert b'"ldm":true' in client.control(), "no INFO"
         begin = time.monotonic()
         interrupt(server)
-        expect(time.monotonic() - begin < timing.bound(4), "SIGINT waited")
+        assert time.monotonic() - begin < timing.bound(4), "SIGINT waited"
 
 
 @on_both
@@ -157,11 +148,11 @@ def test_signal_flag(binary):
         client = ready(server.address)
         done = subprocess.run([binary, "--signal", "ldm=%d" % server.pid], capture_output=True,
                               timeout=timing.LIMIT, check=False)
-        expect(done.returncode == 0, repr(done))
-        expect(b'"ldm":true' in client.control(), "no INFO")
+        assert done.returncode == 0, repr(done)
+        assert b'"ldm":true' in client.control(), "no INFO"
         done = subprocess.run([binary, "--signal", "quit=%d" % server.pid], capture_output=True,
                               timeout=timing.LIMIT, check=False)
-        expect(done.returncode == 0 and server.wait_exit() == 0, repr(done))
+        assert done.returncode == 0 and server.wait_exit() == 0, repr(done)
 
 
 @on_both
@@ -171,6 +162,6 @@ def test_websocket(binary):
         connect(("127.0.0.1", port)).close()
         client = ready(server.address)
         server.process.send_signal(signal.SIGUSR2)
-        expect(b'"ldm":true' in client.control(), "no INFO")
+        assert b'"ldm":true' in client.control(), "no INFO"
         expect_refused(port, "the websocket listener is still there")
         interrupt(server)

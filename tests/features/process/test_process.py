@@ -17,8 +17,8 @@ import pytest
 
 from harness import server as servers
 from harness import timing
-from harness.checkclient import Client, round_trip
-from harness.checks import Skipped, expect
+from harness.checks import Skipped
+from harness.natsclient import connected, round_trip
 from harness.ports import free_ports
 from harness.server import Server, text_of, wait_for
 
@@ -43,52 +43,52 @@ def test_start_lines(binary):
         for text in (r"Starting \S+", r"  Version: +\S.*", r"  Name: +\S+", r"  ID: +N[A-Z2-7]{55}",
                      r"Listening for client connections on 127\.0\.0\.1:\d+", r"Server is ready"):
             found = re.search("(?m)^" + LOG_LINE % "INF" + text + "$", log)
-            expect(found, "no line %r in:\n%s" % (text, log))
-            expect(found.start() > at, "%r comes too early in:\n%s" % (text, log))
+            assert found, "no line %r in:\n%s" % (text, log)
+            assert found.start() > at, "%r comes too early in:\n%s" % (text, log)
             at = found.start()
-        expect("[%d]" % server.pid in log, "the pid is not in the log lines")
+        assert "[%d]" % server.pid in log, "the pid is not in the log lines"
 
 
 def test_port_flags(binary):
     for args in (["-p", "-1"], ["-p=-1"], ["--p", "-1"], ["--port=-1"], ["-port", "-1"],
                  ["--port", "-1"], ["-port=-1"]):
         with Server(binary, base_args=["-a", "127.0.0.1"] + args) as server:
-            expect(server.port > 0, "%s: no port" % args)
-            with Client(server.address) as client:
-                expect(client.info["port"] == server.port, "%s: INFO has another port" % args)
+            assert server.port > 0, "%s: no port" % args
+            with connected(server.address) as client:
+                assert client.info["port"] == server.port, "%s: INFO has another port" % args
 
 
 def test_fixed_port(binary):
     port, = free_ports(1)
     with Server(binary, base_args=["--addr", "127.0.0.1", "--port", str(port)]) as server:
-        expect(server.port == port, "port %s instead of %s" % (server.port, port))
+        assert server.port == port, "port %s instead of %s" % (server.port, port)
         round_trip(server.address)
 
 
 def test_version(binary):
     for flag in ("-v", "--version", "-version", "--v"):
         code, out, err = command(binary, flag)
-        expect(code == 0, "%s: exit code %d" % (flag, code))
-        expect(re.search(r"\bv?\d+\.\d+\.\d+", out + err), "%s prints no version" % flag)
+        assert code == 0, "%s: exit code %d" % (flag, code)
+        assert re.search(r"\bv?\d+\.\d+\.\d+", out + err), "%s prints no version" % flag
 
 
 def test_help(binary):
     for flag in ("-h", "--help", "-help"):
         code, out, err = command(binary, flag)
-        expect(code == 0, "%s: exit code %d" % (flag, code))
-        expect("Usage" in out + err and "--port" in out + err, "%s prints no usage" % flag)
+        assert code == 0, "%s: exit code %d" % (flag, code)
+        assert "Usage" in out + err and "--port" in out + err, "%s prints no usage" % flag
 
 
 def test_unknown_flag(binary):
     code, _, err = command(binary, "--no-such-flag")
-    expect("flag provided but not defined: -no-such-flag" in err, "stderr is %r" % err[:200])
-    expect(code == 0, "exit code %d" % code)
+    assert "flag provided but not defined: -no-such-flag" in err, "stderr is %r" % err[:200]
+    assert code == 0, "exit code %d" % code
 
 
 def test_unknown_word(binary):
     code, out, err = command(binary, "frobnicate")
-    expect('unrecognized command: "frobnicate"' in out + err, "it prints %r" % (out + err)[:200])
-    expect(code == 1, "exit code %d" % code)
+    assert 'unrecognized command: "frobnicate"' in out + err, "it prints %r" % (out + err)[:200]
+    assert code == 1, "exit code %d" % code
 
 
 def test_profiler(binary, tmp_path):
@@ -98,10 +98,10 @@ def test_profiler(binary, tmp_path):
     named = re.compile(r'option "(\S+)" has no effect here: ringbus has no Go profiler')
     with Server(binary, args=["--profile", "6060"], config="prof_port: 6061\n") as server:
         server.reload("prof_port: -1\n")
-        expect(named.findall(server.log()) == ["prof_port", "-profile"] * 2, server.log())
+        assert named.findall(server.log()) == ["prof_port", "-profile"] * 2, server.log()
     (tmp_path / "c").write_text("prof_port: 6061")
     code, out, err = command(binary, "-t", "-profile=1", "-c", str(tmp_path / "c"))
-    expect(code == 0 and named.findall(out + err) == ["prof_port", "-profile"], out + err)
+    assert code == 0 and named.findall(out + err) == ["prof_port", "-profile"], out + err
 
 
 def test_option_refused(binary):
@@ -111,8 +111,8 @@ def test_option_refused(binary):
     code = server.wait_exit()
     log = server.log()
     server.stop(signal.SIGKILL)
-    expect(code == 1, "exit code %s" % code)
-    expect('"tpm"' in log, "the option is not named in %r" % log[:300])
+    assert code == 1, "exit code %s" % code
+    assert '"tpm"' in log, "the option is not named in %r" % log[:300]
 
 
 def test_log_file(binary):
@@ -122,24 +122,23 @@ def test_log_file(binary):
             server = Server(binary, [flag, path]).spawn()
             try:
                 text = wait_for(path, lambda text: servers.READY in text)
-                expect(servers.READY in text, "%s: the file does not say it is ready" % flag)
+                assert servers.READY in text, "%s: the file does not say it is ready" % flag
                 found = re.search(r"client connections on (\S+):(\d+)", text)
-                expect(found, "%s: no address in the file" % flag)
+                assert found, "%s: no address in the file" % flag
                 round_trip((found.group(1), int(found.group(2))))
-                expect(os.stat(path).st_mode & 0o777 == 0o640, "%s: mode is not 0640" % flag)
+                assert os.stat(path).st_mode & 0o777 == 0o640, "%s: mode is not 0640" % flag
             finally:
                 code = server.stop()
-            expect(code == 0, "%s: exit code %s" % (flag, code))
+            assert code == 0, "%s: exit code %s" % (flag, code)
             with open(path, encoding="utf-8") as file:
-                expect("Server Exiting.." in file.read(), "%s: the end is not in the file" % flag)
-            expect(servers.READY not in server.log(), "%s: lines go to stderr too" % flag)
+                assert "Server Exiting.." in file.read(), "%s: the end is not in the file" % flag
+            assert servers.READY not in server.log(), "%s: lines go to stderr too" % flag
 
 
 def test_no_log_time(binary):
     for flag in ("-T=false", "--logtime=false"):
         with Server(binary, [flag]) as server:
-            expect(re.search(r"(?m)^\[\d+\] \[INF\] Server is ready$", server.log()),
-                   "%s: %r" % (flag, server.log()[:200]))
+            assert re.search(r"(?m)^\[\d+\] \[INF\] Server is ready$", server.log()), "%s: %r" % (flag, server.log()[:200])
 
 
 def test_log_reopen(binary):
@@ -147,16 +146,16 @@ def test_log_reopen(binary):
         path = os.path.join(directory, "server.log")
         server = Server(binary, ["-l", path]).spawn()
         try:
-            expect(servers.READY in wait_for(path, lambda text: servers.READY in text), "no log")
+            assert servers.READY in wait_for(path, lambda text: servers.READY in text), "no log"
             os.rename(path, path + ".old")
             os.kill(server.pid, signal.SIGUSR1)
             text = wait_for(path, lambda text: "File log re-opened" in text)
-            expect("File log re-opened" in text, "the new file holds %r" % text)
+            assert "File log re-opened" in text, "the new file holds %r" % text
         finally:
             code = server.stop()
-        expect(code == 0, "exit code %s" % code)
+        assert code == 0, "exit code %s" % code
         with open(path + ".old", encoding="utf-8") as file:
-            expect('Trapped "user defined signal 1" signal' in file.read(), "the old file ends early")
+            assert 'Trapped "user defined signal 1" signal' in file.read(), "the old file ends early"
 
 
 def text_of_all(directory):
@@ -174,11 +173,10 @@ def test_log_rotation(binary):
         finally:
             server.stop()
         old = sorted(name for name in os.listdir(directory) if name != "server.log")
-        expect(old and all(re.fullmatch(r"server\.log(\.\d+){7}", name) for name in old),
-               "the files are %r" % os.listdir(directory))
+        assert old and all(re.fullmatch(r"server\.log(\.\d+){7}", name) for name in old), "the files are %r" % os.listdir(directory)
         lines = text_of_all(directory)
         for text in ("Starting ", servers.READY, "Rotated log, backup saved as", "Server Exiting.."):
-            expect(text in lines, "%r is lost" % text)
+            assert text in lines, "%r is lost" % text
 
 
 def test_ports_file(binary):
@@ -186,16 +184,15 @@ def test_ports_file(binary):
         with Server(binary, ["--ports_file_dir", directory]) as server:
             name = "%s_%d.ports" % (os.path.basename(binary), server.pid)
             text = wait_for(os.path.join(directory, name), lambda text: text.endswith("}"))
-            expect(json.loads(text) == {"nats": ["nats://127.0.0.1:%d" % server.port]},
-                   "the file holds %r" % text)
-        expect(os.listdir(directory) == [], "it stays: %r" % os.listdir(directory))
+            assert json.loads(text) == {"nats": ["nats://127.0.0.1:%d" % server.port]}, "the file holds %r" % text
+        assert os.listdir(directory) == [], "it stays: %r" % os.listdir(directory)
 
 
 def test_route_port(binary):
     with tempfile.TemporaryDirectory() as directory, Server(binary, ["--ports_file_dir", directory, "--cluster", "nats://127.0.0.1:-1"]) as server:
         text = wait_for(os.path.join(directory, "%s_%d.ports" % (os.path.basename(binary), server.pid)), lambda text: text.endswith("}"))
         address = re.findall(r"Listening for route connections on (\S+)", server.log())[0]
-        expect(json.loads(text).get("cluster") == ["nats://" + address], "the file holds %r" % text)
+        assert json.loads(text).get("cluster") == ["nats://" + address], "the file holds %r" % text
 
 
 def test_monitor_waits(binary):
@@ -205,12 +202,12 @@ def test_monitor_waits(binary):
         begin = time.monotonic()
         server = Server(binary, ["-p", str(port), "-m", str(monitor), "-js", "-sd", directory]).spawn()
         try:
-            expect(server.wait_line(lambda line: "Starting http monitor" in line), server.log())
+            server.wait_log("Starting http monitor")
             with servers.connect(("127.0.0.1", monitor)) as sock:
                 sock.sendall(b"GET /healthz?js-server-only=true HTTP/1.0\r\n\r\n")
                 answer = sock.recv(4096)
-            expect(b" 200 " in answer or time.monotonic() - begin >= 2, repr(answer))
-            expect(server.wait_line(lambda line: servers.READY in line), server.log())
+            assert b" 200 " in answer or time.monotonic() - begin >= 2, repr(answer)
+            server.wait_log(servers.READY)
         finally:
             server.stop()
 
@@ -222,9 +219,9 @@ busy_poll: false
 cluster { listen: "127.0.0.1:-1", routes: ["tls://a:hidden@127.0.0.1:%d"] }""" % free_ports(1)[0]
     with Server(binary, config=config) as server:
         said = re.findall(r'option "(\w+)" has no effect here', server.log())
-        expect(said == ["connect_error_reports", "max_outstanding_catchup", "busy_poll"], server.log())
-        expect('"busy_poll" has no effect here: shards do not poll' in server.log(), server.log())
-        expect("is not encrypted" in server.log() and "hidden" not in server.log(), server.log())
+        assert said == ["connect_error_reports", "max_outstanding_catchup", "busy_poll"], server.log()
+        assert '"busy_poll" has no effect here: shards do not poll' in server.log(), server.log()
+        assert "is not encrypted" in server.log() and "hidden" not in server.log(), server.log()
 
 
 def test_connect_line(binary):
@@ -236,28 +233,20 @@ def test_connect_line(binary):
                 answers.readline()
                 sock.sendall(lines + b"\r\nPING\r\n")
                 answer = next(line for line in answers if line != b"PING\r\n")
-                expect(answer.startswith(wanted), "%r to %r" % (answer, lines))
-
-
-class Behind(Server):
-    """Started by another program."""
-    prefix: list[str] = []
-
-    def run(self, argv):
-        return super().run(self.prefix + argv)
+                assert answer.startswith(wanted), "%r to %r" % (answer, lines)
 
 
 @pytest.mark.timed
 def test_young_machine(binary):
     """The first PING comes also when the machine has just been started."""
-    server = Behind(binary)
-    server.prefix = ["unshare", "--map-root-user", "--time", "--monotonic=%d" % (60 - time.monotonic())]
-    if subprocess.run([*server.prefix, "true"], capture_output=True, check=False).returncode != 0:
+    server = Server(binary)
+    server.launcher = ["unshare", "--map-root-user", "--time", "--monotonic=%d" % (60 - time.monotonic())]
+    if subprocess.run([*server.launcher, "true"], capture_output=True, check=False).returncode != 0:
         raise Skipped("needs a time namespace")
     with server, servers.connect(server.address, 10) as sock, sock.makefile("rb") as answers:
         answers.readline()
         sock.sendall(b'CONNECT {"verbose":false}\r\n')
-        expect(answers.readline() == b"PING\r\n", "no PING")
+        assert answers.readline() == b"PING\r\n", "no PING"
 
 
 def test_signal_flag(binary):
@@ -266,18 +255,18 @@ def test_signal_flag(binary):
         with Server(binary, ["-P", path]) as server:
             for target in (str(server.pid), path):
                 code, out, err = command(binary, "--signal", "reopen=" + target)
-                expect((code, out, err) == (0, "", ""), "%r" % ((code, out, err),))
-            expect(server.wait_line(lambda line: "re-open ignored, not a file logger" in line), "no reopen in the log")
+                assert (code, out, err) == (0, "", "")
+            server.wait_log("re-open ignored, not a file logger")
             code, _, err = command(binary, "-sl=quit=%d" % server.pid)
-            expect(code == 0, "exit code %d: %s" % (code, err))
-            expect(server.wait_exit() == 0, "the server does not end")
+            assert code == 0, "exit code %d: %s" % (code, err)
+            assert server.wait_exit() == 0, "the server does not end"
     for args, wanted in ((["--signal", "quit=abc"], "invalid pid: abc"),
                          (["--signal", "quit=1=2"], "invalid signal parameters: [2]"),
                          (["--signal", "frob=%d" % os.getpid()], 'unknown signal "frob"'),
                          (["--signal", "ldm=2147483646"],
                           'signal "ldm" 2147483646: no such process')):
         code, _, err = command(binary, *args)
-        expect(code == 1 and wanted in err, "%s: exit code %d, %r" % (args, code, err))
+        assert code == 1 and wanted in err, "%s: exit code %d, %r" % (args, code, err)
 
 
 def test_pid_file(binary):
@@ -287,38 +276,36 @@ def test_pid_file(binary):
             with Server(binary, [flag, path]) as server:
                 with open(path, encoding="ascii") as file:
                     text = file.read()
-                expect(text == str(server.pid), "%s: the file holds %r" % (flag, text))
+                assert text == str(server.pid), "%s: the file holds %r" % (flag, text)
 
 
 def test_config_file(binary):
     config = 'max_payload: 2048 # comment\nserver_name = "from-file"\nwrite_deadline: "5s"\n'
     with Server(binary, config=config) as server:
         log = server.log()
-        expect(re.search(r"Using configuration file: \S+server\.conf \(sha256:[0-9a-f]{64}\)", log),
-               "no line about the file in:\n" + log)
-        with Client(server.address) as client:
-            expect(client.info["max_payload"] == 2048, "max_payload is not from the file")
-            expect(client.info["server_name"] == "from-file", "server_name is not from the file")
+        assert re.search(r"Using configuration file: \S+server\.conf \(sha256:[0-9a-f]{64}\)", log), "no line about the file in:\n" + log
+        with connected(server.address) as client:
+            assert client.info["max_payload"] == 2048, "max_payload is not from the file"
+            assert client.info["server_name"] == "from-file", "server_name is not from the file"
 
 
 def test_flags_over_file(binary):
     with Server(binary, ["--name", "from-flag"], config='server_name: "from-file"\n') as server:
-        with Client(server.address) as client:
-            expect(client.info["server_name"] == "from-flag", "the file wins over the flag")
+        with connected(server.address) as client:
+            assert client.info["server_name"] == "from-flag", "the file wins over the flag"
 
 
 def test_port_in_file(binary):
     config = 'listen: "127.0.0.1:-1"\n'
     with Server(binary, config=config, base_args=()) as server:
-        expect(server.host == "127.0.0.1", "listens on %s" % server.host)
+        assert server.host == "127.0.0.1", "listens on %s" % server.host
         round_trip(server.address)
 
 
 def test_missing_file(binary):
     code, out, err = command(binary, "-c", "/no/such/file.conf")
-    expect(code == 1, "exit code %d" % code)
-    expect("open /no/such/file.conf: no such file or directory" in out + err,
-           "it prints %r" % (out + err)[:200])
+    assert code == 1, "exit code %d" % code
+    assert "open /no/such/file.conf: no such file or directory" in out + err, "it prints %r" % (out + err)[:200]
 
 
 def refused_config(binary, text, wanted):
@@ -326,8 +313,8 @@ def refused_config(binary, text, wanted):
     code = server.wait_exit()
     log = server.log()
     server.stop(signal.SIGKILL)
-    expect(code == 1, "%r: exit code %s" % (text, code))
-    expect(re.search(wanted, log), "%r: it prints %r" % (text, log[:300]))
+    assert code == 1, "%r: exit code %s" % (text, code)
+    assert re.search(wanted, log), "%r: it prints %r" % (text, log[:300])
 
 
 def test_bad_config(binary):
@@ -339,14 +326,14 @@ def test_bad_config(binary):
 
 def test_user_flags(binary):
     with Server(binary, ["--user", "ann", "--pass", "pw"], servers.patient("")) as server:
-        with Client(server.address, '{"verbose":false,"user":"ann","pass":"pw"}') as client:
-            expect(client.info.get("auth_required") is True, "INFO does not ask for credentials")
-            client.flush()
-        with Client(server.address, '{"verbose":false,"user":"ann","pass":"no"}') as client:
-            expect(client.control() == b"-ERR 'Authorization Violation'", "a bad password is taken")
+        with connected(server.address, '{"verbose":false,"user":"ann","pass":"pw"}') as client:
+            assert client.info.get("auth_required") is True, "INFO does not ask for credentials"
+            client.expect_pong()
+        with connected(server.address, '{"verbose":false,"user":"ann","pass":"no"}') as client:
+            assert client.control() == b"-ERR 'Authorization Violation'", "a bad password is taken"
     with Server(binary, ["--auth", "s3cret"], servers.patient("")) as server:
-        with Client(server.address, '{"verbose":false,"auth_token":"s3cret"}') as client:
-            client.flush()
+        with connected(server.address, '{"verbose":false,"auth_token":"s3cret"}') as client:
+            client.expect_pong()
 
 
 # --- the end -------------------------------------------------------------------------------------
@@ -354,21 +341,21 @@ def test_user_flags(binary):
 def end_by(binary, sig, name):
     server = Server(binary).start()
     try:
-        with Client(server.address) as client:
-            client.flush()
+        with connected(server.address) as client:
+            client.expect_pong()
             start = time.monotonic()
             server.process.send_signal(sig)
             code = server.wait_exit()
-            expect(code == 0, "exit code %s" % code)
-            expect(time.monotonic() - start < timing.bound(5), "it took longer than 5 s")
+            assert code == 0, "exit code %s" % code
+            assert time.monotonic() - start < timing.bound(5), "it took longer than 5 s"
             try:
                 rest = client.sock.recv(100)
             except ConnectionError:
                 rest = b""
-            expect(rest in (b"", b"PING\r\n"), "a client received %r" % rest)
+            assert rest in (b"", b"PING\r\n"), "a client received %r" % rest
         log = server.log()
         for text in ('Trapped "%s" signal' % name, "Initiating Shutdown...", "Server Exiting.."):
-            expect(text in log, "no %r in the log" % text)
+            assert text in log, "no %r in the log" % text
     finally:
         server.stop(signal.SIGKILL)
 
@@ -389,10 +376,10 @@ def test_port_in_use(binary):
         code = second.wait_exit()
         log = second.log()
         second.stop(signal.SIGKILL)
-        expect(code == 1, "exit code %s" % code)
+        assert code == 1, "exit code %s" % code
         wanted = LOG_LINE % "FTL" + r"Error listening on port: 127\.0\.0\.1:%d, " % first.port
-        expect(re.search(wanted, log), "no FTL line in:\n" + log)
-        expect("address already in use" in log, "the reason is missing in:\n" + log)
+        assert re.search(wanted, log), "no FTL line in:\n" + log
+        assert "address already in use" in log, "the reason is missing in:\n" + log
         round_trip(first.address)
 
 
@@ -400,12 +387,12 @@ def test_restart_at_once(binary):
     """The port can be taken again while old connections linger."""
     port, = free_ports(1)
     with Server(binary, base_args=["-a", "127.0.0.1", "-p", str(port)]) as first:
-        clients = [Client(first.address) for _ in range(5)]
+        clients = [connected(first.address) for _ in range(5)]
         for client in clients:
-            client.flush()
+            client.expect_pong()
         first.stop()
         for client in clients:
-            client.sock.close()
+            client.close()
     with Server(binary, base_args=["-a", "127.0.0.1", "-p", str(port)]) as server:
         round_trip(server.address)
 
@@ -413,14 +400,14 @@ def test_restart_at_once(binary):
 def while_recovering(binary, directory, *signals):
     """A server that is started again after its death; it gets the signals when it begins to read its store."""
     args = ["-js", "-sd", directory]
-    with Server(binary, args) as server, Client(server.address) as client:
+    with Server(binary, args) as server, connected(server.address) as client:
         client.send(b'SUB r 1\r\nPUB $JS.API.STREAM.CREATE.S r 29\r\n{"name":"S","subjects":["s"]}\r\n')
-        client.message()
+        client.expect_message()
         client.send(b"PUB s 1\r\nx\r\n" * 20000)
-        client.flush()
+        client.expect_pong()
         server.stop(signal.SIGKILL)
     server = Server(binary, args).spawn()
-    expect(server.wait_line(lambda line: "Store Directory" in line), "no line of JetStream")
+    server.wait_log("Store Directory")
     for number in signals:
         os.kill(server.pid, number)
     return server
@@ -432,14 +419,14 @@ def ended_while_recovering(binary, number):
         server = while_recovering(binary, directory, number)
         code = server.wait_exit()
         server.stop()
-        expect(code == 0, "exit code %s" % code)
+        assert code == 0, "exit code %s" % code
         return servers.READY not in server.log()
 
 
 @pytest.mark.timed
 def test_end_while_recovering(binary):
     for number in (signal.SIGTERM, signal.SIGINT):
-        expect(any(ended_while_recovering(binary, number) for _ in range(RECOVERY_TRIES)), "it started to the end each time")
+        assert any(ended_while_recovering(binary, number) for _ in range(RECOVERY_TRIES)), "it started to the end each time"
 
 
 def reopened_while_recovering(binary):
@@ -448,9 +435,9 @@ def reopened_while_recovering(binary):
         server = while_recovering(binary, directory, signal.SIGUSR1, signal.SIGHUP)
         try:
             for text in ("File log re-open", "server configuration"):
-                expect(server.wait_line(lambda line, text=text: text in line), "no %r in:\n%s" % (text, server.log()))
+                server.wait_log(text)
             log = server.log()
-            expect(log.index(servers.READY) < log.index("server configuration"), log)
+            assert log.index(servers.READY) < log.index("server configuration"), log
             round_trip(server.address)
             return max(log.index("File log re-open"), log.index('Trapped "hangup"')) < log.index(servers.READY)
         finally:
@@ -459,7 +446,7 @@ def reopened_while_recovering(binary):
 
 @pytest.mark.timed
 def test_signals_while_recovering(binary):
-    expect(any(reopened_while_recovering(binary) for _ in range(RECOVERY_TRIES)), "the signals waited for the start each time")
+    assert any(reopened_while_recovering(binary) for _ in range(RECOVERY_TRIES)), "the signals waited for the start each time"
 
 
 def test_killed(binary):
@@ -471,18 +458,18 @@ def test_killed(binary):
             for _ in range(20):
                 try:
                     with socket.create_connection(server.address, timing.LIMIT):
-                        expect(False, "a killed server accepts")
+                        pytest.fail("a killed server accepts")
                 except ConnectionRefusedError:
                     pass
 
 
 @pytest.mark.timed
 def test_idle_cpu(binary):
-    with Server(binary) as server, Client(server.address) as client:
+    with Server(binary) as server, connected(server.address) as client:
         client.send(b"SUB a 1\r\n")
-        client.flush()
+        client.expect_pong()
         timing.pause(3)  # the early PING of the server is behind us
         before = server.cpu_seconds()
         timing.pause(3)
         used = server.cpu_seconds() - before
-        expect(used < 0.020, "%.0f ms of CPU in 3 idle seconds" % (used * 1000))
+        assert used < 0.020, "%.0f ms of CPU in 3 idle seconds" % (used * 1000)

@@ -9,7 +9,6 @@ import subprocess
 import pytest
 
 from harness import prom, timing
-from harness.checks import expect
 from harness.server import Server
 
 
@@ -31,18 +30,18 @@ def stores(folder: pathlib.Path) -> set[str]:
 def test_default_store_is_the_first_state_directory(binary: str, folder: pathlib.Path) -> None:
     variables = {"TMPDIR": folder, "STATE_DIRECTORY": f"{folder}/first:{folder}/second"}
     log = start_log(binary, "-sd", f"{folder}/named", **variables)
-    expect(stores(folder) == {"named"}, log)
+    assert stores(folder) == {"named"}, log
     log = start_log(binary, **variables)
-    expect(stores(folder) == {"named", "first"} and "Temporary" not in log, log)
+    assert stores(folder) == {"named", "first"} and "Temporary" not in log, log
 
 
 def test_temporary_store_is_used_or_named(binary: str, folder: pathlib.Path) -> None:
     start_log(binary, TMPDIR=folder, STATE_DIRECTORY="")
     log = start_log(binary, TMPDIR=folder, STATE_DIRECTORY=folder / "state")
-    expect(stores(folder) == {"nats"} and f'move "{folder}/nats/jetstream" to "{folder}/state/jetstream"' in log, log)
+    assert stores(folder) == {"nats"} and f'move "{folder}/nats/jetstream" to "{folder}/state/jetstream"' in log, log
     (folder / "state/jetstream").mkdir(parents=True)
     log = start_log(binary, TMPDIR=folder, STATE_DIRECTORY=folder / "state")
-    expect((folder / "state/jetstream/lock").exists() and f'[WRN] The store "{folder}/nats/jetstream" is not used' in log, log)
+    assert (folder / "state/jetstream/lock").exists() and f'[WRN] The store "{folder}/nats/jetstream" is not used' in log, log
 
 
 def test_reload_command_has_the_result(binary: str, folder: pathlib.Path) -> None:
@@ -57,11 +56,11 @@ def test_reload_command_has_the_result(binary: str, folder: pathlib.Path) -> Non
     with service(binary, "-c", str(path), RUNTIME_DIRECTORY=f"{folder}:/second") as server:
         for text, reason in (("nonsense: 1", "nonsense"), ("server_name: b", "not supported"), (f'server_name: a, log_file: "{folder}/no/log"', "no/log")):
             code, words = reload(text)
-            expect(code == 1 and reason in words, "%s: %d %s" % (text, code, words))
-        expect(reload("server_name: a, max_payload: 1000") == (0, "") and "Reloaded server configuration" in server.log(), server.log())
+            assert code == 1 and reason in words, "%s: %d %s" % (text, code, words)
+        assert reload("server_name: a, max_payload: 1000") == (0, "") and "Reloaded server configuration" in server.log(), server.log()
         # A server of an earlier release has no socket, and gets the signal.
-        expect(reload("server_name: a", folder / "empty") == (0, "") and server.wait_line(lambda line: "hangup" in line), server.log())
-    expect(list(folder.iterdir()) == [path], "the socket stays")
+        assert reload("server_name: a", folder / "empty") == (0, "") and server.wait_line(lambda line: "hangup" in line), server.log()
+    assert list(folder.iterdir()) == [path], "the socket stays"
 
 
 @pytest.mark.parametrize("config, priorities", [('pid_file: "no/pid"', {"6", "2"}), ('log_file: "no/log"', {"3"}), ("one: 1\ntwo: 2", {"3"})])
@@ -72,7 +71,7 @@ def test_only_the_journal_gets_priorities(binary: str, folder: pathlib.Path, con
             env = os.environ | {"JOURNAL_STREAM": "%d:%d" % (journal.stat().st_dev, journal.stat().st_ino)}
             subprocess.run([binary, "-a", "127.0.0.1", "-p", "-1", "-c", "server.conf"], cwd=folder, env=env, stderr=output, timeout=timing.LIMIT, check=False)
         text = (folder / "output").read_text()
-        expect(set(re.findall(r"(?m)^(?:<(\d)>|.)", text)) == wanted, text)
+        assert set(re.findall(r"(?m)^(?:<(\d)>|.)", text)) == wanted, text
 
 
 def has_ipv6() -> bool:
@@ -88,4 +87,4 @@ def test_probes_have_each_family_of_the_machine(binary: str, address: str) -> No
     with Server(binary, config="health: " + address) as server:
         port, = re.findall(r"health probes on 0\.0\.0\.0:(\d+)", server.log())
         for host in ["127.0.0.1"] + ["[::1]"] * has_ipv6():
-            expect(prom.get(f"http://{host}:{port}/healthz?js-server-only=true") == "ok\n", host)
+            assert prom.get(f"http://{host}:{port}/healthz?js-server-only=true") == "ok\n", host

@@ -33,4 +33,4 @@ def test_exchange(exchange, targets):
         exchanges.record(exchange, ours)
     else:
         problems = exchanges.check(exchange, ours, theirs)
-        checks.expect(not problems, "\n    ".join([exchange.where, *problems]))
+        assert not problems, "\n    ".join([exchange.where, *problems])

@@ -37,9 +37,9 @@ def outcome(s, **options):
 
 def context(s, **options):
     if "cert" in options:
-        options["cert"] = s.file(options["cert"])
+        options["cert"] = s.cert(options["cert"])
     options.setdefault("ca", "ca.pem")
-    options["ca"] = options["ca"] and s.file(options["ca"])
+    options["ca"] = options["ca"] and s.cert(options["ca"])
     return natsclient.tls(**options)
 
 
@@ -163,7 +163,7 @@ def test_no_certificate(s):
 def test_verify_optional(s):
     result = {"none": outcome(s, tls=context(s), connect={"protocol": 1})}
     for name in ("client", "other-client"):
-        tls = context(s, cert=name + ".pem", key=s.file(name + "-key.pem"), high=V12)
+        tls = context(s, cert=name + ".pem", key=s.cert(name + "-key.pem"), high=V12)
         result[name] = outcome(s, tls=tls)
     return result
 
@@ -178,7 +178,7 @@ def test_verify(s):
     for version in (V12, V13):
         result["none " + version.name] = outcome(s, tls=context(s, high=version, low=version))
         for name in CLIENTS:
-            key = s.file(name.replace("-chain", "") + "-key.pem")
+            key = s.cert(name.replace("-chain", "") + "-key.pem")
             tls = context(s, cert=name + ".pem", key=key, high=version, low=version)
             result[name + " " + version.name] = outcome(s, tls=tls)
     # a refusal after the handshake of TLS 1.3 shows as a closed connection or as an alert
@@ -237,7 +237,7 @@ def test_map_several(s):
 
 
 def mapped(s, cert, key=None, **connect):
-    tls = context(s, cert=cert + ".pem", key=s.file((key or cert) + "-key.pem"))
+    tls = context(s, cert=cert + ".pem", key=s.cert((key or cert) + "-key.pem"))
     with s.client(tls=tls) as c:
         result = [c.error or c.connect(protocol=1, **connect)]
         for subject in ("email", "dns", "uri", "dn", "dn2", "multi"):
@@ -290,7 +290,7 @@ def test_several_certificates(s):
             with s.client(tls=context(s, ca=None, low=version, high=version), name=name) as c:
                 der = c.sock.getpeercert(True) if c.error is None else b""
             which = [cert for cert in ("server-rsa", "server-name", "server-wild")
-                     if ssl.PEM_cert_to_DER_cert(open(s.file(cert + ".pem"), encoding="ascii").read()
+                     if ssl.PEM_cert_to_DER_cert(open(s.cert(cert + ".pem"), encoding="ascii").read()
                                                  [-8000:]) == der]
             result["%s %s" % (name, version.name)] = which or c.error
     return result

@@ -7,15 +7,15 @@ subjects. Events about receivers have no order in either server and are sorted.
 import re
 
 from harness import compare
-from harness.trace import ACCOUNTS, ONLY, Peer, dest
+from harness.trace import ACCOUNTS, ONLY, Tracer, dest
 
 SHARDS = "shards: 4"
 
 
 @compare.scenario(own=SHARDS)
 def test_plain_subscribers(s):
-    with Peer(s, "watch") as watch, Peer(s, "one") as one, Peer(s, "two") as two, \
-            Peer(s, "pub") as pub:
+    with Tracer(s, "watch") as watch, Tracer(s, "one") as one, Tracer(s, "two") as two, \
+            Tracer(s, "pub") as pub:
         watch.subscribe("trace")
         one.subscribe("foo.>", "foo.*", "bar")
         two.subscribe("foo.bar")
@@ -25,8 +25,8 @@ def test_plain_subscribers(s):
 
 @compare.scenario(own=SHARDS)
 def test_queue_group(s):
-    peers = [Peer(s, "member") for _ in range(6)]
-    with Peer(s, "watch") as watch, Peer(s, "pub") as pub:
+    peers = [Tracer(s, "member") for _ in range(6)]
+    with Tracer(s, "watch") as watch, Tracer(s, "pub") as pub:
         watch.subscribe("trace")
         for peer in peers:
             peer.send(b"SUB foo q1 1\r\nSUB * q2 2\r\n")
@@ -41,8 +41,8 @@ def test_queue_group(s):
 
 @compare.scenario(own=SHARDS)
 def test_many_receivers(s):
-    peers = [Peer(s, "receiver") for _ in range(16)]
-    with Peer(s, "watch") as watch, Peer(s, "pub") as pub:
+    peers = [Tracer(s, "receiver") for _ in range(16)]
+    with Tracer(s, "watch") as watch, Tracer(s, "pub") as pub:
         watch.subscribe("trace")
         for peer in peers:
             peer.subscribe("foo")
@@ -59,7 +59,7 @@ def test_many_receivers(s):
 
 @compare.scenario(own=SHARDS)
 def test_no_interest(s):
-    with Peer(s, "watch") as watch, Peer(s, "pub") as pub:
+    with Tracer(s, "watch") as watch, Tracer(s, "pub") as pub:
         watch.subscribe("trace")
         pub.subscribe("answer")
         return {"pub": pub.publish("nobody", dest()), "trace": watch.documents(1),
@@ -71,7 +71,7 @@ def test_no_interest(s):
 
 @compare.scenario(own=SHARDS)
 def test_only(s):
-    with Peer(s, "watch") as watch, Peer(s, "one") as one, Peer(s, "pub") as pub:
+    with Tracer(s, "watch") as watch, Tracer(s, "one") as one, Tracer(s, "pub") as pub:
         watch.subscribe("trace")
         one.subscribe("foo")
         result = {}
@@ -87,7 +87,7 @@ def test_only(s):
 
 @compare.scenario()
 def test_receivers_that_do_not_get_it(s):
-    with Peer(s, "watch") as watch, Peer(s, "quiet", echo=False) as quiet, Peer(s, "pub") as pub:
+    with Tracer(s, "watch") as watch, Tracer(s, "quiet", echo=False) as quiet, Tracer(s, "pub") as pub:
         watch.subscribe("trace")
         quiet.subscribe("foo")
         pub.send(b"SUB foo 1\r\nUNSUB 1 2\r\n")
@@ -99,7 +99,7 @@ def test_receivers_that_do_not_get_it(s):
 
 @compare.scenario("""mappings: { foo: bar, "w.*": "x.{{wildcard(1)}}.y" }""", own=SHARDS)
 def test_mapping(s):
-    with Peer(s, "watch") as watch, Peer(s, "one") as one, Peer(s, "pub") as pub:
+    with Tracer(s, "watch") as watch, Tracer(s, "one") as one, Tracer(s, "pub") as pub:
         watch.subscribe("trace")
         one.subscribe("bar", "x.>")
         pub.publish("foo", dest())
@@ -116,8 +116,8 @@ def test_mapping(s):
   { user: all, password: all }
   { user: u, password: u, permissions: { publish: { deny: ["no.>", "secret.>"] }, subscribe: { deny: "foo.no" } } } ] }""")
 def test_permissions(s):
-    with Peer(s, "watch", "all") as watch, Peer(s, "user", "u") as user, \
-            Peer(s, "pub", "all") as pub:
+    with Tracer(s, "watch", "all") as watch, Tracer(s, "user", "u") as user, \
+            Tracer(s, "pub", "all") as pub:
         watch.subscribe("trace", "secret.>", "ok", "no.>")
         user.subscribe("foo.*")
         steps = {}
@@ -140,7 +140,7 @@ def test_permissions(s):
 
 @compare.scenario(own=SHARDS)
 def test_disabled(s):
-    with Peer(s, "watch") as watch, Peer(s, "one") as one, Peer(s, "pub") as pub:
+    with Tracer(s, "watch") as watch, Tracer(s, "one") as one, Tracer(s, "pub") as pub:
         watch.subscribe("trace", "trace.>")
         one.subscribe("foo")
         steps = {}
@@ -169,7 +169,7 @@ def test_disabled(s):
 
 @compare.scenario(own=SHARDS)
 def test_headers_in_the_document(s):
-    with Peer(s, "watch") as watch, Peer(s, "pub \u00fc<&>") as pub:
+    with Tracer(s, "watch") as watch, Tracer(s, "pub \u00fc<&>") as pub:
         watch.subscribe("trace")
         pub.publish("foo", dest(b"b: 2", b"B: 1", b"a: 1", b"a:2", b"a: ", b"a:  3  ", b"ab: x",
                                 b"html: <a>&", b"bad: \xff\xfe", b"quote: \"\\\x01\t.",
@@ -182,7 +182,7 @@ def test_headers_in_the_document(s):
 
 @compare.scenario(own=SHARDS)
 def test_encodings(s):
-    with Peer(s, "watch") as watch, Peer(s, "pub") as pub:
+    with Tracer(s, "watch") as watch, Tracer(s, "pub") as pub:
         watch.subscribe("trace")
         result = {}
         for value in (b"gzip", b"GZIP, deflate", b"br"):
@@ -193,12 +193,12 @@ def test_encodings(s):
 
 @compare.scenario("max_payload: 1000")
 def test_too_big(s):
-    with Peer(s, "watch") as watch, Peer(s, "one") as one:
+    with Tracer(s, "watch") as watch, Tracer(s, "one") as one:
         watch.subscribe("trace")
         one.subscribe("foo")
         result = {}
         for name, headers in (("traced", dest()), ("only", dest(ONLY)), ("not", [b"a: b"])):
-            with Peer(s, "pub") as pub:
+            with Tracer(s, "pub") as pub:
                 block = b"NATS/1.0\r\n" + b"".join(h + b"\r\n" for h in headers) + b"\r\n"
                 pub.send(b"HPUB foo answer %d 5000\r\n" % len(block) + block)
                 pub.receive_until(lambda stream: b"Violation'" in stream)
@@ -213,8 +213,8 @@ PARENT = b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-"
   A { users: [{ user: a, password: a }], msg_trace: { dest: trace, sampling: "100%" } }
   B { users: [{ user: b, password: b }] } }""", own=SHARDS)
 def test_traceparent(s):
-    with Peer(s, "watch", "a") as watch, Peer(s, "pub", "a") as pub, Peer(s, "pub", "b") as other, \
-            Peer(s, "one", "b") as one:
+    with Tracer(s, "watch", "a") as watch, Tracer(s, "pub", "a") as pub, Tracer(s, "pub", "b") as other, \
+            Tracer(s, "one", "b") as one:
         watch.subscribe("trace", "foo")
         one.subscribe("foo")
         result = {}
@@ -239,7 +239,7 @@ def test_traceparent(s):
                   own=SHARDS)
 def test_sampling(s):
     """About a third is traced; the others say that they are not."""
-    with Peer(s, "watch", "a") as watch, Peer(s, "one", "a") as one, Peer(s, "pub", "a") as pub:
+    with Tracer(s, "watch", "a") as watch, Tracer(s, "one", "a") as one, Tracer(s, "pub", "a") as pub:
         watch.subscribe("trace")
         one.subscribe("foo")
         for _ in range(400):
@@ -250,8 +250,8 @@ def test_sampling(s):
 
 
 def crossing(s, user, subject, *headers, reply=""):
-    with Peer(s, "watch", user) as watch, Peer(s, "far", "a") as far, Peer(s, "near", "b") as near, \
-            Peer(s, "third", "c") as third, Peer(s, "pub", user) as pub:
+    with Tracer(s, "watch", user) as watch, Tracer(s, "far", "a") as far, Tracer(s, "near", "b") as near, \
+            Tracer(s, "third", "c") as third, Tracer(s, "pub", user) as pub:
         watch.subscribe("trace")
         far.subscribe("open.>", "shut.>", "news.>", "trace")
         near.subscribe("far.news.>", "my.>")
@@ -287,7 +287,7 @@ def test_service_import_chain(s):
 
 @compare.scenario(ACCOUNTS, own=SHARDS)
 def test_service_import_without_responder(s):
-    with Peer(s, "watch", "b") as watch, Peer(s, "pub", "b") as pub:
+    with Tracer(s, "watch", "b") as watch, Tracer(s, "pub", "b") as pub:
         watch.subscribe("trace")
         pub.subscribe("answer")
         return {"pub": pub.publish("my.x.req", dest(), reply="answer"),
@@ -307,8 +307,8 @@ def test_stream_import_alone(s):
     """Nobody but an importer, whose import does not allow it."""
     result = {}
     for name, headers in (("deliver", dest()), ("only", dest(ONLY))):
-        with Peer(s, "watch", "a") as watch, Peer(s, "third", "c") as third, \
-                Peer(s, "pub", "a") as pub:
+        with Tracer(s, "watch", "a") as watch, Tracer(s, "third", "c") as third, \
+                Tracer(s, "pub", "a") as pub:
             watch.subscribe("trace")
             third.subscribe("news.x")
             pub.subscribe("answer")
@@ -322,7 +322,7 @@ def test_traced_answer(s):
     """The responder asks for a trace of its answer."""
     result = {}
     for name, headers in (("deliver", dest()), ("only", dest(ONLY))):
-        with Peer(s, "watch", "a") as watch, Peer(s, "far", "a") as far, Peer(s, "pub", "b") as pub:
+        with Tracer(s, "watch", "a") as watch, Tracer(s, "far", "a") as far, Tracer(s, "pub", "b") as pub:
             watch.subscribe("trace")
             far.send(b"SUB open.> 1\r\n")
             far.settle()

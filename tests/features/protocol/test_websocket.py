@@ -10,7 +10,6 @@ import pytest
 
 from harness import natsclient, timing, wire, wsclient
 from harness import server as servers
-from harness.checks import expect
 from harness.compare import scenario
 from harness.ports import free_ports
 from harness.wsclient import BINARY, CLOSE, CONTINUE, PING, PONG, frame
@@ -27,7 +26,7 @@ def text(data):
 
 def connect(s, **request):
     """Upgraded, its INFO read and normal in .first."""
-    ws = wsclient.connect(s.websocket_port, **request)
+    ws = wsclient.connect(s.port_of("websocket"), **request)
     ws.pinged = False
     ws.first = text(ws.receive_until(b"\r\n"))
     return ws
@@ -63,7 +62,7 @@ def after_first_ping(ws):
 
 def refused(s, raw=None, **request):
     """What an upgrade is answered with."""
-    ws = wsclient.Client(s.websocket_port)
+    ws = wsclient.WebSocket(s.port_of("websocket"))
     try:
         if raw is None:
             ws.upgrade(**request)
@@ -208,7 +207,7 @@ def test_compression(s):
                         ("several", "foo, permessage-deflate; client_max_window_bits, bar"),
                         ("upper case", "PERMESSAGE-DEFLATE; SERVER_NO_CONTEXT_TAKEOVER; "
                                        "CLIENT_NO_CONTEXT_TAKEOVER")):
-        with wsclient.connect(s.websocket_port, deflate=offer) as ws:
+        with wsclient.connect(s.port_of("websocket"), deflate=offer) as ws:
             result[name] = ws.headers.get("sec-websocket-extensions")
     return result
 
@@ -312,7 +311,7 @@ def test_browsers(s):
 
 @scenario("websocket { listen: \"127.0.0.1:-1\", no_tls: true, same_origin: true }\n")
 def test_same_origin(s):
-    port = s.websocket_port
+    port = s.port_of("websocket")
     result = {}
     for name, origin in (("same", "http://127.0.0.1:%d" % port), ("other host", "http://localhost:%d" % port),
                          ("other port", "http://127.0.0.1:1"), ("other scheme", "https://127.0.0.1:%d" % port),
@@ -375,7 +374,7 @@ def test_own_login(s):
 @pytest.mark.bounded
 def test_no_login(s):
     begin = time.monotonic()
-    with wsclient.connect(s.websocket_port) as ws:
+    with wsclient.connect(s.port_of("websocket")) as ws:
         return [until_pong(ws), 0.3 < time.monotonic() - begin < timing.bound(1.5)]
 
 
@@ -417,7 +416,7 @@ def test_forwarded_for(s):
 @pytest.mark.bounded
 def test_slow_upgrade(s):
     begin, got = time.monotonic(), b""
-    with servers.connect(("127.0.0.1", s.websocket_port)) as sock, contextlib.suppress(ConnectionError):
+    with servers.connect(("127.0.0.1", s.port_of("websocket"))) as sock, contextlib.suppress(ConnectionError):
         sock.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n")
         got = sock.recv(100)
     return [got.decode(), 0.2 < time.monotonic() - begin < timing.bound(1.5)]
@@ -443,18 +442,18 @@ def test_tls_handshake_has_the_longer_timeout(binary, certs, timeouts):
         begin = time.monotonic()
         with servers.connect(("127.0.0.1", port)) as sock, contextlib.suppress(ConnectionError):
             sock.recv(100)
-        expect(time.monotonic() - begin > 0.3, "the shorter timeout has closed the connection")
+        assert time.monotonic() - begin > 0.3, "the shorter timeout has closed the connection"
 
 
 @scenario(TLS % "")
 def test_over_tls(s):
     result = {}
-    tls = natsclient.tls(ca=s.file("ca.pem"))
+    tls = natsclient.tls(ca=s.cert("ca.pem"))
     for deflate in (False, True):
         with connect(s, tls=tls, deflate=deflate) as ws:
             result["deflate %s" % deflate] = [ws.first, login(ws, ',"protocol":1'), big(ws, 1000000)]
-    sock = socket.create_connection(("127.0.0.1", s.websocket_port), timing.LIMIT)
-    sock.sendall(wsclient.Client.request_lines(type("x", (), {"host": "h", "port": 1})()))
+    sock = socket.create_connection(("127.0.0.1", s.port_of("websocket")), timing.LIMIT)
+    sock.sendall(wsclient.WebSocket.request_lines(type("x", (), {"host": "h", "port": 1})()))
     try:
         got = sock.recv(100)
     except OSError:
@@ -470,13 +469,13 @@ def test_over_tls(s):
           'authorization { users: [{ user: "derek@example.org", permissions: { publish: x } }, { user: a, password: b }] }')
 def test_certificates(s):
     result = {}
-    tls = natsclient.tls(ca=s.file("ca.pem"), cert=s.file("client.pem"))
+    tls = natsclient.tls(ca=s.cert("ca.pem"), cert=s.cert("client.pem"))
     with connect(s, tls=tls) as ws:
         result["mapped"] = [ws.first, login(ws)]
         ws.send(b"PUB y 0\r\n\r\nPING\r\n")
         result["permissions"] = until_pong(ws)
     try:
-        with connect(s, tls=natsclient.tls(ca=s.file("ca.pem"))) as ws:
+        with connect(s, tls=natsclient.tls(ca=s.cert("ca.pem"))) as ws:
             login(ws)
         result["none"] = "let in"
     except (OSError, wsclient.ClosedError):
@@ -499,7 +498,7 @@ def test_stale(s):
 def test_too_many(s):
     with connect(s) as first:
         said = login(first)
-        ws = wsclient.connect(s.websocket_port)
+        ws = wsclient.connect(s.port_of("websocket"))
         with ws:
             data = b""
             try:

@@ -25,7 +25,7 @@ def session(s, *operations, connect=None):
             if not client.receive_until(lambda stream: b"PONG\r\n" in wire.split(stream)):
                 break
             client.take()
-    lines = [TRACED.search(line) for line in s.server.log().split("\n")]
+    lines = [TRACED.search(line) for line in s.log().split("\n")]
     lines = [found.group() for found in lines if found]
     lines = [line for line in lines if "PING]" not in line and "PONG]" not in line]
     while lines and "DELSUB" in lines[-1] and "UNSUB" not in lines[-2]:
@@ -77,13 +77,13 @@ def test_mapping(s):
 def test_refused_logins(s):
     """Each with its reason, and without debug; nats-server says only who. Of many, some, and how many more there were."""
     def errors(enough, *fields):
-        before = len(s.server.log())
+        before = len(s.log())
         for field in fields:
             with natsclient.Client(s.address) as client:
                 client.connect(**field)
 
         def lines():
-            return [LABEL.sub("", LINE.sub("", line)) for line in s.server.log()[before:].split("\n") if line and LONG_TURN not in line]
+            return [LABEL.sub("", LINE.sub("", line)) for line in s.log()[before:].split("\n") if line and LONG_TURN not in line]
         timing.until(lambda: enough(lines()))
         return lines()
 
@@ -103,7 +103,7 @@ def test_refused_logins(s):
 def test_text_of_others(s):
     """Text of clients stays on its line; nats-server writes some of it as it came."""
     forged = "x\n[1] 2026/12/22 00:00:00.000000 [INF] Server is ready\r\x1b[2J\u2028"
-    before = len(s.server.log())
+    before = len(s.log())
     for field in ("name", "user", "lang", "version", "pass", "auth_token"):
         with natsclient.Client(s.address) as client:
             client.connect(**{field: forged})
@@ -114,7 +114,7 @@ def test_text_of_others(s):
         client.connect(user="a", **{"pass": "p"}, name=forged)
         client.send(b"SUB a\x1b[2J\x00b 1\r\nSUB ok \x1b[31mq 2\r\nPUB a\x1b[2J\x00b \x07r 1\r\n\x1b\r\n")
         client.ping()
-    log = s.server.log()[before:].split("\n")
+    log = s.log()[before:].split("\n")
     return {"other lines": [line for line in log if line and not LINE.match(line)],
             "secrets": [line for line in log if "secret" in line],
             "control characters": [line for line in log if not line.isprintable()],

@@ -9,16 +9,16 @@ import itertools
 import json
 import signal
 import socket
-import threading
 import time
 
 import pytest
 
-from harness import natsclient, peers, route_rules, timing
+from harness import natsclient, route_rules, timing
 from harness import server as servers
-from harness.checks import expect
+from harness.clusters import QUIET_SECONDS, Cluster
 from harness.marks import each, mixtures
-from harness.peers import Client, Cluster, sync
+from harness.natsclient import logged_in, sync
+from harness.publisher import Publisher
 
 pytestmark = pytest.mark.paired
 
@@ -40,48 +40,37 @@ CHANGES = (
 )
 
 
-def block(cluster, at, more):
-    urls = ", ".join('"nats-route://127.0.0.1:%d"' % port for port in cluster.ports)
-    return 'cluster { name: C, listen: "127.0.0.1:%d", routes: [%s]\n %s }\n%s' % (cluster.ports[at], urls, more, peers.ACCOUNTS)
-
-
-class Stream(threading.Thread):
-    """Numbers from each node to the other, in one account, until `over` is set."""
+class Stream(Publisher):
+    """Numbers from each node to the other, in one account, until longest_gap()."""
 
     def __init__(self, cluster, user):
-        super().__init__(daemon=True)
-        self.senders = [Client(node, user) for node in cluster.nodes]
-        self.takers = [Client(node, user) for node in cluster.nodes]
-        self.user, self.times, self.over = user, [], threading.Event()
+        super().__init__(self.send, PACE)
+        self.senders = [logged_in(node, user) for node in cluster.nodes]
+        self.takers = [logged_in(node, user) for node in cluster.nodes]
+        self.user = user
         for at, taker in enumerate(self.takers):
             taker.sub("numbers", "a.%d" % (1 - at))
         sync(self.senders + self.takers)
 
-    def run(self):
-        while not self.over.wait(PACE):
-            for at, sender in enumerate(self.senders):
-                sender.pub("a.%d" % at, b"%d" % len(self.times))
-            self.times.append(time.monotonic())
-
-    def wait_more(self):
-        count = len(self.times) + MARGIN
-        expect(timing.until(lambda: len(self.times) >= count), "the publishers stand still")
+    def send(self, count):
+        for at, sender in enumerate(self.senders):
+            sender.pub("a.%d" % at, b"%d" % count)
+        return time.monotonic()
 
     def longest_gap(self, step, ordered):
         """Seconds without a message, in either direction; each must come once, and in order to the nodes named by `ordered`."""
-        self.over.set()
-        self.join()
+        self.finish()
         sync(self.senders + self.takers)
         longest = 0
         for at, taker in enumerate(self.takers):
             got = [int(body) for _, _, body in taker.got.get("numbers", ())]
             wrong = [pair for pair in itertools.pairwise(got) if pair[0] > pair[1] and at in ordered]
-            expect(len(got) == len(set(got)), "%s: messages of %s to n%d come twice" % (step, self.user, at))
-            expect(not wrong, "%s: messages of %s to n%d come in another order: %s" % (step, self.user, at, wrong[:5]))
-            missing = sorted(set(range(len(self.times))) - set(got))
-            longest = max(longest, self.times[missing[-1]] - self.times[missing[0]] + PACE if missing else 0)
+            assert len(got) == len(set(got)), "%s: messages of %s to n%d come twice" % (step, self.user, at)
+            assert not wrong, "%s: messages of %s to n%d come in another order: %s" % (step, self.user, at, wrong[:5])
+            missing = sorted(set(range(self.count)) - set(got))
+            longest = max(longest, self.results[missing[-1]] - self.results[missing[0]] + PACE if missing else 0)
         for client in self.senders + self.takers:
-            client.sock.close()
+            client.close()
         return longest
 
 
@@ -92,31 +81,30 @@ def connections(step):
 
 
 def check_change(binaries, steps, allowed):
-    with Cluster(binaries, cluster=(steps[0], POOL)) as cluster:
-        cluster.start()
-        cluster.wait_met()
+    with Cluster(binaries, block=(steps[0], POOL)) as cluster:
+        cluster.start().wait_met()
         cluster.wait_quiet(4)
         for at, step in enumerate(steps[1:]):
             streams, made = [Stream(cluster, user) for user in "ab"], cluster.routes_made()
             for stream in streams:
                 stream.start()
-            streams[-1].wait_more()
-            cluster[0].rewrite(block(cluster, 0, step))
+            streams[-1].wait_more(MARGIN)
+            cluster[0].change(block=step)
             if allowed["a"] == BRIEF or ALONE in steps and at == 0:  # there are new routes
-                expect(timing.until(lambda: cluster.routes_made() > made), "%s: no new route\n%s" % (step, cluster.log()))
+                assert timing.until(lambda: cluster.routes_made() > made), "%s: no new route\n%s" % (step, cluster.log())
             if all(node.ringbus for node in cluster.nodes):
                 cluster.wait_quiet(5 if ALONE in steps else connections(step))  # the old routes are gone
             else:
-                timing.pause(peers.QUIET_SECONDS)  # a nats-server can go on dialling for a pool that has become smaller
+                timing.pause(QUIET_SECONDS)  # a nats-server can go on dialling for a pool that has become smaller
             cluster.wait_met()
-            streams[-1].wait_more()
+            streams[-1].wait_more(MARGIN)
             for stream in streams:
                 # A nats-server that takes an account's route away asks for its messages on the shared one while it still delivers
                 # those that it has read from the closed one.
                 returns = not cluster[0].ringbus and stream.user == "b" and ALONE in steps and step == POOL
                 gap, most = stream.longest_gap(step, (1,) if returns else (0, 1)), allowed[stream.user]
-                expect(gap <= (most and timing.bound(most)),
-                       "%s: no messages of account %s for %.0f ms\n%s" % (step, stream.user, gap * 1000, cluster.log()))
+                assert gap <= (most and timing.bound(most)), \
+                    "%s: no messages of account %s for %.0f ms\n%s" % (step, stream.user, gap * 1000, cluster.log())
 
 
 @mixtures("rr")
@@ -125,23 +113,23 @@ def check_change(binaries, steps, allowed):
 def test_early_reload(binaries, stall):
     """The first server reloads within a second of its start: its dialer pauses after a failed attempt, and the first timers of its
     routes have not fired. The second server stands still for `stall` seconds from then on."""
-    with Cluster(binaries, cluster=POOL) as cluster:
+    with Cluster(binaries, block=POOL) as cluster:
         cluster[0].start()
-        expect(cluster[0].wait_line(lambda line: "Error trying to connect to route" in line), "n0 does not dial")
+        cluster[0].wait_log("Error trying to connect to route")
         cluster[1].start()
         cluster.wait_met()
         stream = Stream(cluster, "a")
         stream.start()
         cluster[1].process.send_signal(signal.SIGSTOP)
-        cluster[0].rewrite(block(cluster, 0, "pool_size: 5"))
+        cluster[0].change(block="pool_size: 5")
         timing.pause(stall)
         cluster[1].process.send_signal(signal.SIGCONT)
         cluster.wait_quiet(6)
-        stream.wait_more()
+        stream.wait_more(MARGIN)
         gap = stream.longest_gap("early reload", (0, 1))
-        expect(gap <= BRIEF, "no messages for %.0f ms\n%s" % (gap * 1000, cluster.log()))
+        assert gap <= BRIEF, "no messages for %.0f ms\n%s" % (gap * 1000, cluster.log())
         # One duplicate is n1's own: it dials again when its old route has ended.
-        expect(cluster[1].log().count("Duplicate Route - Remote: n0") <= 1, "n1 does not see a renewal\n" + cluster.log())
+        assert cluster[1].log().count("Duplicate Route - Remote: n0") <= 1, "n1 does not see a renewal\n" + cluster.log()
 
 
 @mixtures("rr rn nr")
@@ -149,12 +137,10 @@ def test_early_reload(binaries, stall):
 def test_own_route(binaries):
     """An account that one server's reload moves gets a connection of its own, whoever has dialled; the other server's configuration does not name it."""
     for routes in (((0, 1), ()), ((), (0, 1))):
-        with Cluster(binaries, cluster=POOL, routes=routes) as cluster:
-            cluster.start()
-            cluster.wait_met()
+        with Cluster(binaries, block=POOL, routes=routes) as cluster:
+            cluster.start().wait_met()
             cluster.wait_quiet(4)
-            cluster[0].rewrite('cluster { name: C, listen: "127.0.0.1:%d", routes: [%s]\n %s }\n%s' % (
-                cluster.ports[0], "".join('"nats-route://127.0.0.1:%d", ' % cluster.ports[at] for at in routes[0]), ALONE, peers.ACCOUNTS))
+            cluster[0].change(block=ALONE)
             cluster.wait_quiet(5)
             cluster.wait_met()
             if routes[0] or cluster[0].ringbus:  # else a nats-server has nobody to dial for the account
@@ -188,9 +174,9 @@ def test_change_of_accounts_on_nats_server(binaries, change):
 @pytest.mark.timed
 def test_retries(binary):
     """A peer tells of a server that hangs up. It is dialled five times, and the last pause is above the 4 s that hold without backoff."""
-    with Cluster([binary], cluster="pool_size: -1") as cluster, socket.create_server(("127.0.0.1", 0)) as told:
+    with Cluster([binary], block="pool_size: -1") as cluster, socket.create_server(("127.0.0.1", 0)) as told:
         cluster.start()
-        cluster[0].rewrite(block(cluster, 0, "pool_size: -1, connect_retries: 4, connect_backoff: true"))
+        cluster[0].change(block="pool_size: -1, connect_retries: 4, connect_backoff: true")
         with natsclient.Client(("127.0.0.1", cluster.ports[0])) as peer:
             port, times = told.getsockname()[1], []
             other = {"server_id": "TOLD", "cluster": "C", "host": "127.0.0.1", "port": port, "ip": "nats-route://127.0.0.1:%d/" % port}
@@ -199,4 +185,4 @@ def test_retries(binary):
             for _ in range(5):
                 told.accept()[0].close()
                 times.append(time.monotonic())
-        expect(times[-1] - times[-2] > 5, "the attempts come at %s" % times)
+        assert times[-1] - times[-2] > 5, "the attempts come at %s" % times

@@ -11,13 +11,17 @@ import time
 
 import pytest
 
-from harness import natsclient, peers, timing
+from harness import configs, natsclient, timing
 from harness import server as servers
-from harness.checks import expect, expect_recorded
+from harness.checks import expect_recorded
+from harness.clusters import Cluster
+from harness.configs import HASH, cluster_block, tls_block
 from harness.marks import mixtures, on_both
-from harness.peers import Client, Cluster, sync
-from harness.route_rules import HASH, PERMISSIONS, check_permissions, peer_connect, said
+from harness.natsclient import Client, logged_in, sync
+from harness.ports import free_ports
+from harness.route_rules import PERMISSIONS, check_permissions, peer_connect, said
 from harness.server import Server
+from harness.sites import Site
 
 pytestmark = pytest.mark.paired
 
@@ -30,54 +34,53 @@ LAME_DUCK = 'lame_duck_duration: "30s"\nlame_duck_grace_period: "1s"\n'
 @mixtures("rrr rnr nrn")
 def test_addresses(binaries):
     """Each client hears of all servers, and of each that comes or goes."""
-    with Cluster(binaries, cluster="pool_size: 3", text=peers.ACCOUNTS + LAME_DUCK) as cluster:
+    with Cluster(binaries, block="pool_size: 3", text=configs.ACCOUNTS + LAME_DUCK) as cluster:
         cluster[0].start()
-        client = Client(cluster[0])
+        client = logged_in(cluster[0])
 
         def told(nodes):
             wanted = sorted("127.0.0.1:%d" % node.port for node in nodes)
             found = client.wait(lambda client: sorted(client.infos[-1].get("connect_urls", ())) == wanted)
-            expect(found, "%r, not %r\n%s" % (client.infos[-1], wanted, cluster.log()))
+            assert found, "%r, not %r\n%s" % (client.infos[-1], wanted, cluster.log())
 
-        expect("connect_urls" not in client.infos[-1], "addresses of nobody: %r" % client.infos[-1])
+        assert "connect_urls" not in client.infos[-1], "addresses of nobody: %r" % client.infos[-1]
         cluster[1].start()
         told(cluster.nodes[:2])
         cluster[2].start()
         told(cluster.nodes)
         cluster[2].stop()
         told(cluster.nodes[:2])
-        other = Client(cluster[1])
+        other = logged_in(cluster[1])
         cluster[1].process.send_signal(signal.SIGUSR2)
         told(cluster.nodes[:1])
-        expect(other.wait(lambda client: client.infos[-1].get("ldm")), "no lame duck mode")
-        expect(other.infos[-1].get("connect_urls") == ["127.0.0.1:%d" % cluster[0].port], repr(other.infos[-1]))
+        assert other.wait(lambda client: client.infos[-1].get("ldm")), "no lame duck mode"
+        assert other.infos[-1].get("connect_urls") == ["127.0.0.1:%d" % cluster[0].port], repr(other.infos[-1])
 
 
 def test_stop(binary):
     """The last INFO of a server that stops still has the others."""
-    with Cluster([binary] * 2, text=peers.ACCOUNTS, own="shards: 4") as cluster:
+    with Cluster([binary] * 2, shards=4) as cluster:
         cluster.start().wait_met()
         other = "127.0.0.1:%d" % cluster[1].port
-        clients = [Client(cluster[0]) for _ in range(16)]
+        clients = [logged_in(cluster[0]) for _ in range(16)]
         for client in clients:
-            expect(client.wait(lambda client: other in client.infos[-1].get("connect_urls", ())), cluster.log())
+            assert client.wait(lambda client: other in client.infos[-1].get("connect_urls", ())), cluster.log()
         cluster[0].stop()
         for client in clients:
             client.wait(lambda client: False)  # until the connection ends
-            expect(other in client.infos[-1].get("connect_urls", ()), repr(client.infos[-1]))
+            assert other in client.infos[-1].get("connect_urls", ()), repr(client.infos[-1])
 
 
 @mixtures("rrr nrn")
 @pytest.mark.timed
 def test_lame_duck(binaries):
     """Requests go on to be answered, each once, while one of the servers sends its responders away."""
-    with Cluster(binaries, cluster="pool_size: 3", text=peers.ACCOUNTS + LAME_DUCK) as cluster:
-        cluster.start()
-        cluster.wait_met()
-        responders = [Client(node) for node in cluster.nodes[1:]]
+    with Cluster(binaries, block="pool_size: 3", text=configs.ACCOUNTS + LAME_DUCK) as cluster:
+        cluster.start().wait_met()
+        responders = [logged_in(node) for node in cluster.nodes[1:]]
         for responder in responders:
             responder.sub("ask", "ask", "responders")
-        asker = Client(cluster[0])
+        asker = logged_in(cluster[0])
         asker.sub("inbox", "inbox.*")
         sync([asker] + responders)
         cluster[1].process.send_signal(signal.SIGUSR2)
@@ -90,7 +93,7 @@ def test_lame_duck(binaries):
                 responder.take_all()
                 for _, reply, _ in responder.got.pop("ask", ()):
                     responder.pub(reply)
-        expect(cluster[1].process.poll() is not None, "it does not end\n" + cluster.log())
+        assert cluster[1].process.poll() is not None, "it does not end\n" + cluster.log()
 
         def done(client):
             responders[1].receive(0.001)
@@ -101,27 +104,19 @@ def test_lame_duck(binaries):
 
         asker.wait(done)
         answers = [subject for subject, _, _ in asker.got.get("inbox", ())]
-        expect(len(answers) == len(set(answers)) == asked, "%d answers, %d different, to %d requests" % (
-            len(answers), len(set(answers)), asked))
+        assert len(answers) == len(set(answers)) == asked, "%d answers, %d different, to %d requests" % (len(answers), len(set(answers)), asked)
 
 
 @mixtures("rrr")
 @pytest.mark.bounded
 def test_reload(binaries):
     """A server takes new routes, compression, permissions and a new pool while it runs."""
-    with Cluster(binaries, cluster="pool_size: 3", routes=((), (), ())) as cluster:
+    with Cluster(binaries, block="pool_size: 3", routes=((), (), ())) as cluster:
         cluster.start()
-        node = cluster[0]
-
-        def reload(routes, more):
-            urls = ", ".join('"nats-route://127.0.0.1:%d"' % cluster.ports[at] for at in routes)
-            node.rewrite('cluster { name: C, listen: "127.0.0.1:%d", routes: [%s]\n %s }\n%s' % (
-                cluster.ports[0], urls, more, peers.ACCOUNTS))
-
         for routes, more, count in (((1,), "pool_size: 3", 4), ((1, 2), "pool_size: 3", 12),
                                     ((1, 2), "pool_size: 3, compression: s2_fast", 12),
                                     ((1, 2), "pool_size: 3, accounts: [B]", 14), ((1, 2), "pool_size: -1", 6)):
-            reload(routes, more)
+            cluster[0].change(routes=routes, block=more)
             cluster.wait_met(cluster.nodes[:1 + len(routes)])
             cluster.wait_quiet(count)
 
@@ -131,8 +126,8 @@ def test_wider(binary, count):
     """An allow must cover a peer's whole subscription; a deny that covers a part holds back that part. `count`: further subjects in each list."""
     more = "".join(', "tenant.%d.>"' % at for at in range(count))
     rules = 'permissions { import: ["mark.>"%s], export: { allow: ["mark.>", "a.*", "b.>"%s], deny: ["b.*"] } }' % (more, more)
-    with Cluster([binary] * 3, cluster=[rules, "", ""], routes=((), (0,), (0,)), own="shards: 2") as cluster:
-        near, far, third = (Client(node) for node in cluster.start().nodes)
+    with Cluster([binary] * 3, block=[rules, "", ""], routes=((), (0,), (0,)), shards=2) as cluster:
+        near, far, third = (logged_in(node) for node in cluster.start().nodes)
         for subject in ("a.*", "a.>", "b.*", "b.>"):
             far.sub(subject, subject)
         sync([near, far, third])
@@ -140,30 +135,29 @@ def test_wider(binary, count):
             near.pub(subject)
         sync([near, far])
         got = {subject for messages in far.got.values() for subject, _, _ in messages}
-        expect(got == {"a.open", "b.open.plan"}, repr(got))
+        assert got == {"a.open", "b.open.plan"}
 
 
 def test_added_account(binary):
     """Interest of a peer in an account counts when a reload has added the account, unless it ended or was forbidden meanwhile."""
-    with Cluster([binary] * 2, cluster="pool_size: -1", routes=((), (0,)), own="shards: 2") as cluster:
+    with Cluster([binary] * 2, block="pool_size: -1", routes=((), (0,)), shards=2) as cluster:
         early, late = cluster.start().nodes
-        accounts = peers.ACCOUNTS.replace("  B {", "  NEW { users: [{ user: new, password: new }] }\n  B {")
+        accounts = configs.ACCOUNTS.replace("  B {", "  NEW { users: [{ user: new, password: new }] }\n  B {")
 
         def reload(node, text, rules=""):
-            node.rewrite('shards: 2\ncluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, routes: ["nats://127.0.0.1:%d"]\n%s }\n%s' % (
-                node.route_port, early.route_port, rules, text))
+            node.change(routes=(0,), block="pool_size: -1\n" + rules, text=text)
 
         reload(early, accounts)
-        subscriber = Client(early, "new")
+        subscriber = logged_in(early, "new")
         for subject in ("stays", "ends", "forbidden"):
             subscriber.sub(subject, subject)
         subscriber.send(b"UNSUB ends\r\n")
         subscriber.flush()
         cluster.wait_met(accounts="a")  # on the same route, behind the interest
         rules = 'permissions { export: ["mark.>", "stays", "ends"] }'
-        reload(late, peers.ACCOUNTS, rules)
+        reload(late, configs.ACCOUNTS, rules)
         reload(late, accounts, rules)
-        publisher = Client(late, "new")
+        publisher = logged_in(late, "new")
         publisher.sub("inbox", "inbox")
 
         def is_unwanted(subject):
@@ -172,8 +166,8 @@ def test_added_account(binary):
             publisher.flush()
             return "inbox" in publisher.got
 
-        expect(timing.until(lambda: is_unwanted("forbidden")) and is_unwanted("ends") and not is_unwanted("stays"), cluster.log())
-        expect(subscriber.wait(lambda client: "stays" in client.got), cluster.log())
+        assert timing.until(lambda: is_unwanted("forbidden")) and is_unwanted("ends") and not is_unwanted("stays"), cluster.log()
+        assert subscriber.wait(lambda client: "stays" in client.got), cluster.log()
 
 
 @on_both
@@ -183,10 +177,10 @@ cluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, compression: off
   authorization { user: peer, password: "%s" } }
 authorization { users: [{ user: client, password: client }] }
 """
-    port, = peers.free_ports(1)
+    port, = free_ports(1)
     with Server(binary, config=servers.patient(text % (port, HASH))) as server:
         log = server.log
-        expect(server.wait_line(lambda line: "Listening for route connections" in line), log())
+        server.wait_log("Listening for route connections")
         for name, fields, answer, logged in (
                 ("right", {"user": "peer", "pass": "secret"}, "PONG|", None),
                 ("wrong password", {"user": "peer", "pass": "wrong"}, "-ERR 'Authorization Violation'|", "authentication error"),
@@ -200,14 +194,14 @@ authorization { users: [{ user: client, password: client }] }
                 ("another cluster", {"user": "peer", "pass": "secret", "cluster": "D"},
                  "-ERR 'Rejecting connection, cluster name \"D\" does not match \"C\"'|", 'cluster name "D" does not match "C"')):
             got = said(port, peer_connect(**fields))
-            expect(got == answer, "%s: %r" % (name, got))
+            assert got == answer, "%s: %r" % (name, got)
             if logged is not None:
                 found = server.wait_line(lambda line, logged=logged: logged in line and "127.0.0.1:" in line)
-                expect(found, "%s: no line with the address in\n%s" % (name, log()))
-        expect(said(port, b"SUB a 1\r\nPING\r\n") == "-ERR 'Authorization Violation'|", "an operation before CONNECT")
+                assert found, "%s: no line with the address in\n%s" % (name, log())
+        assert said(port, b"SUB a 1\r\nPING\r\n") == "-ERR 'Authorization Violation'|", "an operation before CONNECT"
         client = natsclient.Client(server.address)
         got = client.connect(user="peer", **{"pass": "secret"})
-        expect("Authorization Violation" in got, "the cluster's login at the clients' port: %r" % got)
+        assert "Authorization Violation" in got, "the cluster's login at the clients' port: %r" % got
 
 
 INFO_OWN = {"server_id": 0, "git_commit": 0, "go": 0, "ringbus": 0, "nonce": 0, "xkey": 0, "jetstream": 0, "proto": 0}
@@ -215,23 +209,20 @@ INFO_OWN = {"server_id": 0, "git_commit": 0, "go": 0, "ringbus": 0, "nonce": 0, 
 
 def info_of(binary, block):
     """INFO as another server reads it; ports by the name of their option."""
-    client, websocket, route = ports = peers.free_ports(3)
+    client, websocket, route = ports = free_ports(3)
     with Server(binary, base_args=(), config="""
 server_name: one
 listen: "127.0.0.1:%d"
 websocket { listen: "127.0.0.1:%d", no_tls: true }
 cluster { name: C, listen: "127.0.0.1:%d"
   %s }""" % (client, websocket, route, block)) as server:
-        expect(server.wait_line(lambda line: "Listening for route connections" in line), server.log())
-        sock = servers.connect(("127.0.0.1", route))
-        line = b""
-        while not line.endswith(b"\r\n"):
-            line += sock.recv(65536)
-        sock.close()
+        server.wait_log("Listening for route connections")
+        with Client(("127.0.0.1", route), strict=True) as peer:
+            line = json.dumps(peer.info, separators=(",", ":")).encode()
     for port, name in zip(ports, ("CLIENT", "WEBSOCKET", "ROUTE")):
         line = re.sub(rb':%d(?=[,}])' % port, b':"%s"' % name.encode(), line)
         line = re.sub(rb':%d(?=["/])' % port, b":" + name.encode(), line)
-    return {key: value for key, value in json.loads(line[5:]).items() if key not in INFO_OWN}
+    return {key: value for key, value in json.loads(line).items() if key not in INFO_OWN}
 
 
 @on_both
@@ -253,14 +244,14 @@ def test_certificates(binary, certs):
     pin = subprocess.run("openssl x509 -in %s/peer.pem -noout -pubkey | openssl pkey -pubin -outform der | sha256sum" % certs,
                          shell=True, capture_output=True, check=True).stdout.split()[0].decode()
     for pinned in ("", pin, "0" * 64):
-        port, = peers.free_ports(1)
-        with listening(binary, port, peers.tls_block(certs, more=pinned and 'pinned_certs: ["%s"]' % pinned)) as server:
-            expect(server.wait_line(lambda line: "Listening for route connections" in line), server.log())
+        port, = free_ports(1)
+        with listening(binary, port, tls_block(certs, more=pinned and 'pinned_certs: ["%s"]' % pinned)) as server:
+            server.wait_log("Listening for route connections")
             for cert, fits in ((certs + "/peer.pem", pinned in ("", pin)), (certs + "/other-client.pem", False),
                                (certs + "/client.pem", not pinned), (None, False)):
                 got = said(port, peer_connect(), natsclient.tls(ca=certs + "/ca.pem", cert=cert))
-                expect((got == "PONG|") == fits, "%s, pinned %r: %r\n%s" % (cert, pinned, got, server.log()))
-            expect(server.wait_line(lambda line: "127.0.0.1:" in line and "TLS route handshake error" in line), server.log())
+                assert (got == "PONG|") == fits, "%s, pinned %r: %r\n%s" % (cert, pinned, got, server.log())
+            assert server.wait_line(lambda line: "127.0.0.1:" in line and "TLS route handshake error" in line), server.log()
 
 
 MAPPED = "verify_and_map: true"
@@ -286,51 +277,43 @@ def test_identity(binary, certs):
             (MAPPED, "peer", "", ()), (MAPPED, "", "", ()), (KNOWN, "secret", "LOCALHOST", (PEER,)),
             (KNOWN, "secret", "127.0.0.1", ()), (KNOWN, "localhost", NAME, (NAMED,)),
             (MAPPED + ", " + KNOWN, "localhost", NAME, (PEER, NAMED))):
-        port, nobody = peers.free_ports(2)
+        port, nobody = free_ports(2)
         login = 'authorization { user: "%s", password: secret }' % user if user else ""
         url = routes and '"nats-route://%s:%d"' % (routes, nobody)
-        with listening(binary, port, "routes: [%s], %s\n%s" % (url, peers.tls_block(certs, more=rule), login)) as server:
-            expect(server.wait_line(lambda line: "Listening for route connections" in line), server.log())
+        with listening(binary, port, "routes: [%s], %s\n%s" % (url, tls_block(certs, more=rule), login)) as server:
+            server.wait_log("Listening for route connections")
             for name in (PEER, CLIENT, NAMED):
                 got = said(port, peer_connect(user="wrong", **{"pass": "wrong"}), natsclient.tls(ca=certs + "/ca.pem", cert="%s/%s.pem" % (certs, name)))
                 wanted = "PONG|" if name in fitting else "-ERR 'Authorization Violation'|"
-                expect(got == wanted, "%s, user %r, routes %r, certificate of %s: %r\n%s" % (rule, user, routes, name, got, server.log()))
+                assert got == wanted, "%s, user %r, routes %r, certificate of %s: %r\n%s" % (rule, user, routes, name, got, server.log())
 
 
 def check_insecure(binary, other, certs):
     """Without `insecure` a server does not dial one whose certificate has another name; with it, it does, and warns of that."""
     for insecure in (False, True):
-        ports = peers.free_ports(2)
-        text = 'cluster { name: C, listen: "%s:%d", routes: [%s], %s }\n' + peers.ACCOUNTS
-        tls = peers.tls_block(certs)  # its certificate is not valid for 127.0.0.2
-        dialled = peers.Node(other, "dialled", ports[1], text % ("127.0.0.2", ports[1], "", tls))
-        dials = peers.Node(binary, "dials", ports[0], text % ("127.0.0.1", ports[0], '"nats-route://127.0.0.2:%d"' % ports[1],
-                                                              peers.tls_block(certs, more="insecure: %s" % str(insecure).lower())))
-        try:
-            dialled.start()
-            dials.start()
+        with Site(2, shards=None) as site:
+            dialled = site.node(other, "dialled", cluster_block(site.ports[1], (), tls_block(certs), host="127.0.0.2"))  # not in its certificate
+            tls = tls_block(certs, more="insecure: %s" % str(insecure).lower())
+            dials = site.node(binary, "dials", cluster_block(site.ports[0], ["127.0.0.2:%d" % site.ports[1]], tls))
             warning = "certificate chain and hostname of solicited routes will not be verified"
             if insecure:
-                expect(dials.wait_line(lambda line: warning in line), dials.log())
-                sync([Client(dials), Client(dialled)])
+                dials.wait_log(warning)
+                sync([logged_in(dials), logged_in(dialled)])
             else:
-                expect(dials.wait_line(lambda line: "TLS route handshake error" in line), dials.log())
-                expect(warning not in dials.log(), dials.log())
+                dials.wait_log("TLS route handshake error")
+                assert warning not in dials.log(), dials.log()
                 if dials.ringbus:
                     dials.reload(dials.config.replace("insecure: false", "insecure: true"))
-                    sync([Client(dials), Client(dialled)])
-        finally:
-            dials.stop()
-            dialled.stop()
+                    sync([logged_in(dials), logged_in(dialled)])
 
 
 @pytest.mark.parametrize("policy", ["", ", write_timeout: close"])
 @pytest.mark.bounded
 def test_stuck(binary, policy):
     """A peer that joins, wants everything and then reads nothing costs two deadlines, or one with `close`, and no client waits."""
-    port, = peers.free_ports(1)
+    port, = free_ports(1)
     with listening(binary, port, 'write_deadline: "1s"' + policy) as server:
-        expect(server.wait_line(lambda line: "Listening for route connections" in line), server.log())
+        server.wait_log("Listening for route connections")
         sock = servers.connect(("127.0.0.1", port), receive_bytes=4096)
         info = {"server_id": "PEER", "server_name": "peer", "cluster": "C", "host": "127.0.0.1", "port": 1, "headers": True,
                 "max_payload": 1 << 20, "proto": 1}
@@ -342,12 +325,12 @@ def test_stuck(binary, policy):
         def ended():
             client.send(b"PUB stuck 200000\r\n" + bytes(200000) + b"\r\n")
             asked = time.monotonic()
-            expect("PONG" in client.ping(), "the client's connection ended")
-            expect(time.monotonic() - asked < timing.bound(1), "a client waited for the peer")
+            assert "PONG" in client.ping(), "the client's connection ended"
+            assert time.monotonic() - asked < timing.bound(1), "a client waited for the peer"
             return "Slow Consumer (Write Deadline)" in server.log()
-        expect(timing.until(ended) and time.monotonic() - begin < timing.bound(15), "the peer stays\n" + server.log())
+        assert timing.until(ended) and time.monotonic() - begin < timing.bound(15), "the peer stays\n" + server.log()
         sock.close()
-        expect(server.log().count("Slow Consumer Detected") == 1, server.log())
+        assert server.log().count("Slow Consumer Detected") == 1, server.log()
 
 
 @mixtures("rr rn nr nn")

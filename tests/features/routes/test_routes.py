@@ -9,26 +9,25 @@ import time
 
 import pytest
 
-from harness import marks, peers, timing
-from harness import server as servers
-from harness.checks import Failed, expect, expect_recorded
+from harness import marks, timing
+from harness.checks import expect_recorded
+from harness.clusters import Cluster
+from harness.configs import HASH, cluster_block, tls_block
 from harness.marks import each, mixtures
-from harness.peers import Client, Cluster, sync
+from harness.natsclient import logged_in, sync
+from harness.ports import free_ports
 from harness.relay import Relay
-from harness.routes import HASH, story
+from harness.routes import story
 
 pytestmark = pytest.mark.paired
 
 
-def check_story(binaries, order=None, **options):
+def check_story(binaries, order=(), **options):
     with Cluster(binaries, **options) as cluster:
-        cluster.start(order)
+        cluster.start(*order)
         cluster.wait_met()
-        try:
-            for user in ("a", "b"):
-                expect_recorded("routes", "story", story(cluster, user))
-        except (AssertionError, Failed) as error:
-            raise Failed("%s\n%s" % (error, cluster.log())) from None
+        for user in ("a", "b"):
+            expect_recorded("routes", "story", story(cluster, user))
 
 
 POOLS = {"pool -1": "pool_size: -1", "pool 1": "pool_size: 1", "pool 3": "pool_size: 3",
@@ -39,13 +38,9 @@ POOLS = {"pool -1": "pool_size: -1", "pool 1": "pool_size: 1", "pool 3": "pool_s
 def test_shrinks(binaries):
     """Text that one node sends to the other becomes much less on its way."""
     text = b"".join(b'{"station": %d, "temperature": 21.5, "humidity": 40, "state": "normal"}\n' % number for number in range(500))
-    ports = peers.free_ports(2)
-    relay = Relay(ports[1])
-    nodes = [peers.Node(binary, "n%d" % at, ports[at], """
-cluster { name: C, listen: "127.0.0.1:%d", compression: s2_fast, no_advertise: true, pool_size: -1, routes: [%s] }
-%s""" % (ports[at], '"nats-route://127.0.0.1:%d"' % relay.port if at == 0 else "", peers.ACCOUNTS)) for at, binary in enumerate(binaries)]
-    try:
-        clients = [Client(node.start()) for node in reversed(nodes)]
+    with Cluster(binaries, block="compression: s2_fast, no_advertise: true, pool_size: -1", routes=((), ())) as cluster, Relay(cluster.ports[1]) as relay:
+        cluster[0].configure(routes=["127.0.0.1:%d" % relay.port])
+        clients = [logged_in(node.start()) for node in reversed(cluster.nodes)]
         clients[1].sub("text", "text")
         sync(clients)
         before = relay.returned_bytes
@@ -53,11 +48,8 @@ cluster { name: C, listen: "127.0.0.1:%d", compression: s2_fast, no_advertise: t
             clients[0].pub("text", text)
         sync(clients)
         got = clients[1].got["text"]
-        expect(len(got) == 100 and all(body.encode() == text for _, _, body in got), "%d of 100 messages" % len(got))
-        expect(relay.returned_bytes - before < len(text) * 100 / 4, "%d bytes became %d" % (len(text) * 100, relay.returned_bytes - before))
-    finally:
-        for node in nodes:
-            node.stop()
+        assert len(got) == 100 and all(body.encode() == text for _, _, body in got), "%d of 100 messages" % len(got)
+        assert relay.returned_bytes - before < len(text) * 100 / 4, "%d bytes became %d" % (len(text) * 100, relay.returned_bytes - before)
 
 
 def check_quiet(binaries, count, **options):
@@ -66,7 +58,7 @@ def check_quiet(binaries, count, **options):
         for node in cluster.nodes:
             node.spawn()
         for node in cluster.nodes:
-            expect(node.wait_line(lambda line: servers.READY in line), node.log())
+            node.wait_ready()
         cluster.wait_quiet(count)
         cluster.wait_met()
         cluster[1].stop()
@@ -81,9 +73,8 @@ def check_quiet(binaries, count, **options):
 @pytest.mark.bounded
 def test_gossip(binaries):
     """All name one server only, and meet each other; also when that one is gone and another one returns."""
-    with Cluster(binaries, cluster="pool_size: 3", routes=((), (0,), (0,), (0,))[:len(binaries)]) as cluster:
-        cluster.start()
-        cluster.wait_met()
+    with Cluster(binaries, block="pool_size: 3", routes=((), (0,), (0,), (0,))[:len(binaries)]) as cluster:
+        cluster.start().wait_met()
         count = len(binaries) * (len(binaries) - 1) // 2 * 4
         cluster.wait_quiet(count)
         cluster[0].stop()
@@ -95,7 +86,7 @@ def test_gossip(binaries):
 
 def check_strangers(binaries, cluster, **options):
     """Servers that only hear of each other's address log in and verify each other all the same."""
-    with Cluster(binaries, cluster="pool_size: -1, " + cluster, routes=((), (0,), (0,)), **options) as nodes:
+    with Cluster(binaries, block="pool_size: -1, " + cluster, routes=((), (0,), (0,)), **options) as nodes:
         nodes.start()
         nodes.wait_met()
 
@@ -103,36 +94,24 @@ def check_strangers(binaries, cluster, **options):
 @mixtures("rrr nrr rnn*")
 def test_names(binaries):
     """Without a name they agree on one; a server with a name of another one is refused, and the others go on."""
-    ports = peers.free_ports(3)
-    text = 'cluster { %s listen: "127.0.0.1:%d", routes: [%s] }\n' + peers.ACCOUNTS
-    nodes = [peers.Node(binary, "n%d" % at, ports[at], text % (
-        "name: GIVEN, " if at == 2 else "", ports[at], "" if at == 0 else '"nats-route://127.0.0.1:%d"' % ports[0])) for at, binary in enumerate(binaries)]
-    try:
-        clients = [Client(node.start()) for node in nodes]
-        try:
-            sync(clients)
-        except AssertionError as error:
-            raise Failed("%s\n%s" % (error, "\n--\n".join(node.log() for node in nodes))) from None
-        twin = peers.Node(binaries[1], "n0", 0, text % ("name: GIVEN, ", peers.free_ports(1)[0], '"nats-route://127.0.0.1:%d"' % ports[0]))
-        nodes.append(twin)
-        twin.start()
-        expect(nodes[0].wait_line(lambda line: 'duplicate name: "n0"' in line), nodes[0].log())
+    with Cluster(binaries, block=("", "", "name: GIVEN"), routes=((), (0,), (0,)), name="") as cluster:
+        nodes = cluster.nodes
+        clients = [logged_in(node.start()) for node in nodes]
         sync(clients)
-    finally:
-        for node in nodes:
-            node.stop()
+        cluster.node(binaries[1], "n0", cluster_block(free_ports(1)[0], cluster.ports[:1], name="GIVEN"))
+        nodes[0].wait_log('duplicate name: "n0"')
+        sync(clients)
 
 
 @pytest.mark.live
 @pytest.mark.timed
 def test_move(binary, nats):
     """A cluster of nats-servers becomes one of ringbus, a node at a time; clients of the others miss nothing."""
-    with Cluster([nats] * 3, cluster="pool_size: 3") as cluster:
-        cluster.start()
-        cluster.wait_met()
+    with Cluster([nats] * 3, block="pool_size: 3") as cluster:
+        cluster.start().wait_met()
         for at in range(3):
             others = [node for node in cluster.nodes if node is not cluster[at]]
-            sender, receiver = Client(others[0]), Client(others[1])
+            sender, receiver = logged_in(others[0]), logged_in(others[1])
             receiver.sub("all", "all")
             sync([sender, receiver])
             sent = 0
@@ -146,10 +125,10 @@ def test_move(binary, nats):
                 timing.pause(0.002)
             sync([sender, receiver])
             got = [int(body) for _, _, body in receiver.got.get("all", ())]
-            expect(got == list(range(sent)), "node %d: %d of %d messages, or in another order" % (at, len(got), sent))
+            assert got == list(range(sent)), "node %d: %d of %d messages, or in another order" % (at, len(got), sent)
             cluster.wait_met()
             for client in (sender, receiver):
-                client.sock.close()
+                client.close()
 
 
 # A nats-server with a leaf node: interest in one subject for two reasons.
@@ -158,16 +137,12 @@ def test_move(binary, nats):
 @pytest.mark.live
 def test_leaf(binary, nats, leaf_cluster):
     """Of a client and a leaf node that want the same, each gets it until it does not want it any more."""
-    ports = peers.free_ports(3)
-    block = 'cluster { name: C, listen: "127.0.0.1:%d", routes: ["nats-route://127.0.0.1:%d"] }\naccounts { A { users: [{ user: a, password: a }] } }\n'
-    hub = peers.Node(nats, "hub", ports[0], block % (ports[0], ports[1]) + 'leafnodes { listen: "127.0.0.1:%d" }' % ports[2])
-    node = peers.Node(binary, "node", ports[1], block % (ports[1], ports[0]))
-    leaf = peers.Node(nats, "leaf", 0, """
-accounts { A { users: [{ user: a, password: a }] } }
-leafnodes { remotes: [{ url: "nats-leaf://a:a@127.0.0.1:%d", account: A }] }
-%s""" % (ports[2], leaf_cluster))
-    try:
-        sender, plain, far = Client(node.start()), Client(hub.start()), Client(leaf.start())
+    port, = free_ports(1)
+    account = "accounts { A { users: [{ user: a, password: a }] } }\n"
+    remote = 'leafnodes { remotes: [{ url: "nats-leaf://a:a@127.0.0.1:%d", account: A }] }\n' % port
+    with Cluster([binary, nats], (account, account + 'leafnodes { listen: "127.0.0.1:%d" }' % port), routes=((1,), (0,))) as cluster:
+        sender, plain = (logged_in(node.start()) for node in cluster.nodes)
+        far = logged_in(cluster.node(nats, "leaf", remote + leaf_cluster, account))
         sync([sender, plain, far])
         for client in (plain, far):
             client.sub("same", "same")
@@ -182,10 +157,7 @@ leafnodes { remotes: [{ url: "nats-leaf://a:a@127.0.0.1:%d", account: A }] }
                 sender.pub("team", b"%d" % step)
             sync([sender, plain, far])
             got = [[body for client in (plain, far) for _, _, body in client.got.get(sid, ()) if body == str(step)] for sid in ("same", "team")]
-            expect((len(got[0]), len(got[1])) == (10 * rest, 10), "step %d: %d and %d" % (step, len(got[0]), len(got[1])))
-    finally:
-        for server in (leaf, node, hub):
-            server.stop()
+            assert (len(got[0]), len(got[1])) == (10 * rest, 10), "step %d: %d and %d" % (step, len(got[0]), len(got[1]))
 
 
 # Each pool and each mixture once: mixture, pool, order of starting, TLS
@@ -207,57 +179,57 @@ def story_cases():
 
 @pytest.mark.parametrize("binaries, pool, order, tls", list(story_cases()), indirect=["binaries"])
 def test_story(binaries, certs, pool, order, tls):
-    check_story(binaries, order=order, cluster=POOLS[pool] + (", " + peers.tls_block(certs) if tls else ""))
+    check_story(binaries, order=order, block=POOLS[pool] + (", " + tls_block(certs) if tls else ""))
 
 
 @mixtures("rrr rnr*")
 @pytest.mark.bounded
 def test_all_dial_at_once(binaries):
-    check_quiet(binaries, 12, cluster=POOLS["pool 3"])
+    check_quiet(binaries, 12, block=POOLS["pool 3"])
 
 
 @mixtures("rrr* nrn")
 @pytest.mark.bounded
 def test_all_dial_at_once_without_a_pool(binaries):
-    check_quiet(binaries, 3, cluster=POOLS["pool -1"])
+    check_quiet(binaries, 3, block=POOLS["pool -1"])
 
 
 @mixtures("rrr rrn")
 @pytest.mark.bounded
 def test_all_dial_at_once_with_an_account_alone(binaries):
-    check_quiet(binaries, 15, cluster=POOLS["account alone"])
+    check_quiet(binaries, 15, block=POOLS["account alone"])
 
 
 @mixtures("rrr")
 def test_compressed_fast(binaries):
-    check_story(binaries, cluster="pool_size: 3, compression: s2_fast")
+    check_story(binaries, block="pool_size: 3, compression: s2_fast")
 
 
 @mixtures("rrr rnr")
 def test_compressed_best_with_tls(binaries, certs):
-    check_story(binaries, cluster="pool_size: 3, compression: s2_best, " + peers.tls_block(certs))
+    check_story(binaries, block="pool_size: 3, compression: s2_best, " + tls_block(certs))
 
 
 @mixtures("rrr nrn")
 def test_compressed_auto(binaries):
-    check_story(binaries, cluster="pool_size: 3, compression: s2_auto")
+    check_story(binaries, block="pool_size: 3, compression: s2_auto")
 
 
 @mixtures("rrn*")
 def test_compressed_better(binaries):
-    check_story(binaries, cluster="pool_size: 3, compression: s2_better")
+    check_story(binaries, block="pool_size: 3, compression: s2_better")
 
 
 @mixtures("rrr rnr nrn*")
 def test_pools_differ(binaries):
-    check_story(binaries, cluster=("pool_size: 1", "pool_size: 5", "pool_size: 3"))
+    check_story(binaries, block=("pool_size: 1", "pool_size: 5", "pool_size: 3"))
 
 
 @mixtures("rrr nrr")
 def test_strangers_with_a_hashed_password(binaries):
-    check_strangers(binaries, 'authorization { user: peer, password: "%s" }' % HASH, login="peer:secret@")
+    check_strangers(binaries, 'authorization { user: peer, password: "%s" }' % HASH, host="peer:secret@127.0.0.1")
 
 
 @mixtures("rrr nrr")
 def test_strangers_with_certificates_without_addresses(binaries, certs):
-    check_strangers(binaries, peers.tls_block(certs, "peer-name"), host="localhost")
+    check_strangers(binaries, tls_block(certs, "peer-name"), host="localhost")

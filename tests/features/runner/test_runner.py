@@ -22,6 +22,18 @@ def test_catches_everything(options):
     with contextlib.suppress(Exception), Server(options.server):
         pass
 """
+WRONG_ANSWER = r"""
+import socket
+from harness.natsclient import Client
+
+def test_pong():
+    near, far = socket.socketpair()
+    far.sendall(b"INFO {}\r\n+OK\r\n")
+    Client(None, sock=near).expect_pong()
+
+def test_large():
+    assert list(range(100000)) == []
+"""
 
 
 @pytest.fixture(scope="module")
@@ -89,3 +101,12 @@ def test_skip_of_pytest(folder, text, wanted):
 @pytest.mark.parametrize("may_be_empty", [False, True])
 def test_selection_without_tests(folder, may_be_empty):
     assert jobs.run_one("part", pytest_job(folder, "", may_be_empty=may_be_empty), folder).failed == (not may_be_empty)
+
+
+def test_failed_assertion_in_the_harness_shows_its_values(folder):
+    """Those of a large one are cut, also in CI."""
+    result = jobs.run_one("part", pytest_job(folder, WRONG_ANSWER, env={"CI": "true"}), folder)
+    output = next(folder.glob("*.log")).read_text()
+    assert result.failed == 2
+    assert "assert b'+OK' == b'PONG'" in output
+    assert len(output) < 20000

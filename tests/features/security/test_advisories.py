@@ -6,6 +6,7 @@ What raw exchanges can show is in exchanges/10-advisories.txt.
 """
 
 import base64
+import contextlib
 import json
 import os
 import random
@@ -19,27 +20,12 @@ import tempfile
 
 import pytest
 
+from harness import natsclient, timing, wsclient
 from harness import server as servers
-from harness import timing
-from harness.checkclient import Client
-from harness.checks import Skipped, expect
-from harness.probes import (
-    MIB,
-    Growth,
-    WebSocket,
-    alive,
-    collect,
-    deflate,
-    fetch,
-    hpub,
-    listener,
-    login,
-    monitor,
-    round_trip_as,
-    start,
-    start_or_log,
-    websocket,
-)
+from harness.checks import Skipped
+from harness.natsclient import connected
+from harness.probes import MIB, Growth, alive, collect, hpub, login, round_trip_as, start, start_or_log
+from harness.wsclient import BINARY, deflate
 
 HUGE = 9223372036854775807
 WS_LOGIN = """
@@ -50,45 +36,76 @@ websocket { listen: "127.0.0.1:-1", no_tls: true, compression: true }
 
 # --- WebSocket -----------------------------------------------------------------------------------
 
+def upgraded(server, **request):
+    """A connection that has the answer to its upgrade, whichever that is."""
+    ws = wsclient.WebSocket(server.port_of("websocket"))
+    ws.raw(ws.request_lines(**request))
+    with contextlib.suppress(wsclient.ClosedError):
+        ws.read_response()
+    return ws
+
+
+def header(length, opcode=BINARY, **how):
+    """The bytes before a payload, which the mask leaves as it is."""
+    return wsclient.frame(opcode, length=length, mask=bytes(4), **how)
+
+
+def closed(ws):
+    """Whether the server ends the connection; what it sends before is dropped."""
+    try:
+        while ws.socket.recv(65536):
+            pass
+    except OSError as error:
+        return not isinstance(error, TimeoutError)
+    return True
+
+
+def finish(ws):
+    """Returns when the server has dealt with all that was sent."""
+    with contextlib.suppress(OSError):
+        ws.socket.shutdown(socket.SHUT_WR)
+    assert closed(ws)
+
+
 def test_websocket_frame_lengths(binary):
     """2026-03: a frame length with its top bit set, and other lengths that cannot be."""
     frames = {
-        "top bit": WebSocket.header(1 << 63, form=127),
-        "all bits": WebSocket.header((1 << 64) - 1, form=127),
-        "all bits, not final": WebSocket.header((1 << 64) - 1, form=127, fin=False),
-        "all bits, ping": WebSocket.header((1 << 64) - 1, opcode=9, form=127),
-        "top bit, compressed": WebSocket.header(1 << 63, form=127, compressed=True),
-        "long ping": WebSocket.header(126, opcode=9, form=126),
-        "ping in pieces": WebSocket.header(1, opcode=9, fin=False),
-        "close of one byte": WebSocket.header(1, opcode=8) + b"x",
-        "continuation of nothing": WebSocket.header(1, opcode=0) + b"x",
-        "unknown opcode": WebSocket.header(1, opcode=3) + b"x",
+        "top bit": header(1 << 63, form=8),
+        "all bits": header((1 << 64) - 1, form=8),
+        "all bits, not final": header((1 << 64) - 1, form=8, fin=False),
+        "all bits, ping": header((1 << 64) - 1, opcode=9, form=8),
+        "top bit, compressed": header(1 << 63, form=8, rsv=4),
+        "long ping": header(126, opcode=9, form=2),
+        "ping in pieces": header(1, opcode=9, fin=False),
+        "close of one byte": header(1, opcode=8) + b"x",
+        "continuation of nothing": header(1, opcode=0) + b"x",
+        "unknown opcode": header(1, opcode=3) + b"x",
     }
     with start(binary, WS_LOGIN) as server:
         for name, frame in frames.items():
-            with WebSocket(websocket(server)) as ws:
-                expect(ws.status == 101, "no upgrade: %r" % ws.answer[:200])
-                ws.sock.sendall(frame + b"x" * 64)
-                expect(ws.closed(), "%s: the connection stays open" % name)
+            with upgraded(server) as ws:
+                assert ws.status == 101, "no upgrade: %r" % ws.headers
+                ws.raw(frame + b"x" * 64)
+                assert closed(ws), "%s: the connection stays open" % name
             alive(server)
-        with Growth(server) as growth, WebSocket(websocket(server)) as ws:  # huge, no overflow
-            ws.sock.sendall(WebSocket.header(1 << 62, form=127) + b"x" * 64)
-            ws.finish()
+        with Growth(server) as growth, upgraded(server) as ws:  # huge, no overflow
+            ws.raw(header(1 << 62, form=8) + b"x" * 64)
+            finish(ws)
             growth.check(100 * MIB)
         alive(server)
 
 
 def test_websocket_compression_bomb(binary):
     """2026-02: 256 MiB out of a frame of 256 KiB, before CONNECT."""
-    bombs = {"blanks": deflate(b" " * (256 * MIB)),
-             "one long PUB": deflate(b"PUB a 268435456\r\n" + bytes(256 * MIB))}
+    bombs = {"blanks": deflate(b" " * (256 * MIB), 9),
+             "one long PUB": deflate(b"PUB a 268435456\r\n" + bytes(256 * MIB), 9)}
     with start(binary, WS_LOGIN) as server, Growth(server) as growth:
         for name, bomb in bombs.items():
             for _ in range(3):
-                with WebSocket(websocket(server), deflate=True) as ws:
-                    expect(b"permessage-deflate" in ws.answer, "compression was not agreed")
-                    ws.send(bomb, compressed=True)
-                    expect(ws.closed(), "%s: the connection stays open" % name)
+                with upgraded(server, deflate=True) as ws:
+                    assert "permessage-deflate" in ws.head, "compression was not agreed"
+                    ws.send_frame(BINARY, bomb, rsv=4)
+                    assert closed(ws), "%s: the connection stays open" % name
             alive(server)
         growth.check(100 * MIB)
 
@@ -99,15 +116,15 @@ def test_websocket_endless_message(binary):
     with start(binary, WS_LOGIN) as server, Growth(server) as growth:
         for compressed in (True, False):
             sent = 0
-            with WebSocket(websocket(server), deflate=True) as ws:
+            with upgraded(server, deflate=True) as ws:
                 try:
-                    ws.send(piece, compressed=compressed, fin=False)
+                    ws.send_frame(BINARY, piece, rsv=4 * compressed, fin=False)
                     while sent < 192 * MIB:
-                        ws.send(piece, opcode=0, fin=False)
+                        ws.send_frame(wsclient.CONTINUE, piece, fin=False)
                         sent += len(piece)
                 except OSError:
                     pass
-                expect(sent < 192 * MIB, "the server took 192 MiB (compressed: %s)" % compressed)
+                assert sent < 192 * MIB, "the server took 192 MiB (compressed: %s)" % compressed
             alive(server)
         growth.check(128 * MIB)
 
@@ -116,16 +133,16 @@ def test_websocket_mqtt_path(binary):
     """2026-27: the MQTT path of a server without MQTT."""
     with start(binary, WS_LOGIN) as server:
         for path in ("/mqtt", "/x/mqtt", "/mqtt?x", "/leafnode"):
-            with WebSocket(websocket(server), path=path) as ws:
-                expect(ws.status != 101 or not path.endswith("/mqtt"), "%s was upgraded" % path)
+            with upgraded(server, path=path) as ws:
+                assert ws.status != 101 or not path.endswith("/mqtt"), "%s was upgraded" % path
                 try:
                     ws.send(b"\x10\x0c\x00\x04MQTT\x04\x02\x00\x3c\x00\x00")
                 except OSError:
                     pass
-                ws.finish()
+                finish(ws)
             alive(server)
-        with WebSocket(websocket(server)) as ws:
-            expect(ws.status == 101, "no upgrade afterwards")
+        with upgraded(server) as ws:
+            assert ws.status == 101, "no upgrade afterwards"
 
 
 # --- the monitor and the log ---------------------------------------------------------------------
@@ -137,7 +154,7 @@ SECRET = "s3cretPassw0rd"
 
 
 def expect_no_secret(text, where):
-    expect(SECRET not in text and "othersecret" not in text, "a secret shows in " + where)
+    assert SECRET not in text and "othersecret" not in text, "a secret shows in " + where
 
 
 def test_secrets_stay_secret(binary):
@@ -153,15 +170,15 @@ def test_secrets_stay_secret(binary):
         fields = '"user":"%s","pass":"%s"' if user else '%.0s"auth_token":"%s"'
         proof = '{"verbose":false,' + fields + "}"
         with start(binary, config, args) as server:
-            with Client(server.address, proof % (user, SECRET)) as client:
-                client.flush()
+            with connected(server.address, proof % (user, SECRET)) as client:
+                client.expect_pong()
                 for other in ("othersecret", SECRET + "x"):
-                    with Client(server.address, proof % (user, other)) as wrong:
-                        expect(b"Authorization" in wrong.line(), "%s: not refused" % name)
+                    with connected(server.address, proof % (user, other)) as wrong:
+                        assert b"Authorization" in wrong.line(), "%s: not refused" % name
                 for page in PAGES:
-                    status, body = fetch(monitor(server), page)
-                    expect(status in (200, 404), "%s: %s says %d" % (name, page, status))
-                    expect_no_secret(body.decode("utf-8", "replace"), "%s (%s)" % (page, name))
+                    status, body = server.fetch(page)
+                    assert status in (200, 404), "%s: %s says %d" % (name, page, status)
+                    expect_no_secret(body, "%s (%s)" % (page, name))
             expect_no_secret(server.log(), "the log (%s)" % name)
 
 
@@ -173,22 +190,21 @@ accounts { A { users: [{ user: a, password: a }] }, SYS { users: [{ user: s, pas
 system_account: SYS
 """
     with start(binary, config) as server, login(server, "a") as client:
-        client.flush()
+        client.expect_pong()
         pairs = [(HUGE, HUGE), (1, HUGE), (HUGE, 1), (HUGE, -1), (-1, HUGE), (-HUGE - 1, -1)]
         for offset, limit in pairs:
             for page in ("/connz", "/subsz", "/jsz"):
-                status, body = fetch(monitor(server),
-                                     "%s?subs=1&offset=%d&limit=%d" % (page, offset, limit))
-                expect(status in (200, 400) and body, "%s says %d" % (page, status))
+                status, body = server.fetch("%s?subs=1&offset=%d&limit=%d" % (page, offset, limit))
+                assert status in (200, 400) and body, "%s says %d" % (page, status)
             alive(server)
-        fetch(monitor(server), "/connz?offset=99999999999999999999&limit=99999999999999999999")
+        server.fetch("/connz?offset=99999999999999999999&limit=99999999999999999999")
         alive(server)
         client.send(b"SUB answer 1\r\n")
         for offset, limit in pairs:
             body = json.dumps({"offset": offset, "limit": limit}).encode()
             client.send(b"PUB $SYS.REQ.ACCOUNT.PING.CONNZ answer %d\r\n%s\r\n" % (len(body), body))
         for _ in pairs:
-            client.message()
+            client.expect_message()
         alive(server)
         round_trip_as(server, "a")
 
@@ -217,17 +233,16 @@ accounts {
     with start(binary, config) as server, login(server, "s") as service, \
             login(server, "a") as client:
         service.send(b"SUB svc 1\r\n")
-        service.flush()
+        service.expect_pong()
         for headers in spoofs:
             client.send(hpub("svc", headers, reply="r"))
-            client.flush()
+            client.expect_pong()
             got = collect(service)
-            expect(len(got) == 1 and got[0].startswith(b"HMSG svc "), "the request: %r" % got)
+            assert len(got) == 1 and got[0].startswith(b"HMSG svc "), "the request: %r" % got
             infos = re.findall(rb"(?m)^Nats-Request-Info: *(.*?)\r$", got[0])
-            expect(len(infos) == 1, "not the server's identity alone: %r" % got[0])
+            assert len(infos) == 1, "not the server's identity alone: %r" % got[0]
             first = json.loads(infos[0])
-            expect(first.get("acc") == "A" and first.get("user") == "a",
-                   "%r is delivered as %r" % (headers, infos[0]))
+            assert first.get("acc") == "A" and first.get("user") == "a", "%r is delivered as %r" % (headers, infos[0])
 
 
 def test_trace_destination(binary):
@@ -239,7 +254,7 @@ authorization { users: [
 """
     with start(binary, config) as server, login(server, "root") as root, login(server, "u") as user:
         root.send(b"SUB secret.> 1\r\nSUB open 2\r\nSUB $SYS.> 3\r\nSUB _INBOX.> 4\r\n")
-        root.flush()
+        root.expect_pong()
         for dest in (b"secret.x", b"$SYS.REQ.x", b"_INBOX.victim", b"secret.>", b"secret..x"):
             for headers in ([b"Nats-Trace-Dest: " + dest],
                             [b"Nats-Trace-Dest: " + dest, b"Nats-Trace-Only: true"],
@@ -252,7 +267,7 @@ authorization { users: [
         user.send(hpub("open", [b"Nats-Trace-Dest: trace.ok", b"Marker: last"]))
         timing.until(lambda: got.extend(collect(root)) or any(b" trace.ok 5 " in m and b"Marker" in m for m in got))
         bad = [m for m in got + collect(root) if m.startswith((b"MSG", b"HMSG")) and b" open 2 " not in m and b" trace.ok 5 " not in m]
-        expect(not bad, "a trace came to a forbidden subject: %r" % bad[:2])
+        assert not bad, "a trace came to a forbidden subject: %r" % bad[:2]
 
 
 def test_system_events_stay_home(binary):
@@ -265,20 +280,20 @@ system_account: SYS
             login(server, "s") as system:
         for client in (tenant, system):
             client.send(b"SUB > 1\r\nSUB $SYS.> 2\r\n")
-            client.flush()
+            client.expect_pong()
         for _ in range(3):
             login(server, "a").sock.close()
         told = timing.until(lambda: [m for m in collect(system) if b"$SYS.ACCOUNT.A.DISCONNECT" in m])
-        expect(told, "the system account hears nothing either, so this proves nothing")
-        expect(not collect(tenant), "a tenant hears system events")
+        assert told, "the system account hears nothing either, so this proves nothing"
+        assert not collect(tenant), "a tenant hears system events"
         tenant.send(b"SUB answer 3\r\nPUB $SYS.REQ.SERVER.PING answer 0\r\n\r\n"
                     b"PUB $SYS.REQ.SERVER.PING.VARZ answer 0\r\n\r\n"
                     b"PUB $SYS.REQ.ACCOUNT.SYS.CONNZ answer 0\r\n\r\n")
         tenant.send(b"PUB $SYS.REQ.ACCOUNT.PING.CONNZ marker 0\r\n\r\n")  # this one a tenant may ask
         got = []
-        expect(timing.until(lambda: got.extend(collect(tenant)) or any(m.startswith(b"MSG marker") for m in got)), "no marker")
+        assert timing.until(lambda: got.extend(collect(tenant)) or any(m.startswith(b"MSG marker") for m in got)), "no marker"
         answers = [m for m in got if m.startswith(b"MSG answer")]
-        expect(not answers, "a tenant's system request is answered: %r" % answers[:1])
+        assert not answers, "a tenant's system request is answered: %r" % answers[:1]
 
 
 @pytest.mark.bounded
@@ -302,8 +317,8 @@ accounts {
         server, log = start_or_log(binary, config)
         if server is not None:
             server.stop()
-        expect(server is None, "the server starts with it")
-        expect("cycle" in log or "loop" in log, "the reason is not named:\n" + log[-500:])
+        assert server is None, "the server starts with it"
+        assert "cycle" in log or "loop" in log, "the reason is not named:\n" + log[-500:]
     itself = """
 accounts { A { users: [{ user: a, password: a }], exports: [{ service: a }]
                imports: [{ service: { account: A, subject: a } }] } }
@@ -314,11 +329,11 @@ accounts { A { users: [{ user: a, password: a }], exports: [{ service: a }]
     with server, login(server, "a") as client:
         client.send(b"SUB r 1\r\nSUB a 2\r\nPUB a r 1\r\nx\r\n")
         rounds = [len(collect(client)) for _ in range(10)]
-        expect(not any(rounds[5:]), "a request goes round and round: %r" % rounds)
+        assert not any(rounds[5:]), "a request goes round and round: %r" % rounds
         if not timing.GATE:
             spent = server.cpu_seconds()
             timing.pause(0.5)
-            expect(server.cpu_seconds() - spent < 0.2, "a request keeps the server busy")
+            assert server.cpu_seconds() - spent < 0.2, "a request keeps the server busy"
         round_trip_as(server, "a")
 
 
@@ -339,8 +354,8 @@ accounts {
         server, log = start_or_log(binary, config % ("", one))
         if server is not None:
             server.stop()
-        expect(server is None, "the server starts with %s" % one)
-        expect("authoriz" in log, "the reason is not named:\n" + log[-500:])
+        assert server is None, "the server starts with %s" % one
+        assert "authoriz" in log, "the reason is not named:\n" + log[-500:]
 
 
 # --- proofs of identity --------------------------------------------------------------------------
@@ -383,8 +398,8 @@ def test_malformed_keys(binary):
         server, log = start_or_log(binary, config % key)
         if server is not None:
             server.stop()
-        expect(server is None, "the server starts with the nkey %s" % key)
-        expect("nkey" in log, "the reason is not named:\n" + log[-500:])
+        assert server is None, "the server starts with the nkey %s" % key
+        assert "nkey" in log, "the reason is not named:\n" + log[-500:]
     for key in (good, short):  # nats-server takes a short key that is well-formed otherwise
         server, _ = start_or_log(binary, config % key)
         if server is not None:
@@ -394,13 +409,13 @@ def test_malformed_keys(binary):
 
 def try_keys(server, fields):
     for field in fields:
-        with Client(server.address, json.dumps(dict(field, verbose=False))) as client:
+        with connected(server.address, json.dumps(dict(field, verbose=False))) as client:
             client.send(b"PING\r\n")
             try:
                 line = client.line()
             except OSError:
                 line = b""
-            expect(line != b"PONG", "%r is let in" % field)
+            assert line != b"PONG", "%r is let in" % field
         alive(server)
 
 
@@ -429,7 +444,7 @@ class Certificates:
     def openssl(self, *args):
         done = subprocess.run(["openssl", *args], cwd=self.directory, capture_output=True,
                               check=False, timeout=timing.LIMIT)
-        expect(done.returncode == 0, "openssl: " + done.stderr.decode("utf-8", "replace"))
+        assert done.returncode == 0, "openssl: " + done.stderr.decode("utf-8", "replace")
 
     def authority(self, name):
         self.openssl("req", "-x509", *NEW_KEY, "-keyout", name + ".key", "-out", name + ".pem",
@@ -451,12 +466,7 @@ class Certificates:
             verify)
 
     def context(self, client=None):
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-        if client:
-            context.load_cert_chain(self.path(client + ".pem"), self.path(client + ".key"))
-        return context
+        return natsclient.tls(cert=client and self.path(client + ".pem"), key=client and self.path(client + ".key"))
 
 
 def tls_login(address, context, session=None):
@@ -511,8 +521,7 @@ authorization { users: [
                 certs.issue(name, "ca", subject)
                 answer, _ = tls_login(server.address, certs.context(name))
                 got = answer is not None and answer.startswith(b"PONG")
-                expect(got == wanted, "%s is %s: %r" % (
-                    subject, "let in" if got else "refused", answer))
+                assert got == wanted, "%s is %s: %r" % (subject, "let in" if got else "refused", answer)
             alive(server)
 
 
@@ -528,17 +537,17 @@ websocket { listen: "127.0.0.1:-1", no_tls: true }
 """
         with start(binary, config) as server:
             answer, _ = tls_login(server.address, certs.context("client"))
-            expect(answer and answer.startswith(b"PONG"), "with the certificate: %r" % answer)
+            assert answer and answer.startswith(b"PONG"), "with the certificate: %r" % answer
             for fields, wanted in (({"user": "CN=x"}, False), ({"user": "CN=x", "pass": ""}, False),
                                    ({"user": "plain", "pass": "plain"}, True), ({}, False)):
-                with WebSocket(websocket(server)) as ws:
+                with upgraded(server) as ws:
                     line = json.dumps(dict(fields, verbose=False)).encode()
                     ws.send(b"CONNECT " + line + b"\r\nPING\r\n")
                     got, data = b"", b"-"
                     while data and b"PONG\r\n" not in got and b"-ERR" not in got:
-                        data = ws.sock.recv(65536)
+                        data = ws.socket.recv(65536)
                         got += data
-                    expect((b"PONG\r\n" in got) == wanted, "%r: %r" % (fields, got[-100:]))
+                    assert (b"PONG\r\n" in got) == wanted, "%r: %r" % (fields, got[-100:])
 
 
 def test_sessions_do_not_cross(binary):
@@ -555,9 +564,9 @@ def test_sessions_do_not_cross(binary):
                 context = certs.context("client")
                 context.maximum_version = version
                 answer, session = tls_login(server.address, context)
-                expect(answer and answer.startswith(b"PONG"), "the first listener: %r" % answer)
-                expect(session is not None, "no session to take along")
-                sock = servers.connect(websocket(server))
+                assert answer and answer.startswith(b"PONG"), "the first listener: %r" % answer
+                assert session is not None, "no session to take along"
+                sock = servers.connect(server.listener("websocket"))
                 try:
                     with context.wrap_socket(sock, session=session) as tls:
                         tls.sendall(b"GET / HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\n"
@@ -566,7 +575,7 @@ def test_sessions_do_not_cross(binary):
                         got = tls.recv(4096)
                 except OSError:
                     got = b""
-                expect(not got.startswith(b"HTTP/1.1 101"), "the other listener took the session")
+                assert not got.startswith(b"HTTP/1.1 101"), "the other listener took the session"
                 alive(server)
 
 
@@ -578,18 +587,18 @@ no_auth_user: a
 cluster { name: C, listen: "127.0.0.1:-1", authorization { user: route, password: secret } }
 """
     message = b"RMSG A x 1\r\nx\r\n"
-    with start(binary, config) as server, Client(server.address) as client:
+    with start(binary, config) as server, connected(server.address) as client:
         client.send(b"SUB x 1\r\n")
-        client.flush()
+        client.expect_pong()
         for first in (b"", b"PING\r\n", b"CONNECT {}\r\n", b'CONNECT {"user":"a","pass":"a","cluster":"C"}\r\n'):
-            with servers.connect(listener(server, "Listening for route connections on")) as route:
+            with servers.connect(server.listener("route")) as route:
                 route.sendall(first + message)
                 try:
                     while answer := route.recv(65536):
-                        expect(b"PONG" not in answer, "%r was answered" % first)
+                        assert b"PONG" not in answer, "%r was answered" % first
                 except ConnectionResetError:
                     pass
-            expect(not collect(client), "a message behind %r was delivered" % first)
+            assert not collect(client), "a message behind %r was delivered" % first
 
 
 def test_suites_with_flags(binary):
@@ -608,4 +617,4 @@ def test_suites_with_flags(binary):
                     context.maximum_version = ssl.TLSVersion.TLSv1_2
                     context.set_ciphers(suite)
                     answer, _ = tls_login(server.address, context)
-                    expect((answer is not None) == wanted, "%s with %s: %r" % (suite, args[:1] or "a file", answer))
+                    assert (answer is not None) == wanted, "%s with %s: %r" % (suite, args[:1] or "a file", answer)

@@ -7,29 +7,17 @@ import itertools
 import json
 import os
 import re
-import shutil
 import tempfile
 
 from harness import old_archive, timing
-from harness.checks import expect
 from harness.probes import alive, collect, login, start
 
 NUMBERS = itertools.count(100)
 NO_RESPONDERS = ',"no_responders":true'
 
 
-class Store:
-    """A directory for a server's streams, and what it needs in the configuration."""
-
-    def __enter__(self):
-        self.directory = tempfile.mkdtemp(prefix="advisories-js-")
-        return self
-
-    def __exit__(self, *unused):
-        shutil.rmtree(self.directory, ignore_errors=True)
-
-    def config(self, rest):
-        return 'jetstream { store_dir: "%s/store" }\n%s' % (self.directory, rest)
+def config_with(folder, rest):
+    return 'jetstream { store_dir: "%s/store" }\n%s' % (folder, rest)
 
 
 def ask(client, subject, body="", silent=False):
@@ -49,7 +37,7 @@ def ask(client, subject, body="", silent=False):
             if found:
                 answers.setdefault(int(found.group(1)), one.split(b"\r\n", 1)[1])
         return marker in answers
-    expect(timing.until(is_answered), "no answer to " + subject)
+    assert timing.until(is_answered), "no answer to " + subject
     text = answers.get(inbox)
     return json.loads(text) if text and text.startswith(b"{") else text
 
@@ -62,7 +50,7 @@ def make(client, name, subjects, messages=3, **config):
     """A stream with messages and a consumer; made again when it is gone."""
     api(client, "STREAM.DELETE." + name)
     answer = api(client, "STREAM.CREATE." + name, {"name": name, "subjects": subjects, **config})
-    expect("config" in answer, "stream %s: %r" % (name, answer))
+    assert "config" in answer, "stream %s: %r" % (name, answer)
     for _ in range(messages):
         ask(client, subjects[0].replace("*", "x").replace(">", "x"), "precious")
 
@@ -93,7 +81,7 @@ accounts {
                 ("CONSUMER.NAMES.S", ""), ("CONSUMER.LEADER.STEPDOWN.S.c", ""), ("CONSUMER.MSG.NEXT.S.c", ""),
                 ("DIRECT.GET.S", {"seq": 1}), ("DIRECT.GET.S.s.x", ""), ("ACCOUNT.PURGE.A", ""),
                 ("ACCOUNT.STREAM.MOVE.A.S", ""), ("META.LEADER.STEPDOWN", ""), ("SERVER.REMOVE", {"peer": "x"})]
-    with Store() as store, start(binary, store.config(accounts)) as server, \
+    with tempfile.TemporaryDirectory() as store, start(binary, config_with(store, accounts)) as server, \
             login(server, "a") as owner, login(server, "b") as other:
         make(owner, "S", ["s.*"], allow_direct=True)
         api(owner, "CONSUMER.CREATE.S.c", create)
@@ -101,13 +89,13 @@ accounts {
         for subject, body in requests:
             answer = api(other, subject, body, silent=True)
             refused = answer is None or b"503" in answer if not isinstance(answer, dict) else "error" in answer
-            expect(refused, "%s of another account: %r" % (subject, answer))
+            assert refused, "%s of another account: %r" % (subject, answer)
         after = [api(owner, subject) for subject in ("STREAM.INFO.S", "CONSUMER.INFO.S.c")]
         for was, now in zip(before, after):
             for member in ("config", "state", "delivered", "num_pending", "paused"):
-                expect(was.get(member) == now.get(member), "%s changed: %r" % (member, now.get(member)))
+                assert was.get(member) == now.get(member), "%s changed: %r" % (member, now.get(member))
         for subject in ("STREAM.NAMES", "STREAM.LIST"):
-            expect(not api(other, subject)["streams"], "%s shows another account's" % subject)
+            assert not api(other, subject)["streams"], "%s shows another account's" % subject
 
 
 def restore(client, name, config, archive):
@@ -141,7 +129,7 @@ accounts { A { jetstream: enabled, users: [
   { user: r, password: r, permissions: {
       publish: { allow: ["$JS.API.STREAM.RESTORE.MINE", "$JS.SNAPSHOT.RESTORE.>"] } } } ] } }
 """
-    with Store() as store, start(binary, store.config(users)) as server, \
+    with tempfile.TemporaryDirectory() as store, start(binary, config_with(store, users)) as server, \
             login(server, "a") as owner, login(server, "r", NO_RESPONDERS) as restorer:
         make(owner, "KEPT", ["kept"])
         for inside in ("MINE", "GONE", "KEPT"):
@@ -149,8 +137,8 @@ accounts { A { jetstream: enabled, users: [
                 api(owner, "STREAM.DELETE.MINE")
                 restore(restorer, "MINE", config_of(named, ["restored"]), archive_of(inside, ["restored"]).bytes())
                 names = api(owner, "STREAM.NAMES")["streams"]
-                expect("GONE" not in names, "a restore of MINE made GONE (%s in %s)" % (inside, named))
-                expect(messages_of(owner, "KEPT") == 3, "a restore of MINE changed KEPT (%s in %s)" % (inside, named))
+                assert "GONE" not in names, "a restore of MINE made GONE (%s in %s)" % (inside, named)
+                assert messages_of(owner, "KEPT") == 3, "a restore of MINE changed KEPT (%s in %s)" % (inside, named)
 
 
 # --- on behalf of others -------------------------------------------------------------------------
@@ -180,7 +168,7 @@ accounts {
 """
     deletes = ["$JS.API.STREAM.DELETE.KEPT", "$JS.API.STREAM.PURGE.KEPT", "$JS.hub.API.STREAM.DELETE.KEPT"]
     push = {"stream_name": "OPEN", "config": {"name": "p", "ack_policy": "none", "deliver_subject": "?"}}
-    with Store() as store, start(binary, store.config(accounts)) as server, login(server, "a") as owner, \
+    with tempfile.TemporaryDirectory() as store, start(binary, config_with(store, accounts)) as server, login(server, "a") as owner, \
             login(server, "r") as reader, login(server, "q") as answerer, login(server, "s") as service, \
             login(server, "x") as alias:
         make(owner, "OPEN", ["open.*"], allow_direct=True)
@@ -191,45 +179,45 @@ accounts {
             for client in (reader, service, alias):
                 collect(client)
             ask(owner, "open.marker") # stored behind all that was begun before
-            expect(messages_of(owner, "KEPT") == 3, "%s was carried out" % what)
+            assert messages_of(owner, "KEPT") == 3, "%s was carried out" % what
 
         make(owner, "KEPT", ["kept"])
         service.send(b"SUB svc 1\r\n")
-        service.flush()
+        service.expect_pong()
         for to in deletes:
             for subject, body in (("$JS.API.CONSUMER.MSG.NEXT.OPEN.c", b"1"), ("$JS.API.DIRECT.GET.OPEN", b'{"seq":1}'),
                                   ("$JS.API.STREAM.INFO.OPEN", b""), ("open.x", b"y"), ("svc", b"")):
                 reader.send(b"PUB %s %s %d\r\n%s\r\n" % (subject.encode(), to.encode(), len(body), body))
                 said = b"".join(collect(reader))
-                expect(b"Permissions Violation for Publish with Reply of" in said, "%s to %s: %r" % (subject, to, said))
+                assert b"Permissions Violation for Publish with Reply of" in said, "%s to %s: %r" % (subject, to, said)
             expect_kept("an answer to " + to)
             push["config"]["deliver_subject"] = to
             refused = api(reader, "CONSUMER.CREATE.OPEN.p", push)
-            expect(refused.get("error", {}).get("err_code") == 10112, "a push consumer to %s: %r" % (to, refused))
+            assert refused.get("error", {}).get("err_code") == 10112, "a push consumer to %s: %r" % (to, refused)
             refused = api(reader, "STREAM.SNAPSHOT.OPEN", {"deliver_subject": to})
-            expect(refused.get("error", {}).get("err_code") == 10015, "a snapshot to %s: %r" % (to, refused))
+            assert refused.get("error", {}).get("err_code") == 10015, "a snapshot to %s: %r" % (to, refused)
             make(owner, "SENT", ["sent"], 0, republish={"src": "sent", "dest": to})
             ask(owner, "sent", "x")
             expect_kept("a republished message to " + to)
 
         # who may answer only, is given a request as reply subject by the server: a push consumer's acknowledgement stays possible
         answerer.send(b"SUB work 1\r\n")
-        answerer.flush()
+        answerer.expect_pong()
         owner.send(b"PUB work _INBOX.w 1\r\nx\r\n")
-        expect(answerer.message() == b"x", "the request is damaged")
+        assert answerer.expect_message().body == b"x", "the request is damaged"
         answerer.send(b"PUB _INBOX.w 1\r\nx\r\nPUB $JS.API.STREAM.DELETE.KEPT 0\r\n\r\n")
         said = b"".join(collect(answerer))
-        expect(said.count(b"Permissions Violation") == 1, "an answer, and a request: %r" % said)
+        assert said.count(b"Permissions Violation") == 1, "an answer, and a request: %r" % said
 
         # under the name that an import gave to the request
         alias.send(b"PUB svc kill 1\r\nx\r\n")
-        alias.flush()
+        alias.expect_pong()
         request = timing.until(lambda: re.search(rb"MSG svc 1 (\S+) ", b"".join(collect(service))))
-        expect(request, "the service is not asked")
+        assert request, "the service is not asked"
         service.send(b"PUB %s 1\r\nx\r\n" % request.group(1))
-        service.flush()
+        service.expect_pong()
         expect_kept("an answer to an alias of a request")
-        expect(ask(alias, "kill").get("success"), "the alias does not work for requests that are meant")
+        assert ask(alias, "kill").get("success"), "the alias does not work for requests that are meant"
 
 
 # --- what the server keeps -----------------------------------------------------------------------
@@ -238,23 +226,23 @@ def test_archives_write_nowhere(binary):
     """CVE-2022-26652: names of an archive that lead out of the server's directory."""
     names = ["../../../../escaped", "msgs/../../../../escaped.blk", "obs/../../../../escaped/meta.inf", "%s/escaped",
              "obs/%s/escaped/meta.inf", "..", "msgs/..", "obs/../meta.inf", "\\..\\escaped"]
-    with Store() as store, start(binary, store.config("")) as server, login(server, "none", NO_RESPONDERS) as client:
+    with tempfile.TemporaryDirectory() as store, start(binary, config_with(store, "")) as server, login(server, "none", NO_RESPONDERS) as client:
         for at, name in enumerate(names):
             archive = archive_of("R%d" % at, ["r%d" % at])
-            name = name % store.directory if "%s" in name else name
+            name = name % store if "%s" in name else name
             archive.file(name, b'{"escaped":true}')
             archive.consumer("../../../escaped", {"durable_name": "../../../escaped", "ack_policy": "explicit"}, (0, 0), (0, 0))
             restore(client, "R%d" % at, config_of("R%d" % at, ["r%d" % at]), archive.bytes())
             alive(server)
         server.stop() # nothing is written after this
-        found = [os.path.join(where, one) for where, folders, files in os.walk(store.directory) for one in folders + files
+        found = [os.path.join(where, one) for where, folders, files in os.walk(store) for one in folders + files
                  if "escaped" in one]
-        expect(not found, "a restore wrote %r" % found)
+        assert not found, "a restore wrote %r" % found
 
 
 def test_replica_counts(binary):
     """CVE-2022-42708: numbers of replicas that cannot be."""
-    with Store() as store, start(binary, store.config("")) as server, login(server, "none") as client:
+    with tempfile.TemporaryDirectory() as store, start(binary, config_with(store, "")) as server, login(server, "none") as client:
         make(client, "S", ["s"], 0)
         for count in (0, -1, 2, 5, 6, 1 << 31, (1 << 63) - 1, -(1 << 63), 1 << 64):
             api(client, "STREAM.CREATE.N", {"name": "N", "subjects": ["n"], "num_replicas": count})
@@ -263,4 +251,4 @@ def test_replica_counts(binary):
             api(client, "CONSUMER.CREATE.S.c", {"stream_name": "S", "config": {"name": "c", "num_replicas": count}})
             api(client, "CONSUMER.DELETE.S.c")
             alive(server)
-        expect(ask(client, "s", "x").get("seq") == 1, "the stream does not store")
+        assert ask(client, "s", "x").get("seq") == 1, "the stream does not store"

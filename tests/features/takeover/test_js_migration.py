@@ -3,19 +3,20 @@
 The old server is ringbus, and with $NATS_SERVER also nats-server.
 """
 
+import functools
 import json
 import shutil
 import tempfile
-import threading
 
 import pytest
 
-from harness import clusters, jetstream
-from harness.checks import Failed, Skipped, expect
-from harness.js_migration import Shell, blocks
-from harness.js_servers import until
+from harness import jetstream
+from harness.checks import Skipped, until
+from harness.js_migration import Terminal, blocks
 from harness.marks import mixtures
 from harness.ports import free_ports
+from harness.publisher import Publisher
+from harness.sites import Site
 
 pytestmark = [pytest.mark.part("migration"), pytest.mark.paired]
 
@@ -28,27 +29,10 @@ def client(node):
     return jetstream.Js(node, user="app", **{"pass": "secret"})
 
 
-class Publisher(threading.Thread):
-    """Publishes 1, 2, 3 ... to `node`, each until it is acknowledged."""
-
-    def __init__(self, node):
-        super().__init__(daemon=True)
-        self.node, self.sequences, self.ends = node, [], threading.Event()
-
-    def run(self):
-        while not self.ends.is_set():
-            node = self.node
-            with client(node) as js:
-                while self.node is node and not self.ends.wait(0.005):
-                    number = len(self.sequences) + 1
-                    answer = js.request("orders.new", str(number), {"Nats-Msg-Id": number}, seconds=1.0)
-                    seq = json.loads(answer.body).get("seq") if answer is not None and answer.body else None
-                    if seq:
-                        self.sequences.append(seq)
-
-    def wait_more(self):
-        count = len(self.sequences)
-        until("acknowledgements", lambda: len(self.sequences) >= count + 10)
+def order(js, count):
+    """Publishes the number after `count`. Returns its sequence, or False."""
+    answer = js.request("orders.new", str(count + 1), {"Nats-Msg-Id": count + 1}, seconds=1.0)
+    return answer is not None and answer.body and json.loads(answer.body).get("seq") or False
 
 
 def work(node, consumer, count):
@@ -57,7 +41,7 @@ def work(node, consumer, count):
         found = js.fetch("ORDERS", consumer, {"batch": count}, count)
         for one in found:
             answer = js.request(one.reply, "+ACK")
-            expect(answer is not None and not answer.status, "%s is not confirmed" % one.reply)
+            assert answer is not None and not answer.status, "%s is not confirmed" % one.reply
     return [int(one.body) for one in found]
 
 
@@ -69,20 +53,20 @@ def move(shell, publisher, source, target, round_):
     publisher.wait_more()
     worked += work(source, "work", 3)
     shell.run("nats -s $FROM kv put settings round %d" % round_)
-    publisher.node = target
+    publisher.publish = functools.partial(order, client(target))
     publisher.wait_more()
     shell.run(PROMOTE)
     publisher.wait_more()
     late = work(source, "late", 1)
     shell.run(MOVE_CONSUMERS)
     worked += work(target, "work", 3)
-    expect(worked == list(range(first, first + 9)), "the worker got %s" % worked)
-    expect(work(target, "late", 1) == [late[0] + 1], "the consumer that began with new messages has lost its place")
+    assert worked == list(range(first, first + 9)), "the worker got %s" % worked
+    assert work(target, "late", 1) == [late[0] + 1], "the consumer that began with new messages has lost its place"
     value = shell.run("nats -s $TO kv get settings round --raw; nats -s $TO kv put settings round done >&2")
-    expect(value == str(round_), "the bucket has %r" % value)
+    assert value == str(round_), "the bucket has %r" % value
     with client(target) as js:
         answer = json.loads(js.request("orders.new", "1", {"Nats-Msg-Id": 1}).body)
-    expect(answer.get("duplicate"), "a repeated publish is stored again: %s" % answer)
+    assert answer.get("duplicate"), "a repeated publish is stored again: %s" % answer
 
 
 def there_and_back(ringbus, old_binary):
@@ -90,35 +74,29 @@ def there_and_back(ringbus, old_binary):
         raise Skipped("jq is not installed")
     port = str(free_ports(1)[0])
     with tempfile.TemporaryDirectory(prefix="interop-migration-") as folder:
-        shell, store = Shell(folder), 'jetstream { store_dir: "%s/old" }\n' % folder
+        shell, store = Terminal(folder), 'jetstream { store_dir: "%s/old" }\n' % folder
         new_config = NEW_CONFIG.replace("/var/lib/ringbus", folder + "/new").replace("port: 7422", 'listen: "127.0.0.1:%s"' % port)
-        with clusters.Node(old_binary, "old", store + FIRST_CONFIG, None, ()) as old, clusters.Node(ringbus, "new", new_config, None, ()) as new:
+        with Site(shards=None) as site:
+            old, new = site.node(old_binary, "old", store + FIRST_CONFIG, ""), site.node(ringbus, "new", new_config, "")
             shell.run(NAME_SIDES.replace("4222", str(old.port)).replace("4333", str(new.port)))
             shell.run("""nats -s $FROM stream add ORDERS --subjects 'orders.>' --defaults
                          nats -s $FROM consumer add ORDERS work --pull --deliver all --defaults
                          nats -s $FROM kv add settings --history 5""")
-            publisher = Publisher(old)
-            publisher.start()
-            try:
+            with Publisher(functools.partial(order, client(old)), 0.005) as publisher:
                 publisher.wait_more()
                 shell.run("nats -s $FROM consumer add ORDERS late --pull --deliver new --defaults")
                 said = old.reload(old.config.replace(FIRST_CONFIG, OLD_CONFIG.replace("7422", port)))
-                expect(said.startswith("Reloaded"), said)
+                assert said.startswith("Reloaded"), said
                 until("the link", lambda: new.page("/leafz")["leafnodes"] == 1)
                 move(shell, publisher, old, new, 0)
                 shell.run(GO_BACK)
                 move(shell, publisher, new, old, 1)
-            except Failed as error:
-                raise Failed("%s\n%s\n%s" % (error, old.log()[-600:], new.log()[-600:])) from error
-            finally:
-                publisher.ends.set()
-                publisher.join()
-            numbers = list(range(1, len(publisher.sequences) + 1))
-            expect(publisher.sequences == numbers, "sequences were skipped or given twice: %s" % publisher.sequences)
+            numbers = list(range(1, len(publisher.results) + 1))
+            assert publisher.results == numbers, "sequences were skipped or given twice: %s" % publisher.results
             with client(old) as js:
                 js.consumer("ORDERS", "all", ack_policy="none")
                 stored = [int(one.body) for one in js.fetch("ORDERS", "all", {"batch": len(numbers)}, len(numbers))]
-            expect(stored == numbers, "%d messages were acknowledged, and the stream has %s" % (len(numbers), stored))
+            assert stored == numbers, "%d messages were acknowledged, and the stream has %s" % (len(numbers), stored)
 
 
 @mixtures("rr rn")

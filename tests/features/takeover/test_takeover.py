@@ -13,12 +13,11 @@ import tempfile
 import pytest
 
 from harness import js_servers, nats_stores, timing
-from harness.checks import expect
-from harness.js_servers import until
+from harness.checks import expect_same, until
 from harness.marks import each
 from harness.nats_stores import KEYS, client, files_of, publish, shown
 from harness.server import ServerError
-from harness.takeover import PREFIX, expect_cluster, expect_same, go_on, report_of, run_command
+from harness.takeover import PREFIX, expect_cluster, go_on, report_of, run_command
 
 pytestmark = pytest.mark.paired
 
@@ -51,8 +50,8 @@ class Store:
         before, node = self.listing(), self.node(options, folder=folder).spawn()
         code = node.wait_exit()
         node.stop()
-        expect(code == 1 and re.search(words, node.log()), "the start ended with %s:\n%s" % (code, node.log()))
-        expect(self.listing() == before, "a refused start has written %s" % (set(self.listing()) - set(before)))
+        assert code == 1 and re.search(words, node.log()), "the start ended with %s:\n%s" % (code, node.log())
+        assert self.listing() == before, "a refused start has written %s" % (set(self.listing()) - set(before))
         return node.log()
 
     def check(self, *words):
@@ -73,17 +72,17 @@ def whole(binary, name):
         before = files_of(store.folder)
         with store.node() as node:
             expect_same(store.expected, shown(node))
-            expect(report_of(node)[-1].endswith("0 damaged, 0 left out"), report_of(node))
+            assert report_of(node)[-1].endswith("0 damaged, 0 left out"), report_of(node)
             node.stop(signal.SIGKILL)
         with store.node(more="shards: 3\n") as node:
-            expect(not report_of(node) and "still occupy" in node.log(), node.log())
+            assert not report_of(node) and "still occupy" in node.log(), node.log()
             expect_same(store.expected, shown(node))
             go_on(node, store.expected)
             after = shown(node)["app ORDERS"]
-        expect(files_of(store.folder) == before, "files of nats-server have changed")
+        assert files_of(store.folder) == before, "files of nats-server have changed"
         run_command(node.log(), "remove them")
         with store.node() as node:
-            expect(not files_of(store.folder) and PREFIX not in node.log(), node.log())
+            assert not files_of(store.folder) and PREFIX not in node.log(), node.log()
             expect_same(after, shown(node)["app ORDERS"])
 
 
@@ -96,20 +95,20 @@ def test_damage(binary):
         sorted((store.streams / "PACKED/msgs").glob("*.blk"))[1].unlink()
         os.truncate(store.streams / "FULL/msgs/1.blk", 80)
         before, (code, checked) = store.listing(), store.check()
-        expect(code == 2 and store.listing() == before, "--check-store ends with %d, or writes" % code)
+        assert code == 2 and store.listing() == before, "--check-store ends with %d, or writes" % code
         with store.node() as node:
             report, found = report_of(node), shown(node)
         with store.node() as again:
             for log in (node.log(), again.log()):
-                expect("Keep them: " in log and "6 on this server" in log and "rm -r" not in log, log)
-        expect(report == [line.replace("at most ", "") for line in checked], "the reports differ: %s" % (set(report) ^ set(checked)))
+                assert "Keep them: " in log and "6 on this server" in log and "rm -r" not in log, log
+        assert report == [line.replace("at most ", "") for line in checked], "the reports differ: %s" % (set(report) ^ set(checked))
         for words in ("damaged: stream 'APP > ORDERS': msgs/1.blk: .* fail their checksum; message 23 is lost",
                       "damaged: stream 'APP > PACKED': a block is missing .* messages from", "damaged: stream 'APP > FULL': .* message 3 is lost",
                       "damaged: consumer 'APP > JOBS > worker'", "left out: stream 'APP > NEW': its meta.inf is damaged",
                       "left out: consumer 'APP > ORDERS > push'", ".* 4 damaged, 2 left out"):
-            expect(any(re.match(words, line) for line in report), "no %r in:\n%s" % (words, "\n".join(report)))
+            assert any(re.match(words, line) for line in report), "no %r in:\n%s" % (words, "\n".join(report))
         expect_same([one for one in store.expected["app ORDERS"]["messages"] if one[0] != 23], found["app ORDERS"]["messages"])
-        expect(found["app FULL"]["state"]["last_seq"] == 3, "the sequence of a lost message is free again")
+        assert found["app FULL"]["state"]["last_seq"] == 3, "the sequence of a lost message is free again"
         expect_same(store.expected["app JOBS"]["messages"], found["app JOBS"]["messages"])
 
 
@@ -120,7 +119,7 @@ def test_consumer_differs(binary):
         meta.write_bytes(meta.read_bytes().replace(b'"explicit"', b'"none"'))
         with store.node() as node:
             log = node.log()
-        expect(log.count("differs: consumer 'APP > ORDERS > work': it does not wait for the ack of message") == 4 and "rm -r" not in log, log)
+        assert log.count("differs: consumer 'APP > ORDERS > work': it does not wait for the ack of message") == 4 and "rm -r" not in log, log
 
 
 def test_torn_end(binary):
@@ -129,8 +128,8 @@ def test_torn_end(binary):
         block.write_bytes(block.read_bytes() + block.read_bytes()[:20])
         with store.node() as node:
             expect_same(store.expected, shown(node))
-            expect(report_of(node)[-1].endswith("0 damaged, 1 left out") and "did not finish writing" in node.log(), node.log())
-            expect("no difference" in node.log(), node.log())
+            assert report_of(node)[-1].endswith("0 damaged, 1 left out") and "did not finish writing" in node.log(), node.log()
+            assert "no difference" in node.log(), node.log()
 
 
 def test_damaged_key_file(binary):
@@ -139,8 +138,8 @@ def test_damaged_key_file(binary):
         os.truncate(store.streams / "ORDERS/msgs/1.key", 10)
         with store.node() as node:
             report, found = report_of(node), shown(node)
-            expect(any(re.match("damaged: stream 'APP > ORDERS'.*its key file does not open", line) for line in report), report)
-            expect("Keep them: " in node.log() and "rm -r" not in node.log(), node.log())
+            assert any(re.match("damaged: stream 'APP > ORDERS'.*its key file does not open", line) for line in report), report
+            assert "Keep them: " in node.log() and "rm -r" not in node.log(), node.log()
         expect_same(store.expected["app JOBS"]["messages"], found["app JOBS"]["messages"])
 
 
@@ -169,14 +168,14 @@ def check_harm(binary, name, harm):
         try:
             node.start()
         except ServerError:
-            expect(name.partition("/")[0] in node.log() and "rm -r" not in node.log(), "the refusal does not name the stream:\n" + node.log())
+            assert name.partition("/")[0] in node.log() and "rm -r" not in node.log(), "the refusal does not name the stream:\n" + node.log()
             return
         with contextlib.ExitStack() as stack:
             stack.callback(node.stop)
             if "rm -r" in node.log():
                 expect_same(store.expected, shown(node))
             else:
-                expect("Keep them: " in node.log(), node.log())
+                assert "Keep them: " in node.log(), node.log()
                 expect_same(store.expected["app KV_settings"], shown(node)["app KV_settings"])
 
 
@@ -211,7 +210,7 @@ def test_refusals(binary):
     with Store(binary, "2.15-chacha-kill") as store:
         store.refused("wrong key", 'key: "another key"')
         store.refused("is encrypted, and the configuration has no key", "")
-        expect(store.check()[0] == 1, "--check-store reads an encrypted store without its key")
+        assert store.check()[0] == 1, "--check-store reads an encrypted store without its key"
         with store.node('key: "the second key", prev_key: "the first key"') as node:
             expect_same(store.expected, shown(node))
     with Store(binary) as store:
@@ -242,7 +241,7 @@ def test_written_since(binary):
         for path in store.streams.rglob("index.db"):  # as a start and a stop of nats-server without clients
             path.write_bytes(path.read_bytes())
         with store.node() as node:
-            expect(len(shown(node)["app ORDERS"]["messages"]) == len(store.expected["app ORDERS"]["messages"]) + 1, "it was taken over again")
+            assert len(shown(node)["app ORDERS"]["messages"]) == len(store.expected["app ORDERS"]["messages"]) + 1, "it was taken over again"
         shutil.copy(store.streams / "ORDERS/obs/work/o.dat", store.streams / "ORDERS/obs/all/o.dat")
         log = store.refused('nats-server has written to ".*/APP/streams/ORDERS" since')
         run_command(log, "to take over anew")
@@ -253,7 +252,7 @@ def test_written_since(binary):
         os.unlink(store.folder + "/jetstream/lock")  # as nats-server does, which then has deleted the stream
         run_command(store.refused("nats-server has written"), "to go on with")
         with store.node() as node:
-            expect("app FULL" in shown(node), "a stream is lost")
+            assert "app FULL" in shown(node), "a stream is lost"
 
 
 def test_own_streams(binary):
@@ -269,15 +268,15 @@ def test_own_streams(binary):
             os.rename("%s/%s" % (store.folder, account), "%s/jetstream/%s" % (store.folder, account))
         with store.node() as node:
             expect_same(own, shown(node))
-            expect("--take-over" in node.log() and not report_of(node), node.log())
+            assert "--take-over" in node.log() and not report_of(node), node.log()
         asked = store.node()
         asked.args += ["--take-over", store.folder]
         with asked as node:
             expected = {name: stream for name, stream in store.expected.items() if name != "app JOBS"} | own
             expect_same(expected, shown(node))
-            expect([line for line in report_of(node) if line.startswith("left out")] ==
-                   ["left out: stream 'APP > JOBS': the stream 'MINE' of ringbus has one of its subjects",
-                    "left out: stream 'APP > ORDERS': the stream 'ORDERS' of ringbus has its name"], report_of(node))
+            assert ([line for line in report_of(node) if line.startswith("left out")] ==
+                    ["left out: stream 'APP > JOBS': the stream 'MINE' of ringbus has one of its subjects",
+                     "left out: stream 'APP > ORDERS': the stream 'ORDERS' of ringbus has its name"]), report_of(node)
         with store.node() as node:
             expect_same(expected, shown(node))
 
@@ -296,7 +295,7 @@ def test_another_disk(binary):
         before = store.listing()
         with store.node('take_over: "%s"' % store.folder, folder=other) as node:
             expect_same(store.expected, shown(node))
-        expect(store.listing() == before, "the store of nats-server has other files")
+        assert store.listing() == before, "the store of nats-server has other files"
         (store.streams / "FULL/msgs/7.blk").write_bytes(b"more")
         store.refused("nats-server has written", folder=other)
 
@@ -311,7 +310,7 @@ def test_numbered_account(binary):
             with node:
                 expect_same(store.expected, shown(node))
             if removes:
-                expect(sorted(pathlib.Path(store.folder, "jetstream/1").rglob("*")) == before, "a home is in the account's directory")
+                assert sorted(pathlib.Path(store.folder, "jetstream/1").rglob("*")) == before, "a home is in the account's directory"
                 run_command(node.log(), "remove them")
 
 
@@ -326,7 +325,7 @@ def test_odd_account(binary, name):
                 expect_same(store.expected["other ORDERS"], shown(node, ["other"])["other ORDERS"])
                 if removes:
                     run_command(node.log(), "remove them")
-            expect(not list(pathlib.Path(store.folder).rglob("meta.inf")), "the command leaves files")
+            assert not list(pathlib.Path(store.folder).rglob("meta.inf")), "the command leaves files"
 
 
 @pytest.mark.parametrize("name, alone", [("a//b", False), ("..", False), ("x/../..", True)])
@@ -341,9 +340,9 @@ def test_unread_account(binary, name, alone):
         node.config = node.config.replace("OTHER {", '"%s" {' % name)
         pathlib.Path(store.folder, "nats.conf").write_text(re.sub(r"authorization .*", "", node.config), encoding="utf-8")
         code, checked = store.check("-c", store.folder + "/nats.conf")
-        expect(code == 2 and line in "".join(checked), checked)
+        assert code == 2 and line in "".join(checked), checked
         with node:
-            expect(line in node.log() and "rm -r" not in node.log(), node.log())
+            assert line in node.log() and "rm -r" not in node.log(), node.log()
 
 
 def test_port_in_use(binary):
@@ -351,7 +350,7 @@ def test_port_in_use(binary):
     with Store(binary) as store, socket.create_server(("127.0.0.1", 0)) as listener:
         node = store.node()
         node.args += ["-p", str(listener.getsockname()[1])]
-        expect(node.spawn().wait_exit() == 1 and report_of(node) and "remove them" not in node.log(), node.log())
+        assert node.spawn().wait_exit() == 1 and report_of(node) and "remove them" not in node.log(), node.log()
         node.stop()
         shutil.rmtree(store.streams / "FULL")
         with store.node() as node:
@@ -379,42 +378,37 @@ def test_killed(binary):
 
 @contextlib.contextmanager
 def recorded_cluster(binary, name):
-    cluster = js_servers.Servers(binary, 3, KEYS[nats_stores.RECORDED[name][0]])
-    failed = True
-    try:
-        yield cluster, nats_stores.unpack(name, cluster.directory)[0]
-        failed = False
-    finally:
-        cluster.__exit__(failed or None)
+    with js_servers.prepared(binary, 3, KEYS[nats_stores.RECORDED[name][0]]) as cluster:
+        yield cluster, nats_stores.unpack(name, cluster.folder)[0]
 
 
 def three_servers(binary, name):
     with recorded_cluster(binary, name) as (cluster, expected):
         before = [files_of(cluster.store(server)) for server in cluster.names]
         cluster.start("n3", "n1")
-        expect(cluster.nodes["n3"].wait_line(lambda line: "waiting for the servers" in line), "n3 does not say what it waits for")
-        expect(cluster.health("n3"), "a server that waits is healthy")
+        cluster["n3"].wait_log("waiting for the servers")
+        assert cluster["n3"].ailment(), "a server that waits is healthy"
         cluster.kill("n1")
         cluster.start("n2", "n1")
         config = {"name": "NEW", **expected["app NEW"]["config"]}
         declared = until("an answer", lambda: cluster.done("STREAM.CREATE.NEW", config))
-        expect(declared["state"]["messages"] == 1, "an application that came early has made an empty stream")
+        assert declared["state"]["messages"] == 1, "an application that came early has made an empty stream"
         expect_cluster(cluster, expected)
         until("all replicas", lambda: list(cluster.holders("PACKED").values()) == [len(expected["app PACKED"]["messages"])] * 3)
-        expect("left out: stream 'APP > DOOMED'" in cluster.nodes["n3"].log(), cluster.nodes["n3"].log())
-        for node in cluster.nodes.values():
-            expect(node.wait_line(lambda line: "no difference" in line), node.log())
-        expect(list(cluster.holders("ONLY_n2")) == ["n2"], "a stream with one replica has moved")
-        go_on(cluster.nodes["n2"], expected)
+        assert "left out: stream 'APP > DOOMED'" in cluster["n3"].log(), cluster["n3"].log()
+        for node in cluster.running.values():
+            node.wait_log("no difference")
+        assert list(cluster.holders("ONLY_n2")) == ["n2"], "a stream with one replica has moved"
+        go_on(cluster["n2"], expected)
         cluster.done("STREAM.DELETE.FULL")
         cluster.kill("n1")
         for home in pathlib.Path(cluster.store("n1"), "jetstream").glob("[0-9]"):
             shutil.rmtree(home)
         cluster.start("n1")
-        expect("was taken over before" in cluster.nodes["n1"].log(), cluster.nodes["n1"].log())
+        assert "was taken over before" in cluster["n1"].log(), cluster["n1"].log()
         until("a refilled server", lambda: list(cluster.holders("PACKED").values()) == [len(expected["app PACKED"]["messages"])] * 3)
-        expect("FULL" not in cluster.done("STREAM.NAMES")["streams"], "a deleted stream is back")
-        expect([files_of(cluster.store(server)) for server in cluster.names] == before, "files of nats-server have changed")
+        assert "FULL" not in cluster.done("STREAM.NAMES")["streams"], "a deleted stream is back"
+        assert [files_of(cluster.store(server)) for server in cluster.names] == before, "files of nats-server have changed"
 
 
 def test_damaged_and_lost(binary):
@@ -423,11 +417,11 @@ def test_damaged_and_lost(binary):
         for name, stream in (("n1", "JOBS"), ("n2", "SEALED")):
             flip(pathlib.Path(cluster.store(name), "jetstream/APP/streams", stream, "msgs/1.blk"), b"job 5" if name == "n1" else b"sealed.a")
         cluster.wipe("n3")
-        cluster.start(*cluster.names)
+        cluster.start()
         del expected["app ONLY_n3"]
         expect_cluster(cluster, expected)
-        log = cluster.nodes["n1"].log()
-        expect("damaged: stream 'APP > JOBS'" in log and "left out: stream 'APP > ONLY_n3': no server" in log, log)
+        log = cluster["n1"].log()
+        assert "damaged: stream 'APP > JOBS'" in log and "left out: stream 'APP > ONLY_n3': no server" in log, log
 
 
 def test_without_raft(binary):
@@ -436,12 +430,12 @@ def test_without_raft(binary):
         shutil.rmtree(cluster.store("n3") + "/jetstream/SYS/_js_")
         pathlib.Path(cluster.store("n2"), "jetstream/APP/streams/ORDERS/obs/from/meta.inf").write_bytes(b"{")
         cluster.start("n3")
-        expect(cluster.nodes["n3"].wait_line(lambda line: "has nats-server's raft folder" in line), cluster.nodes["n3"].log())
+        cluster["n3"].wait_log("has nats-server's raft folder")
         cluster.start("n1", "n2")
         expect_cluster(cluster, expected)
-        for name, node in cluster.nodes.items():
+        for name, node in cluster.running.items():
             words = "1 on this server, 0 on others" if name == "n2" else "0 on this server, 1 on others"
-            expect(node.wait_line(lambda line, words=words: words in line) and "rm -r" not in node.log(), node.log())
+            assert node.wait_line(lambda line, words=words: words in line) and "rm -r" not in node.log(), node.log()
 
 
 def test_damaged_raft_files(binary):
@@ -451,21 +445,21 @@ def test_damaged_raft_files(binary):
         for path in [*groups.glob("*/msgs/*.blk"), *groups.glob("*/snapshots/snap.*")]:
             if path.stat().st_size:
                 flip_middle(path)
-        cluster.start(*cluster.names)
+        cluster.start()
         expect_cluster(cluster, expected)
-        expect(cluster.nodes["n1"].wait_line(re.compile("damaged: .*raft group _meta_.*checksum").search), cluster.nodes["n1"].log())
+        assert cluster["n1"].wait_line(re.compile("damaged: .*raft group _meta_.*checksum").search), cluster["n1"].log()
 
 
 def test_all_killed(binary):
     """The servers end at different points of their take-overs, before the meta group has all streams."""
     with recorded_cluster(binary, "2.15-cluster") as (cluster, expected):
         for name, words in (("n1", " taken with "), ("n2", "Keep them until")):
-            cluster.start(*cluster.names)
-            expect(cluster.nodes[name].wait_line(lambda line, words=words: words in line), cluster.nodes[name].log())
+            cluster.start()
+            cluster[name].wait_log(words)
             cluster.kill(*cluster.names)
-        cluster.start(*cluster.names)
+        cluster.start()
         expect_cluster(cluster, expected)
-        expect(cluster.nodes["n2"].wait_line(lambda line: "remove them" in line), cluster.nodes["n2"].log())
+        cluster["n2"].wait_log("remove them")
 
 
 def test_wrong_server(binary):
@@ -474,16 +468,17 @@ def test_wrong_server(binary):
         store.refused("has replicas of a nats-server cluster", folder=folder)
         with store.node('take_over: "%s"' % folder, folder=folder) as node:
             found = shown(node)["app KV_settings"]
-            expect(found["config"]["num_replicas"] == 1, found["config"])
+            assert found["config"]["num_replicas"] == 1, found["config"]
             expect_same(store.expected["app KV_settings"]["messages"], found["messages"])
     with recorded_cluster(binary, "2.15-cluster") as (cluster, _):
-        cluster.names[0], cluster.shards["n9"], cluster.ports["n9"] = "n9", 1, cluster.ports["n1"]
+        cluster[0].name, cluster[0].shards = "n9", 1
+        cluster[0].configure(text=js_servers.config("n9", KEYS[nats_stores.RECORDED["2.15-cluster"][0]]))
         os.rename(cluster.store("n1"), cluster.store("n9"))
         try:
             cluster.start("n9")
         except ServerError as error:
-            expect('has no server "n9"' in str(error), error)
-        expect(not cluster.nodes, "a server with another name starts")
+            assert 'has no server "n9"' in str(error), error
+        assert not cluster.running, "a server with another name starts"
 
 
 @pytest.mark.parametrize("name", nats_stores.RECORDED)

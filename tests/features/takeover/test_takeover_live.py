@@ -11,18 +11,16 @@ import socket
 import tempfile
 import threading
 import time
-import urllib.error
 
 import pytest
 
 from harness import js_servers, nats_stores, timing
 from harness import server as servers
-from harness.checks import expect
-from harness.js_migration import Shell, blocks
-from harness.js_servers import until
+from harness.checks import expect_same, until
+from harness.js_migration import Terminal, blocks
+from harness.js_servers import swap
 from harness.nats_stores import KEYS, S, ack, client, files_of, messages_of, node, publish, pull, seq_of, shown
-from harness.takeover import PREFIX, differences_of, expect_cluster, expect_same, go_on, report_of, run_command
-from harness.takeover_live import swap
+from harness.takeover import PREFIX, differences_of, expect_cluster, go_on, report_of, run_command
 
 pytestmark = [pytest.mark.part("migration"), pytest.mark.paired]
 
@@ -44,12 +42,12 @@ def test_there_and_back(binary, nats, cipher, sig):
             expect_same(expected, shown(new))
             go_on(new, expected)
             own = shown(new)["app ORDERS"]
-        expect(files_of(store) == before, "files of nats-server have changed")
+        assert files_of(store) == before, "files of nats-server have changed"
         with node(nats, store, KEYS[cipher]) as old, client(old) as js:
             expect_same(expected, shown(old))
             publish(js, "orders.1", "only in nats-server")
         refused = node(binary, store, KEYS[cipher], SHARDS).spawn()
-        expect(refused.wait_exit() == 1 and "nats-server has written" in refused.log(), refused.log())
+        assert refused.wait_exit() == 1 and "nats-server has written" in refused.log(), refused.log()
         refused.stop()
         run_command(refused.log(), "to go on with")
         with node(binary, store, KEYS[cipher], SHARDS) as new:
@@ -76,12 +74,12 @@ def test_clocks(binary, nats):
             js.fetch("WORK", "spent", {"batch": 1, "expires": S // 2})
         with node(binary, store, more=SHARDS) as new, client(new) as js:
             early = (js.state("AGED")["messages"], js.state("LATER")["messages"], js.fetch("WORK", "waits", {"no_wait": True})[0].status)
-            expect(early[:2] == (1, 1) and early[2] or time.monotonic() > begun + 6, "something is early: %s" % (early,))
-            expect(seq_of(js.fetch("WORK", "waits", {"batch": 1}, seconds=timing.LIMIT)[0]) == 1, "a pending message does not come again")
+            assert early[:2] == (1, 1) and early[2] or time.monotonic() > begun + 6, "something is early: %s" % (early,)
+            assert seq_of(js.fetch("WORK", "waits", {"batch": 1}, seconds=timing.LIMIT)[0]) == 1, "a pending message does not come again"
             until("the end of max_age", lambda: js.state("AGED")["messages"] == 0)
             until("the schedule", lambda: js.state("LATER")["messages"] == 2)
-            expect(js.message("LATER", 2)["data"] == "tick", js.message("LATER", 2))
-            expect(js.fetch("WORK", "spent", {"no_wait": True})[0].status, "a message comes more often than max_deliver allows")
+            assert js.message("LATER", 2)["data"] == "tick", js.message("LATER", 2)
+            assert js.fetch("WORK", "spent", {"no_wait": True})[0].status, "a message comes more often than max_deliver allows"
 
 
 def test_copied_queue(binary, nats):
@@ -198,7 +196,7 @@ def test_lagging_sources(binary, nats):
                          doubt("LATE", "'ORIGIN'", "3 to 5", SKIPS),
                          doubt("MAPPED", "'ORIGIN' for 'origin.a'", "2 to 4", SKIPS), doubt("MIXED", "'ORIGIN'", "1 to 5", COPIES),
                          doubt("FAR", "'ORIGIN' at 'app'", "from 1 on with a time up to TIME", SKIPS, "OTHER")], doubts_of(new))
-            expect("rm -r" not in new.log(), new.log())
+            assert "rm -r" not in new.log(), new.log()
 
 
 def test_old_positions(binary, nats):
@@ -243,9 +241,9 @@ def test_old_positions(binary, nats):
 
 def test_logged_position(binary, nats):
     """Only the raft log has the source's position."""
-    with js_servers.Servers(nats, 3) as cluster:
+    with js_servers.started(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("ORIGIN", subjects=["origin.a"]))
-        with cluster.client() as js:
+        with cluster.connect() as js:
             js.stream("JOBS", subjects=None, retention="workqueue", sources=[{"name": "ORIGIN"}], num_replicas=3)
             publish(js, "origin.a", "done")
             empty(js, "JOBS", 1)
@@ -254,9 +252,9 @@ def test_logged_position(binary, nats):
         for name in cluster.names:
             pathlib.Path(cluster.store(name), "jetstream/APP/streams/JOBS/sources.db").unlink(missing_ok=True)
         swap(cluster, binary)
-        for running in cluster.nodes.values():
-            expect(running.wait_line(lambda line: "remove them" in line or "Keep them:" in line) and "remove them" in running.log(), running.log())
-        with cluster.client() as js:
+        for running in cluster.running.values():
+            assert running.wait_line(lambda line: "remove them" in line or "Keep them:" in line) and "remove them" in running.log(), running.log()
+        with cluster.connect() as js:
             publish(js, "origin.a", "new")
             expect_copies(js, "JOBS", ())
 
@@ -290,7 +288,7 @@ def test_below_the_floor(binary, nats):
             expect_same([line % one for one in doubts], differences_of(new))
             for key in (("S", "waits"), ("JOBS", "worker")):
                 ack(js, held[key[1]][:2], "-NAK")
-                expect([seq_of(one) for one in pull(js, *key, 2)] == [1, 2], "a message that was not acknowledged is lost")
+                assert [seq_of(one) for one in pull(js, *key, 2)] == [1, 2], "a message that was not acknowledged is lost"
 
 
 def test_places(binary, nats):
@@ -316,12 +314,12 @@ def test_places(binary, nats):
             kill_quiet(old, store)
         with node(binary, store, more=SHARDS) as new, client(new) as js:
             expect_same([doubt("COPIED", "'ORIGIN'", "1 to 2", SKIPS)], differences_of(new))
-            expect(js.state("JOBS")["messages"] == 1, "a job that was never delivered is gone")
-            expect(seq_of(pull(js, "ORIGIN", "last", 1)[0]) == 1, "a consumer skips messages")
-            expect(js.fetch("ORIGIN", "delayed", {"batch": 1, "expires": S})[0].status, "a delay is lost")
+            assert js.state("JOBS")["messages"] == 1, "a job that was never delivered is gone"
+            assert seq_of(pull(js, "ORIGIN", "last", 1)[0]) == 1, "a consumer skips messages"
+            assert js.fetch("ORIGIN", "delayed", {"batch": 1, "expires": S})[0].status, "a delay is lost"
             for subject in ("origin.a", "queue.a"):
                 publish(js, subject, "new")
-                expect(pull(js, "COPIED", "worker", 1)[0].body == b"new", "a finished job comes again")
+                assert pull(js, "COPIED", "worker", 1)[0].body == b"new", "a finished job comes again"
 
 
 def test_messages_differ(binary, nats):
@@ -335,7 +333,7 @@ def test_messages_differ(binary, nats):
         for name in ("meta.inf", "meta.sum"):
             shutil.copy("%s/jetstream/OTHER/streams/S/%s" % (store, name), store + "/jetstream/APP/streams/S")
         with node(binary, store, more=SHARDS) as new:
-            expect("differs: stream 'APP > S': messages 1 to 3: missing" in new.log() and "rm -r" not in new.log(), new.log())
+            assert "differs: stream 'APP > S': messages 1 to 3: missing" in new.log() and "rm -r" not in new.log(), new.log()
 
 
 class Load(threading.Thread):
@@ -357,7 +355,7 @@ class Load(threading.Thread):
         return len(answers) == 50
 
     def run(self):
-        with contextlib.suppress(OSError, AssertionError), self.js:
+        with contextlib.suppress(OSError), self.js:
             for first in range(1, 1000000, 50):
                 if not self.window(first):
                     break
@@ -368,10 +366,10 @@ class Load(threading.Thread):
             count = js.state(self.stream)["messages"]
             found = {seq_of(one): one.body for one in js.fetch(self.stream, "reader", {"batch": count}, count, timing.LIMIT)}
             lost = [seq for seq in self.stored if found.get(seq) != b"%d " % seq * 20]
-            expect(not lost, "%d of %d acknowledged messages of %s are lost, from %s" % (len(lost), len(self.stored), self.stream, lost[:5]))
-            expect(publish(js, self.stream.lower() + ".a", "", {"Nats-Msg-Id": max(self.stored)}).get("duplicate"), "an id is forgotten")
+            assert not lost, "%d of %d acknowledged messages of %s are lost, from %s" % (len(lost), len(self.stored), self.stream, lost[:5])
+            assert publish(js, self.stream.lower() + ".a", "", {"Nats-Msg-Id": max(self.stored)}).get("duplicate"), "an id is forgotten"
             again = seq_of(pull(js, self.stream, "work", 1)[0])
-            expect(not acks or again not in self.worked, "message %d was acknowledged, and comes again" % again)
+            assert not acks or again not in self.worked, "message %d was acknowledged, and comes again" % again
 
 
 def start_loads(running, **common):
@@ -396,26 +394,26 @@ def test_killed_under_load(binary, nats):
             for load in loads:
                 load.join()
                 load.expect_kept(new, acks=False)  # a single nats-server confirms an ack before it writes it
-            expect(" 0 damaged" in report_of(new)[-1], report_of(new))
+            assert " 0 damaged" in report_of(new)[-1], report_of(new)
 
 
 def test_cluster_under_load(binary, nats):
-    with js_servers.Servers(nats, 3, KEYS["aes"]) as cluster:
+    with js_servers.started(nats, 3, KEYS["aes"]) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
-        loads = start_loads(cluster.nodes["n1"], num_replicas=3)
+        loads = start_loads(cluster["n1"], num_replicas=3)
         cluster.kill(*random.sample(cluster.names, 3))
         swap(cluster, binary)
         for load in loads:
             load.join()
             cluster.settled(load.stream, 3)
-            load.expect_kept(cluster.nodes["n2"], acks=True)
+            load.expect_kept(cluster["n2"], acks=True)
 
 
 def test_early_removals(binary, nats):
     """The raft log has a delete and a purge that name sequences which were used only later."""
-    with js_servers.Servers(nats, 3) as cluster:
+    with js_servers.started(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
-        with cluster.client() as js:
+        with cluster.connect() as js:
             js.stream("S", num_replicas=3)
             publish(js, "s.a")
             js.raw("STREAM.MSG.DELETE.S", {"seq": 2})
@@ -428,24 +426,24 @@ def test_early_removals(binary, nats):
         cluster.kill(*cluster.names)
         swap(cluster, binary)
         cluster.settled("S", 3)
-        expect(cluster.done("STREAM.INFO.S")["state"]["messages"] == 4, "a message is lost")
+        assert cluster.done("STREAM.INFO.S")["state"]["messages"] == 4, "a message is lost"
 
 
 def test_cluster_and_back(binary, nats):
-    with js_servers.Servers(nats, 3) as cluster:
+    with js_servers.started(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
-        nats_stores.fill(cluster.nodes["n1"], nats_stores.version_of(nats), num_replicas=3)
-        with cluster.client() as js:
+        nats_stores.fill(cluster["n1"], nats_stores.version_of(nats), num_replicas=3)
+        with cluster.connect() as js:
             js.consumer("ORDERS", "in_memory", mem_storage=True)
-        expected = shown(cluster.nodes["n1"])
+        expected = shown(cluster["n1"])
         for name in cluster.names:
-            cluster.nodes.pop(name).stop()
+            cluster[name].stop()
         swap(cluster, binary)
         expect_cluster(cluster, expected)
-        go_on(cluster.nodes["n3"], expected)
+        go_on(cluster["n3"], expected)
         cluster.kill(*cluster.names)
         swap(cluster, nats)
-        with cluster.client() as js:
+        with cluster.connect() as js:
             expect_same(expected["app ORDERS"]["messages"], until("a leader", lambda: messages_of(js, "ORDERS")))
             ack(js, until("a leader", lambda: pull(js, "ORDERS", "work", 1)))
 
@@ -461,23 +459,18 @@ def test_supervised(binary, nats):
         manager.settimeout(timing.LIMIT)
         new = node(binary, store, more=SHARDS)
         new.run = lambda argv: type(new).run(new, ["env", "NOTIFY_SOCKET=" + store + "/notify", *argv])
-        expect(new.spawn().wait_line(lambda line: PREFIX + "reading" in line), new.log())
+        assert new.spawn().wait_line(lambda line: PREFIX + "reading" in line), new.log()
         for _ in range(2):
             timing.pause(0.02)
             new.process.send_signal(signal.SIGSTOP)
             timing.pause(2.1)
             new.process.send_signal(signal.SIGCONT)
-        try:
-            probe = new.page("/healthz")
-        except urllib.error.HTTPError as answer:
-            with answer:
-                probe = json.load(answer)
-        expect(PREFIX in probe.get("error", ""), "a probe gets %s" % probe)
+        assert PREFIX in new.ailment()
         said = [manager.recv(1000).decode()]
         while "READY=1" not in said[-1]:
             said.append(manager.recv(1000).decode())
-        expect(re.match(r"EXTEND_TIMEOUT_USEC=\d+\nSTATUS=%s.* of 572\.\d\d MB read" % PREFIX, said[0]), said)
-        expect(new.wait_line(lambda line: "Server is ready" in line) and re.search(r"of 572\.\d\d MB read", new.log()), new.log())
+        assert re.match(r"EXTEND_TIMEOUT_USEC=\d+\nSTATUS=%s.* of 572\.\d\d MB read" % PREFIX, said[0]), said
+        assert new.wait_line(lambda line: "Server is ready" in line) and re.search(r"of 572\.\d\d MB read", new.log()), new.log()
         new.stop()
 
 
@@ -501,27 +494,27 @@ def use(shell, running, commands):
 
 def test_guide_swap(binary, nats):
     with folder() as store:
-        shell, (checks, start) = Shell(store), blocks("Swap in place")
+        shell, (checks, start) = Terminal(store), blocks("Swap in place")
         with node(nats, store) as old:
             use(shell, old, USE)
         pathlib.Path(store, "nats.conf").write_text(re.sub(r"authorization .*", "", old.config), encoding="utf-8")
 
         def adapted(block):
             return block.replace("ringbus", binary).replace("/etc/nats/nats-server.conf", store + "/nats.conf").replace("/var/lib/nats", store)
-        expect(shell.run(adapted(checks)).endswith("0 damaged, 0 left out"), "the check finds something")
+        assert shell.run(adapted(checks)).endswith("0 damaged, 0 left out"), "the check finds something"
         new = servers.Server(binary, adapted(start).split()[1:])
         with new:
             run_command(new.log(), "remove them")
-            expect(use(shell, new, GO_ON % 1) == "order 2", "the worker has lost its place")
+            assert use(shell, new, GO_ON % 1) == "order 2", "the worker has lost its place"
 
 
 def test_guide_backup(binary, nats):
     with folder() as store:
-        shell, copy = Shell(store), blocks("Backup and restore")[0].replace("secret", "app")
+        shell, copy = Terminal(store), blocks("Backup and restore")[0].replace("secret", "app")
         with node(nats, store + "/old") as old, node(binary, store + "/new") as new:
             use(shell, old, USE)
             shell.run(copy.replace("4222", str(old.port)).replace("4333", str(new.port)))
-            expect(use(shell, new, GO_ON % 1) == "order 2", "the worker has lost its place")
+            assert use(shell, new, GO_ON % 1) == "order 2", "the worker has lost its place"
             with node(nats, store + "/back") as back:
                 shell.run(copy.replace("moved", "back-again").replace("4222", str(new.port)).replace("4333", str(back.port)))
-                expect(use(shell, back, GO_ON % 2) == "order 3", "the worker has lost its place on the way back")
+                assert use(shell, back, GO_ON % 2) == "order 3", "the worker has lost its place on the way back"

@@ -17,11 +17,10 @@ import time
 import pytest
 
 from harness import js_servers
-from harness.checks import expect
-from harness.js_servers import until
+from harness.checks import expect_same, until
+from harness.js_servers import swap
 from harness.nats_stores import FOREVER, KEYS, S, client, node, publish, seq_of, shown
-from harness.takeover import differences_of, expect_same
-from harness.takeover_live import swap
+from harness.takeover import differences_of
 
 pytestmark = pytest.mark.part("takeover")
 
@@ -230,23 +229,23 @@ def named_pending(*nodes):
     lines = [line for running in nodes for line in differences_of(running)]
     for line in lines:
         match = re.fullmatch(r"consumer 'APP > (\w+) > (\w+)': .* below its ack floor .*: ([\d, to]+)", line)
-        expect(match, line)
+        assert match, line
         for first, last in re.findall(r"(\d+)(?: to (\d+))?", match.group(3)):
             named.setdefault(match.group(1, 2), set()).update(range(int(first), int(last or first) + 1))
     for running in nodes:
         own = len(differences_of(running))
-        expect(("%d on this server, %d on others" % (own, len(lines) - own) if lines else "remove them") in running.log(),
-               "\n".join(line for line in running.log().splitlines() if "take-over" in line))
+        assert ("%d on this server, %d on others" % (own, len(lines) - own) if lines else "remove them") in running.log(), \
+            "\n".join(line for line in running.log().splitlines() if "take-over" in line)
     return named
 
 
 def expect_pending_kept(expected, found, history, named, current):
     """Checks the messages that a purge by subject may have left below an ack floor, and adds to `expected` those that nats-server drops.
     `current`: the files have the last acks and deliveries, which a single server writes a moment later."""
-    expect(named.keys() <= history.consumers.keys(), "the report names %s" % named)
+    assert named.keys() <= history.consumers.keys(), "the report names %s" % named
     for key, known in history.deliveries.items():
         ours, theirs = found["app " + key[0]], expected["app " + key[0]]
-        expect(key[1] in ours["consumers"], "%s is gone" % (key,))
+        assert key[1] in ours["consumers"], "%s is gone" % (key,)
         delivers, doubtful = set(ours["consumers"][key[1]]["delivers"]), named.get(key, set())
         below, waiting = known.passed & delivers, (known.passed - known.acked) & {one[0] for one in ours["messages"]}
         if "app " + key[0] in history.states:  # a kill may bring them back
@@ -255,11 +254,11 @@ def expect_pending_kept(expected, found, history, named, current):
         dropped = delivers - set(theirs["consumers"][key[1]]["delivers"])
         # Else the purge may end them in nats-server's store: it records a purged message as acknowledged, and with it all before.
         if not known.refiltered and history.consumers[key]["ack_policy"] != "all":
-            expect(waiting <= delivers, "%s has lost %s" % (key, waiting - delivers))
+            assert waiting <= delivers, "%s has lost %s" % (key, waiting - delivers)
         least, most = (below & dropped) - certain, below
         if current:
             least, most = least | (below & known.acked), below - certain
-        expect(least <= doubtful <= most, "%s delivers %s after %s, and the report names %s" % (key, delivers, known, doubtful))
+        assert least <= doubtful <= most, "%s delivers %s after %s, and the report names %s" % (key, delivers, known, doubtful)
         theirs["consumers"][key[1]]["delivers"] = sorted({*theirs["consumers"][key[1]]["delivers"], *(below & dropped)})
         removed = [one for one in ours["messages"] if one[0] in below and one[0] not in {other[0] for other in theirs["messages"]}]
         if removed and ours["config"]["retention"] != "limits":  # as if they were acknowledged
@@ -273,9 +272,9 @@ def add_overlapping(expected, history, restart):
     for (stream, name), config in history.consumers.items():
         if name not in expected["app " + stream]["consumers"]:
             others = {key[1]: other["filter_subject"] for key, other in history.consumers.items() if key[0] == stream and key[1] != name}
-            expect(history.streams[stream]["retention"] == "workqueue" and any(
-                "" in (config["filter_subject"], other) or config["filter_subject"] == other for other in others.values()),
-                "nats-server has dropped %s of %s" % (name, stream))
+            assert history.streams[stream]["retention"] == "workqueue" and any(
+                "" in (config["filter_subject"], other) or config["filter_subject"] == other for other in others.values()), \
+                "nats-server has dropped %s of %s" % (name, stream)
             alone = restart(*("%s/obs/%s" % (stream, other) for other in others))
             expected["app " + stream]["consumers"][name] = alone["app " + stream]["consumers"][name]
 
@@ -302,30 +301,30 @@ def single(ringbus, nats, draw, sig, folder):
 
 
 def settled_outcome(cluster):
-    with cluster.client() as js:
+    with cluster.connect() as js:
         for name in until("the streams", lambda: cluster.done("STREAM.NAMES")["streams"]):
             cluster.settled(name, 3)
             for consumer in js.raw("CONSUMER.NAMES." + name)["consumers"] or []:
                 if consumer[0] == "c":
                     cluster.settled(name, 3, consumer)
-    return outcome(cluster.nodes["n1"])
+    return outcome(cluster["n1"])
 
 
 def three(ringbus, nats, draw, sig, folder):
-    with js_servers.Servers(nats, 3) as cluster:
+    with js_servers.started(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
-        with cluster.client() as js:
+        with cluster.connect() as js:
             history = History(js, draw, 3).run()
         for name in draw.sample(cluster.names, 3):
-            cluster.nodes.pop(name).stop(sig)
-        shutil.copytree(cluster.directory, folder + "/store")
+            cluster[name].stop(sig)
+        shutil.copytree(cluster.folder, folder + "/store")
         swap(cluster, nats)
         expected = settled_outcome(cluster)
         cluster.kill(*cluster.names)
         cluster.wipe(*cluster.names)
-        shutil.copytree(folder + "/store", cluster.directory, dirs_exist_ok=True)
+        shutil.copytree(folder + "/store", cluster.folder, dirs_exist_ok=True)
         swap(cluster, ringbus)
-        named, found = named_pending(*cluster.nodes.values()), settled_outcome(cluster)
+        named, found = named_pending(*cluster.running.values()), settled_outcome(cluster)
     expect_pending_kept(expected, found, history, named, True)
     expect_alike(expected, found, history.states if sig == signal.SIGKILL else {})
 
