@@ -122,7 +122,8 @@ class Client:
     # ---- reading as text
 
     def receive(self, seconds):
-        """One read; False when nothing comes or nothing will."""
+        """One read; False when nothing comes or nothing will. Later sends keep their own timeout."""
+        before = self.sock.gettimeout()
         self.sock.settimeout(seconds)
         try:
             self.fill()
@@ -131,6 +132,9 @@ class Client:
         except OSError as error:
             self._ended(error)
             return False
+        finally:
+            with contextlib.suppress(OSError):  # another thread may have closed it
+                self.sock.settimeout(before)
         return True
 
     def receive_until(self, enough, seconds=timing.LIMIT):

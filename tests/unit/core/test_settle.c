@@ -72,6 +72,7 @@ static void load(struct fixture *f, struct rb_config *config, uint32_t more)
     char *text = malloc(cap);
     assert_non_null(text);
     len = (size_t)snprintf(text, cap,
+                           "write_deadline: \"10m\"\n" /* the importer reads after the reload */
                            "authorization { " LIMIT_TIMEOUT " }\n"
                            "accounts { A { users: [{user: a, password: p}], exports: [{stream: "
                            "\"to.>\"}, {service: \"ask.>\"}] }\n"
