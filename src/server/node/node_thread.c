@@ -129,7 +129,7 @@ static enum rb_err listen_port(struct node_shard *s, struct rb_addr addr, uint32
                    : RB_ERR_ADDRESS;
     }
     loopback.port = addr.port;
-    enum rb_err err = rb_shard_listen(s->shard, &loopback, NULL, type, &bound);
+    enum rb_err err = rb_shard_bind(s->shard, &loopback, NULL, type, &bound);
     if (err == RB_OK) {
         addr.port = bound.port;
         err = rb_shard_listen(s->shard, &addr, NULL, type, ret_bound);

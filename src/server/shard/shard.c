@@ -644,8 +644,8 @@ void rb_shard_destroy(struct rb_shard *shard)
     free(shard);
 }
 
-enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
-                            const char *unix_path, uint32_t type, struct rb_addr *ret_addr)
+enum rb_err rb_shard_bind(struct rb_shard *shard, const struct rb_addr *addr, const char *unix_path,
+                          uint32_t type, struct rb_addr *ret_addr)
 {
     struct rb_node_shared *shared = shard->options.shared;
     struct rb_listen_options options = {
@@ -661,6 +661,17 @@ enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
     }
     atomic_store(&shared->listener_types[shard->listener_count], RB_LISTENER_TYPE(listener, type));
     shard->listeners[shard->listener_count++] = listener;
+    return RB_OK;
+}
+
+enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
+                            const char *unix_path, uint32_t type, struct rb_addr *ret_addr)
+{
+    struct rb_node_shared *const shared = shard->options.shared;
+    const enum rb_err err = rb_shard_bind(shard, addr, unix_path, type, ret_addr);
+    if (err != RB_OK) {
+        return err;
+    }
     if (unix_path == NULL) {
         if (type == RB_TYPE_ROUTE) {
             rb_members_set_listener(shared->members, ret_addr);

@@ -139,6 +139,10 @@ void rb_shard_publish_mail(struct rb_shard *shard);
  * Binds a listener; on shard 0, before the first turn. `type`: of its connections, one of
  * RB_TYPE_*; `unix_path` NULL: TCP. *ret_addr is the address bound.
  */
+RB_MUST_CHECK enum rb_err rb_shard_bind(struct rb_shard *shard, const struct rb_addr *addr,
+                                        const char *unix_path, uint32_t type,
+                                        struct rb_addr *ret_addr);
+/** The same for the last listener of a type: it tells all shards the port, and they begin to dial. */
 RB_MUST_CHECK enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
                                           const char *unix_path, uint32_t type,
                                           struct rb_addr *ret_addr);
