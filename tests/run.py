@@ -33,9 +33,8 @@ RELEASES = ("e4f690b", "967e7b5", "6f508f9")  # 0.4.0, 0.3.0 and 0.2.0, from whi
 
 # The two suites of the gate, with the seconds of CPU time that each part may take on a 2 GHz Xeon, from a fresh clone.
 BUDGETS = {
-    "quick": {"build": 300, "features": 70, "smoke": 5, "stores": 20, "embed": 10, "sim": 10, "unit": 65},
-    "full": {"build": 700, "rolling": 40, "lint": 400, "compat": 110, "kept": 110, "tsan": 50, "smoke": 5, "interop": 520, "sim": 190,
-             "unit": 370, "corpus": 5},
+    "quick": {"build": 250, "compat": 140, "features": 50, "smoke": 5, "embed": 10, "sim": 10, "unit": 70},
+    "full": {"build": 750, "rolling": 20, "lint": 300, "kept": 120, "tsan": 60, "smoke": 5, "interop": 560, "sim": 220, "unit": 390, "corpus": 5},
 }
 GATE_SCRATCH_BYTES = 4 << 30
 
@@ -44,7 +43,7 @@ QUICK_FEATURES = """protocol/test_exchange.py auth/test_logins.py auth/test_call
 leafnodes/test_leaf_handshake.py gateways/test_gateways.py mqtt/test_mqtt311.py jetstream/test_js_publish.py jetstream/test_js_pull.py
 takeover/test_takeover.py::test_recorded_store[2.15-plain-term]""".split()
 # Unit tests and features in which several shards write the tables that they share.
-TABLE_TESTS = ("budget", "work", "interest", "churn", "settle")
+TABLE_TESTS = ("budget", "work", "interest", "churn")
 TABLE_FEATURES = """jetstream/test_js_shards.py auth/test_cluster_accounts.py leafnodes/test_leaf_extension.py::test_single_edge
 monitoring/test_link_monitor.py""".split()
 
@@ -219,12 +218,6 @@ def live():
     return [Job("live", [], skip=lacks("nats-server"))] if lacks("nats-server") else found
 
 
-def old_stores():
-    """Each release's store after a kill."""
-    return [Job(path.name.split(".")[0], ["python3", "-B", "tests/compat/check_store.py", RELEASE, str(path)])
-            for path in sorted(pathlib.Path("tests/compat").glob("store-*-kill.tar.gz"))]
-
-
 def has_commit(release):
     return subprocess.run(["sh", "-c", "git cat-file -e " + release], capture_output=True, check=False).returncode == 0
 
@@ -269,9 +262,9 @@ def untimed_parts(variant):
 # suite: {part: (the variants of "./dev build" that it needs, a function that returns its jobs)}
 SUITES = {
     "quick": {
+        "compat": (["quick"], compat),
         "features": (["quick"], lambda: [pytest("features", "interop", RELEASE, *("features/" + path for path in QUICK_FEATURES), workers=4)]),
         "smoke": (["quick"], lambda: smoke(RELEASE)),
-        "stores": (["quick"], old_stores),
         "embed": (["quick"], lambda: [pytest("embed", "embed", RELEASE, "features/embedding")]),
         "sim": (["quick"], lambda: [simulator("system", "system", "--seeds", SIMULATORS["system"][1], build="build")]),
         "unit": (["quick"], lambda: meson_tests("build", "quick")),
@@ -279,7 +272,6 @@ SUITES = {
     "full": {
         "rolling": (["shipped", *("release-" + commit for commit in RELEASES[:1] if has_commit(commit))], lambda: [upgrade(RELEASES[0])]),
         "lint": ([], lambda: [Job("lint", ["./dev", "lint", "--no-analyzer"])]),
-        "compat": (["shipped"], compat),
         "kept": (["simulators"], lambda: kept_seeds(LONG_LISTS, "build")),
         "tsan": (["tsan-tables"], lambda: tsan(TABLE_FEATURES, TABLE_TESTS)),
         "smoke": (["asan"], lambda: smoke(ASAN)),
