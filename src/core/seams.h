@@ -106,7 +106,6 @@ struct rb_core_cluster {
     uint64_t live;
     uint64_t lower;    /* those with a lower server id than this server */
     char node_hash[9]; /* of this server (proto/node_hash.h) */
-    bool met_old;      /* a peer since the start was of release 0.3.0 */
     uint64_t told;     /* `live` when hooks.peers was called last */
     /**
      * Sends `msg` to a set of peers, with the queue groups in which each must choose a member.

@@ -147,15 +147,6 @@ bool wrap_rb_account_deliver(struct rb_account *account, struct rb_slice to,
     return true;
 }
 
-WRAP(rb_js_stream_release);
-enum rb_js_release wrap_rb_js_stream_release(const struct rb_js_stream *stream)
-{
-    if (the_rig == NULL) {
-        return real_rb_js_stream_release(stream);
-    }
-    return RB_JS_RELEASE_RECENT;
-}
-
 WRAP(rb_js_stream_has_other_replicas);
 bool wrap_rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)
 {

@@ -42,7 +42,7 @@ transport_suites = declare_dependency(link_whole: static_library('transport_suit
 # The calls that consumer_rig_calls.c takes.
 consumer_wraps = declare_dependency(link_args: '-Wl,--wrap=' + ',--wrap='.join([
   'rb_js_stream_propose', 'rb_js_stream_go_on', 'rb_js_stream_go_offline', 'rb_js_defer', 'rb_account_deliver',
-  'rb_js_stream_release', 'rb_js_stream_has_other_replicas', 'rb_js_advise', 'rb_js_advise_consumer', 'rb_service_wanted',
+  'rb_js_stream_has_other_replicas', 'rb_js_advise', 'rb_js_advise_consumer', 'rb_service_wanted',
   'rb_account_has', 'rb_account_watch', 'rb_account_unwatch', 'rb_account_wanted', 'rb_js_listen', 'rb_account_unlisten']))
 
 # JetStream of one shard by hand, or of several servers in one thread; whole servers.

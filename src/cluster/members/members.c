@@ -137,7 +137,6 @@ static struct member *begin_member(struct rb_members *members, const struct rb_j
     member->about = (struct rb_member){ .state = RB_MEMBER_PRESENT,
                                         .order = ++members->order,
                                         .ringbus = join->ringbus,
-                                        .old = join->old,
                                         .accepted = !join->dialled,
                                         .replication = join->replication };
     rb_copy_text(member->about.id, join->server_id);

@@ -99,7 +99,6 @@ struct rb_join {
     bool explicit; /* a configuration names the peer */
     bool renews;   /* the peer has given its other routes up */
     bool ringbus;  /* the peer is a ringbus server */
-    bool old;      /* of release 0.3.0 */
     struct rb_member_replication replication;
 };
 
@@ -173,7 +172,7 @@ struct rb_member {
     char id[RB_MEMBER_TEXT_MAX], name[RB_MEMBER_TEXT_MAX], address[RB_MEMBER_TEXT_MAX];
     uint64_t order;   /* counts the peers as they join */
     uint32_t gateway; /* of a distant server: its cluster's number */
-    bool ringbus, old, explicit;
+    bool ringbus, explicit;
     bool accepted;      /* the peer dialled its first route */
     bool authenticated; /* one of the two has accepted the other's login */
     bool renews;        /* this server makes its routes anew */

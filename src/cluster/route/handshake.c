@@ -231,7 +231,6 @@ static void join(struct rb_route *route, const struct rb_info *info, uint32_t po
         .dialled = dialer != NULL,
         .explicit = dialer != NULL && dialer->origin == RB_DIAL_CONFIGURED,
         .ringbus = info->ringbus_version.len > 0,
-        .old = rb_is_text("0.3.0", info->ringbus_version),
         .renews = info->renews && dialer == NULL,
         .replication = replication_of(route, info),
     };

@@ -100,10 +100,6 @@ static void update_peers(struct rb_routes *routes)
     if (core->cluster.live != live || core->cluster.told != live) {
         core->cluster.live = core->cluster.told = live;
         core->cluster.lower = find_lower(routes, live);
-        for (uint64_t rest = live; rest != 0; rest &= rest - 1) {
-            core->cluster.met_old |=
-                rb_members_get(routes->members, (uint32_t)__builtin_ctzll(rest)).old;
-        }
         if (core->hooks.peers != NULL) {
             core->hooks.peers(core->hooks.ctx);
         }

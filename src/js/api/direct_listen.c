@@ -273,13 +273,11 @@ void rb_js_direct_stand_in(struct rb_js_stream *stream)
 /* ---- a stream's own name ---- */
 
 /* Clients look an object up with a direct get, and then read its chunks from the leader. A follower's answer would
- * save nothing, and might name no object, or one whose chunks are gone. A follower cannot confirm a read while its
- * leader may be of release 0.2.0. An MQTT session must not wait for a silent replica: each server that takes itself
- * for the leader gets its request. */
+ * save nothing, and might name no object, or one whose chunks are gone. An MQTT session must not wait for a silent
+ * replica: each server that takes itself for the leader gets its request. */
 static bool answers(const struct rb_js_stream *stream)
 {
-    bool leader_only = stream->traits.objects || stream->traits.mqtt ||
-                       (stream->read_after_write && !rb_js_metadata_usable(stream->account->js));
+    bool leader_only = stream->traits.objects || stream->traits.mqtt;
     return stream->config->allow_direct && (rb_js_stream_leads(stream) || !leader_only);
 }
 

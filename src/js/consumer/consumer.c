@@ -390,7 +390,7 @@ static void warn_of_metadata(const struct rb_js_consumer *consumer)
     const struct rb_js_stream *stream = consumer->stream;
     const struct rb_js *js = stream->account->js;
     struct rb_js_error error;
-    if (!rb_js_consumer_metadata_check(js, stream->name, consumer->config, &error)) {
+    if (!rb_js_consumer_metadata_check(stream->name, consumer->config, &error)) {
         rb_log_wrn(js->text_log, RB_JS_STREAM_TEXT ", consumer \"%.*s\": %s",
                    RB_JS_STREAM_ARGS(stream), RB_S_ARG(consumer->name), error.text);
     }

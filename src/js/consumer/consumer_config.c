@@ -639,7 +639,7 @@ bool rb_js_consumer_config_check(struct rb_js_stream *stream, struct rb_js_consu
         stream, config, arena, error, pedantic, stays, config->priority_timeout != 0
     };
     if (!fill_in(&c) || !check_rules(&c) ||
-        !rb_js_consumer_metadata_check(stream->account->js, stream->name, config, error)) {
+        !rb_js_consumer_metadata_check(stream->name, config, error)) {
         return false;
     }
     if (existing != NULL) {

@@ -40,14 +40,6 @@ static void propose_change(struct rb_js_stream *stream, const struct rb_command 
     }
 }
 
-/* The member `shares` of the command whose `filters` are given, or of one that is proposed now. An old replica
- * would remove a message at its first acknowledgement, also after a snapshot. */
-static bool shares(const struct rb_js_stream *stream, const struct rb_js_filters *filters)
-{
-    return filters != NULL ? filters->sharer != NULL
-                           : rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT;
-}
-
 /* True if `count` consumers, less those of mirrors and sources, leave no room for another. */
 static bool reaches_limit(const struct rb_js_stream *stream, int64_t count, int64_t max)
 {
@@ -66,7 +58,7 @@ static bool overlaps_others(struct rb_js_stream *stream, const struct rb_js_cons
     struct rb_js_filters filters;
     uint32_t steps = UINT32_MAX;
     rb_js_filters_begin(&filters, stream, config);
-    filters.sharer = shares(stream, NULL) ? config : NULL;
+    filters.sharer = config;
     (void)rb_js_filters_compare_others(&filters, existing, &steps);
     rb_js_filters_end(&filters);
     return filters.shared;
@@ -148,7 +140,7 @@ bool rb_js_consumer_may_create(struct rb_js_stream *stream,
                    : server_max > 0                  ? server_max
                                                      : server_consumers_max(stream, config);
     if (existing == NULL && !config->direct && stream->consumer_count >= max &&
-        (!shares(stream, filters) ||
+        ((filters != NULL && filters->sharer == NULL) ||
          (!config->sourcing && reaches_limit(stream, stream->consumer_count, (int64_t)max)))) {
         return rb_js_error_set(error, RB_JS_E_MAX_CONSUMERS, NULL);
     }
@@ -385,7 +377,7 @@ static void plan_create(struct rb_js_stream *stream, const struct rb_js_consumer
                       .consumers_max = server_consumers_max(stream, &plan->config),
                       .action = (uint8_t)action,
                       .many_filters = rb_js_filters_are_many(&plan->config),
-                      .shares = shares(stream, NULL) },
+                      .shares = true },
     };
     if (json.failed) {
         (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);

@@ -107,8 +107,7 @@ bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_pending_en
         .terminated = terminated,
         .reason = rb_slice_of(line, rb_format_line(line, sizeof(line), reason)),
     };
-    if (!rb_js_metadata_usable(rb_js_consumer_js(consumer)) ||
-        !rb_js_consumer_log_state(consumer) || !rb_js_consumer_log_deliveries(consumer)) {
+    if (!rb_js_consumer_log_state(consumer) || !rb_js_consumer_log_deliveries(consumer)) {
         return false; /* the log has each delivery before its end */
     }
     struct rb_js_letter *letter = make(consumer, entry, &command.to_consumer.dead);

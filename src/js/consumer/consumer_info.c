@@ -88,9 +88,6 @@ struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, s
     if (letters.len > 0) {
         return letters;
     }
-    if (in->dead_letter_stream.len > 0 && !rb_js_metadata_usable(rb_js_consumer_js(consumer))) {
-        return RB_S(RB_JS_DEAD_LETTER_STREAM RB_JS_NEEDS_VERSION);
-    }
     if (in->pending == 0 && !again) {
         return RB_S("");
     }
@@ -112,9 +109,6 @@ struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, s
     if (!again && max > 0 && rb_js_consumer_unacked(consumer) >= (uint64_t)max) {
         int len = snprintf(out, cap, "max_ack_pending of %lld is reached", (long long)max);
         return rb_slice_of(out, len > 0 && (size_t)len < cap ? (size_t)len : 0);
-    }
-    if (!again && in->order != NULL && !rb_js_metadata_usable(rb_js_consumer_js(consumer))) {
-        return RB_S(RB_JS_ORDER_BY RB_JS_NEEDS_VERSION);
     }
     if (!again && in->order != NULL && rb_js_order_blocked(consumer)) {
         return in->pending == in->order->own.held

@@ -282,10 +282,6 @@ uint64_t rb_js_order_next(struct rb_js_consumer *consumer)
     if (!order->open) {
         return 0;
     }
-    if (!rb_js_metadata_usable(rb_js_consumer_js(consumer))) {
-        rb_js_consumer_retry(consumer, RB_SECOND_NS);
-        return 0;
-    }
     if (order->unsent != NULL) {
         rb_js_keys_remove(&order->own, order->unsent);
         order->unsent = NULL;

@@ -11,7 +11,7 @@
 #include "js/meta/meta.h"
 
 #define ANSWER RB_JS_QUESTIONS /* the first byte of an answer */
-#define STRANDED (ANSWER + 1)  /* of rb_js_report_stranded(); release 0.2.0 drops it */
+#define STRANDED (ANSWER + 1)  /* of rb_js_report_stranded() */
 #define HEAD_BYTES (1 + 8 + 2)
 
 struct asked {

@@ -35,7 +35,7 @@
 #define FITS_NS UINT64_C(2000000000)
 #define ENDED_AGAIN_NS UINT64_C(20000000)
 #define BUSY_NS UINT64_C(4000000000)   /* a request that has no answer by then gets an error */
-#define ANSWER_NS UINT64_C(2000000000) /* a leader of release 0.2.0 does not report its answer */
+#define ANSWER_NS UINT64_C(2000000000) /* a leader's report of its answer may be lost */
 
 /* ---- compared with the other streams ---- */
 

@@ -37,13 +37,6 @@ enum rb_command_type {
 #define RB_COMMAND_HEAD_BYTES 36u
 #define RB_COMMAND_AS_MEMORY_AT 1u /* offset of that field, a byte */
 
-/** What commands a server understands, as its last frame said; the least first. */
-enum rb_js_release {
-    RB_JS_RELEASE_OLD, /* 0.3.0 or an earlier one */
-    RB_JS_RELEASE_UNKNOWN,
-    RB_JS_RELEASE_RECENT,
-};
-
 /** Entries that a group writes for itself. To an older server they are unknown commands. */
 enum rb_js_own_entry {
     RB_JS_ENTRY_STAGED = 253,  /* a PUBLISH whose body is in a segment (stage.h) */

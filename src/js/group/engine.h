@@ -45,7 +45,7 @@ struct rb_js_entry {
 /** A function that is marked "optional" may be NULL. */
 struct rb_js_engine {
     /** Why it refuses such a command now; RB_OK: it does not. Optional. */
-    enum rb_err (*refuse)(struct rb_js_group *group, uint8_t type, size_t bytes);
+    enum rb_err (*refuse)(struct rb_js_group *group, uint8_t type);
     /** `entry` has just joined the queue. After an error it is gone. Optional: else a turn follows. */
     enum rb_err (*submit)(struct rb_js_group *group, struct rb_js_entry *entry);
     /** True: there was work. */

@@ -197,8 +197,7 @@ static enum rb_err admit(struct rb_js_group *group, uint8_t type, size_t bytes)
     if (bytes > RB_WAL_BODY_MAX) {
         return RB_ERR_LIMIT;
     }
-    enum rb_err err =
-        group->engine->refuse == NULL ? RB_OK : group->engine->refuse(group, type, bytes);
+    enum rb_err err = group->engine->refuse == NULL ? RB_OK : group->engine->refuse(group, type);
     return err == RB_OK && is_full(group, type, bytes) ? RB_ERR_FULL : err;
 }
 

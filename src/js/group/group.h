@@ -71,7 +71,7 @@ struct rb_js_group_options {
     struct rb_histogram *commit_ns; /* NULL: not measured */
     struct rb_js_pace *pace; /* of the log; NULL: only the bounds below apply; needs commit_ns */
     bool lazy;
-    bool as_memory; /* for its commands, as far as all replicas know that field */
+    bool as_memory; /* for its commands */
     uint64_t id;
     void *owner; /* passed to `apply` */
     /** Applies a command. done() gets `*ret_outcome`, whose memory belongs to the owner. */

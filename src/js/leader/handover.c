@@ -126,9 +126,8 @@ static bool join_all(struct rb_js_stream *stream)
     const bool handed_over = handover->stage == RB_JS_HANDOVER_HANDED_OVER;
     const bool is_new = named.queue.len > 0 && !handed_over;
     bool joined = named.queue.len == 0 || join_subjects(stream, named);
-    /* A leader of release 0.2.0 would not override the refusals. */
     if (handover->stage != RB_JS_HANDOVER_LEADS && !stream->config->no_ack &&
-        !stream->spans_clusters && !rb_js_replica_has_old_member(&stream->group)) {
+        !stream->spans_clusters) {
         joined &= join_subjects(stream, refusing);
     } else if (is_new) {
         joined &= join_subjects(stream, leading);

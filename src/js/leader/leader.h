@@ -69,7 +69,7 @@ RB_MUST_CHECK enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream);
  * Fills a PUBLISH command of a message with its time and the flags of account and server limits.
  */
 void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command_publish *command);
-/** RB_PUBLISH_ALL_HEADERS, if it can matter and all replicas know it. */
+/** RB_PUBLISH_ALL_HEADERS, if it can matter. */
 uint8_t rb_js_header_flags(const struct rb_js_stream *stream);
 /** Call before a message is proposed, and before a consumer for a mirror or source is made or reset. */
 void rb_js_epoch_begin(struct rb_js_stream *stream);

@@ -5,7 +5,6 @@
 
 #include "js/doc/msg_headers.h"
 #include "js/leader/leader_inside.h"
-#include "js/stream/metadata.h"
 #include "js/state/publish.h"
 #include "js/stream/tiers.h"
 
@@ -82,7 +81,7 @@ void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
     if (rb_command_decode(RB_COMMAND_LETTER, body, &command) != RB_OK ||
         command.letter.stamp != 0 || !is_valid(letter)) {
         rb_js_error_set(&outcome.error, RB_JS_E_BAD_REQUEST, NULL);
-    } else if (!rb_js_metadata_usable(stream->account->js) || rb_js_stream_is_restoring(stream)) {
+    } else if (rb_js_stream_is_restoring(stream)) {
         rb_js_error_set(&outcome.error, RB_JS_E_UNAVAILABLE, NULL);
     } else if (stream->config->allow_msg_counter) { /* no update changes that */
         rb_js_error_set(&outcome.error, RB_JS_E_STORE, "it is a stream of counters");

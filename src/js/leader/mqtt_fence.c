@@ -16,7 +16,6 @@
 #include "js/consumer/consumer.h"
 #include "js/leader/leader_inside.h"
 #include "js/leader/letters.h"
-#include "js/stream/metadata.h"
 #include "js/state/publish.h"
 
 /* Invariants 1 and 3. The sequence is at least that of the sender's last message. */
@@ -91,8 +90,8 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command_pub
                         struct rb_slice reply, enum rb_err *ret_err)
 {
     struct rb_mqtt_order order = rb_mqtt_read_order(reply);
-    if ((order.number == 0 && order.stamp == 0) || !rb_js_metadata_usable(stream->account->js) ||
-        stream->config->allow_msg_counter || passes(stream, command->subject, &order)) {
+    if ((order.number == 0 && order.stamp == 0) || stream->config->allow_msg_counter ||
+        passes(stream, command->subject, &order)) {
         return false;
     }
     if (stream->group.pending_count >= RB_JS_SENDERS_MAX) { /* invariant 4 */
@@ -121,8 +120,7 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command_pub
 
 bool rb_js_mqtt_fences(const struct rb_js_stream *stream, struct rb_slice reply)
 {
-    return stream->traits.mqtt && rb_slice_starts(reply, RB_S(RB_MQTT_INBOX)) &&
-           rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT;
+    return stream->traits.mqtt && rb_slice_starts(reply, RB_S(RB_MQTT_INBOX));
 }
 
 bool rb_js_mqtt_keeps(const struct rb_js_consumer *consumer, struct rb_slice reply)

@@ -58,8 +58,7 @@ uint8_t rb_js_header_flags(const struct rb_js_stream *stream)
     const struct rb_js_stream_config *config = stream->next_config;
     const bool copies = config->mirror != NULL || config->sources.count > 0;
     return ((config->retention == RB_JS_INTEREST && config->allow_rollup_hdrs) ||
-            (copies && !config->allow_msg_ttl)) &&
-                   rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT
+            (copies && !config->allow_msg_ttl))
                ? RB_PUBLISH_ALL_HEADERS
                : 0;
 }

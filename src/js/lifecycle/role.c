@@ -109,7 +109,7 @@ static void warn_of_metadata(const struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
     struct rb_js_error error;
-    if (!rb_js_stream_metadata_check(js, stream->config, &error)) {
+    if (!rb_js_stream_metadata_check(stream->config, &error)) {
         rb_log_wrn(js->text_log, RB_JS_STREAM_TEXT ": %s", RB_JS_STREAM_ARGS(stream), error.text);
     }
 }

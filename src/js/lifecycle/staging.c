@@ -4,8 +4,8 @@
  *    ^                                                                    | idle, or told to end
  *    `--two checkpoints without the flag-- ENDS <-------------------------'
  *
- * 1. Only streams that acknowledge from the disk stage, and replicas only once no server can go back
- *    to release 0.2.0. A stream that is alone is OFF before it grows and after a clean stop.
+ * 1. Only streams that acknowledge from the disk stage. A stream that is alone is OFF before it grows
+ *    and after a clean stop.
  * 2. A stream stages only once the log has dropped its first entries. Until then a store without
  *    checkpoints is thrown away and rebuilt from the log, which needs every body there.
  * 3. Publishes wait for the first two checkpoints, for HOLD_NS at most: beside a burst that goes
@@ -115,9 +115,8 @@ static bool may_stage(const struct rb_js_stream *stream)
 {
     const struct rb_js_group *group = &stream->group;
     const struct rb_js_stream_config *config = stream->config;
-    bool may_name_places = stream->replicated
-                               ? group->replica != NULL && stream->account->js->homes->raised
-                               : stream->group_origin.len == 0;
+    bool may_name_places =
+        stream->replicated ? group->replica != NULL : stream->group_origin.len == 0;
     return group->options.log != NULL && !group->options.lazy && !rb_js_group_stopped(group) &&
            may_name_places && !stream->in_memory && !stream->account->hidden &&
            stream->life->growth == NULL && config->compression != RB_JS_COMPRESSION_S2 &&

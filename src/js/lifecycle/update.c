@@ -114,8 +114,7 @@ void rb_js_stream_write_config(struct rb_js_stream *stream, struct rb_arena *are
         rb_arena_destroy(arena);
         rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
     } else {
-        const bool starts_ttl = config->allow_msg_ttl && !stream->next_config->allow_msg_ttl &&
-                                rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT;
+        const bool starts_ttl = config->allow_msg_ttl && !stream->next_config->allow_msg_ttl;
         const struct rb_command command = {
             .type = RB_COMMAND_CONFIG,
             .config = { .time_ns = stream->account->js->wall_ns,

@@ -17,7 +17,7 @@
 #define GONE_NS UINT64_C(10000000000)
 #define VOTER_GONE_NS UINT64_C(600000000000)
 #define RECORD_BYTES 17
-#define VOTERS_OF_0_2 5u /* a leader of that release promotes no more */
+#define VOTERS_ENOUGH 5u /* beside so many, a server is ready without a vote */
 #define LAG_MAX 256u     /* entries on their way */
 
 /* ---- records about servers ---- */
@@ -229,21 +229,14 @@ static bool has_space(struct rb_js_meta *meta, const struct rb_js_stream *stream
                       const struct rb_js_other *joining)
 {
     struct rb_raft_progress member;
-    uint32_t count = 0, max = joining->facts.server.spans ? RB_JS_SERVERS_MAX : RB_JS_MEMBERS_MAX;
-    for (; rb_js_group_member(&stream->group, count, &member); count++) {
-        const struct rb_js_other *other = rb_js_other_of(meta, member.member.id.node);
-        if (other != NULL && other->facts.server.number != 0 && !other->facts.server.spans) {
-            max = RB_JS_MEMBERS_MAX;
-        }
-    }
-    if (count >= max && !meta->members.told_full) {
+    const bool full = rb_js_group_member(&stream->group, RB_JS_SERVERS_MAX - 1, &member);
+    if (full && !meta->members.told_full) {
         meta->members.told_full = true;
         rb_log_err(meta->js->text_log,
-                   "JetStream cluster: server \"%s\" cannot join: there are %u already%s",
-                   joining->facts.server.name, count,
-                   max < RB_JS_SERVERS_MAX ? ", and a release before 0.4.0 knows no more" : "");
+                   "JetStream cluster: server \"%s\" cannot join: there are %u already",
+                   joining->facts.server.name, RB_JS_SERVERS_MAX);
     }
-    return count < max;
+    return !full;
 }
 
 bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
@@ -289,7 +282,7 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
 bool rb_js_members_ready(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     return meta->group.current &&
-           (rb_js_group_status(&stream->group).voter || count_voters(stream) >= VOTERS_OF_0_2 ||
+           (rb_js_group_status(&stream->group).voter || count_voters(stream) >= VOTERS_ENOUGH ||
             meta->form->own.server.is_edge);
 }
 

@@ -627,9 +627,6 @@ bool rb_js_meta_turn(struct rb_js *js)
         return false;
     }
     look_at_cluster(meta);
-    if (js->homes->raised) {
-        rb_js_peers_raise(js->peers);
-    }
     rb_js_peers_lame_duck(js->peers, rb_js_leaves(js));
     (void)rb_js_identity_step(meta);
     if (meta->identity.set_aside) {

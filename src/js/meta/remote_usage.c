@@ -3,7 +3,7 @@
  * 1. A home counts each stream that has a replica here times its replicas, at once. So it reports to another
  *    server only the bytes of streams that have no replica there.
  * 2. It reports within a quarter of a second when the account's bytes change, and repeats that each second.
- * 3. A report has the sums, and then the parts of all tiers but the first, which older releases neither send nor read.
+ * 3. A report has the sums, and then the parts of all tiers but the first.
  * 4. A report that is not repeated expires: the streams of a server that is away may have been deleted meanwhile. */
 #include "js/meta/meta_inside.h"
 

@@ -4,15 +4,14 @@
  *   0   8  checksum of bytes 8 to 111          0   1  kind
  *   8   4  magic "RBJP"                        1   1  flags: 1 granted, 2 transfer, 4 quiet
  *   12  2  version, 1                          2   2  0
- *   14  1  flags: 1 full, 2 anew, 4 parts,     4   4  number of entries
- *          8 lame duck, 16 trusts its link,
- *          32 the payload has no checksum,
- *          64 cut off, 128 newer than 0.3.0
+ *   14  1  flags: 2 anew; 4, 16 and 128        4   4  number of entries
+ *          are set from release 0.4.0 on;
+ *          32 the payload has no checksum
  *   15  1  clock: 1/256 s
  *   16  8  checksum of the payload             8   8  group
  *   24  8  cluster                             16  8  incarnation of the sender
  *   32  8  session                             24  8  of the receiver
- *   40  8  leads                               32  8  term
+ *   40  8  0                                   32  8  term
  *   48  8  found                               40  8  index
  *   56  8  durable                             48  8  log_term
  *   64  8  known                               56  8  commit_index
@@ -35,16 +34,7 @@
 #define VERSION 1u
 #define TICK_NS (UINT64_C(1000000000) / 256)
 
-enum frame_flags {
-    FRAME_FULL = 1,
-    FRAME_ANEW = 2,
-    FRAME_PARTS = 4,
-    FRAME_LAME_DUCK = 8,
-    FRAME_TRUSTS = 16,
-    FRAME_UNCHECKED = 32,
-    FRAME_CUT_OFF = 64,
-    FRAME_RECENT = 128
-};
+enum frame_flags { FRAME_ANEW = 2, FRAME_UNCHECKED = 32, FRAME_ALWAYS = 4 | 16 | 128 };
 enum message_flags { MESSAGE_GRANTED = 1, MESSAGE_TRANSFER = 2, MESSAGE_QUIET = 4 };
 
 void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_HEAD_BYTES])
@@ -52,18 +42,13 @@ void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_
     struct rb_writer writer = rb_writer_over(out + 8, RB_JS_FRAME_HEAD_BYTES - 8);
     rb_write_u32(&writer, MAGIC);
     rb_write_u16(&writer, VERSION);
-    rb_write_u8(&writer,
-                (uint8_t)((frame->full ? FRAME_FULL : 0) | (frame->anew ? FRAME_ANEW : 0) |
-                          (frame->parts ? FRAME_PARTS : 0) | (frame->trusts ? FRAME_TRUSTS : 0) |
-                          (frame->unchecked ? FRAME_UNCHECKED : 0) |
-                          (frame->lame_duck ? FRAME_LAME_DUCK : 0) |
-                          (frame->cut_off ? FRAME_CUT_OFF : 0) |
-                          (frame->recent ? FRAME_RECENT : 0)));
+    rb_write_u8(&writer, (uint8_t)(FRAME_ALWAYS | (frame->anew ? FRAME_ANEW : 0) |
+                                   (frame->unchecked ? FRAME_UNCHECKED : 0)));
     rb_write_u8(&writer, (uint8_t)(frame->wall_ns / TICK_NS));
     rb_write_u64(&writer, frame->unchecked ? 0 : rb_slice_hash(frame->payload));
     rb_write_u64(&writer, frame->cluster);
     rb_write_u64(&writer, frame->session);
-    rb_write_u64(&writer, frame->leads);
+    rb_write_u64(&writer, 0);
     rb_write_u64(&writer, frame->found);
     rb_write_u64(&writer, frame->durable);
     rb_write_u64(&writer, frame->known);
@@ -95,11 +80,14 @@ enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_fram
         return RB_ERR_UNSUPPORTED;
     }
     uint8_t flags = rb_read_u8(&reader);
+    if ((flags & FRAME_ALWAYS) != FRAME_ALWAYS) {
+        return RB_ERR_STALE;
+    }
     uint8_t ticks = rb_read_u8(&reader);
     uint64_t payload_sum = rb_read_u64(&reader);
     frame.cluster = rb_read_u64(&reader);
     frame.session = rb_read_u64(&reader);
-    frame.leads = rb_read_u64(&reader);
+    (void)rb_read_u64(&reader);
     frame.found = rb_read_u64(&reader);
     frame.durable = rb_read_u64(&reader);
     frame.known = rb_read_u64(&reader);
@@ -110,13 +98,7 @@ enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_fram
     frame.piece_at = rb_read_u32(&reader);
     frame.piece_total = rb_read_u32(&reader);
     frame.wall_ns = ((uint64_t)rb_read_u32(&reader) << 8 | ticks) * TICK_NS;
-    frame.full = (flags & FRAME_FULL) != 0;
     frame.anew = (flags & FRAME_ANEW) != 0;
-    frame.lame_duck = (flags & FRAME_LAME_DUCK) != 0;
-    frame.cut_off = (flags & FRAME_CUT_OFF) != 0;
-    frame.parts = (flags & FRAME_PARTS) != 0;
-    frame.recent = (flags & FRAME_RECENT) != 0;
-    frame.trusts = (flags & FRAME_TRUSTS) != 0;
     frame.unchecked = (flags & FRAME_UNCHECKED) != 0;
     frame.payload = rb_slice_of(bytes.ptr + RB_JS_FRAME_HEAD_BYTES, len);
     if (len != bytes.len - RB_JS_FRAME_HEAD_BYTES ||

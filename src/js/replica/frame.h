@@ -28,22 +28,13 @@
  */
 struct rb_js_frame {
     uint64_t cluster;
-    uint64_t session; /* random: another one after each start */
-    uint64_t leads;   /* sum of rb_js_frame_mark() over the groups that the sender leads and the
-                         receiver has, too */
-    uint64_t log;     /* the number that the sender drew when its log was made */
+    uint64_t session;        /* random: another one after each start */
+    uint64_t log;            /* the number that the sender drew when its log was made */
     uint64_t found, durable; /* how far that log went when it was opened, and goes */
     uint64_t known_log, known_session, known; /* the sender's note of the receiver's log */
     uint64_t wall_ns;                         /* the sender's own clock, to 1/256 s; 0: not told */
-    bool full;                                /* no space for what makes a stream larger */
-    bool lame_duck;                           /* the sender wants no leads */
-    bool cut_off;                             /* rb_js_peers_options.is_cut_off */
-    bool parts;  /* the sender knows RB_COMMAND_BATCH_PART; 0.2.0 does not */
-    bool trusts; /* the sender accepts `unchecked` frames; 0.2.0 does not */
-    bool
-        recent; /* the sender is newer than 0.3.0: rb_js_replica_withholds(), and it takes bundles */
-    bool unchecked; /* only the link has a checksum of the payload */
-    bool anew;      /* the sender knows that its log went back */
+    bool unchecked;                           /* only the link has a checksum of the payload */
+    bool anew;                                /* the sender knows that its log went back */
     /** A message that is longer than a frame comes in pieces, one after the other: `payload` is
      * `piece_at` bytes behind its beginning. `piece_total` 0: whole messages. */
     uint32_t piece_at, piece_total;
@@ -59,7 +50,7 @@ static inline uint64_t rb_js_frame_mark(uint64_t group, uint64_t term)
 
 /** The bytes before `frame->payload`. */
 void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_HEAD_BYTES]);
-/** RB_ERR_UNSUPPORTED: another version; RB_ERR_CORRUPT. The payload points into `bytes`. */
+/** RB_ERR_STALE: of a release before 0.4.0; RB_ERR_UNSUPPORTED: another version; RB_ERR_CORRUPT. The payload points into `bytes`. */
 RB_MUST_CHECK enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_frame);
 
 /** A message with space for its entries, reused for all. */

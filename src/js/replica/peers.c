@@ -50,7 +50,6 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
     rb_list_init(&p->relayed.taken.list);
     rb_pool_init(&p->appends, options->budget, sizeof(struct rb_js_append), 64);
     p->now_ns = p->disk.free_ns = rb_env_now(options->env);
-    p->clocks = (struct rb_js_clocks){ .low_ns = INT64_MIN, .high_ns = INT64_MAX };
     rb_wheel_init(&p->wheel, p->now_ns);
     while (p->session == 0) {
         options->env->entropy(options->env->ctx, &p->session, sizeof(p->session));
@@ -67,14 +66,7 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
 
 void rb_js_peers_join(struct rb_js_peers *p, uint64_t cluster)
 {
-    p->raised = p->raised && (cluster == p->options.cluster || cluster == 0);
     p->options.cluster = cluster;
-}
-
-void rb_js_peers_raise(struct rb_js_peers *p)
-{
-    p->sums_due |= !p->raised;
-    p->raised = true;
 }
 
 void rb_js_peers_lame_duck(struct rb_js_peers *p, bool lame_duck)
@@ -118,7 +110,6 @@ static void set_remotes(struct rb_js_peers *p, struct rb_js_peer *node, uint32_t
     for (uint32_t i = 0; i < count; i++) {
         remotes[i] = (struct rb_js_remote){ .peer = node,
                                             .end = { node->node, i },
-                                            .heard_ns = p->now_ns,
                                             .session = remotes[i].session,
                                             .known = remotes[i].known };
         rb_list_init(&remotes[i].appends);
@@ -212,14 +203,6 @@ struct rb_js_peer *rb_js_peers_connected(struct rb_js_peers *p, uint64_t node)
     return found == NULL || found->home_count == 0 ? NULL : found;
 }
 
-enum rb_js_release rb_js_peers_release(struct rb_js_peers *p, uint64_t node)
-{
-    const struct rb_js_peer *found = find_peer(p, node);
-    return found == NULL || !found->heard ? RB_JS_RELEASE_UNKNOWN
-           : found->recent                ? RB_JS_RELEASE_RECENT
-                                          : RB_JS_RELEASE_OLD;
-}
-
 bool rb_js_peers_end(struct rb_js_peers *p, uint64_t home_key, uint64_t node,
                      struct rb_home_id *ret_end)
 {
@@ -244,12 +227,7 @@ static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone, uint32_
     }
 }
 
-void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node)
-{
-    tell_groups(p, node, false, UINT32_MAX);
-}
-
-void rb_js_peers_wake_some(struct rb_js_peers *p, uint64_t node, uint32_t sums)
+void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node, uint32_t sums)
 {
     tell_groups(p, node, false, sums);
 }
@@ -274,9 +252,7 @@ void rb_js_peers_went_back(struct rb_js_peers *p)
     p->went_back = true;
     if (p->options.server != NULL && p->options.home == 0) {
         p->options.server->went_back = true;
-        if (p->options.relay != NULL) {
-            rb_js_relay_wake_all(p);
-        }
+        rb_js_relay_wake_all(p);
     }
     if (p->options.text_log != NULL && !told) {
         rb_log_err(
@@ -312,13 +288,9 @@ static void changed(void *ctx, uint64_t number, uint32_t home_count)
             remote_want_frame(&node->remotes[i]);
         }
     }
-    node->way = p->options.relay == NULL ? RB_JS_WAY_SINGLE : RB_JS_WAY_UNKNOWN;
-    node->way_ns = p->now_ns;
-    node->linked = false;
-    if (p->options.relay != NULL) {
-        rb_js_relay_set_sums(p, node, &(struct rb_js_sums){ 0 });
-        rb_js_relay_forget(p, number);
-    }
+    node->heard = node->linked = false;
+    rb_js_relay_set_sums(p, node, &(struct rb_js_sums){ 0 });
+    rb_js_relay_forget(p, number);
     p->sums_due = true;
     uint32_t at = 0;
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
@@ -340,9 +312,7 @@ static void writable(void *ctx, struct rb_home_id to, enum rb_channel channel)
         }
         return;
     }
-    if (p->options.relay != NULL) {
-        rb_js_relay_room(p, to.node, channel);
-    }
+    rb_js_relay_room(p, to.node, channel);
     if (node != NULL && to.home < node->home_count && channel != RB_CHANNEL_NOTES) {
         struct rb_js_remote *remote = &node->remotes[to.home];
         remote->votes_full = remote->votes_full && channel != RB_CHANNEL_VOTES;
@@ -359,7 +329,7 @@ static void receive(void *ctx, struct rb_home_id from, enum rb_channel channel,
     if (p->options.cluster == 0) {
         return;
     }
-    if (channel != RB_CHANNEL_SNAPSHOTS && p->options.relay != NULL && rb_js_is_bundle(frame)) {
+    if (channel != RB_CHANNEL_SNAPSHOTS && rb_js_is_bundle(frame)) {
         rb_js_relay_receive(p, from, channel, frame);
     } else if (channel != RB_CHANNEL_SNAPSHOTS) {
         rb_js_peers_receive(p, from, channel, frame, NULL);
@@ -395,9 +365,7 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
     p->now_ns = rb_env_now(p->options.env);
     p->turn++;
     rb_js_known_read(p);
-    if (p->options.relay != NULL) {
-        rb_js_relay_begin_turn(p);
-    }
+    rb_js_relay_begin_turn(p);
     for (struct rb_timer *timer; (timer = rb_wheel_expire(&p->wheel, p->now_ns)) != NULL;) {
         group_want_turn(RB_CONTAINER(timer, struct rb_js_replica, timer)->group);
     }
@@ -416,9 +384,7 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
             rb_js_remote_flush(p, &p->nodes[i].remotes[__builtin_ctzll(homes)]);
         }
     }
-    if (p->options.relay != NULL) {
-        rb_js_relay_end_turn(p);
-    }
+    rb_js_relay_end_turn(p);
     return worked;
 }
 
@@ -435,7 +401,7 @@ uint64_t rb_js_peers_due(struct rb_js_peers *p)
     uint64_t fetch_ns = rb_js_fetch_due(p);
     due = fetch_ns < due ? fetch_ns : due;
     due = p->beat_ns < due && rb_js_peers_needs_beat(p) ? p->beat_ns : due;
-    return p->options.relay != NULL ? rb_js_relay_due(p, due) : due;
+    return rb_js_relay_due(p, due);
 }
 
 uint64_t rb_js_peers_group_turns(const struct rb_js_peers *p)

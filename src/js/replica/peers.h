@@ -57,8 +57,7 @@ struct rb_js_peers_options {
     uint64_t incarnation;
     uint32_t home;                    /* its number on this server */
     struct rb_js_server_logs *server; /* NULL: the server has no other homes */
-    struct rb_js_relay
-        *relay; /* NULL: all frames go over this home's own links, and no bundles are read */
+    struct rb_js_relay *relay;
     /** The group of the log that keeps how far the logs of other homes went; 0: none does. */
     uint64_t state_group;
     const bool *
@@ -78,11 +77,6 @@ RB_MUST_CHECK enum rb_err rb_js_peers_create(const struct rb_js_peers_options *o
                                              struct rb_js_peers **ret_peers);
 /** Sets the cluster that was not known before. */
 void rb_js_peers_join(struct rb_js_peers *peers, uint64_t cluster);
-/**
- * The cluster's version is raised, for good: no server runs release 0.2.0 or goes back to it, and a replica
- * may be in any home of its server.
- */
-void rb_js_peers_raise(struct rb_js_peers *peers);
 /** While muted it sends no frame, and of those that come it reads only what they say of this log. */
 void rb_js_peers_mute(struct rb_js_peers *peers, bool muted);
 /** 0: not known yet. */

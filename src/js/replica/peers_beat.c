@@ -2,7 +2,7 @@
  *
  * 1. A quiet group has no timer. Each heartbeat therefore has a sum over the groups that its sender leads; one that
  *    differs for long from what the followers count wakes them, and so do a restart and silence. The carrier does this
- *    for all homes (relay_carry.c); with an older release each pair of homes that share a group does.
+ *    for all homes (relay_carry.c).
  * 2. A home whose disk fails, is full or does not answer for a second gives its leads away, some in
  *    each heartbeat. So does one in lame duck mode, and one that is cut off to those that are not.
  * 3. A home has heartbeats only while one of them could have work.
@@ -23,19 +23,14 @@ static void add_sums(struct rb_js_peers *p, const struct rb_js_replica *r, struc
     const uint64_t mark = rb_js_frame_mark(r->number, r->term);
     const uint64_t leads = r->role == RB_RAFT_LEADER ? mark : 0;
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
-        const struct rb_js_peer *peer = rb_js_peers_connected(p, member.member.id.node);
+        struct rb_js_peer *const peer = rb_js_peers_connected(p, member.member.id.node);
         if (peer == NULL) {
             continue;
         }
         const uint64_t follows = peer->node == r->leader.node ? mark : 0;
         sums[peer - p->nodes].leads[r->number % RB_JS_SUMS] += leads;
         sums[peer - p->nodes].follows[r->number % RB_JS_SUMS] += follows;
-        if (!rb_js_replica_seeks(r, peer)) {
-            struct rb_js_remote *remote = rb_js_replica_remote(r, peer->node);
-            remote->shares++;
-            remote->leads += leads;
-            remote->follows += follows;
-        }
+        peer->shares = true;
     }
 }
 
@@ -46,18 +41,14 @@ static void count_sums(struct rb_js_peers *p)
     p->sums_due = false;
     memset(sums, 0, p->node_count * sizeof(sums[0]));
     for (uint32_t i = 0; i < p->node_count; i++) {
-        for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
-            struct rb_js_remote *remote = &p->nodes[i].remotes[home];
-            remote->shares = 0;
-            remote->leads = remote->follows = 0;
-        }
+        p->nodes[i].shares = false;
     }
     for (const struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
         if (replica_runs(r)) {
             add_sums(p, r, sums);
         }
     }
-    for (uint32_t i = 0; p->options.relay != NULL && i < p->node_count; i++) {
+    for (uint32_t i = 0; i < p->node_count; i++) {
         rb_js_relay_set_sums(p, &p->nodes[i], &sums[i]);
     }
 }
@@ -97,35 +88,19 @@ bool rb_js_peers_beats_to(const struct rb_js_peers *p, uint64_t node, const stru
     return shared != 0 || p->node_count <= FEW_SERVERS || (p->beat_count + node) % RARE_BEATS == 0;
 }
 
-/* Invariant 1. */
-static void watch_single(struct rb_js_peers *p, struct rb_js_remote *remote)
-{
-    const bool falls_silent =
-        !remote->silent && remote->heard_ns + p->options.election_ns < p->now_ns;
-    remote->silent |= falls_silent;
-    const uint64_t told = remote->silent ? remote->follows : remote->told_leads;
-    if (rb_js_difference_lasts(p, &remote->difference, told, remote->follows) || falls_silent) {
-        rb_js_peers_wake(p, remote->end.node);
-    }
-}
-
 static void watch_remote(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    const bool bundles = remote->peer->way == RB_JS_WAY_BUNDLES;
+    const struct rb_js_peer *const peer = remote->peer;
     /* Invariant 4 of peers_known.c. */
     const bool first = p->options.home == 0 && remote->end.home == 0 &&
-                       (remote->session != 0 || remote->shares > 0 ||
+                       (remote->session != 0 || peer->shares ||
                         (p->options.server != NULL && p->options.server->asked));
     remote->votes_full = remote->appends_full = false; /* only a frame dials a link again */
-    if (first || (bundles ? remote->accused : remote->shares > 0)) {
-        if (!bundles || remote->accused ||
-            rb_js_peers_beats_to(p, remote->end.node, &remote->peer->sums)) {
+    if (first || remote->accused) {
+        if (!peer->heard || remote->accused || rb_js_peers_beats_to(p, peer->node, &peer->sums)) {
             remote_want_frame(remote);
         }
         p->watches = true;
-    }
-    if (!bundles && remote->shares > 0) {
-        watch_single(p, remote);
     }
 }
 
@@ -152,7 +127,7 @@ void rb_js_peers_beat(struct rb_js_peers *p)
     bool healthy = rb_js_disk_beat(p);
     rb_js_known_beat(p);
     rb_js_clocks_beat(p);
-    if (p->options.relay == NULL || relay_carries(p)) {
+    if (relay_carries(p)) {
         p->cut_off = p->options.is_cut_off != NULL && p->options.is_cut_off(p->options.ctx);
     }
     if (!healthy || p->lame_duck || p->cut_off) {
@@ -167,7 +142,7 @@ void rb_js_peers_beat(struct rb_js_peers *p)
             watch_remote(p, &p->nodes[i].remotes[home]);
         }
     }
-    if (p->options.relay != NULL && relay_carries(p)) {
+    if (relay_carries(p)) {
         rb_js_relay_pulse(p);
     }
 }
@@ -176,9 +151,9 @@ void rb_js_peers_beat(struct rb_js_peers *p)
 bool rb_js_peers_needs_beat(const struct rb_js_peers *p)
 {
     const struct rb_js_disk *disk = &p->disk;
-    bool needs = p->options.relay == NULL || p->options.home == 0 || p->watches || p->sums_due ||
-                 p->lame_duck || disk->spent || disk->space != RB_JS_DISK_FREE ||
-                 disk->writes != RB_JS_DISK_WORKS || rb_js_known_waits(p);
+    bool needs = p->options.home == 0 || p->watches || p->sums_due || p->lame_duck || disk->spent ||
+                 disk->space != RB_JS_DISK_FREE || disk->writes != RB_JS_DISK_WORKS ||
+                 rb_js_known_waits(p);
     for (uint32_t i = 0; !needs && i < p->node_count; i++) {
         needs = p->nodes[i].unsent != 0;
     }

@@ -18,7 +18,6 @@
 /* Of the others' clocks those between which the own one would be the median. */
 static void find_bounds(struct rb_js_peers *p)
 {
-    struct rb_js_clocks *clocks = &p->clocks;
     int64_t sorted[RB_RAFT_MEMBERS_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < p->node_count; i++) {
@@ -31,17 +30,13 @@ static void find_bounds(struct rb_js_peers *p)
             sorted[at] = clock->offset_ns;
         }
     }
-    clocks->low_ns = count > 1 ? sorted[count / 2 - 1] : INT64_MIN;
-    clocks->high_ns = count > 0 ? sorted[count / 2] : INT64_MAX;
-    if (p->options.relay != NULL) {
-        p->options.relay->low_ns = clocks->low_ns;
-        p->options.relay->high_ns = clocks->high_ns;
-    }
+    p->options.relay->low_ns = count > 1 ? sorted[count / 2 - 1] : INT64_MIN;
+    p->options.relay->high_ns = count > 0 ? sorted[count / 2] : INT64_MAX;
 }
 
 void rb_js_clock_note(struct rb_js_peers *p, struct rb_js_clock *clock, uint64_t wall_ns)
 {
-    if (p->options.relay != NULL && p->options.home != 0) { /* invariant 4 */
+    if (p->options.home != 0) { /* invariant 4 */
         return;
     }
     int64_t offset_ns = (int64_t)(wall_ns - p->now_ns);
@@ -61,9 +56,7 @@ void rb_js_clock_note(struct rb_js_peers *p, struct rb_js_clock *clock, uint64_t
 /* How far `wall_ns` is ahead of the agreed time; 0: it is right. */
 static int64_t error_of(const struct rb_js_peers *p, uint64_t now_ns, uint64_t wall_ns)
 {
-    const struct rb_js_relay *relay = p->options.relay;
-    const int64_t low_ns = relay != NULL ? relay->low_ns : p->clocks.low_ns;
-    const int64_t high_ns = relay != NULL ? relay->high_ns : p->clocks.high_ns;
+    const int64_t low_ns = p->options.relay->low_ns, high_ns = p->options.relay->high_ns;
     int64_t own_ns = (int64_t)(wall_ns - now_ns);
     int64_t error_ns = own_ns > high_ns ? own_ns - high_ns : own_ns < low_ns ? own_ns - low_ns : 0;
     return error_ns > RB_SECOND_NS || error_ns < -RB_SECOND_NS ? error_ns : 0;
@@ -79,9 +72,8 @@ uint64_t rb_js_peers_time(const struct rb_js_peers *p, uint64_t now_ns, uint64_t
 
 void rb_js_clocks_beat(struct rb_js_peers *p)
 {
-    struct rb_js_clocks *clocks = &p->clocks;
     struct rb_env *env = p->options.env;
-    if (p->options.relay != NULL && p->options.home != 0) { /* invariant 4 */
+    if (p->options.home != 0) { /* invariant 4 */
         return;
     }
     for (uint32_t i = 0; i < p->node_count; i++) {
@@ -92,10 +84,10 @@ void rb_js_clocks_beat(struct rb_js_peers *p)
         }
     }
     int64_t error_ns = error_of(p, p->now_ns, env->wall_ns(env->ctx));
-    if (error_ns == 0 || clocks->warn_ns == 0) { /* not for a frame that was late */
-        clocks->warn_ns = error_ns == 0 ? 0 : p->now_ns + RB_SECOND_NS;
-    } else if (clocks->warn_ns < p->now_ns && p->options.text_log != NULL) {
-        clocks->warn_ns = p->now_ns + WARN_NS;
+    if (error_ns == 0 || p->clock_warn_ns == 0) { /* not for a frame that was late */
+        p->clock_warn_ns = error_ns == 0 ? 0 : p->now_ns + RB_SECOND_NS;
+    } else if (p->clock_warn_ns < p->now_ns && p->options.text_log != NULL) {
+        p->clock_warn_ns = p->now_ns + WARN_NS;
         rb_log_wrn(p->options.text_log,
                    "JetStream cluster: this server's clock is %lld s %s the other servers'; "
                    "JetStream uses their time",

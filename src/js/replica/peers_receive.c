@@ -33,15 +33,14 @@ static void dispatch_message(struct rb_js_replica *r, const struct rb_js_remote 
     }
 }
 
-/* `frame` has one message, whose group is not in this home. Older releases send it to all homes. */
+/* `frame` has one message, whose group is not in this home. */
 static void pass_on(struct rb_js_peers *p, const struct rb_js_remote *remote,
                     const struct rb_js_frame *frame)
 {
     const uint64_t group = p->received.group;
-    const bool passed = remote->peer->way == RB_JS_WAY_BUNDLES &&
-                        frame->payload.len <= RB_JS_FRAME_PAYLOAD_MAX &&
+    const bool passed = frame->payload.len <= RB_JS_FRAME_PAYLOAD_MAX &&
                         rb_js_relay_pass_on(p, remote->end, group, *frame);
-    if (!passed && p->options.relay != NULL && p->received.raft.kind == RB_RAFT_HEARTBEAT) {
+    if (!passed && p->received.raft.kind == RB_RAFT_HEARTBEAT) {
         p->options.relay->led_elsewhere[group % RB_JS_LED_ELSEWHERE] = group;
     }
 }
@@ -49,7 +48,7 @@ static void pass_on(struct rb_js_peers *p, const struct rb_js_remote *remote,
 bool rb_js_peers_heard_leader(const struct rb_js_peers *p, uint64_t number)
 {
     const struct rb_js_relay *relay = p->options.relay;
-    return relay != NULL && relay->led_elsewhere[number % RB_JS_LED_ELSEWHERE] == number;
+    return relay->led_elsewhere[number % RB_JS_LED_ELSEWHERE] == number;
 }
 
 static void dispatch_messages(struct rb_js_peers *p, struct rb_js_remote *remote,
@@ -151,34 +150,12 @@ static void note_log(struct rb_js_peers *p, struct rb_js_remote *remote,
     rb_assert(went_back(remote->known, opened) == (news == LOG_WENT_BACK));
 }
 
-/* Of a server that takes bundles, the carrier hears these things. */
-static void note_state(struct rb_js_peers *p, struct rb_js_remote *remote,
-                       const struct rb_js_frame *frame)
-{
-    bool restarted = remote->session != 0 && remote->session != frame->session;
-    bool renewed = frame->anew && !remote->anew; /* no quiet leader would hear of that */
-    remote->heard_ns = p->now_ns;
-    remote->told_leads = frame->leads;
-    p->full_remotes = p->full_remotes - remote->full + frame->full;
-    remote->full = frame->full;
-    remote->lame_duck = frame->lame_duck;
-    remote->cut_off = frame->cut_off;
-    remote->anew = frame->anew;
-    if (restarted || renewed || remote->silent) {
-        rb_js_peers_wake(p, remote->end.node);
-    }
-    remote->silent = false;
-}
-
 /* What the frame says of both homes, before any of its messages counts. */
 static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
                         const struct rb_js_frame *frame)
 {
     struct rb_js_log_mark heard = { frame->known_log, frame->known_session, frame->known };
     struct rb_js_log_mark opened = { p->options.incarnation, p->session, p->found };
-    if (remote->peer->way != RB_JS_WAY_BUNDLES) {
-        note_state(p, remote, frame);
-    }
     /* Its note of this log may be old; or it waits to hear that this home knows of its loss. */
     if (remote->session != frame->session || (went_back(heard, opened) && peers_anew(p))) {
         remote_want_frame(remote);
@@ -186,8 +163,6 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
     remote->met = true;
     remote->session = frame->session;
     note_log(p, remote, frame);
-    remote->trusts = frame->trusts;
-    remote->lacks_parts = !frame->parts;
     if (went_back(heard, opened) && !p->went_back) {
         rb_js_peers_complain(p,
                              "shard %u of server %.8s has heard of batch %llu of this log, which "
@@ -206,7 +181,8 @@ void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_
     struct rb_js_remote *remote =
         peer != NULL && from.home < peer->home_count ? &peer->remotes[from.home] : NULL;
     enum rb_err err = rb_js_frame_read(bytes, &frame);
-    if (p->options.cluster == 0) {
+    if (p->options.cluster == 0 ||
+        err == RB_ERR_STALE) { /* meta/version.c names a server that is too old */
         return;
     }
     if (err != RB_OK || frame.cluster != p->options.cluster) {
@@ -219,11 +195,9 @@ void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_
     if (frame.wall_ns != 0) {
         rb_js_clock_note(p, &peer->clock, frame.wall_ns);
     }
-    if (p->options.relay != NULL && parcel == NULL) {
-        rb_js_relay_learn(p, peer, frame.recent ? RB_JS_WAY_BUNDLES : RB_JS_WAY_SINGLE);
+    if (parcel == NULL) {
+        rb_js_relay_heard(p, peer);
     }
-    peer->heard = true;
-    peer->recent = frame.recent;
     p->received_haste = parcel != NULL ? parcel->haste : RB_JS_HASTE_BUSY;
     note_sender(p, remote, &frame);
     if (p->options.home == 0 && from.home == 0 && (parcel == NULL || !parcel->passed)) {

@@ -97,13 +97,10 @@ void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *r,
     if (peer == NULL) {
         return;
     }
-    if (peer->way == RB_JS_WAY_BUNDLES && rb_js_replica_seeks(r, peer)) {
+    if (rb_js_replica_seeks(r, peer)) {
         remind(p, peer);
     }
-    for (uint64_t homes = rb_js_replica_address(r, peer, message->kind); homes != 0;
-         homes &= homes - 1) {
-        queue(p, &peer->remotes[__builtin_ctzll(homes)], r, message);
-    }
+    queue(p, &peer->remotes[rb_js_replica_address(r, peer)], r, message);
 }
 
 static void drop_append(struct rb_js_peers *p, struct rb_js_append *append)
@@ -162,7 +159,7 @@ static size_t space_in(const struct rb_writer *writer)
 
 /* The entries that are at hand and fit; those after them stay in the message. */
 static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *message,
-                            struct rb_writer *writer, bool first, enum rb_js_release release)
+                            struct rb_writer *writer, bool first)
 {
     struct rb_raft_message part = *message;
     struct rb_writer head = { writer->at, writer->at, writer->at + RB_JS_MESSAGE_BYTES, true };
@@ -173,8 +170,7 @@ static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *mes
         struct rb_js_item item;
         const uint64_t index = message->index + 1 + part.entry_count;
         enum rb_err err = rb_js_tail_item(r, index, &item);
-        if (err != RB_OK || (release != RB_JS_RELEASE_RECENT &&
-                             rb_js_replica_withholds(r, index, &item, release))) {
+        if (err != RB_OK) {
             result = err == RB_ERR_BUSY ? PUT_WAITS : PUT_GONE;
             break;
         }
@@ -215,8 +211,7 @@ static enum put put_append(const struct rb_js_remote *remote, struct rb_js_appen
         return PUT_WAITS; /* invariant 6 */
     }
     r->detours &= ~bit;
-    const enum put put = put_entries(r, &append->message, writer, before == 0,
-                                     rb_js_peers_release(p, remote->end.node));
+    const enum put put = put_entries(r, &append->message, writer, before == 0);
     if (rb_writer_len(writer) > before) {
         /* An empty message asks whether the commands before it are lost, so it goes their way. */
         const enum rb_js_haste haste =
@@ -247,7 +242,7 @@ static bool put_long(struct rb_js_peers *p, struct rb_js_remote *remote,
     remote->out_bytes = bytes;
     remote->out_at = 0;
     struct rb_writer writer = rb_writer_over(remote->out, bytes);
-    (void)put_entries(append->replica, &append->message, &writer, false, RB_JS_RELEASE_RECENT);
+    (void)put_entries(append->replica, &append->message, &writer, false);
     rb_assert(writer.at == writer.end);
     return true;
 }
@@ -331,9 +326,6 @@ static void send_appends(struct rb_js_peers *p, struct rb_js_remote *remote)
 
 void rb_js_remote_flush(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    if (rb_js_way_waits(p, remote->peer)) {
-        return;
-    }
     send_votes(p, remote);
     send_appends(p, remote);
     if (remote->votes_bytes == 0 && !remote->beats && remote->out == NULL &&
@@ -351,7 +343,7 @@ void rb_js_remote_clear(struct rb_js_peers *p, struct rb_js_remote *remote)
         drop_append(p, RB_CONTAINER(remote->appends.next, struct rb_js_append, link));
     }
     p->full_remotes -= remote->full;
-    remote->full = remote->trusts = false;
+    remote->full = false;
     free_out(p, remote);
     rb_free(p->options.budget, remote->votes, remote->votes_cap);
     rb_free(p->options.budget, remote->in, remote->in_bytes);

@@ -3,8 +3,8 @@
  * 1. Elections and heartbeats go through the relay, so that those of all homes share frames.
  * 2. So do the first commands and reads after a pause, at once. A home that has more of them dials links of its own,
  *    and uses the relay until those are there. Home 0 has its links anyway.
- * 3. Older releases get all frames over own links. So after a server has come, the other homes wait a while for home 0
- *    to learn which way it takes. */
+ * 3. A server gets only bundles until it is heard. So a release before 0.4.0, which cannot read them and whose frames
+ *    do not count, gets no entry that it would apply in another way. */
 #include "js/replica/replica_inside.h"
 
 #define UNCHECKED_BYTES 8192u /* from here on, a second checksum beside the link's costs too much */
@@ -60,12 +60,6 @@ void rb_js_replica_took(struct rb_js_replica *r, const struct rb_js_peer *peer,
 
 /* ---------------------------------------------------------------- the way */
 
-bool rb_js_way_waits(const struct rb_js_peers *p, const struct rb_js_peer *peer)
-{
-    return peer->way == RB_JS_WAY_UNKNOWN && p->options.home != 0 &&
-           p->now_ns < peer->way_ns + p->options.election_ns / 2; /* invariant 3 */
-}
-
 /* Invariant 2. */
 static bool is_busy(const struct rb_js_peers *p, struct rb_js_peer *peer)
 {
@@ -81,27 +75,25 @@ static void write_head(struct rb_js_peers *p, const struct rb_js_remote *remote,
 {
     frame->cluster = p->options.cluster;
     frame->session = p->session;
-    frame->leads = remote->leads;
     frame->found = p->found;
     frame->durable = p->durable;
     frame->known = remote->known.position;
     frame->known_session = remote->known.session;
     frame->log = p->options.incarnation;
     frame->known_log = remote->known.log;
-    frame->full = p->disk.space != RB_JS_DISK_FREE;
-    frame->lame_duck = p->lame_duck;
-    frame->cut_off = p->cut_off;
     frame->anew = peers_anew(p);
-    frame->parts = frame->trusts = frame->recent = true;
-    frame->unchecked = remote->trusts && frame->payload.len >= UNCHECKED_BYTES;
+    frame->unchecked = frame->payload.len >= UNCHECKED_BYTES;
     rb_js_frame_write(frame, out);
 }
 
-/* RB_ERR_STALE: the link is being made. */
+/* RB_ERR_STALE: the link is being made, or invariant 3 holds. */
 static enum rb_err send_own(struct rb_js_peers *p, struct rb_js_remote *remote,
                             enum rb_channel channel, struct rb_js_frame frame)
 {
     uint8_t head[RB_JS_FRAME_HEAD_BYTES];
+    if (!remote->peer->heard) {
+        return RB_ERR_STALE;
+    }
     write_head(p, remote, &frame, head);
     struct rb_slice parts[2] = { rb_slice_of(head, sizeof(head)), frame.payload };
     enum rb_err err = p->options.replication.send(p->options.replication.ctx, remote->end, channel,
@@ -111,6 +103,11 @@ static enum rb_err send_own(struct rb_js_peers *p, struct rb_js_remote *remote,
         remote->peer->busy_ns = p->now_ns;
     }
     return err;
+}
+
+static bool has_standing_link(const struct rb_js_peers *p, const struct rb_js_peer *peer)
+{
+    return peer->heard && p->options.home == 0;
 }
 
 static bool is_mute(const struct rb_js_peers *p)
@@ -132,7 +129,7 @@ enum rb_err rb_js_way_send_own(struct rb_js_peers *p, struct rb_js_remote *remot
 bool rb_js_way_detours(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
     struct rb_js_peer *peer = remote->peer;
-    if (peer->way != RB_JS_WAY_BUNDLES || p->options.home == 0 || is_mute(p)) {
+    if (has_standing_link(p, peer) || is_mute(p)) {
         return false;
     }
     if (is_busy(p, peer) && !peer->linked) { /* an empty frame dials the link, and later finds it */
@@ -147,15 +144,14 @@ enum rb_err rb_js_way_send(struct rb_js_peers *p, struct rb_js_remote *remote,
 {
     struct rb_js_peer *peer = remote->peer;
     uint8_t head[RB_JS_FRAME_HEAD_BYTES];
-    if (peer->way != RB_JS_WAY_BUNDLES || is_mute(p) ||
-        sizeof(head) + frame.payload.len > RB_JS_PARCEL_MAX) {
+    if (is_mute(p) || sizeof(head) + frame.payload.len > RB_JS_PARCEL_MAX) {
         return rb_js_way_send_own(p, remote, channel, frame);
     }
     if (haste == RB_JS_HASTE_BUSY) {
         const bool busy = is_busy(p, peer);
         peer->busy_count += !busy;
         peer->busy_ns = p->now_ns;
-        if (channel == RB_CHANNEL_ENTRIES && (peer->linked || p->options.home == 0)) {
+        if (channel == RB_CHANNEL_ENTRIES && (peer->linked || has_standing_link(p, peer))) {
             return rb_js_way_send_own(p, remote, channel, frame);
         }
         if (channel == RB_CHANNEL_VOTES && busy) {
@@ -178,7 +174,7 @@ enum rb_err rb_js_peers_relay_note(struct rb_js_peers *p, struct rb_home_id to, 
                                    struct rb_slice body)
 {
     const struct rb_js_peer *peer = rb_js_peers_connected(p, to.node);
-    if (peer == NULL || peer->way != RB_JS_WAY_BUNDLES || p->options.home == 0 || is_mute(p) ||
+    if (peer == NULL || !peer->heard || p->options.home == 0 || is_mute(p) ||
         1 + body.len > RB_JS_PARCEL_MAX) {
         return RB_ERR_UNSUPPORTED;
     }

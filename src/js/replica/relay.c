@@ -76,12 +76,6 @@ void rb_js_relay_unlock(const struct rb_js_peers *p, uint64_t homes)
 
 /* ---------------------------------------------------------------- other servers */
 
-static bool is_unused(const struct rb_js_relay_peer *peer)
-{
-    static const struct rb_js_sums none;
-    return peer->news.way == RB_JS_WAY_UNKNOWN && memcmp(&peer->sums, &none, sizeof(none)) == 0;
-}
-
 struct rb_js_relay_peer *rb_js_relay_peer(struct rb_js_relay *relay, uint64_t node)
 {
     struct rb_js_relay_peer *peer = NULL;
@@ -89,7 +83,7 @@ struct rb_js_relay_peer *rb_js_relay_peer(struct rb_js_relay *relay, uint64_t no
         if (relay->peers[i].node == node) {
             return &relay->peers[i];
         }
-        peer = is_unused(&relay->peers[i]) ? &relay->peers[i] : peer;
+        peer = relay_peer_unused(&relay->peers[i]) ? &relay->peers[i] : peer;
     }
     if (relay->peer_count < RB_RAFT_MEMBERS_MAX) {
         peer = &relay->peers[relay->peer_count++];
@@ -117,9 +111,9 @@ void rb_js_relay_forget(struct rb_js_peers *p, uint64_t node)
     struct rb_js_relay_peer *peer = rb_js_relay_peer(relay, node);
     if (peer != NULL) {
         clear_queues(peer);
-        peer->news.way = RB_JS_WAY_UNKNOWN;
+        peer->heard_ns = p->now_ns;
         peer->news.carrier = 0;
-        peer->news.silent = false;
+        peer->news.heard = peer->news.silent = false;
         peer->news.pulse = (struct rb_js_pulse){ 0 };
         relay->version++;
     }
@@ -213,7 +207,7 @@ uint64_t rb_js_relay_deliver(struct rb_js_relay *relay, uint64_t node,
 enum rb_err rb_js_relay_list(struct rb_js_replica *r)
 {
     struct rb_js_relay *relay = r->peers->options.relay;
-    if (relay == NULL || !r->spreads) {
+    if (!r->spreads) {
         return RB_OK;
     }
     relay_lock(relay);

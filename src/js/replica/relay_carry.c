@@ -1,6 +1,6 @@
 /* relay_carry.c - the carrier: sends the queues as bundles, deals out those that come, and watches other servers.
  *
- * 1. Each heartbeat sends a bundle, with or without parcels, to each server that takes them (rb_js_peers_beats_to).
+ * 1. Each heartbeat sends a bundle, with or without parcels, to each server that is heard (rb_js_peers_beats_to).
  * 2. Quiet groups of all homes wake when that server falls silent or is heard again, when it has another epoch or other
  *    homes that hang. When the groups that it leads are for long not those that follow it here, only the groups of that
  *    sum wake: a single sum would always differ while streams are made one after the other.
@@ -43,7 +43,7 @@ static void send_queue(struct rb_js_peers *p, struct rb_js_relay_peer *peer,
                        enum rb_channel channel)
 {
     struct rb_js_queue *queue = &peer->queues[channel];
-    if (peer->news.way != RB_JS_WAY_BUNDLES || p->options.cluster == 0 || p->muted) {
+    if (rb_js_peers_connected(p, peer->node) == NULL || p->options.cluster == 0 || p->muted) {
         rb_js_parcels_clear(&queue->parcels);
         queue->due_ns = UINT64_MAX;
         return;
@@ -151,11 +151,12 @@ void rb_js_relay_pulse(struct rb_js_peers *p)
         for (uint32_t channel = 0; channel < RB_CHANNEL_COUNT; channel++) {
             peer->queues[channel].blocked = false; /* only a frame dials a link again */
         }
-        if (peer->news.way == RB_JS_WAY_BUNDLES) {
+        if (relay_peer_unused(peer)) {
+            peer->heard_ns = p->now_ns;
+        } else {
             homes |= watch_peer(p, peer);
         }
-        if (peer->news.way == RB_JS_WAY_BUNDLES &&
-            rb_js_peers_beats_to(p, peer->node, &peer->sums)) {
+        if (peer->news.heard && rb_js_peers_beats_to(p, peer->node, &peer->sums)) {
             (void)rb_js_relay_ask(p, &peer->queues[RB_CHANNEL_VOTES], false); /* invariant 1 */
         }
     }
@@ -211,7 +212,7 @@ void rb_js_relay_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_
     if (sender == NULL || from.home >= sender->home_count) {
         return; /* it has just gone */
     }
-    rb_js_relay_learn(p, sender, RB_JS_WAY_BUNDLES);
+    rb_js_relay_heard(p, sender);
     relay_lock(relay);
     struct rb_js_relay_peer *peer = rb_js_relay_peer(relay, from.node);
     /* Bundles of the other channels may be older. */

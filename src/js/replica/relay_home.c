@@ -37,23 +37,6 @@ static void take_flags(struct rb_js_peers *p, struct rb_js_peer *peer,
     }
 }
 
-static void set_way(struct rb_js_peers *p, struct rb_js_peer *peer, enum rb_js_way way)
-{
-    if (way == peer->way) {
-        return;
-    }
-    peer->way = way;
-    peer->way_ns = p->now_ns;
-    p->sums_due = true;
-    for (uint32_t home = 0; home < peer->home_count; home++) {
-        peer->remotes[home].heard_ns = p->now_ns;
-    }
-    if (way != RB_JS_WAY_UNKNOWN) {
-        peer->heard = true;
-        peer->recent = way == RB_JS_WAY_BUNDLES;
-    }
-}
-
 static void take_news(struct rb_js_peers *p, struct rb_js_peer *peer)
 {
     struct rb_js_relay *relay = p->options.relay;
@@ -61,18 +44,16 @@ static void take_news(struct rb_js_peers *p, struct rb_js_peer *peer)
     const struct rb_js_relay_peer *shared = rb_js_relay_peer(relay, peer->node);
     const struct rb_js_news news = shared != NULL ? shared->news : (struct rb_js_news){ 0 };
     rb_js_relay_unlock(p, 0);
-    set_way(p, peer, news.way);
+    peer->heard = news.heard;
     peer->carrier = news.carrier < peer->home_count ? news.carrier : 0;
-    if (news.way == RB_JS_WAY_BUNDLES) {
-        take_flags(p, peer, &news);
-    }
+    take_flags(p, peer, &news);
     uint32_t sums = 0;
     for (uint32_t i = 0; i < RB_JS_SUMS; i++) {
         sums |= (uint32_t)(news.wakes[i] != peer->wakes[i]) << i;
         peer->wakes[i] = news.wakes[i];
     }
     if (sums != 0) {
-        rb_js_peers_wake_some(p, peer->node, sums);
+        rb_js_peers_wake(p, peer->node, sums);
     }
 }
 
@@ -94,23 +75,21 @@ void rb_js_relay_read(struct rb_js_peers *p)
     }
 }
 
-void rb_js_relay_learn(struct rb_js_peers *p, struct rb_js_peer *peer, enum rb_js_way way)
+void rb_js_relay_heard(struct rb_js_peers *p, const struct rb_js_peer *peer)
 {
     struct rb_js_relay *relay = p->options.relay;
     rb_js_relay_read(p);
-    if (peer->way == way) {
+    if (peer->heard) {
         return;
     }
     relay_lock(relay);
     struct rb_js_relay_peer *shared = rb_js_relay_peer(relay, peer->node);
-    uint64_t homes = 0;
-    if (shared != NULL && shared->news.way != way) {
-        shared->news.way = way;
+    if (shared != NULL && !shared->news.heard) {
+        shared->news.heard = true;
         shared->heard_ns = p->now_ns;
         relay->version++;
-        homes = relay->active; /* they hold frames back */
     }
-    rb_js_relay_unlock(p, homes);
+    rb_js_relay_unlock(p, 0);
     rb_js_relay_read(p);
 }
 
@@ -243,8 +222,8 @@ void rb_js_relay_end_turn(struct rb_js_peers *p)
 
 void rb_js_peers_awake(struct rb_js_peers *p, uint64_t now_ns)
 {
-    _Atomic uint64_t *due_ns = p->options.relay == NULL ? NULL : &own_of(p)->due_ns;
-    if (due_ns != NULL && now_ns < atomic_load_explicit(due_ns, memory_order_relaxed)) {
+    _Atomic uint64_t *const due_ns = &own_of(p)->due_ns;
+    if (now_ns < atomic_load_explicit(due_ns, memory_order_relaxed)) {
         atomic_store_explicit(due_ns, now_ns, memory_order_relaxed);
     }
 }

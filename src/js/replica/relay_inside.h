@@ -31,7 +31,7 @@ struct rb_js_queue {
 
 /** What the homes have to know of another server. */
 struct rb_js_news {
-    enum rb_js_way way;
+    bool heard;       /* since it has connected */
     uint32_t carrier; /* its home that sent the last bundle */
     bool silent;
     uint32_t wakes[RB_JS_SUMS]; /* counts the reasons to wake the quiet groups of each sum */
@@ -57,11 +57,12 @@ struct rb_js_relay {
     struct rb_js_relay_home homes[RB_SHARDS_MAX];
     struct rb_js_relay_options options;
     _Atomic uint32_t carrier;
-    _Atomic uint64_t version;        /* of the peers' news and of `cut_off` */
-    _Atomic uint64_t active;         /* homes that have replicas, as bits */
-    _Atomic int64_t low_ns, high_ns; /* rb_js_clocks of home 0 */
-    _Atomic uint64_t send_ns;        /* no bundle is due earlier */
-    _Atomic bool cut_off;            /* as the carrier has found */
+    _Atomic uint64_t version; /* of the peers' news and of `cut_off` */
+    _Atomic uint64_t active;  /* homes that have replicas, as bits */
+    _Atomic int64_t low_ns,
+        high_ns;              /* offsets between which this server's clock would be the median */
+    _Atomic uint64_t send_ns; /* no bundle is due earlier */
+    _Atomic bool cut_off;     /* as the carrier has found */
     _Atomic uint64_t led_elsewhere[RB_JS_LED_ELSEWHERE];
     pthread_mutex_t lock;
     struct rb_map listings;
@@ -78,6 +79,13 @@ static inline void relay_lock(struct rb_js_relay *relay)
 static inline bool relay_carries(const struct rb_js_peers *p)
 {
     return p->options.relay->carrier == p->options.home;
+}
+
+/** True if the server is not heard, and neither leads a group of the other. */
+static inline bool relay_peer_unused(const struct rb_js_relay_peer *peer)
+{
+    static const struct rb_js_sums none;
+    return !peer->news.heard && memcmp(&peer->sums, &none, sizeof(none)) == 0;
 }
 
 /* relay.c; call all but the last with the lock */

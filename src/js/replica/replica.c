@@ -109,26 +109,11 @@ static bool majority_has_space(struct rb_js_replica *r)
     return voters - full > voters / 2;
 }
 
-static enum rb_err refuse(struct rb_js_group *group, uint8_t type, size_t bytes)
+static enum rb_err refuse(struct rb_js_group *group, uint8_t type)
 {
     struct rb_js_replica *r = group->replica;
     if (!replica_leads(r)) {
         return RB_ERR_LEADER;
-    }
-    if (bytes > r->peers->body_max && rb_js_replica_release(group) == RB_JS_RELEASE_OLD) {
-        rb_js_peers_complain(
-            r->peers,
-            "group %llu takes no message above the max_payload of this server's start "
-            "until all its servers are newer than 0.3.0",
-            (unsigned long long)r->number);
-        return RB_ERR_LIMIT;
-    }
-    if (type == RB_COMMAND_BATCH_PART && rb_js_replica_has_old_member(group)) {
-        rb_js_peers_complain(r->peers,
-                             "group %llu takes no atomic batch above max_payload until all its "
-                             "servers are newer than 0.2.0",
-                             (unsigned long long)r->number);
-        return RB_ERR_LIMIT;
     }
     bool some_full = r->peers->full_remotes > 0 || r->peers->disk.space != RB_JS_DISK_FREE;
     if (group_grows(type) && some_full && !majority_has_space(r)) {
@@ -147,17 +132,12 @@ static uint32_t collect(struct rb_js_replica *r)
     struct rb_js_peers *p = r->peers;
     uint32_t count = 0;
     uint64_t bytes = 0;
-    const bool as_files =
-        group->options.as_memory && rb_js_replica_release(group) == RB_JS_RELEASE_OLD;
     for (struct rb_js_entry *entry = group->unsent;
          entry != NULL && count < RB_JS_MESSAGE_ENTRIES_MAX; entry = group_next(group, entry)) {
         if (count == 0 ? group_queue_waits(group)
                        : group_grows(entry->type) && group->options.pace != NULL &&
                              !rb_js_pace_allows(group->options.pace, bytes + entry->body_bytes)) {
             break;
-        }
-        if (as_files) {
-            entry->body[RB_COMMAND_AS_MEMORY_AT] = false;
         }
         bytes += entry->body_bytes;
         p->made[count] = entry;

@@ -57,7 +57,7 @@ struct rb_js_replica_options {
     struct rb_js_peers *peers; /* of this home */
     uint64_t number;           /* the group's in the whole cluster, never used twice */
     uint64_t home_key;         /* on each server it is in the home of this number (peers.h), */
-    bool spreads;              /* or in any, once the cluster's version is raised */
+    bool spreads;              /* or in any */
     uint64_t incarnation;      /* with which it begins as one of `first`; 0: that of the home */
     /**
      * The members with which the group begins. Only looked at when the log knows nothing of it as a
@@ -159,10 +159,6 @@ bool rb_js_replica_was_only(const struct rb_js_group *group);
 uint64_t rb_js_replica_renewed_as(const struct rb_js_group *group);
 /** True if the replica runs, and knows of no voter on another server. */
 bool rb_js_replica_alone(const struct rb_js_group *group);
-/** True if a connected member runs release 0.2.0. */
-bool rb_js_replica_has_old_member(const struct rb_js_group *group);
-/** The least release of its members, connected or not. */
-enum rb_js_release rb_js_replica_release(const struct rb_js_group *group);
 
 /** The place of a snapshot: the state that a replica has applied. */
 struct rb_js_replica_point {

@@ -125,35 +125,6 @@ bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uin
     return heard > others / 2;
 }
 
-enum rb_js_release rb_js_replica_release(const struct rb_js_group *group)
-{
-    const struct rb_js_replica *r = group->replica;
-    enum rb_js_release least = RB_JS_RELEASE_RECENT;
-    struct rb_raft_progress member;
-    for (uint32_t i = 0; r != NULL && replica_runs(r) && rb_raft_progress(r->raft, i, &member);
-         i++) {
-        const uint64_t node = member.member.id.node;
-        const enum rb_js_release release =
-            node == r->self.node ? least : rb_js_peers_release(r->peers, node);
-        least = release < least ? release : least;
-    }
-    return least;
-}
-
-bool rb_js_replica_has_old_member(const struct rb_js_group *group)
-{
-    const struct rb_js_replica *r = group->replica;
-    struct rb_raft_progress member;
-    for (uint32_t i = 0; r != NULL && replica_runs(r) && rb_raft_progress(r->raft, i, &member);
-         i++) {
-        const struct rb_js_remote *remote = rb_js_replica_remote(r, member.member.id.node);
-        if (remote != NULL && remote->lacks_parts) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static uint32_t count_voters(const struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
@@ -390,7 +361,7 @@ void rb_js_replica_read(struct rb_js_group *group, struct rb_js_read *read)
     if (replica_leads(r)) {
         rb_list_remove(&read->link);
         (void)rb_js_replica_confirm_read(group, read);
-    } else if (replica_runs(r) && r->peers->raised) { /* 0.2.0 would refuse the whole frame */
+    } else if (replica_runs(r)) {
         (void)rb_js_replica_step(
             r, (struct rb_raft_event){ .kind = RB_RAFT_FOLLOWER_READ, .index = read->ticket });
         group_want_turn(group);

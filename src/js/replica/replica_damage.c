@@ -94,35 +94,6 @@ void rb_js_replica_give_way(struct rb_js_replica *r)
 
 /* ---------------------------------------------------------------- snapshots */
 
-/* True if release 0.3.0 takes the entry, and may apply it in another way. */
-static bool differs_for_old(const struct rb_js_item *item)
-{
-    struct rb_command command;
-    if ((item->type != RB_COMMAND_PUBLISH && item->type != RB_COMMAND_CONSUMER) ||
-        rb_command_decode(item->type, item->body, &command) != RB_OK) {
-        return false;
-    }
-    return item->type == RB_COMMAND_CONSUMER ? command.consumer.shares
-                                             : (command.publish.flags & RB_PUBLISH_SOURCED) != 0 &&
-                                                   command.publish.origin.len > 0;
-}
-
-/* Only a leader that has not heard that member proposes such entries, so recent members can commit them. */
-bool rb_js_replica_withholds(struct rb_js_replica *r, uint64_t index, const struct rb_js_item *item,
-                             enum rb_js_release release)
-{
-    const bool unfit =
-        (item->type < RB_JS_ENTRY_TERM && item->body.ptr[RB_COMMAND_AS_MEMORY_AT] != 0) ||
-        differs_for_old(item);
-    if (index > r->group->applied || release == RB_JS_RELEASE_UNKNOWN) {
-        return unfit; /* a long one may fit its log, and may need its vote */
-    }
-    if (unfit || item->body.len > r->peers->body_max) {
-        r->tail.lost = index;
-    }
-    return r->tail.lost == index;
-}
-
 void rb_js_replica_ask_snapshot(struct rb_js_replica *r)
 {
     struct rb_js_group *group = r->group;

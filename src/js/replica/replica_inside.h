@@ -140,11 +140,8 @@ struct rb_js_replica {
     bool recovered;    /* the log had its vote when it was opened */
     uint8_t
         homes[RB_RAFT_MEMBERS_MAX]; /* peers_homes.c: of other replicas, by place in peers->nodes */
-    /* Likewise, as bits: a heartbeat has no answer; it had none at `looked_ns`; nor at the look before. */
-    rb_js_node_set asked, overdue, missed;
     rb_js_node_set detours;       /* commands are in the relay; they count as lost at `detour_ns` */
     rb_js_node_set heard_members; /* replica_watch.c: those that were heard of without a leader */
-    uint64_t looked_ns;
     struct rb_js_listing listing;
     /* peers_way.c */
     enum rb_js_haste haste;
@@ -306,9 +303,6 @@ bool rb_js_replica_is_damaged(const struct rb_js_replica *r);
 void rb_js_replica_find_hole(struct rb_js_replica *r);
 /** If it is damaged, it offers its lead to the others, one after the other. */
 void rb_js_replica_give_way(struct rb_js_replica *r);
-/** True if a member of that release must not get the entry at `index`. Once that is applied, an old one gets a snapshot. */
-bool rb_js_replica_withholds(struct rb_js_replica *r, uint64_t index, const struct rb_js_item *item,
-                             enum rb_js_release release);
 /** Asks the owner for a snapshot, if it needs one and knows a leader. */
 void rb_js_replica_ask_snapshot(struct rb_js_replica *r);
 /** rb_js_group_trim() */
@@ -363,16 +357,9 @@ struct rb_js_difference {
 struct rb_js_remote {
     struct rb_js_peer *peer;
     struct rb_home_id end;
-    uint32_t shares;            /* groups that both have */
-    uint64_t heard_ns, session; /* of the last frame; session 0: none yet */
+    uint64_t session; /* of the last frame; 0: none yet */
     struct rb_js_log_mark known;
-    uint64_t leads, told_leads; /* of groups led here, and there (rb_js_frame.leads) */
-    uint64_t follows;           /* of groups that follow it */
-    struct rb_js_difference difference;
     bool full, silent, lame_duck, cut_off;
-    bool anew;                     /* rb_js_frame.anew */
-    bool trusts;                   /* rb_js_frame.trusts */
-    bool lacks_parts;              /* rb_js_frame.parts */
     bool votes_full, appends_full; /* the link has no space */
     bool beats;                    /* a frame is due, with or without messages */
     bool met;                      /* a frame has come since its server did */
@@ -395,11 +382,6 @@ struct rb_js_clock {
     uint64_t behind_ns; /* since when frames show an earlier time; 0: they do not */
 };
 
-struct rb_js_clocks {
-    int64_t low_ns, high_ns; /* offsets between which this server's clock would be the median */
-    uint64_t warn_ns;        /* when the log says that it is wrong; 0: it is right */
-};
-
 /** The record of how far other homes' logs went. */
 /** How far a home that went back has come; each state follows the one before it. */
 enum rb_js_loss { RB_JS_LOSS_UNNOTED, RB_JS_LOSS_WRITING, RB_JS_LOSS_NOTED, RB_JS_LOSS_RENEWED };
@@ -417,23 +399,13 @@ struct rb_js_known {
     uint64_t next_ns;
 };
 
-/**
- * How frames travel to a server; its first frame of each connection says it.
- *
- *   UNKNOWN --> SINGLE: release 0.3.0 or older, or this home has no relay
- *         `--> BUNDLES
- */
-enum rb_js_way { RB_JS_WAY_UNKNOWN, RB_JS_WAY_SINGLE, RB_JS_WAY_BUNDLES };
-
-/** As a remote's `leads` and `follows`, for all homes of its server. */
+/** Of rb_js_frame_mark(), over the groups that another server has, too: those led here, and those led there. */
 struct rb_js_sums {
     uint64_t leads[RB_JS_SUMS], follows[RB_JS_SUMS];
 };
 
 struct rb_js_peer {
     uint64_t node;
-    enum rb_js_way way;
-    uint64_t way_ns;        /* since when */
     uint64_t unsent;        /* remotes for which something waits, as bits */
     uint64_t reminded_turn; /* peers_send.c */
     uint32_t carrier;       /* rb_js_news, like the next */
@@ -445,7 +417,8 @@ struct rb_js_peer {
     struct rb_js_clock clock;
     uint32_t home_count; /* 0: not connected */
     bool vouched;        /* rb_js_known_vouches() */
-    bool heard, recent;  /* rb_js_frame.recent of its last frame, also of an earlier connection */
+    bool heard;          /* rb_js_news.heard */
+    bool shares;         /* some group has a member there */
     uint32_t remote_count;
     struct rb_js_remote *remotes;
 };
@@ -507,13 +480,13 @@ struct rb_js_peers {
     uint64_t now_ns, turn, pass, beat_ns, beat_count, session;
     uint64_t found, durable; /* how far the log went when it was opened, and goes */
     struct rb_js_known known;
-    struct rb_js_clocks clocks;
+    uint64_t
+        clock_warn_ns; /* when the log says that this server's clock is wrong; 0: it is right */
     uint32_t body_max;
     struct rb_js_disk disk;
     uint32_t full_remotes; /* whose disks have no space for what makes a stream larger */
     bool lame_duck;        /* rb_js_peers_lame_duck() */
     bool cut_off;          /* options.is_cut_off, as of the last heartbeat */
-    bool raised;           /* rb_js_peers_raise() */
     bool sums_due, went_back, muted;
     bool watches; /* the last heartbeat found a remote that needs the next one */
     struct rb_js_relayed relayed;
@@ -535,7 +508,6 @@ struct rb_js_peers {
     struct rb_js_peers_stats stats;
 };
 
-/** rb_js_frame.anew */
 static inline bool peers_anew(const struct rb_js_peers *p)
 {
     return p->went_back && p->known.loss >= RB_JS_LOSS_NOTED;
@@ -559,17 +531,14 @@ static inline void remote_want_frame(struct rb_js_remote *remote)
     remote_want_flush(remote);
 }
 
-enum rb_js_release rb_js_peers_release(struct rb_js_peers *p, uint64_t node);
 /** NULL: that server is not connected. */
 struct rb_js_peer *rb_js_peers_connected(struct rb_js_peers *p, uint64_t node);
 /** Also of a server that is not connected, for which it is made. NULL: there is no space for it. */
 struct rb_js_remote *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t node, uint64_t home);
 /** Gives each group a turn. */
 void rb_js_peers_turn_all(struct rb_js_peers *p);
-/** Wakes quiet groups that this server leads or belongs to. */
-void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node);
-/** Only those that count in some sums (RB_JS_SUMS), as bits. */
-void rb_js_peers_wake_some(struct rb_js_peers *p, uint64_t node, uint32_t sums);
+/** Wakes the quiet groups that either server leads, and that count in `sums` (RB_JS_SUMS), as bits. */
+void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node, uint32_t sums);
 /** All groups of this home draw new incarnations: its log has less than it once said. */
 void rb_js_peers_went_back(struct rb_js_peers *p);
 /** Prints why something is wrong, not too often. */
@@ -579,12 +548,9 @@ __attribute__((format(printf, 2, 3))) void rb_js_peers_complain(struct rb_js_pee
 struct rb_js_replica *rb_js_peers_replica(struct rb_js_peers *p, uint64_t number);
 
 /* peers_homes.c; `peer` is connected */
-/** The homes of that server to which the replica sends, as bits. */
-uint64_t rb_js_replica_homes(const struct rb_js_replica *r, const struct rb_js_peer *peer);
-/** The same for a message that it sends now. */
-uint64_t rb_js_replica_address(struct rb_js_replica *r, const struct rb_js_peer *peer,
-                               enum rb_raft_message_kind kind);
-/** True if those are all homes, because it does not know which one has the replica. */
+/** The home of that server to which the replica sends. */
+uint32_t rb_js_replica_address(const struct rb_js_replica *r, const struct rb_js_peer *peer);
+/** True if it does not know which home there has the replica. */
 bool rb_js_replica_seeks(const struct rb_js_replica *r, const struct rb_js_peer *peer);
 /** The home that has the replica on that server, or is likely to. NULL: the server is not connected. */
 struct rb_js_remote *rb_js_replica_remote(const struct rb_js_replica *r, uint64_t node);
@@ -611,8 +577,6 @@ enum rb_js_haste rb_js_replica_haste(const struct rb_js_replica *r, enum rb_raft
 /** A message of that kind has come, with p->received_haste. */
 void rb_js_replica_took(struct rb_js_replica *r, const struct rb_js_peer *peer,
                         enum rb_raft_message_kind kind);
-/** True while this home keeps its frames for that server, until it knows their way. */
-bool rb_js_way_waits(const struct rb_js_peers *p, const struct rb_js_peer *peer);
 /** True if commands for that home go through the relay now. */
 bool rb_js_way_detours(struct rb_js_peers *p, struct rb_js_remote *remote);
 /** Fills in the head, and sends the frame over this home's own link. RB_ERR_FULL: try again; after other errors it is lost. */
@@ -623,7 +587,7 @@ enum rb_err rb_js_way_send(struct rb_js_peers *p, struct rb_js_remote *remote,
                            enum rb_channel channel, struct rb_js_frame frame,
                            enum rb_js_haste haste);
 
-/* relay*.c; all but the first three need options.relay */
+/* relay*.c */
 /** Lets other homes find the replica under its present number. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_js_relay_list(struct rb_js_replica *r);
 void rb_js_relay_unlist(struct rb_js_replica *r);
@@ -642,8 +606,8 @@ void rb_js_relay_room(struct rb_js_peers *p, uint64_t node, enum rb_channel chan
 void rb_js_relay_forget(struct rb_js_peers *p, uint64_t node);
 /** Brings what this home knows of other servers up to date. */
 void rb_js_relay_read(struct rb_js_peers *p);
-/** A frame that came over a link shows the way to its server. */
-void rb_js_relay_learn(struct rb_js_peers *p, struct rb_js_peer *peer, enum rb_js_way way);
+/** A frame or bundle of that server has come over a link. */
+void rb_js_relay_heard(struct rb_js_peers *p, const struct rb_js_peer *peer);
 /** Replaces this home's part in the sums for that server. */
 void rb_js_relay_set_sums(struct rb_js_peers *p, struct rb_js_peer *peer,
                           const struct rb_js_sums *sums);

@@ -103,7 +103,6 @@ struct reader {
     struct rb_home_id end;
     uint32_t file, left; /* pieces that it has asked for */
     bool done;           /* it needs no more */
-    bool wants_ends;     /* of terms; 0.3.0 would refuse a frame with them */
     bool has_before;     /* all files of the view before this one */
     uint32_t at;         /* in `before`: its next file is probably there */
     uint64_t request;    /* its last one, and the pieces sent since */
@@ -179,7 +178,6 @@ struct rb_js_receiving {
     uint64_t request;  /* number of the last one */
     uint32_t came;     /* pieces since the last request */
     uint64_t asks;     /* frames that asked for pieces */
-    bool tells_idle;   /* the other server; 0.2.0 does not */
     uint64_t frame_ns; /* of the last frame from that server, for any stream */
     uint64_t bytes, received_bytes, begun_ns, heard_ns, asked_ns, told_ns, told_bytes;
     /* the next piece expected, and how many are on their way */

@@ -159,7 +159,7 @@ static void ask_view(struct rb_js_receiving *receiving)
 {
     struct frame frame = { .kind = FRAME_ASK,
                            .number = receiving->number,
-                           .file = 1,
+                           .file = 1, /* release 0.4.0 then sends the ends of terms */
                            .count = receiving->view != 0 || rb_js_receiving_hurries(receiving),
                            .offset = receiving->view };
     receiving->asked_ns = receiving->js->now_ns;
@@ -225,7 +225,6 @@ static void accept_view(struct rb_js_receiving *receiving, const struct frame *f
     members.index = frame->offset;
     receiving->view = frame->view;
     receiving->bytes = frame->bytes;
-    receiving->tells_idle = frame->file == 1;
     receiving->point = (struct rb_js_replica_point){ frame->index, frame->term, members };
     rb_js_term_ends_decode(rb_slice_of(frame->rest.ptr, frame->ends_bytes), &receiving->ends);
     receiving->state = first ? RECEIVING_PLACE : RECEIVING_FILES;
@@ -404,7 +403,7 @@ static bool ask_for_pieces(struct rb_js_receiving *receiving)
         return true;
     }
     bool silent = now_ns > silent_since(receiving) + SILENCE_NS && receiving->count < allowed;
-    if (receiving->left == 0 || (silent && !receiving->tells_idle)) {
+    if (receiving->left == 0) {
         ask(receiving, 0);
     } else if (silent) {
         ask_if_idle(receiving);

@@ -154,14 +154,12 @@ static void tell_view(struct sending *sending, const struct reader *reader)
 {
     struct rb_js_term_ends ends = { 0 };
     uint8_t rest[sizeof(ends.bytes) + RB_RAFT_MEMBERS_BYTES];
-    if (reader->wants_ends) {
-        rb_js_replica_term_ends(&sending->stream->group, sending->point.index, &ends);
-    }
+    rb_js_replica_term_ends(&sending->stream->group, sending->point.index, &ends);
     memcpy(rest, ends.bytes, ends.len);
     struct frame frame = { .kind = FRAME_VIEW,
                            .number = sending->number,
                            .view = sending->view,
-                           .file = 1,
+                           .file = 1, /* release 0.4.0 then asks whether this one is idle */
                            .count = rb_msgview_files(sending->stream->store),
                            .offset = sending->point.members.index,
                            .bytes = sending->bytes,
@@ -212,7 +210,6 @@ void rb_js_sending_asked(struct rb_js *js, struct rb_home_id from, const struct 
     } else if (frame->view == 0) {
         sending->hurries = sending->hurries || frame->count > 0;
         reader->left = 0;
-        reader->wants_ends = frame->file == 1;
         reader->has_before = frame->offset != 0 && frame->offset == sending->before_view;
         if (sending->state == SENDING_READY) {
             tell_view(sending, reader);

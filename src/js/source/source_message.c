@@ -187,18 +187,6 @@ static void put_origin(struct rb_writer *out, const struct rb_js_source *source,
     rb_write_slice(out, RB_S("\r\n"));
 }
 
-/* Release 0.3.0 moves the position past a message that the stream refuses for good, so the leader tries it first. */
-static bool is_refused(struct rb_js_stream *stream, const struct rb_command_publish *command,
-                       struct rb_js_error *ret_why)
-{
-    struct rb_js_outcome outcome;
-    struct rb_js_trial trial;
-    rb_js_outcome_begin(&outcome);
-    rb_js_publish_try(stream, command, &outcome, &trial);
-    *ret_why = outcome.error;
-    return outcome.error.code != 0;
-}
-
 /* See RB_JS_SOURCE_TIMES_BYTES. */
 static struct rb_slice write_origin(const struct rb_js_source *source,
                                     const struct rb_js_arrival *arrival, uint8_t out[UINT8_MAX])
@@ -218,8 +206,8 @@ static struct rb_slice write_origin(const struct rb_js_source *source,
     return rb_slice_of(out, rb_writer_len(&name));
 }
 
-/* `timed`: the command gets a name. False: the source has stopped. */
-static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arrival, bool timed)
+/* False: the source has stopped. */
+static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arrival)
 {
     struct rb_js_stream *stream = source->stream;
     struct rb_js_pools *pools = &rb_js_source_js(source)->pools;
@@ -249,25 +237,15 @@ static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arr
     command.payload = rb_slice_of(bytes, rb_writer_len(&out));
     rb_js_stream_stamp(stream, &command);
     uint8_t name[UINT8_MAX];
-    if (timed) {
-        command.origin = write_origin(source, arrival, name);
-    }
-    source->owes_epochs = !timed;
+    command.origin = write_origin(source, arrival, name);
+    source->owes_epochs = false;
     if (source->role == RB_JS_MIRROR) {
         command.flags |= RB_PUBLISH_KEEP_SEQ;
         command.seq = arrival->seq;
         command.time_ns = arrival->time_ns;
     }
-    struct rb_js_error why;
-    const bool tries = !timed && source->role == RB_JS_SOURCE;
-    if (tries && is_refused(stream, &command, &why)) {
-        rb_js_pools_give(pools, bytes, cap);
-        not_stored(source, &why);
-        return false;
-    }
-    const bool waits = (tries && stream->next_config != stream->config) || /* the trial is void */
-                       (stream->config->storage == RB_JS_FILE &&
-                        rb_msgstore_home_pressure(rb_js_source_js(source)->store_home));
+    const bool waits = stream->config->storage == RB_JS_FILE &&
+                       rb_msgstore_home_pressure(rb_js_source_js(source)->store_home);
     enum rb_err err = waits ? RB_ERR_FULL
                             : rb_js_group_propose_reply(&stream->group, RB_COMMAND_OF(&command),
                                                         applied, source, rb_slice_of(NULL, 0));
@@ -387,9 +365,8 @@ static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
         rb_js_source_failed(source);
         return;
     }
-    const bool timed = rb_js_stream_release(source->stream) != RB_JS_RELEASE_OLD;
     const enum rb_js_verdict verdict = rb_js_history_judge(source, &arrival);
-    const bool refused = verdict == RB_JS_VERDICT_NEW && !propose(source, &arrival, timed);
+    const bool refused = verdict == RB_JS_VERDICT_NEW && !propose(source, &arrival);
     source->lag = arrival.pending + (verdict == RB_JS_VERDICT_STOP || refused);
     if (refused) {
         return;
@@ -400,8 +377,7 @@ static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
     source->last_ns = arrival.time_ns;
     if (verdict == RB_JS_VERDICT_NEW) {
         source->proposed++;
-        rb_js_history_advance(source, arrival.seq,
-                              timed || source->role == RB_JS_MIRROR ? arrival.time_ns : 0);
+        rb_js_history_advance(source, arrival.seq, arrival.time_ns);
     }
 }
 

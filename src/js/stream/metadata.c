@@ -14,16 +14,15 @@ static bool is_key(const struct rb_doc_pair *pair, const char *key)
 }
 
 /* `why` follows the key; NULL: nothing is wrong with it. */
-static bool accept(const struct rb_js *js, const struct rb_doc_pair *pair, const char *why,
-                   uint16_t code, struct rb_js_error *error)
+static bool accept(const struct rb_doc_pair *pair, const char *why, uint16_t code,
+                   struct rb_js_error *error)
 {
     uint8_t key[KEY_SHOWN_MAX];
-    if (why == NULL && rb_js_metadata_usable(js)) {
+    if (why == NULL) {
         return true;
     }
     size_t len = rb_format_quoted(key, sizeof(key), pair->key);
-    return rb_js_error_format(error, code, "metadata key %.*s%s", (int)len, (const char *)key,
-                              why != NULL ? why : RB_JS_NEEDS_VERSION);
+    return rb_js_error_format(error, code, "metadata key %.*s%s", (int)len, (const char *)key, why);
 }
 
 /* ---- streams ---- */
@@ -57,14 +56,14 @@ bool rb_js_reads_after_write(const struct rb_js_stream_config *config)
     return on;
 }
 
-bool rb_js_stream_metadata_check(const struct rb_js *js, const struct rb_js_stream_config *config,
+bool rb_js_stream_metadata_check(const struct rb_js_stream_config *config,
                                  struct rb_js_error *error)
 {
     bool on;
     for (uint32_t i = 0; i < config->metadata.count; i++) {
         const struct rb_doc_pair *pair = &config->metadata.items[i];
         if (rb_slice_starts(pair->key, PREFIX) &&
-            !accept(js, pair, read_stream_pair(config, pair, &on), RB_JS_E_STREAM_CONFIG, error)) {
+            !accept(pair, read_stream_pair(config, pair, &on), RB_JS_E_STREAM_CONFIG, error)) {
             return false;
         }
     }
@@ -132,7 +131,7 @@ struct rb_js_consumer_settings rb_js_consumer_settings(struct rb_slice stream,
     return settings;
 }
 
-bool rb_js_consumer_metadata_check(const struct rb_js *js, struct rb_slice stream,
+bool rb_js_consumer_metadata_check(struct rb_slice stream,
                                    const struct rb_js_consumer_config *config,
                                    struct rb_js_error *error)
 {
@@ -140,7 +139,7 @@ bool rb_js_consumer_metadata_check(const struct rb_js *js, struct rb_slice strea
     for (uint32_t i = 0; i < config->metadata.count; i++) {
         const struct rb_doc_pair *pair = &config->metadata.items[i];
         if (rb_slice_starts(pair->key, PREFIX) &&
-            !accept(js, pair, read_consumer_pair(stream, config, pair, &settings),
+            !accept(pair, read_consumer_pair(stream, config, pair, &settings),
                     RB_JS_E_CONSUMER_CREATE, error)) {
             return false;
         }

@@ -15,19 +15,10 @@
 #define RB_JS_LETTERS_DENIED                                                                       \
     "metadata key " RB_JS_DEAD_LETTER_STREAM                                                       \
     " needs the permission to publish to $JS.API.STREAM.DEAD_LETTER."
-/** Follows a key in errors and log lines. */
-#define RB_JS_NEEDS_VERSION                                                                        \
-    " needs a cluster that admits no server of release 0.2.0: request $JS.API.META.UPGRADE"
-
-/** False while a server of release 0.2.0 may take part, which would ignore the settings. */
-static inline bool rb_js_metadata_usable(const struct rb_js *js)
-{
-    return rb_js_is_alone(js) || js->homes->raised;
-}
 
 bool rb_js_reads_after_write(const struct rb_js_stream_config *config);
 /** False: `error` names the key. */
-bool rb_js_stream_metadata_check(const struct rb_js *js, const struct rb_js_stream_config *config,
+bool rb_js_stream_metadata_check(const struct rb_js_stream_config *config,
                                  struct rb_js_error *error);
 
 #define RB_JS_ORDER_BY_SUBJECT UINT64_MAX
@@ -40,6 +31,6 @@ struct rb_js_consumer_settings {
 struct rb_js_consumer_settings rb_js_consumer_settings(struct rb_slice stream,
                                                        const struct rb_js_consumer_config *config);
 /** False: `error` names the key. */
-bool rb_js_consumer_metadata_check(const struct rb_js *js, struct rb_slice stream,
+bool rb_js_consumer_metadata_check(struct rb_slice stream,
                                    const struct rb_js_consumer_config *config,
                                    struct rb_js_error *error);

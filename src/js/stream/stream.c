@@ -166,11 +166,6 @@ bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)
     return rb_js_group_member(&stream->group, 1, &second);
 }
 
-enum rb_js_release rb_js_stream_release(const struct rb_js_stream *stream)
-{
-    return rb_js_replica_release(&stream->group);
-}
-
 void rb_js_stream_go_on(struct rb_js_stream *stream, const struct rb_command *command,
                         const char *name, rb_js_work_step step)
 {

@@ -301,8 +301,6 @@ void rb_js_stream_unname(struct rb_js_stream *stream);
 void rb_js_stream_step_later(struct rb_js_stream *stream);
 /** Time of the command, but never before that of an earlier one. */
 uint64_t rb_js_stream_clock(struct rb_js_stream *stream, uint64_t time_ns);
-/** The least release of its replicas: commands must mean the same to each. */
-enum rb_js_release rb_js_stream_release(const struct rb_js_stream *stream);
 /** Sets the API error for a proposal that was refused or failed. */
 void rb_js_stream_error(struct rb_js_error *error, enum rb_err err);
 void rb_js_change_end(struct rb_js_change *change, struct rb_js_stream *stream,

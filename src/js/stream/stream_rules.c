@@ -508,8 +508,7 @@ bool rb_js_stream_config_valid(struct rb_js_account *account, struct rb_js_strea
            (config->subject_transform == NULL ||
             rb_js_transform_check(config->subject_transform, RB_JS_E_TRANSFORM_SRC,
                                   RB_JS_E_TRANSFORM, error)) &&
-           check_republish(&c) && check_placement(&c) &&
-           rb_js_stream_metadata_check(account->js, config, error);
+           check_republish(&c) && check_placement(&c) && rb_js_stream_metadata_check(config, error);
 }
 
 bool rb_js_stream_config_check(struct rb_js_account *account, struct rb_js_stream_config *config,

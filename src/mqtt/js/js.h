@@ -162,7 +162,7 @@ static inline const struct rb_mqtt_options *rb_mqtt_options(const struct rb_core
 /** True if a stream's leader may be a nats-server or of release 0.3.0. It stays true. */
 static inline bool rb_mqtt_js_may_meet_old_leader(const struct rb_mqtt_js *js)
 {
-    return js->far || js->remote || !js->core->options.info.jetstream || js->core->cluster.met_old;
+    return js->far || js->remote || !js->core->options.info.jetstream;
 }
 
 static inline void rb_mqtt_timer_init(struct rb_mqtt_timer *timer,

@@ -136,7 +136,6 @@ static void start(struct server *server)
     struct home *home = home_at(&server->rig);
     server_wake(server);
     js_rig_start(home->rig);
-    home->rig->js->homes->raised = home->world->stages || home->world->settings;
     home->staged = 0;
     home->making = false;
     server->up = true;

@@ -80,7 +80,7 @@ static void opened(struct home *home)
     struct world *world = home->world;
     home->text_log = (struct rb_log){ .fd = -1, .sink = log_line, .sink_ctx = home };
     const struct rb_js_relay_options relay = { .home_count = 1 };
-    enum rb_err err = world->single ? RB_OK : rb_js_relay_create(&relay, &home->relay);
+    enum rb_err err = rb_js_relay_create(&relay, &home->relay);
     rb_assert(err == RB_OK);
     struct rb_js_peers_options options = {
         .relay = home->relay,

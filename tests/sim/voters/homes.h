@@ -73,7 +73,6 @@ struct world {
     struct js_lanes lanes;
     uint32_t body_max, busy, trouble; /* the last two: permille per millisecond */
     bool healed, large;
-    bool single;       /* homes have no relay, and send as to an older release */
     struct home *hurt; /* this one lost something; until all groups are whole again */
     uint32_t plot_stage, plot_victim; /* hurt.c: the worst moment for it */
     uint64_t plot_until;

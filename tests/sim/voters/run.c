@@ -156,7 +156,6 @@ static void run_seed(struct world *world)
     uint64_t before[GROUPS_MAX];
     world->now_ns = MS;
     world->seed.now_ns = &world->now_ns;
-    world->single = world->seed.number % 5 == 0;
     begin(world);
     run_for(world, 500, false, true);
     run_for(world, FAULTS_MS, true, true);

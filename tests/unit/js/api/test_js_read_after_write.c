@@ -138,8 +138,4 @@ TEST(wrong_settings_are_refused)
            "does not work on a mirror");
     create(w, STREAM("\"metadata\":{\"ringbus.order_by\":\"1\"}"),
            "ringbus.order_by is no setting of a stream");
-    for (uint32_t i = 0; i < SERVERS; i++) {
-        w->all.server[i].rig.js->homes->raised = false;
-    }
-    create(w, STREAM(DIRECT SETTING("true")), "admits no server of release 0.2.0");
 }

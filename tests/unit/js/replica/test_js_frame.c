@@ -39,7 +39,6 @@ static size_t make_frame(uint8_t type, uint32_t entry_count)
     struct rb_js_frame frame = {
         .cluster = 1,
         .session = 2,
-        .leads = 3,
         .found = 3,
         .durable = 4,
         .known = 5,
@@ -47,7 +46,6 @@ static size_t make_frame(uint8_t type, uint32_t entry_count)
         .log = 7,
         .known_log = 8,
         .wall_ns = UINT64_C(1800000000751000000),
-        .full = true,
         .payload = rb_slice_of(bytes + RB_JS_FRAME_HEAD_BYTES, rb_writer_len(&writer)),
     };
     rb_js_frame_write(&frame, bytes);
@@ -61,7 +59,6 @@ TEST(gives_back_what_was_written)
     assert_int_equal(rb_js_frame_read(rb_slice_of(bytes, len), &frame), RB_OK);
     assert_int_equal(frame.cluster, 1);
     assert_int_equal(frame.session, 2);
-    assert_int_equal(frame.leads, 3);
     assert_int_equal(frame.durable, 4);
     assert_int_equal(frame.found, 3);
     assert_int_equal(frame.known, 5);
@@ -69,7 +66,7 @@ TEST(gives_back_what_was_written)
     assert_int_equal(frame.log, 7);
     assert_int_equal(frame.known_log, 8);
     assert_int_equal(frame.wall_ns, UINT64_C(1800000000750000000));
-    assert_true(frame.full && !frame.anew);
+    assert_true(!frame.anew);
     struct rb_reader reader = rb_reader_over(frame.payload);
     assert_int_equal(rb_js_message_read(&reader, &message), RB_OK);
     assert_int_equal(message.group, 99);
