@@ -95,3 +95,11 @@ groups:
         expr: max by (job, severity, account, stream_name, consumer_name) (ringbus_finding{kind="consumer_stuck"})
         for: 5m
         annotations: {summary: "consumer {{ $labels.consumer_name }} of stream {{ $labels.stream_name }} of {{ $labels.account }} stands still"}
+      - alert: RingbusServerTooOld
+        expr: max by (job, severity, about) (ringbus_finding{kind="server_too_old"})
+        for: 1m
+        annotations: {summary: "{{ $labels.about }} runs a release that is too old for its cluster"}
+      - alert: RingbusVersionHeldBack
+        expr: max by (job, severity, about) (ringbus_finding{kind="version_held_back"})
+        for: 1h
+        annotations: {summary: "{{ $labels.about }} holds the version of its cluster back"}

@@ -7,6 +7,7 @@
 #include "js/calls.h"
 #include "js/catalog.h"
 #include "js/replica/peers.h"
+#include "proto/protocol.h"
 
 struct rb_js_takeover;
 
@@ -36,11 +37,12 @@ struct rb_js_homes {
     _Atomic uint64_t reached[RB_JS_MILESTONES]; /* homes, as bits */
     /** Of each home: as its log had it at the start, and as it is. 0: none. */
     _Atomic uint64_t found_incarnations[RB_SHARDS_MAX], incarnations[RB_SHARDS_MAX];
-    _Atomic bool raised; /* the cluster's version (meta/version.c) */
+    _Atomic uint32_t
+        version;         /* the cluster's, as far as it is durable here; 0: there is no cluster */
     _Atomic bool forgot; /* damage or an old backup may have made some home forget a replica */
     _Atomic uint64_t
         forgot_through;  /* the same of streams up to this number, in any run (meta/group.c) */
-    _Atomic bool pinned; /* at the start, the cluster's version was not raised */
+    _Atomic bool pinned; /* at the start, the cluster lacked RB_FEATURE_ANY_HOME */
     _Atomic bool
         erased; /* home/erasure.c: since the start; the homes that have heard of it, as bits */
     _Atomic uint64_t erasure_homes;

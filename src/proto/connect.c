@@ -156,7 +156,7 @@ static const struct rb_doc_field leaf_fields[] = {
     RB_DOC_FIELD("protocol", I64, 0, proto),
     RB_DOC_FIELD("ringbus", BOOL, RB_DOC_OMIT, ringbus),
     RB_DOC_FIELD("ringbus_system", BOOL, RB_DOC_OMIT, ringbus_system),
-    RB_DOC_FIELD("ringbus_translates", BOOL, RB_DOC_OMIT, translates),
+    RB_DOC_FIELD("ringbus_protocol", U32, RB_DOC_OMIT, ringbus_protocol),
     RB_DOC_FIELD("ringbus_extension", U32, RB_DOC_OMIT, extension),
 };
 static const struct rb_doc_type leaf_type = RB_DOC_TYPE("leafConnectInfo", DOC, leaf_fields);

@@ -57,10 +57,10 @@ struct rb_leaf_connect {
     struct rb_doc_strings deny_pub;
     int64_t proto;
     bool is_hub, isolate, jetstream;
-    bool ringbus;        /* extra field: the sender is a ringbus server */
-    bool ringbus_system; /* extra field: its account is its system account */
-    bool translates;     /* extra field: it translates the names of accounts */
-    uint32_t extension;  /* extra field: rb_core_settings.extension, if it offers one */
+    bool ringbus;              /* extra field: the sender is a ringbus server */
+    bool ringbus_system;       /* extra field: its account is its system account */
+    uint32_t ringbus_protocol; /* extra field: protocol.h; 0 before release 0.5.0 */
+    uint32_t extension;        /* extra field: rb_core_settings.extension, if it offers one */
 };
 size_t rb_leaf_connect_format(uint8_t *out, size_t cap, const struct rb_leaf_connect *connect);
 struct rb_arena *rb_leaf_connect_parse(struct rb_slice json, struct rb_leaf_connect *ret_connect);

@@ -63,6 +63,7 @@ static const struct rb_doc_field info_fields[] = {
     RB_DOC_FIELD("leafnode_urls", STRINGS, RB_DOC_OMIT, leafnode_urls),
     RB_DOC_FIELD("xkey", STRING, RB_DOC_OMIT, xkey),
     RB_DOC_FIELD("ringbus", STRING, RB_DOC_OMIT | RB_DOC_SHORT, ringbus_version),
+    RB_DOC_FIELD("ringbus_protocol", U32, RB_DOC_OMIT, protocol),
     RB_DOC_FIELD("ringbus_lanes", U32, RB_DOC_OMIT, lanes),
     RB_DOC_FIELD("ringbus_homes", U32, RB_DOC_OMIT, homes),
     RB_DOC_FIELD("ringbus_roster", STRINGS, RB_DOC_OMIT, roster),
@@ -93,4 +94,13 @@ struct rb_arena *rb_info_parse(struct rb_slice json, struct rb_info *ret_info)
         return NULL;
     }
     return arena;
+}
+
+uint32_t rb_info_protocol(const struct rb_info *info)
+{
+    const struct rb_slice release = info->ringbus_version;
+    return info->protocol != 0 || release.len == 0  ? info->protocol
+           : rb_slice_equal(release, RB_S("0.1.0")) ? RB_PROTOCOL_0_2 /* that is its name */
+           : rb_slice_equal(release, RB_S("0.3.0")) ? RB_PROTOCOL_0_3
+                                                    : RB_PROTOCOL_0_4;
 }

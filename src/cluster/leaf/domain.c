@@ -66,7 +66,8 @@ static bool extends(const struct rb_leaf *leaf, const struct rb_account *account
     return agreed && settings->extension != 0 &&
            (rb_account_is_system(account)
                 ? system
-                : !system && (connect == NULL || connect->translates ||
+                : !system && (connect == NULL ||
+                              rb_protocol_has(connect->ringbus_protocol, RB_FEATURE_BINDINGS) ||
                               rb_slice_equal(account->name, leaf->remote_account)));
 }
 

@@ -62,6 +62,7 @@ static void send_info(struct rb_leaf *leaf, struct rb_info info, size_t extra_by
     info.version = own->version;
     info.runtime = own->runtime;
     info.ringbus_version = own->ringbus_version;
+    info.protocol = RB_PROTOCOL_NEWEST;
     info.host = rb_slice_text(options->host);
     info.port = core->options.leaf_port;
     info.ip =
@@ -343,7 +344,7 @@ static void send_connect(struct rb_leaf *leaf)
         .jetstream = own->jetstream && !rb_account_is_system(account),
         .ringbus = true,
         .ringbus_system = rb_account_is_system(account),
-        .translates = true,
+        .ringbus_protocol = RB_PROTOCOL_NEWEST,
         .extension = core->settings->offers_extension ? core->settings->extension : 0,
     };
     set_state(leaf, RB_LEAF_AWAITS_ACCOUNT);
@@ -371,7 +372,7 @@ static void join_dialled(struct rb_leaf *leaf)
     } else if (join(leaf, account, rb_leaf_domain_of(info), info->remote_account)) {
         rb_remote_discover(leaf, info);
         leaf->translates = rb_account_is_system(account);
-        leaf->tells_lag = !leaf->end.spoke && info->ringbus_version.len > 0;
+        leaf->protocol = rb_info_protocol(info);
         leaf->remote_is_system = info->acc_is_sys;
         rb_remote_bind(leaf, rb_leaf_binding(leaf, info));
         rb_remote_connected(leaf);
@@ -559,9 +560,10 @@ static void join_accepted(struct rb_leaf *leaf, struct rb_account *account)
                              account->name)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     } else if (join(leaf, account, connect->domain, connect->remote_account)) {
-        leaf->translates =
-            rb_account_is_system(account) && !(connect->translates && connect->ringbus_system);
-        leaf->tells_lag = !leaf->end.spoke && connect->translates;
+        leaf->translates = rb_account_is_system(account) &&
+                           !(rb_protocol_has(connect->ringbus_protocol, RB_FEATURE_BINDINGS) &&
+                             connect->ringbus_system);
+        leaf->protocol = connect->ringbus_protocol;
         rb_leaf_tell_binding(leaf);
         answer_connect(leaf, account);
         start(leaf);

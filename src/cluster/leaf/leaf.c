@@ -114,7 +114,9 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
         break;
     case RB_ROUTE_PING:
         rb_leaf_catch_up(leaf);
-        rb_link_answer_ping(link, leaf->tells_lag, leaf->leafs->members != NULL);
+        rb_link_answer_ping(
+            link, !leaf->end.spoke && rb_protocol_has(leaf->protocol, RB_FEATURE_LAG_IN_PONG),
+            leaf->leafs->members != NULL);
         break;
     case RB_ROUTE_PONG:
         rb_watermark_ponged(&leaf->mark, op->text,

@@ -183,9 +183,8 @@ static void start(struct rb_route *route, const struct rb_info *info)
     link->conn.headers = info->headers;
     route->peer.traces = info->headers && info->proto >= PROTO_TRACES;
     route->peer.ringbus = info->ringbus_version.len > 0;
-    route->peer.hands_over = route->peer.ringbus && !rb_is_text("0.2.0", info->ringbus_version);
-    if (!route->peer.hands_over || rb_is_text("0.3.0", info->ringbus_version) ||
-        rb_is_text("0.4.0", info->ringbus_version)) {
+    route->peer.protocol = rb_info_protocol(info);
+    if (!rb_protocol_has(route->peer.protocol, RB_FEATURE_MARKED_REPEATS)) {
         atomic_store(&link->conn.core->account_table->unmarked_repeats, true);
     }
     if (info->jetstream && !route->peer.ringbus && route->id.slot == 0 &&

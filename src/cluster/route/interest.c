@@ -32,7 +32,8 @@ static void write_interest(struct rb_route *route, const struct rb_account *acco
     const struct rb_link_line line = { .origin = key->origin,
                                        .account =
                                            route->account != NULL ? RB_S("") : account->name };
-    if (route->peer.hands_over || !rb_queue_is_handover(key->queue)) {
+    if (rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES) ||
+        !rb_queue_is_handover(key->queue)) {
         rb_link_send_interest(&route->link, &line, key->subject,
                               rb_queue_is_internal(key->queue) ? RB_S("") : key->queue, weight);
     }
@@ -170,7 +171,8 @@ void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *o
         rb_conn_send_err(&route->link.conn, "Invalid Subscription");
         return;
     }
-    if (!route->peer.hands_over && rb_queue_is_handover(op->queue)) {
+    if (!rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES) &&
+        rb_queue_is_handover(op->queue)) {
         return; /* a client of that server has chosen the name */
     }
     if (!rb_routes_may_export(route->routes, op->subject)) {

@@ -97,7 +97,8 @@ static bool send_msg(struct rb_route *route, struct rb_account *account, const s
          !rb_routes_may_send(route->routes, msg->subject))) {
         return false;
     }
-    return (msg->flags & RB_MSG_HANDOVER) != 0 && route->peer.hands_over
+    return (msg->flags & RB_MSG_HANDOVER) != 0 &&
+                   rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES)
                ? send_flagged(route, account, msg, line)
                : rb_link_send_msg(&route->link, account, &line, msg);
 }
@@ -247,10 +248,12 @@ void rb_route_deliver(struct rb_route *route, const struct rb_route_op *op)
                           .hint = &route->link.conn.hint };
     rb_link_read_msg(&route->link, account, op, &msg);
     msg.origin.peer = route->id.ref.peer;
-    if (!route->peer.hands_over) {
+    if (!rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES)) {
         msg.flags |= RB_MSG_UNCHECKED;
     }
-    for (uint32_t i = 0; route->peer.hands_over && i < op->queue_count; i++) {
+    for (uint32_t i = 0;
+         rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES) && i < op->queue_count;
+         i++) {
         msg.flags |= rb_slice_equal(op->queues[i], RB_REFUSING_QUEUE)  ? RB_MSG_REFUSED
                      : rb_slice_equal(op->queues[i], RB_LEADING_QUEUE) ? RB_MSG_CONTESTED
                                                                        : 0;

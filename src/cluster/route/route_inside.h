@@ -60,9 +60,9 @@ struct rb_route {
     uint64_t account_bit;       /* its bit (dedicated.h) */
     struct {
         bool ringbus;
-        bool traces;     /* it traces messages itself */
-        bool hands_over; /* it knows RB_REFUSING_QUEUE */
-        bool is_back;    /* it has left and has other routes, as of `changes` of the members */
+        bool traces; /* it traces messages itself */
+        uint32_t protocol;
+        bool is_back; /* it has left and has other routes, as of `changes` of the members */
         uint64_t changes;
         uint64_t export;                          /* hash of its permissions */
         struct rb_slice import_json, export_json; /* allocated, for the monitor; empty: none */

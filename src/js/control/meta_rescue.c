@@ -24,6 +24,9 @@ static const char *objection(const struct rb_js_meta_status *status, int64_t quo
         return "the records are a hub's: link the system account again, or export the store and "
                "start with an empty one";
     }
+    if (status->too_old[0] != '\0') {
+        return "a server of an older release is there, and may have a leader: upgrade or stop it";
+    }
     if (quorum < 1 || quorum > status->voters / 2 + 1) {
         return "raft: rescue quorum must be between 1 and current quorum";
     }

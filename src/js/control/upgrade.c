@@ -11,14 +11,15 @@ static void poll_upgrade(struct rb_js_api_timed *timed)
     const struct rb_js_server *obstacle = rb_js_version_obstacle(js);
     struct rb_js_error error;
     struct rb_out out;
-    if (rb_js_meta_status_of(js)->raised) {
+    if (rb_js_meta_status_of(js)->version == RB_PROTOCOL_NEWEST) {
         rb_js_answer_begin(request, &out);
         rb_json_set_bool(&out, "success", true);
-        rb_json_set_uint(&out, "version", RB_JS_VERSION);
+        rb_json_set_uint(&out, "version", RB_PROTOCOL_NEWEST);
         rb_js_answer_send(request, &out, RB_S(""));
     } else if (obstacle != NULL) {
         rb_js_error_format(&error, RB_JS_E_NO_PEERS, "server \"%s\" %s", obstacle->name,
-                           obstacle->online ? "runs an older release" : "is offline");
+                           obstacle->online || obstacle->too_old ? "runs an older release"
+                                                                 : "is offline");
         rb_js_answer_error(request, &error);
     } else if (js->now_ns >= request->since_ns + UPGRADE_WAIT_NS ||
                rb_js_version_raise(js) != RB_OK) {

@@ -52,7 +52,8 @@ static uint32_t bit_of(struct rb_slice account, uint32_t round)
 
 bool rb_js_server_serves(const struct rb_js_server *server, const struct rb_js_account *account)
 {
-    if (server->is_edge && server->ignores_bindings) { /* invariant 3 */
+    if (server->is_edge &&
+        !rb_protocol_has(server->protocol, RB_FEATURE_BINDINGS)) { /* invariant 3 */
         const struct rb_core *const core = account->js->core;
         char text[RB_LINK_SUBJECT_MAX];
         const struct rb_slice subject =

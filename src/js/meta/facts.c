@@ -31,10 +31,10 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, facts->cluster);
     rb_write_u64(&writer, facts->term);
     rb_write_u64(&writer, facts->records);
-    rb_write_u8(&writer,
-                (uint8_t)(facts->complete | facts->ends << 1 | facts->votes << 2 |
-                          facts->rescues << 3 | server->lame_duck << 4 | server->raised << 5 |
-                          server->takes_over << 6 | server->is_edge << 7));
+    rb_write_u8(&writer, (uint8_t)(facts->complete | facts->ends << 1 | facts->votes << 2 |
+                                   facts->rescues << 3 | server->lame_duck << 4 |
+                                   (server->version >= RB_PROTOCOL_0_3) << 5 |
+                                   server->takes_over << 6 | server->is_edge << 7));
     rb_write_u64(&writer, (uint64_t)server->storage_max);
     rb_write_u64(&writer, (uint64_t)server->storage_used);
     rb_write_u64(&writer, (uint64_t)server->storage_reserved);
@@ -49,11 +49,12 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, facts->log_term);
     rb_write_u64(&writer, facts->log_index);
     rb_write_u32(&writer, server->incomplete);
-    rb_write_u32(&writer, server->known_version);
+    rb_write_u32(&writer, server->protocol);
     put_text(&writer, server->cluster);
     rb_write_u8(&writer, (uint8_t)facts->stake);
     rb_write_u64(&writer, facts->left);
     put_numbers(&writer, server->accounts, server->filter_words);
+    rb_write_u32(&writer, server->version);
     rb_assert(writer.ok);
     return rb_writer_len(&writer);
 }
@@ -86,6 +87,32 @@ static bool get_numbers(struct rb_reader *reader, uint64_t *numbers, uint32_t ma
     return rb_reader_ok(reader);
 }
 
+/* Release 0.2.0 tells no protocol version, and 0.4.0 tells that of 0.3.0. Their lengths tell them apart. */
+static bool read_additions(struct rb_reader *reader, struct rb_js_facts *facts)
+{
+    struct rb_js_server *const server = &facts->server;
+    server->protocol = RB_PROTOCOL_0_2;
+    if (reader->at == reader->end) {
+        return true;
+    }
+    server->incomplete = rb_read_u32(reader);
+    server->protocol = rb_read_u32(reader);
+    const bool named = get_text(reader, server->cluster, sizeof(server->cluster));
+    if (!named || (server->protocol == RB_PROTOCOL_0_3 && reader->at == reader->end)) {
+        return named;
+    }
+    facts->stake = (enum rb_js_stake)rb_read_u8(reader);
+    facts->left = rb_read_u64(reader);
+    if (server->protocol < RB_PROTOCOL_0_5) {
+        server->protocol = RB_PROTOCOL_0_4;
+        return true;
+    }
+    const bool fits =
+        get_numbers(reader, server->accounts, RB_JS_FILTER_WORDS, &server->filter_words);
+    server->version = rb_read_u32(reader);
+    return fits;
+}
+
 enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts)
 {
     struct rb_js_facts facts = { .cluster = 0 };
@@ -107,7 +134,7 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     facts.votes = (flags & 4) != 0;
     facts.rescues = (flags & 8) != 0;
     server->lame_duck = (flags & 16) != 0;
-    server->raised = (flags & 32) != 0;
+    server->version = (flags & 32) != 0 ? RB_PROTOCOL_0_3 : RB_PROTOCOL_0_2;
     server->takes_over = (flags & 64) != 0;
     server->is_edge = (flags & 128) != 0;
     server->storage_max = (int64_t)rb_read_u64(&reader);
@@ -125,24 +152,7 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     }
     facts.log_term = rb_read_u64(&reader);
     facts.log_index = rb_read_u64(&reader);
-    if (reader.at != reader.end) { /* those of 0.2.0 end here */
-        server->incomplete = rb_read_u32(&reader);
-    }
-    if (reader.at != reader.end) {
-        server->known_version = rb_read_u32(&reader);
-    }
-    if (reader.at != reader.end && !get_text(&reader, server->cluster, sizeof(server->cluster))) {
-        return RB_ERR_CORRUPT;
-    }
-    server->spans = reader.at != reader.end; /* those of 0.3.0 end here */
-    if (server->spans) {
-        facts.stake = (enum rb_js_stake)rb_read_u8(&reader);
-        facts.left = rb_read_u64(&reader);
-    }
-    server->ignores_bindings = reader.at == reader.end; /* those of 0.4.0 end here */
-    if (!rb_reader_ok(&reader) ||
-        (!server->ignores_bindings &&
-         !get_numbers(&reader, server->accounts, RB_JS_FILTER_WORDS, &server->filter_words))) {
+    if (!read_additions(&reader, &facts) || !rb_reader_ok(&reader)) {
         return RB_ERR_CORRUPT;
     }
     server->number = rb_js_server_number(rb_slice_text(server->name));

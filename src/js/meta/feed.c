@@ -392,7 +392,7 @@ void rb_js_feed_set_servers(struct rb_js_feed *feed, struct rb_js_view *view, ui
 static bool concerns_all(const struct rb_js_meta_status *a, const struct rb_js_meta_status *b)
 {
     return a->cluster != b->cluster || a->removed != b->removed || a->set_aside != b->set_aside ||
-           a->raised != b->raised || a->doubted != b->doubted;
+           a->version != b->version || a->doubted != b->doubted;
 }
 
 void rb_js_feed_set_status(struct rb_js_feed *feed, struct rb_js_view *view,

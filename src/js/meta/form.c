@@ -82,9 +82,14 @@ static struct rb_js_other *need(struct rb_js_meta *meta, uint64_t node)
     return other;
 }
 
+static bool is_shut_out(const struct rb_js_other *other)
+{
+    return other->heard && other->facts.server.protocol < RB_PROTOCOL_PREVIOUS;
+}
+
 bool rb_js_other_lives(const struct rb_js_meta *meta, const struct rb_js_other *other)
 {
-    return other->connected && other->heard && !other->facts.ends &&
+    return other->connected && other->heard && !other->facts.ends && !is_shut_out(other) &&
            other->heard_ns + SILENT_NS > meta->js->now_ns;
 }
 
@@ -133,7 +138,6 @@ static void learn_own(struct rb_js_meta *meta)
                    RB_S_ARG(js->settings->cluster));
     server->takes_over = js->homes->takes_over;
     server->is_edge = options->is_edge != NULL && options->is_edge(options->ctx);
-    server->spans = true;
     server->storage_max = js->settings->max_storage;
     server->storage_used = count_of(&js->shared->storage);
     server->storage_reserved = count_of(&js->shared->reserved_storage);
@@ -142,29 +146,25 @@ static void learn_own(struct rb_js_meta *meta)
     server->memory_reserved = count_of(&js->shared->reserved_memory);
     server->heard_ns = js->now_ns;
     server->lame_duck = rb_js_leaves(js);
-    server->known_version = RB_JS_VERSION;
-    server->raised = js->homes->raised;
-}
-
-/* Tells a server to whose cluster this one gives way that it has none, and so gets an offer. */
-static void ask_for_offer(struct rb_js_meta *meta, uint64_t node)
-{
-    struct rb_js_facts facts = meta->form->own;
-    uint8_t bytes[RB_JS_FACTS_MAX];
-    facts.cluster = facts.term = 0;
-    send(meta, node, rb_slice_of(bytes, rb_js_facts_write(&facts, bytes)));
+    server->protocol = rb_js_version_known(meta);
+    /* A higher one counts when it is durable. That of a cluster which it has just left does not. */
+    server->version =
+        meta->identity.version < js->homes->version ? meta->identity.version : js->homes->version;
 }
 
 static void tell_facts(struct rb_js_meta *meta)
 {
     const struct rb_js_meta_form *form = meta->form;
-    uint8_t bytes[RB_JS_FACTS_MAX];
-    size_t len = rb_js_facts_write(&form->own, bytes);
     for (uint32_t i = 0; i < form->other_count; i++) {
-        if (rb_js_found_gives_way(meta, form->others[i])) {
-            ask_for_offer(meta, form->others[i]->node);
-        } else if (form->others[i]->connected) {
-            send(meta, form->others[i]->node, rb_slice_of(bytes, len));
+        const struct rb_js_other *const other = form->others[i];
+        struct rb_js_facts facts = form->own;
+        facts.ends |= is_shut_out(other); /* or it would place replicas here */
+        if (rb_js_found_gives_way(meta, other)) {
+            facts.cluster = facts.term = 0; /* so that it offers its cluster */
+        }
+        if (other->connected) {
+            uint8_t bytes[RB_JS_FACTS_MAX];
+            send(meta, other->node, rb_slice_of(bytes, rb_js_facts_write(&facts, bytes)));
         }
     }
 }
@@ -184,16 +184,18 @@ static void tell_servers(struct rb_js_meta *meta)
             *server = other->facts.server;
             server->heard_ns = other->heard_ns;
             server->online = rb_js_other_lives(meta, other);
+            server->too_old = rb_js_version_refuses(meta, other);
         }
     }
     if (stream != NULL) {
         rb_js_members_describe(meta, stream, servers);
     }
+    meta->view.gone = meta->members.gone;
     for (uint32_t i = 0; i < servers->count; i++) {
         struct rb_js_server *server = &servers->items[i];
         server->empties = rb_js_members_is(meta, server->number, RB_JS_GONE_EMPTIES);
+        server->removed = rb_js_meta_removed(meta->js, server->number);
     }
-    meta->view.gone = meta->members.gone;
     rb_js_feed_set_servers(meta->feed, &meta->view, meta->js->now_ns);
     const struct rb_js_feed_options *options = rb_js_feed_options(meta->feed);
     if (options->servers != NULL) {
@@ -236,16 +238,11 @@ static void begin_cluster(struct rb_js_meta *meta)
     struct rb_raft_members founders;
     if (meta->identity.phase == RB_JS_IDENTITY_KNOWN && meta->identity.cluster == 0 &&
         !find_in_stream(meta) && rb_js_found(meta, &founders)) {
-        meta->identity.raised = rb_js_version_all_know(meta);
+        meta->identity.version = rb_js_version_to_found(meta);
         rb_js_identity_join(meta, draw(meta), &founders);
         meta->form->founded = true;
         rb_log_inf(meta->js->text_log, "JetStream cluster: founded by %u servers", founders.count);
     }
-}
-
-static bool is_too_old(const struct rb_js_meta *meta, const struct rb_js_other *other)
-{
-    return meta->identity.raised && other->facts.server.known_version < RB_JS_VERSION;
 }
 
 static void offer(struct rb_js_meta *meta, const struct rb_js_other *other)
@@ -254,7 +251,7 @@ static void offer(struct rb_js_meta *meta, const struct rb_js_other *other)
     uint8_t bytes[OFFER_MAX];
     struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
     if (own->phase != RB_JS_IDENTITY_KNOWN || own->founders.count == 0 || meta->form->removed ||
-        own->set_aside || is_too_old(meta, other)) {
+        own->set_aside || rb_js_version_refuses(meta, other)) {
         return; /* invariant 1 */
     }
     if (meta->form->own.server.is_edge && meta->form->own_cluster != 0 &&
@@ -288,23 +285,23 @@ static void take_offer(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
     struct rb_slice list = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
     if (!rb_reader_ok(&reader) || (cluster & RB_JS_META_BIT) == 0 ||
         rb_raft_members_decode(list, &founders) != RB_OK ||
-        meta->identity.phase != RB_JS_IDENTITY_KNOWN || meta->identity.set_aside ||
-        (other != NULL && rb_js_found_at_edge(meta, other))) {
+        meta->identity.phase != RB_JS_IDENTITY_KNOWN || meta->identity.set_aside || other == NULL ||
+        !other->heard || is_shut_out(other) || rb_js_found_at_edge(meta, other)) {
         return;
     }
     if (rb_js_rescued_from(cluster, meta->identity.cluster)) {
         rb_js_rescue_take(meta, cluster, &founders);
     } else if (meta->identity.cluster == 0 && !find_in_stream(meta)) { /* invariant 2 */
-        meta->identity.raised = other != NULL && other->facts.server.raised;
+        meta->identity.version = rb_js_version_told(meta, cluster);
         rb_js_identity_join(meta, cluster, &founders);
         meta->form->due_ns = 0;
-    } else if (other != NULL && other->facts.cluster == cluster &&
-               rb_js_found_gives_way(meta, other) && !is_founder(meta, &founders)) {
+    } else if (other->facts.cluster == cluster && rb_js_found_gives_way(meta, other) &&
+               !is_founder(meta, &founders)) {
         rb_log_wrn(meta->js->text_log,
                    "JetStream cluster: this server's cluster holds nothing, so it joins that of "
                    "server \"%s\"",
                    other->facts.server.name);
-        meta->identity.raised = other->facts.server.raised;
+        meta->identity.version = rb_js_version_told(meta, cluster);
         meta->form->own.left = meta->identity.cluster;
         rb_js_identity_join(meta, cluster, &founders);
         meta->form->founded = false;
@@ -322,14 +319,7 @@ static void answer(struct rb_js_meta *meta, struct rb_js_other *other)
     if (cluster == 0 || rb_js_rescued_from(facts->cluster, cluster)) {
         return;
     }
-    if (is_too_old(meta, other) && !other->told &&
-        (facts->cluster == 0 || facts->cluster == cluster)) {
-        other->told = true;
-        rb_log_err(meta->js->text_log,
-                   "JetStream: server \"%s\" runs a release that is too old for this cluster, "
-                   "whose version is %u: upgrade it",
-                   facts->server.name, RB_JS_VERSION);
-    } else if (facts->cluster == 0 || rb_js_rescued_from(cluster, facts->cluster)) {
+    if (facts->cluster == 0 || rb_js_rescued_from(cluster, facts->cluster)) {
         offer(meta, other);
     } else if (facts->cluster != cluster && !other->told &&
                meta->js->now_ns >= other->met_ns + APART_NS) {
@@ -361,14 +351,10 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
                    (const char *)&node, rb_err_text(err == RB_OK ? RB_ERR_INVALID : err));
         return;
     }
-    if (facts.server.cluster[0] == '\0') { /* its release has no gateways */
-        (void)snprintf(facts.server.cluster, sizeof(facts.server.cluster), "%.*s",
-                       RB_S_ARG(meta->js->settings->cluster));
-    }
     bool news = !other->heard || other->facts.cluster != facts.cluster ||
                 other->facts.ends != facts.ends || other->facts.complete != facts.complete ||
                 other->facts.rescues != facts.rescues || other->facts.stake != facts.stake ||
-                other->facts.server.raised != facts.server.raised ||
+                other->facts.server.version != facts.server.version ||
                 other->facts.server.lame_duck != facts.server.lame_duck ||
                 other->facts.server.filter_words != facts.server.filter_words ||
                 memcmp(other->facts.server.accounts, facts.server.accounts,
@@ -451,6 +437,11 @@ void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *
         }
     }
     status->removed = form->removed;
+    const struct rb_js_other *const refused = rb_js_version_refused(meta);
+    if (refused != NULL) {
+        memcpy(status->too_old, refused->facts.server.name, sizeof(status->too_old));
+        status->too_old_protocol = refused->facts.server.protocol;
+    }
     if (meta->doubted) {
         rb_js_clone_status(meta, status);
         return;
@@ -500,7 +491,6 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
 {
     struct rb_js_meta_form *form = meta->form;
     uint64_t now_ns = meta->js->now_ns;
-    offer_all(meta);
     if (now_ns < form->due_ns && form->own.server.lame_duck == rb_js_leaves(meta->js) &&
         form->own.server.takes_over == meta->js->homes->takes_over &&
         meta->view.gone.version == meta->members.gone.version) {
@@ -518,6 +508,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     } else {
         form->due_ns = form->told_ns + form->other_count * NEWS_NS;
     }
+    offer_all(meta); /* behind the facts, which have the version */
     struct rb_js_stream *stream = rb_js_meta_stream(meta);
     if (meta->group.told_term != 0 && stream != NULL) {
         form->due_ns = rb_js_members_tend(meta, stream) ? now_ns + CHANGE_NS : form->due_ns;

@@ -469,7 +469,7 @@ static void tell_status(struct rb_js_meta *meta, const struct rb_js_stream *stre
     group->status_term = group->told_term;
     group->status_ns = meta->js->now_ns + STATUS_NS;
     struct rb_js_meta_status status = { .formed = stream != NULL,
-                                        .raised = meta->js->homes->raised,
+                                        .version = meta->js->homes->version,
                                         .leads = meta->group.told_term != 0,
                                         .cluster = meta->identity.phase == RB_JS_IDENTITY_KNOWN
                                                        ? meta->identity.cluster

@@ -7,9 +7,10 @@
 #include "js/states.h"
 #include "ringbus/check.h"
 
-#define VERSION 1u
-#define VERSION_SET_ASIDE 2u /* the same bytes */
-#define VERSION_RAISED 3u    /* likewise; release 0.2.0 refuses to start */
+/* The record's first number. From RB_PROTOCOL_0_5 on it is the cluster's version, so that earlier releases do not start. */
+#define FORMAT_0_2 1u
+#define FORMAT_SET_ASIDE 2u
+#define FORMAT_0_3 3u
 #define COPIES 2u
 #define BODY_MAX (2 * 8 + RB_RAFT_MEMBERS_BYTES)
 
@@ -17,7 +18,7 @@ static void know(struct rb_js_meta *meta)
 {
     meta->identity.phase = RB_JS_IDENTITY_KNOWN;
     if (meta->home == 0) {
-        meta->js->homes->raised = meta->identity.raised;
+        meta->js->homes->version = meta->identity.version;
         meta->form->due_ns = 0;
     }
     rb_js_peers_join(meta->js->peers, meta->identity.set_aside ? 0 : meta->identity.cluster);
@@ -26,33 +27,36 @@ static void know(struct rb_js_meta *meta)
 static size_t encode(const struct rb_js_identity *own, uint8_t out[BODY_MAX])
 {
     struct rb_writer writer = rb_writer_over(out, BODY_MAX);
-    rb_write_u64(&writer, own->set_aside ? VERSION_SET_ASIDE
-                          : own->raised  ? VERSION_RAISED
-                                         : VERSION);
+    rb_write_u64(&writer, own->set_aside                    ? FORMAT_SET_ASIDE
+                          : own->version >= RB_PROTOCOL_0_5 ? own->version
+                          : own->version >= RB_PROTOCOL_0_3 ? FORMAT_0_3
+                                                            : FORMAT_0_2);
     rb_write_u64(&writer, own->cluster);
     size_t len = rb_writer_len(&writer);
     return own->founders.count == 0 ? len : len + rb_raft_members_encode(&own->founders, out + len);
 }
 
 /* RB_ERR_UNSUPPORTED: a later version wrote it. */
-static enum rb_err decode(struct rb_js_identity *own, struct rb_slice body)
+static enum rb_err decode(struct rb_js_identity *own, uint32_t protocol, struct rb_slice body)
 {
     struct rb_reader reader = rb_reader_over(body);
     struct rb_raft_members founders = { 0 };
-    uint64_t version = rb_read_u64(&reader);
+    const uint64_t format = rb_read_u64(&reader);
     uint64_t cluster = rb_read_u64(&reader);
     struct rb_slice list = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
-    if (rb_reader_ok(&reader) && version > VERSION_RAISED) {
+    if (rb_reader_ok(&reader) && format > protocol) {
         return RB_ERR_UNSUPPORTED;
     }
-    if (!rb_reader_ok(&reader) || version < VERSION || cluster == 0 ||
+    if (!rb_reader_ok(&reader) || format < FORMAT_0_2 || cluster == 0 ||
         (list.len > 0 && rb_raft_members_decode(list, &founders) != RB_OK)) {
         return RB_ERR_CORRUPT;
     }
     own->cluster = cluster;
     own->founders = founders;
-    own->set_aside = version == VERSION_SET_ASIDE;
-    own->raised = version == VERSION_RAISED;
+    own->set_aside = format == FORMAT_SET_ASIDE;
+    own->version = format > FORMAT_0_3    ? (uint32_t)format
+                   : format == FORMAT_0_3 ? RB_PROTOCOL_0_3
+                                          : RB_PROTOCOL_0_2;
     return RB_OK;
 }
 
@@ -95,7 +99,9 @@ void rb_js_meta_was_read(struct rb_js *js, struct rb_wal_read *read)
         rb_js_name_was_read(js->meta);
         return;
     }
-    enum rb_err err = read->err == RB_OK ? decode(own, read->records[0].body) : read->err;
+    enum rb_err err = read->err == RB_OK
+                          ? decode(own, rb_js_version_known(js->meta), read->records[0].body)
+                          : read->err;
     own->in_flight = false;
     if (err == RB_OK) {
         know(js->meta);
@@ -171,11 +177,11 @@ void rb_js_identity_set_aside(struct rb_js_meta *meta)
     rb_js_peers_join(meta->js->peers, 0); /* at once: its groups hear nobody any more */
 }
 
-void rb_js_identity_raise(struct rb_js_meta *meta)
+void rb_js_identity_raise(struct rb_js_meta *meta, uint32_t version)
 {
     struct rb_js_identity *own = &meta->identity;
     rb_assert(own->phase == RB_JS_IDENTITY_KNOWN && own->cluster != 0);
-    own->raised = true;
+    own->version = version;
     rewrite(own);
 }
 

@@ -19,8 +19,6 @@ struct rb_js_feed;
 
 #define RB_JS_TAGS_MAX 1024
 #define RB_JS_FILTER_WORDS 32u
-/** The version of a cluster from which on release 0.2.0 cannot take part (version.c). */
-#define RB_JS_VERSION 2u
 
 /** What a server says of itself, for placement and monitoring. */
 struct rb_js_server {
@@ -34,7 +32,8 @@ struct rb_js_server {
     bool lame_duck;  /* it gets no leads, and new replicas only as one that is offline does */
     bool takes_over; /* it has streams of nats-server that the meta group may lack */
     bool is_edge;    /* it extends its hub's JetStream, and does not vote in the hub's meta group */
-    bool spans;      /* its release knows groups of more than RB_JS_MEMBERS_MAX */
+    bool too_old;    /* for the cluster's version, or for this release; it gets no new replicas */
+    bool removed;    /* rb_js_meta_removed() */
     bool member;     /* of the meta group */
     bool current;    /* has all records; a follower knows it of others a second late */
     uint64_t lag;    /* records that it lacks; likewise */
@@ -47,11 +46,9 @@ struct rb_js_server {
     uint64_t counted_ns; /* when this server last proposed a change of those two; core's clock */
     /** What each home drew when its log was made (replica/peers.h). */
     uint32_t home_count;
-    uint32_t
-        known_version; /* the highest version of a cluster that it knows; 0: it has not said so */
-    bool raised;       /* it has that version, for good: version.c */
+    uint32_t protocol; /* the highest version that it knows; 0: it has not been heard */
+    uint32_t version;  /* of its cluster, as it knows it (version.c) */
     uint64_t incarnations[RB_SHARDS_MAX];
-    bool ignores_bindings;                 /* its release is 0.4.0 or earlier */
     uint32_t filter_words;                 /* of `accounts`; 0: it serves all */
     uint64_t accounts[RB_JS_FILTER_WORDS]; /* edge.c */
 };
@@ -102,6 +99,8 @@ struct rb_js_feed_options {
     void (*wake)(void *ctx, uint32_t home);
     void *ctx;
     uint32_t home_count;
+    uint32_t
+        protocol; /* for simulators: the highest version that this server knows; 0: the newest */
 };
 /** Homes of one server tell each other here. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_js_feed_create(const struct rb_js_feed_options *options,
@@ -129,9 +128,11 @@ struct rb_js_meta_status {
     bool lacks_majority; /* for long, as `lacking` says */
     bool rescues;        /* rb_js_meta_rescue() was called, and there is no leader yet */
     bool refuses;        /* it founds no cluster beside a nats-server that has JetStream */
-    bool set_aside;   /* the cluster went on without this server, which serves nothing any more */
-    bool raised;      /* this server has RB_JS_VERSION */
-    bool doubted;     /* it may be a clone, and serves nothing meanwhile */
+    bool set_aside;    /* the cluster went on without this server, which serves nothing any more */
+    uint32_t version;  /* rb_js_homes.version */
+    bool doubted;      /* it may be a clone, and serves nothing meanwhile */
+    char too_old[256]; /* name of a server that is refused for its release; empty: none */
+    uint32_t too_old_protocol;
     char leader[256]; /* name; empty: there is none, or it is not known */
     /** Without a leader: which voters lack for a majority, or why it refuses. Empty: neither. */
     char lacking[RB_JS_LACKING_MAX];
@@ -224,7 +225,11 @@ void rb_js_meta_wait_end(struct rb_js_meta_wait *wait);
 /** Forgets what other servers reported too long before `now_ns` of the account's usage; UINT64_MAX: all. */
 void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns);
 
-/** A server that keeps the cluster's version from being raised; NULL: there is none. */
+/** True if it keeps the cluster's version from being raised. One that is away may return with the former release. */
+bool rb_js_server_holds_back(const struct rb_js_server *server);
+/** What an operator does about a server that is too old, in a cluster of that version; any thread. */
+const char *rb_js_version_remedy(uint32_t version);
+/** A server that holds the version back; NULL: there is none. */
 const struct rb_js_server *rb_js_version_obstacle(const struct rb_js *js);
 /** On the server that leads: has it raised at once, unless there is an obstacle. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_js_version_raise(struct rb_js *js);

@@ -174,7 +174,7 @@ struct rb_js_identity {
     uint32_t key; /* of the copy that is to be read or written next */
     bool in_flight, failed;
     bool set_aside;   /* that cluster went on without this server */
-    bool raised;      /* home 0: version.c */
+    uint32_t version; /* home 0: version.c */
     uint64_t cluster; /* 0: none yet */
     struct rb_raft_members
         founders; /* home 0: the first members of the meta group; none: not known */
@@ -189,8 +189,8 @@ void rb_js_identity_join(struct rb_js_meta *meta, uint64_t cluster,
                          const struct rb_raft_members *founders);
 /** Takes no part from now on, also after a restart; call in the phase KNOWN. */
 void rb_js_identity_set_aside(struct rb_js_meta *meta);
-/** The cluster has RB_JS_VERSION from now on; likewise. */
-void rb_js_identity_raise(struct rb_js_meta *meta);
+/** The cluster has that version from now on; likewise. */
+void rb_js_identity_raise(struct rb_js_meta *meta, uint32_t version);
 void rb_js_identity_deinit(struct rb_js_meta *meta);
 
 /* ---- name.c ---- */
@@ -267,7 +267,7 @@ void rb_js_report_restored(struct rb_js_assignment *assignment, bool complete);
 
 /** What the server that leads a meta group would give up for another cluster (found.c). */
 enum rb_js_stake {
-    RB_JS_STAKE_UNKNOWN, /* it does not lead, or its release does not say */
+    RB_JS_STAKE_UNKNOWN, /* it does not lead */
     RB_JS_STAKE_ALONE,   /* nothing; it has founded the cluster, and is the only member */
     RB_JS_STAKE_EMPTY,   /* nothing */
     RB_JS_STAKE_RECORDS,
@@ -431,8 +431,16 @@ bool rb_js_spread_voters(struct rb_js_meta *meta, struct rb_js_group *group);
 
 /* ---- home 0: version.c ---- */
 
-/** True if all servers that were heard know RB_JS_VERSION. */
-bool rb_js_version_all_know(const struct rb_js_meta *meta);
+/** The highest version that this server knows; any home. */
+uint32_t rb_js_version_known(const struct rb_js_meta *meta);
+/** The version of a cluster that this server founds now. */
+uint32_t rb_js_version_to_found(const struct rb_js_meta *meta);
+/** The highest version that other servers have told of that cluster. */
+uint32_t rb_js_version_told(const struct rb_js_meta *meta, uint64_t cluster);
+/** True if that server's release is too old for this one, or for this cluster's version. */
+bool rb_js_version_refuses(const struct rb_js_meta *meta, const struct rb_js_other *other);
+/** A server that is there and refused; NULL: none. */
+const struct rb_js_other *rb_js_version_refused(const struct rb_js_meta *meta);
 /** Once a second, and with news of others. */
 void rb_js_version_tend(struct rb_js_meta *meta);
 
@@ -502,6 +510,7 @@ void rb_js_give_leads_away(struct rb_js_meta *meta);
 struct rb_js_ticks {
     uint64_t gone_version; /* these two: as in the view at the last tick */
     bool removed;
+    uint32_t version; /* that all streams had which this home led at the last tick */
     uint64_t next_ns;
     uint64_t until_ns;    /* they go on until then without a reason */
     uint64_t group_turns; /* rb_js_peers_group_turns() in the last turn */

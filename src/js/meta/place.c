@@ -179,7 +179,7 @@ static void look_at(struct placement_choice *c, const struct rb_js_server *serve
         c->reasons->offline = true;
         return;
     }
-    if (server->empties) {
+    if (server->empties || server->too_old) {
         c->reasons->other = true;
         return;
     }
@@ -437,8 +437,10 @@ struct rb_slice rb_js_first_members(struct rb_arena *arena, struct rb_slice acco
         if (server == NULL || server->home_count == 0) {
             return rb_slice_of(NULL, 0);
         }
-        /* Release 0.2.0 wants that of the account's home; home 0 stays with any number of shards. */
-        uint64_t home = server->raised ? 0 : rb_slice_hash(account) % server->home_count;
+        /* Home 0 stays with any number of shards. */
+        uint64_t home = rb_protocol_has(server->version, RB_FEATURE_ANY_HOME)
+                            ? 0
+                            : rb_slice_hash(account) % server->home_count;
         list.member[i] =
             (struct rb_raft_member){ { server->number, server->incarnations[home] }, true };
     }

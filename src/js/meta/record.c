@@ -124,8 +124,10 @@ bool rb_js_record_locate(struct rb_js *js, struct rb_slice subject, struct rb_sl
     *ret_location = rb_js_location_hold(ledger, stream, RB_JS_NO_HOME);
     bool chooses = *ret_location == NULL && names_this_server(js, body);
     if (chooses) {
-        *ret_location = rb_js_location_hold(
-            ledger, stream, homes->raised ? RB_JS_BEST_HOME : rb_js_account_home(homes, account));
+        *ret_location = rb_js_location_hold(ledger, stream,
+                                            rb_protocol_has(homes->version, RB_FEATURE_ANY_HOME)
+                                                ? RB_JS_BEST_HOME
+                                                : rb_js_account_home(homes, account));
     }
     rb_js_ledger_release(ledger);
     return !chooses || *ret_location != NULL;

@@ -140,12 +140,13 @@ static int by_size(const void *a, const void *b)
     return (left < right) - (left > right);
 }
 
-/* Deals the streams out to the homes, the largest first. Release 0.2.0 looks for a replica in the account's home. */
+/* Deals the streams out to the homes, the largest first. */
 static bool plan(struct rb_js_takeover *takeover, const json_t *streams)
 {
     char key[RB_JS_MARKER_KEY_BYTES];
     const struct rb_js_homes *homes = takeover->homes;
-    const bool spreads = !takeover->options.clustered || takeover->exchanges || homes->raised;
+    const bool spreads = !takeover->options.clustered || takeover->exchanges ||
+                         rb_protocol_has(homes->version, RB_FEATURE_ANY_HOME);
     json_t **sorted = (json_t **)calloc(json_array_size(streams) + 1, sizeof(*sorted));
     uint64_t bytes = 0;
     uint32_t count = 0;

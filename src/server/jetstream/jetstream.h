@@ -50,8 +50,9 @@ struct rb_jetstream_options {
     struct rb_progress *steps; /* counts the work of the start; may be NULL */
     /** The homes' disks are simulated: there is no store directory, and log files are small. */
     bool simulated;
-    bool simulated_staging;   /* the smallest messages count as large ones */
-    uint32_t simulated_homes; /* that have such a disk, if they are more than the shards */
+    bool simulated_staging;      /* the smallest messages count as large ones */
+    uint32_t simulated_protocol; /* rb_js_feed_options.protocol */
+    uint32_t simulated_homes;    /* that have such a disk, if they are more than the shards */
 };
 /**
  * Makes or finds the directories, takes the lock, logs nats-server's block of lines. `error` holds
@@ -75,6 +76,7 @@ struct rb_jetstream_member {
     bool current, online;
     uint64_t silent_ns, lag;
 };
+#define RB_JETSTREAM_HOLDERS_MAX 8
 /** The meta group as this server knows it. */
 struct rb_jetstream_meta {
     const char *cluster; /* NULL: there is none */
@@ -91,6 +93,14 @@ struct rb_jetstream_meta {
         incomplete_groups; /* of streams in the whole cluster: their leader lacks a current follower */
     struct rb_jetstream_member others[RB_JS_SERVERS_MAX];
     uint32_t other_count;
+    uint32_t version; /* the cluster's */
+    /* A server that is refused for its release (an empty name: none), and the first that hold the version back. */
+    struct rb_jetstream_old_server {
+        char name[256];
+        uint32_t protocol; /* 0: the server is away */
+    } too_old, holders[RB_JETSTREAM_HOLDERS_MAX];
+    uint32_t holder_count;
+    const char *too_old_remedy;
 };
 #define RB_JETSTREAM_PROGRESS_MAX 256
 /** With a home's number: a file in the store directory, which says that the home was missing. */

@@ -184,6 +184,7 @@ enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream)
                                           .servers = share,
                                           .wake = wake,
                                           .ctx = jetstream,
+                                          .protocol = jetstream->options.simulated_protocol,
                                           .home_count = jetstream->options.shard_count };
     enum rb_err err = rb_js_feed_create(&options, &jetstream->feed);
     rb_jetstream_set_tags(jetstream, config->lists);
@@ -216,6 +217,23 @@ bool rb_jetstream_is_current(const struct rb_jetstream *jetstream)
            self.current;
 }
 
+static void view_version(const struct rb_js_meta_status *status, const struct rb_js_server *servers,
+                         uint32_t count, struct rb_jetstream_meta *meta)
+{
+    meta->version = status->version;
+    memcpy(meta->too_old.name, status->too_old, sizeof(meta->too_old.name));
+    meta->too_old.protocol = status->too_old_protocol;
+    meta->too_old_remedy = rb_js_version_remedy(status->version);
+    for (uint32_t i = 1; status->formed && status->version < RB_PROTOCOL_NEWEST && i < count; i++) {
+        if (rb_js_server_holds_back(&servers[i]) && !servers[i].too_old &&
+            meta->holder_count < RB_JETSTREAM_HOLDERS_MAX) {
+            struct rb_jetstream_old_server *const old = &meta->holders[meta->holder_count++];
+            memcpy(old->name, servers[i].name, sizeof(old->name));
+            old->protocol = servers[i].online ? servers[i].protocol : 0;
+        }
+    }
+}
+
 void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
                             struct rb_jetstream_meta *ret_meta)
 {
@@ -241,6 +259,7 @@ void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
     if (taking != NULL) {
         memcpy(ret_meta->taking_over, taking->name, sizeof(ret_meta->taking_over));
     }
+    view_version(&status, servers, count, ret_meta);
     ret_meta->size = status.size;
     ret_meta->quorum = status.voters / 2 + 1;
     for (uint32_t i = 0; i < count; i++) {

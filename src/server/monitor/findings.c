@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "proto/protocol.h"
 #include "server/text/text.h"
 
 /* Tools that renew certificates do so 30 days before their end. */
@@ -16,6 +17,7 @@ static const struct {
     [RB_FINDING_STORAGE_FAILED] = { "storage_failed",
                                     "Free space on the disk, or repair it and restart the server. "
                                     "Its log has the details." },
+    [RB_FINDING_SERVER_TOO_OLD] = { "server_too_old", NULL },
     [RB_FINDING_META_LEADERLESS] = { "meta_leaderless",
                                      "Bring a majority of the servers back. If they are lost for "
                                      "good, read operations.md and run: nats server cluster "
@@ -64,6 +66,11 @@ static const struct {
     [RB_FINDING_CONSUMER_STUCK] = { "consumer_stuck",
                                     "Start its workers, or find out why they take no messages. "
                                     "Delete it if nobody needs it." },
+    [RB_FINDING_VERSION_HELD_BACK] = { "version_held_back",
+                                       "Upgrade and start that server, or remove it: nats server "
+                                       "cluster "
+                                       "peer-remove. The version rises a day later, or at once "
+                                       "with $JS.API.META.UPGRADE (upgrading.md)." },
 };
 
 const char *rb_finding_name(enum rb_finding_kind kind)
@@ -249,6 +256,28 @@ static void find_lost_servers(const struct rb_jetstream_meta *meta,
     }
 }
 
+static void find_old_servers(const struct rb_jetstream_meta *meta,
+                             const struct rb_finding_sink *sink)
+{
+    if (meta->too_old.name[0] != '\0') {
+        struct rb_finding finding = about(RB_FINDING_SERVER_TOO_OLD, meta->too_old.name);
+        finding.advice = meta->too_old_remedy;
+        rb_finding_give(sink, finding, "%s runs release 0.%u.0, which is too old for this cluster",
+                        meta->too_old.name, rb_protocol_release(meta->too_old.protocol));
+    }
+    for (uint32_t i = 0; i < meta->holder_count; i++) {
+        const struct rb_jetstream_old_server *const old = &meta->holders[i];
+        char why[32] = "is away";
+        if (old->protocol != 0) {
+            (void)snprintf(why, sizeof(why), "runs release 0.%u.0",
+                           rb_protocol_release(old->protocol));
+        }
+        rb_finding_give(sink, about(RB_FINDING_VERSION_HELD_BACK, old->name),
+                        "%s %s, and holds the cluster at version %u", old->name, why,
+                        meta->version);
+    }
+}
+
 struct finding_walk {
     const struct rb_monitor_view *view;
     const struct rb_finding_sink *sink;
@@ -287,5 +316,6 @@ void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sin
     find_near_limits(view, sink);
     find_bad_storage(view, sink);
     find_lost_servers(&view->jetstream.meta, sink);
+    find_old_servers(&view->jetstream.meta, sink);
     rb_report_each_stream(view->report, visit_stream, &(struct finding_walk){ view, sink });
 }

@@ -111,6 +111,7 @@ static void add_meta_metrics(const struct rb_jetstream_meta *meta, struct rb_out
               meta->leader[0] != '\0');
     add_gauge(out, "ringbus_meta_lag_entries", "Records of the meta group that this server lacks.",
               meta->lag);
+    add_gauge(out, "ringbus_meta_version", "The version of the cluster.", meta->version);
     rb_metric_family(out, "ringbus_meta_peer_online", "gauge", NULL,
                      "1: this server reaches the other member of the meta group.");
     for (uint32_t i = 0; i < meta->other_count; i++) {

@@ -155,7 +155,7 @@ def test_a_cluster_changes_its_shards(binary):
     with js_servers.started(binary, 3) as c:
         for stream in NAMES:
             until("a stream", lambda stream=stream: c.add(stream))
-        assert until("the version", lambda: c.done("META.UPGRADE", user="sys"))["version"] == 2, "another version"
+        assert until("the version", lambda: c.done("META.UPGRADE", user="sys"))["version"] == 5, "another version"
         fill(1)
         for first, name, shards in ((3, "n1", 4), (5, "n2", 1)):
             expect_even(name)

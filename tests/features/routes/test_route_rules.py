@@ -204,7 +204,7 @@ authorization { users: [{ user: client, password: client }] }
         assert "Authorization Violation" in got, "the cluster's login at the clients' port: %r" % got
 
 
-INFO_OWN = {"server_id": 0, "git_commit": 0, "go": 0, "ringbus": 0, "nonce": 0, "xkey": 0, "jetstream": 0, "proto": 0}
+INFO_OWN = {"server_id": 0, "git_commit": 0, "go": 0, "ringbus": 0, "ringbus_protocol": 0, "nonce": 0, "xkey": 0, "jetstream": 0, "proto": 0}
 
 
 def info_of(binary, block):

@@ -246,8 +246,7 @@ TEST_WITH(facts, NULL, NULL)
     good.complete = good.server.lame_duck = true;
     good.server.incomplete = 9;
     good.server.cluster[0] = 'C';
-    good.server.known_version = RB_JS_VERSION;
-    good.server.raised = true;
+    good.server.protocol = good.server.version = RB_PROTOCOL_NEWEST;
     good.founders = (struct rb_js_founders){ .count = 2, .numbers = { 5, 6 } };
     size_t len = rb_js_facts_write(&good, bytes) - 1; /* the first byte is the note's kind */
     assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len), &read), RB_OK);
@@ -259,21 +258,30 @@ TEST_WITH(facts, NULL, NULL)
     assert_int_equal(read.founders.numbers[1], 6);
     assert_true(read.complete && read.server.lame_duck && !read.ends);
     assert_int_equal(read.server.incomplete, 9);
-    assert_true(read.server.raised && read.server.known_version == RB_JS_VERSION);
+    assert_true(read.server.version == RB_PROTOCOL_NEWEST &&
+                read.server.protocol == RB_PROTOCOL_NEWEST);
     for (size_t i = 0; i < len; i++) {
         uint8_t *copy = malloc(i + 1); /* so that a sanitizer sees its end */
         memcpy(copy, bytes + 1, i);
         assert_int_equal(rb_js_facts_read(rb_slice_of(copy, i), &read),
-                         i == len - 22 || i == len - 18 || i == len - 14 || i == len - 11 ||
-                                 i == len - 2
-                             ? RB_OK
-                             : RB_ERR_CORRUPT); /* earlier ones end there */
+                         i == len - 26 ? RB_OK : RB_ERR_CORRUPT); /* those of 0.2.0 end there */
         free(copy);
         bytes[1 + i] ^= 0xff;
         (void)!rb_js_facts_read(rb_slice_of(bytes + 1, len), &read);
         assert_true(read.founders.count <= RB_RAFT_MEMBERS_MAX &&
                     read.server.home_count <= RB_SHARDS_MAX);
         bytes[1 + i] ^= 0xff;
+    }
+    bytes[1 + len - 22] = 2; /* what both 0.3.0 and 0.4.0 tell */
+    const struct {
+        size_t lacks;
+        uint32_t protocol;
+    } releases[] = { { 26, RB_PROTOCOL_0_2 }, { 15, RB_PROTOCOL_0_3 }, { 6, RB_PROTOCOL_0_4 } };
+    for (size_t i = 0; i < 3; i++) {
+        assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len - releases[i].lacks), &read),
+                         RB_OK);
+        assert_int_equal(read.server.protocol, releases[i].protocol);
+        assert_int_equal(read.server.version, RB_PROTOCOL_0_3);
     }
     bytes[1]++;
     assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len), &read), RB_ERR_UNSUPPORTED);
@@ -284,12 +292,12 @@ TEST(the_version_rises_after_a_day)
     const uint64_t hour_ns = UINT64_C(3600000000000);
     struct js_rig *rig = *state;
     js_rig_lead(rig);
-    rig->js->meta->identity.raised = false; /* as in a cluster of release 0.2.0 */
+    rig->js->meta->identity.version = RB_PROTOCOL_0_2;
     js_rig_advance(rig, 23 * hour_ns);
-    assert_false(rig->js->meta->identity.raised);
+    assert_int_equal(rig->js->meta->identity.version, RB_PROTOCOL_0_3);
     js_rig_advance(rig, 2 * hour_ns);
     js_rig_close(rig);
     js_rig_open(rig);
     js_rig_lead(rig);
-    assert_true(rig->js->meta->identity.raised);
+    assert_int_equal(rig->js->meta->identity.version, RB_PROTOCOL_NEWEST);
 }
