@@ -24,7 +24,7 @@ libraries += {'src/js': {
     'source': ['source.c', 'source_compare.c', 'source_history.c', 'source_listen.c', 'source_message.c', 'source_request.c',
       'source_set.c'],
     'lifecycle': ['apply.c', 'checkpoint.c', 'create.c', 'grow.c', 'lifecycle.c', 'outline.c', 'replace.c', 'replicated.c', 'role.c',
-      'spill.c', 'staging.c', 'steps.c', 'tidy.c', 'update.c'],
+      'spill.c', 'staging.c', 'steps.c', 'tidy.c', 'update.c', 'version.c'],
     'snapshot': ['files.c', 'frame.c', 'install.c', 'receive.c', 'repair.c', 'send.c', 'snapshots.c'],
     'meta': ['adopt.c', 'assign.c', 'assignment.c', 'check.c', 'claims.c', 'clone.c', 'edge.c', 'facts.c', 'feed.c', 'form.c',
       'found.c', 'group.c', 'identity.c', 'lead.c', 'listed.c', 'members.c', 'members_ask.c', 'meta.c', 'name.c', 'place.c', 'record.c',

@@ -18,6 +18,7 @@
 
 #define SENDER_BYTES 8u /* of a letter's name; its stamp may follow */
 #define STAMPED_BYTES 16u
+#define TIMES_BYTES 16u
 
 struct slots {
     uint8_t flags;
@@ -94,7 +95,8 @@ static inline __attribute__((always_inline)) void map_slots(struct rb_command *c
     case RB_COMMAND_PUBLISH:
         map_publish(&c->publish, s, encodes);
         break;
-    case RB_COMMAND_LETTER: /* the callers map sender and stamp */
+    case RB_COMMAND_LETTER:
+    case RB_COMMAND_SEQUENCED: /* the callers map sender and stamp */
         map_message(&c->letter.message, s, encodes);
         SLOT(seq, c->letter.number);
         SLOT(value, c->letter.previous);
@@ -137,7 +139,12 @@ static inline __attribute__((always_inline)) void map_slots(struct rb_command *c
     case RB_COMMAND_SKIP:
         SLOT(time_ns, c->skip.time_ns);
         SLOT(seq, c->skip.seq);
-        SLOT(value, c->skip.epoch);
+        break;
+    case RB_COMMAND_EPOCH:
+        SLOT(value, c->epoch.id);
+        break;
+    case RB_COMMAND_VERSION:
+        SLOT(value, c->version.version);
         break;
     case RB_COMMAND_CONSUMER:
         map_consumer(&c->consumer, s, encodes);
@@ -158,6 +165,50 @@ static inline __attribute__((always_inline)) void map_slots(struct rb_command *c
 #undef FLAG
 #undef HALVES
 
+static bool has_sender(uint8_t type)
+{
+    return type == RB_COMMAND_LETTER || type == RB_COMMAND_SEQUENCED;
+}
+
+/* ---- origins: a mirror's identity or a source's times; then perhaps a zero byte and the epochs ---- */
+
+void rb_publish_set_origin(struct rb_command_publish *message,
+                           const struct rb_command_origin *origin, uint8_t out[UINT8_MAX])
+{
+    struct rb_writer name = rb_writer_over(out, UINT8_MAX);
+    if ((message->flags & RB_PUBLISH_KEEP_SEQ) != 0) {
+        rb_write_slice(&name, origin->identity);
+    } else {
+        rb_write_u64(&name, origin->position_ns);
+        rb_write_u64(&name, origin->message_ns);
+    }
+    if (origin->has_epochs) {
+        rb_write_u8(&name, 0);
+        rb_write_slice(&name, origin->epochs);
+    }
+    rb_assert(name.ok);
+    message->origin = rb_slice_of(out, rb_writer_len(&name));
+}
+
+struct rb_command_origin rb_publish_origin(const struct rb_command_publish *message)
+{
+    const struct rb_slice name = message->origin;
+    struct rb_command_origin origin = { .has_epochs = name.len == 0 };
+    size_t at = TIMES_BYTES;
+    if ((message->flags & RB_PUBLISH_KEEP_SEQ) != 0) {
+        at = name.len == 0 ? 0 : strnlen((const char *)name.ptr, name.len);
+        origin.identity = rb_slice_of(name.ptr, at);
+    } else if (name.len >= TIMES_BYTES) {
+        origin.position_ns = rb_get_le64(name.ptr);
+        origin.message_ns = rb_get_le64(name.ptr + 8);
+    }
+    if (name.len > at) {
+        origin.has_epochs = true;
+        origin.epochs = rb_slice_of(name.ptr + at + 1, name.len - at - 1);
+    }
+    return origin;
+}
+
 /* ---- encoding ---- */
 
 /* The slots of a letter borrow `name`. */
@@ -165,7 +216,7 @@ static struct slots slots_of(const struct rb_command *command, uint8_t name[STAM
 {
     struct slots slots = { 0 };
     map_slots((struct rb_command *)command, &slots, true); /* this direction only reads it */
-    if (command->type == RB_COMMAND_LETTER) {
+    if (has_sender(command->type)) {
         rb_put_le64(name, command->letter.sender);
         rb_put_le64(name + SENDER_BYTES, command->letter.stamp);
         slots.name = rb_slice_of(name, command->letter.stamp != 0 ? STAMPED_BYTES : SENDER_BYTES);
@@ -224,7 +275,8 @@ void rb_command_encode(const struct rb_command *command, uint8_t *out)
 
 enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_command *ret_command)
 {
-    if (type < RB_COMMAND_PUBLISH || type > RB_COMMAND_LETTER || body.len < RB_COMMAND_HEAD_BYTES) {
+    if (type < RB_COMMAND_PUBLISH || type > RB_COMMAND_SEQUENCED ||
+        body.len < RB_COMMAND_HEAD_BYTES) {
         return RB_ERR_CORRUPT;
     }
     const uint8_t *const head = body.ptr, *const rest = head + RB_COMMAND_HEAD_BYTES;
@@ -232,7 +284,7 @@ enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_comm
     const uint32_t header_len = rb_get_le32(head + 4), text_len = rb_get_le32(head + 32);
     if (head[RB_COMMAND_AS_MEMORY_AT] > 1 || head[3] != 0 || name_len > left ||
         text_len > left - name_len || header_len > text_len ||
-        (type == RB_COMMAND_LETTER && name_len != SENDER_BYTES && name_len != STAMPED_BYTES)) {
+        (has_sender(type) && name_len != SENDER_BYTES && name_len != STAMPED_BYTES)) {
         return RB_ERR_CORRUPT;
     }
     struct slots slots = { .flags = head[0],
@@ -243,10 +295,17 @@ enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_comm
                            .name = rb_slice_of(rest, name_len),
                            .subject = rb_slice_of(rest + name_len, left - name_len - text_len),
                            .text = rb_slice_of(rest + left - text_len, text_len) };
+    if ((type == RB_COMMAND_VERSION && slots.value > RB_PROTOCOL_NEWEST) ||
+        (type == RB_COMMAND_EPOCH && (uint32_t)slots.value == 0)) {
+        return RB_ERR_CORRUPT;
+    }
+    if (type == RB_COMMAND_SKIP && (uint32_t)slots.value != 0) {
+        type = RB_COMMAND_EPOCH; /* rb_command_record_type() */
+    }
     *ret_command =
         (struct rb_command){ .type = type, .as_memory = head[RB_COMMAND_AS_MEMORY_AT] != 0 };
     map_slots(ret_command, &slots, false);
-    if (type == RB_COMMAND_LETTER) {
+    if (has_sender(type)) {
         ret_command->letter.sender = rb_get_le64(rest);
         ret_command->letter.stamp =
             name_len == STAMPED_BYTES ? rb_get_le64(rest + SENDER_BYTES) : 0;

@@ -10,6 +10,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "proto/protocol.h"
+#include "ringbus/check.h"
 #include "ringbus/errors.h"
 #include "ringbus/slice.h"
 
@@ -32,6 +34,10 @@ enum rb_command_type {
     RB_COMMAND_DELIVERED_BY_KEY = 15, /* DELIVERED of a consumer with order per key */
     RB_COMMAND_DEAD = 16,
     RB_COMMAND_LETTER = 17,
+    /* A log has the following only from some version on: rb_command_record_type(). */
+    RB_COMMAND_VERSION = 18,
+    RB_COMMAND_EPOCH = 19,
+    RB_COMMAND_SEQUENCED = 20, /* a write of an MQTT session */
 };
 
 #define RB_COMMAND_HEAD_BYTES 36u
@@ -75,16 +81,31 @@ struct rb_command_publish {
         uint64_t expected_seq;
         uint64_t schedule_seq; /* MARKER: the schedule that produced the message */
     };
-    /* SOURCED: the origin's identity or times, and its epochs (source/source_message.c). Release 0.3.0 has none. */
+    /* SOURCED: an encoded struct rb_command_origin. Release 0.3.0 has none. */
     struct rb_slice origin;
 };
+
+/** What the message of a mirror or source says of its origin. */
+struct rb_command_origin {
+    struct rb_slice identity; /* of a mirror's */
+    uint64_t position_ns,
+        message_ns; /* of a source: the time that its position must have, and the message's there */
+    bool has_epochs; /* in the first message after an answer of the origin */
+    struct rb_slice epochs;
+};
+
+/** Sets message->origin, which then lies in `out`. Call when the flags are set. */
+void rb_publish_set_origin(struct rb_command_publish *message,
+                           const struct rb_command_origin *origin, uint8_t out[UINT8_MAX]);
+/** A message without one has an empty list of epochs. */
+struct rb_command_origin rb_publish_origin(const struct rb_command_publish *message);
 
 static inline struct rb_slice rb_publish_headers(const struct rb_command_publish *message)
 {
     return rb_slice_of(message->payload.ptr, message->header_len);
 }
 
-/** A message that is stored once for each sender and number: a dead letter (leader/letters.h), or a write of MQTT. */
+/** A message that is stored once for each sender and number: LETTER (leader/letters.h) and SEQUENCED. */
 struct rb_command_letter {
     struct rb_command_publish message; /* only time, subject, payload and flags */
     uint64_t sender;
@@ -140,11 +161,20 @@ struct rb_command_expire {
     bool forgets_ids;   /* also the message ids that are older than the duplicate window */
 };
 
-/** Uses up the sequences through `seq` without messages (mirror, restore), or begins an epoch. */
+/** Uses up the sequences through `seq` without messages (mirror, restore). */
 struct rb_command_skip {
     uint64_t time_ns; /* of that sequence; 0: not known */
     uint64_t seq;
-    uint32_t epoch; /* not 0: this epoch begins, and nothing is skipped */
+};
+
+/** Begins a leader's epoch (stream/epochs.h). */
+struct rb_command_epoch {
+    uint32_t id; /* not 0 */
+};
+
+/** Raises the stream's version. */
+struct rb_command_version {
+    uint32_t version; /* enum rb_protocol */
 };
 
 /* ---- consumers ---- */
@@ -185,7 +215,7 @@ struct rb_command_to_consumer {
 
 struct rb_command {
     uint8_t type;
-    /* Its messages count as in a store in memory, also in files. The group sets it; release 0.3.0 refuses it. */
+    /* Its messages count as in a store in memory, also in files. The group sets it. */
     bool as_memory;
     bool may_wait; /* no client waits for it to be applied; not encoded */
     union {
@@ -198,6 +228,8 @@ struct rb_command {
         struct rb_command_config config;
         struct rb_command_expire expire;
         struct rb_command_skip skip;
+        struct rb_command_epoch epoch;
+        struct rb_command_version version;
         struct rb_command_consumer consumer;
         struct rb_command_to_consumer to_consumer;
     };
@@ -207,12 +239,37 @@ struct rb_command {
 #define RB_COMMAND_OF(message)                                                                     \
     (&(const struct rb_command){ .type = RB_COMMAND_PUBLISH, .publish = *(message) })
 
+/**
+ * The type of a command's record in a log of that version. A version without the command may have another type with the
+ * same bytes and effect. Otherwise the proposer asks for the feature, and this function asserts it.
+ */
+static inline uint8_t rb_command_record_type(uint8_t type, uint32_t version)
+{
+    switch (type) {
+    case RB_COMMAND_EPOCH:
+        return rb_protocol_has(version, RB_FEATURE_EPOCH_COMMAND) ? type : RB_COMMAND_SKIP;
+    case RB_COMMAND_SEQUENCED:
+        return rb_protocol_has(version, RB_FEATURE_SEQUENCED_COMMAND) ? type : RB_COMMAND_LETTER;
+    default:
+        rb_assert(type <= RB_COMMAND_VERSION);
+        return type;
+    }
+}
+
+/** True if a command of that type may store messages. */
+static inline bool rb_command_stores(uint8_t type)
+{
+    return type == RB_COMMAND_PUBLISH || type == RB_COMMAND_BATCH ||
+           type == RB_COMMAND_BATCH_PART || type == RB_COMMAND_LETTER ||
+           type == RB_COMMAND_SEQUENCED;
+}
+
 /** Bytes that rb_command_encode() writes. */
 size_t rb_command_bytes(const struct rb_command *command);
 /** Writes the command into out[rb_command_bytes()]. */
 void rb_command_encode(const struct rb_command *command, uint8_t *out);
 /** The same for a PUBLISH or LETTER, without the bytes of its payload; returns where they belong. */
 uint8_t *rb_command_encode_head(const struct rb_command *command, uint8_t *out);
-/** Slices of the command point into `body`. RB_ERR_CORRUPT: malformed. */
+/** Slices of the command point into `body`. RB_ERR_CORRUPT: malformed, or of a later version. */
 RB_MUST_CHECK enum rb_err rb_command_decode(uint8_t type, struct rb_slice body,
                                             struct rb_command *ret_command);

@@ -105,9 +105,8 @@ static inline struct rb_js_entry *group_next(const struct rb_js_group *group,
 /* True for commands that enlarge a stream; these are refused before others. */
 static inline bool group_grows(uint8_t type)
 {
-    return type == RB_COMMAND_PUBLISH || type == RB_COMMAND_BATCH || type == RB_COMMAND_SKIP ||
-           type == RB_COMMAND_CONSUMER || type == RB_COMMAND_BATCH_PART ||
-           type == RB_COMMAND_LETTER;
+    return rb_command_stores(type) || type == RB_COMMAND_SKIP || type == RB_COMMAND_EPOCH ||
+           type == RB_COMMAND_CONSUMER;
 }
 
 static inline void group_tell(struct rb_js_entry *entry, enum rb_err err, const void *outcome)

@@ -161,10 +161,10 @@ void rb_js_group_fail_unsent(struct rb_js_group *group, enum rb_err err)
 /* ---------------------------------------------------------------- proposing */
 
 static struct rb_js_entry *make_entry(struct rb_js_group *group, const struct rb_command *command,
-                                      struct rb_slice reply)
+                                      size_t body_bytes, struct rb_slice reply)
 {
-    size_t body_bytes = rb_command_bytes(command);
-    struct rb_js_entry *entry = group_new_entry(group, command->type, body_bytes, reply.len);
+    const uint8_t type = rb_command_record_type(command->type, group->version);
+    struct rb_js_entry *entry = group_new_entry(group, type, body_bytes, reply.len);
     if (entry == NULL) {
         return NULL;
     }
@@ -179,10 +179,16 @@ static struct rb_js_entry *make_entry(struct rb_js_group *group, const struct rb
 
 static bool is_full(const struct rb_js_group *group, uint8_t type, size_t bytes)
 {
-    /* The command that begins an epoch must not keep out the message for which it was proposed. */
-    const uint32_t count =
-        group->pending_count -
-        (group->pending_count > 0 && group_entry_of(group->pending.next)->type == RB_COMMAND_SKIP);
+    /* A new leader's version and epoch must not keep out its first message. */
+    uint32_t count = group->pending_count;
+    RB_LIST_EACH (const struct rb_js_entry, entry, &group->pending, link) {
+        if (count + 2 == group->pending_count ||
+            (entry->type != RB_COMMAND_VERSION && entry->type != RB_COMMAND_EPOCH &&
+             entry->type != RB_COMMAND_SKIP)) {
+            break;
+        }
+        count--;
+    }
     return count >= group->options.pending_max ||
            (count > 0 && group->pending_bytes + bytes > group->options.pending_bytes_max) ||
            (count > 0 && group->options.pace != NULL && group_grows(type) &&
@@ -225,11 +231,12 @@ static enum rb_err enqueue(struct rb_js_group *group, struct rb_js_entry *entry)
 static enum rb_err propose(struct rb_js_group *group, const struct rb_command *command,
                            struct rb_slice reply, struct rb_js_entry **ret_entry)
 {
-    enum rb_err err = admit(group, command->type, rb_command_bytes(command));
+    const size_t bytes = rb_command_bytes(command);
+    enum rb_err err = admit(group, command->type, bytes);
     if (err != RB_OK) {
         return err;
     }
-    *ret_entry = make_entry(group, command, reply);
+    *ret_entry = make_entry(group, command, bytes, reply);
     return *ret_entry == NULL ? RB_ERR_MEMORY : enqueue(group, *ret_entry);
 }
 
@@ -265,7 +272,8 @@ enum rb_err rb_js_group_propose_reply(struct rb_js_group *group, const struct rb
 enum rb_err rb_js_group_prepare(struct rb_js_group *group, const struct rb_command *command,
                                 struct rb_list *prepared)
 {
-    struct rb_js_entry *entry = make_entry(group, command, rb_slice_of(NULL, 0));
+    struct rb_js_entry *entry =
+        make_entry(group, command, rb_command_bytes(command), rb_slice_of(NULL, 0));
     if (entry == NULL) {
         return RB_ERR_MEMORY;
     }

@@ -108,8 +108,9 @@ struct rb_js_group {
     struct rb_js_group_options options;
     const struct rb_js_engine *engine;
     enum rb_js_group_state state;
-    bool no_space; /* the log has refused an entry for lack of space */
-    bool log_busy; /* a turn can do nothing before the disk's writes go on */
+    bool no_space;    /* the log has refused an entry for lack of space */
+    bool log_busy;    /* a turn can do nothing before the disk's writes go on */
+    uint32_t version; /* of the last VERSION command that its owner has applied; 0: there is none */
     uint64_t term;
     uint64_t last;      /* index of the newest command that has one */
     uint64_t committed; /* commands up to this index may be applied */

@@ -36,8 +36,7 @@ static bool stage_entry(struct rb_js_group *group, struct rb_js_entry *entry)
     struct rb_js_stage *stage = group->stage;
     if (entry == group->current || entry->type != RB_COMMAND_PUBLISH) {
         return entry == group->current ||
-               (entry->type != RB_COMMAND_BATCH && entry->type != RB_COMMAND_BATCH_PART &&
-                entry->type != RB_COMMAND_SKIP && entry->type != RB_COMMAND_LETTER);
+               (!rb_command_stores(entry->type) && entry->type != RB_COMMAND_SKIP);
     }
     const struct rb_command_publish command = command_of(entry).publish;
     struct rb_message message = {

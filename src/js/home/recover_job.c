@@ -326,9 +326,7 @@ static void pass_lost(struct rb_js_recovery *job)
             rb_wal_lost(job->js->log, job->info.id, group->applied + 1, &type))) {
         rb_js_group_pass(group, group->applied + 1);
         job->lost_count++;
-        if (type != 0 && type != RB_COMMAND_PUBLISH && type != RB_COMMAND_BATCH &&
-            type != RB_COMMAND_BATCH_PART && type != RB_COMMAND_LETTER &&
-            type != RB_JS_ENTRY_STAGED) {
+        if (type != 0 && !rb_command_stores(type) && type != RB_JS_ENTRY_STAGED) {
             continue;
         }
         struct rb_msgstore_state state;

@@ -113,9 +113,12 @@ bool rb_js_salvage_passes(struct rb_js_recovery *job, const struct rb_wal_record
     case RB_COMMAND_BATCH_PART:
         return is_stored(job, &command, command.batch_part.time_ns);
     case RB_COMMAND_LETTER:
+    case RB_COMMAND_SEQUENCED:
         return is_stored(job, &command, command.letter.message.time_ns);
     case RB_COMMAND_DELETE:
     case RB_COMMAND_SKIP:
+    case RB_COMMAND_EPOCH:
+    case RB_COMMAND_VERSION:
         return false;
     case RB_COMMAND_CONFIG:
         configure(job->stream, command.config.json);

@@ -2,13 +2,13 @@
  *
  * 1. The answer to a write that was not above its sender's last number names that number. Only the session can tell
  *    whether it is its own, so that the write is a repeated one, or another owner's.
- * 2. An interest stream refuses a letter that no consumer wants, so such a message is proposed as a plain one. The
- *    leader remembers it, and lets the next write follow the letter before it. If it has forgotten, the session
+ * 2. An interest stream refuses a write that no consumer wants, so such a message is proposed as a plain one. The
+ *    leader remembers it, and lets the next write follow the one before it. If it has forgotten, the session
  *    repeats that write.
  * 3. A write of an unknown sender may be a late one of a sender that the stream has forgotten, unless its number or stamp
  *    is above all of theirs. The answer names that bound, and only the session's owner can rise above it.
- * 4. The leader decides about kept and forgotten senders, which release 0.3.0 does not know: in place of a write that
- *    is not to be stored it proposes an empty letter. So few commands wait that none of their senders is forgotten
+ * 4. The leader decides about kept and forgotten senders: in place of a write that
+ *    is not to be stored it proposes an empty one. So few commands wait that none of their senders is forgotten
  *    before the write is applied.
  */
 #include "js/leader/mqtt_fence.h"
@@ -103,7 +103,7 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command_pub
     const bool stores = order.number > last && (last != 0 || order.number > senders->forgotten ||
                                                 order.stamp > senders->forgotten);
     struct rb_command write = {
-        .type = RB_COMMAND_LETTER,
+        .type = RB_COMMAND_SEQUENCED,
         .letter = { .message = *command,
                     .sender = order.sender,
                     .number = stores ? order.number : 0,

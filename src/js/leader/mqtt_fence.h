@@ -1,7 +1,7 @@
 /* mqtt_fence.h - the leader of one of MQTT's streams stores a session's numbered writes in order and once, and refuses
  * those of an owner that was replaced (proto/mqtt_order.h).
  *
- * It proposes them as letters (letters.h), which replicas of release 0.3.0 apply in the same way. */
+ * It proposes them as SEQUENCED commands, which follow the rules of letters.h. */
 #pragma once
 
 #include "js/stream/stream.h"

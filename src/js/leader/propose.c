@@ -42,7 +42,7 @@ void rb_js_epoch_begin(struct rb_js_stream *stream)
 {
     struct rb_js_leader *const leader = stream->leader;
     if (leader != NULL && leader->owes_epoch && stream->config->mirror == NULL) {
-        const struct rb_command command = { .type = RB_COMMAND_SKIP, .skip.epoch = stream->epoch };
+        const struct rb_command command = { .type = RB_COMMAND_EPOCH, .epoch.id = stream->epoch };
         leader->owes_epoch = rb_js_stream_propose(stream, &command, NULL) != RB_OK;
     }
 }

@@ -58,6 +58,7 @@ struct rb_js_life {
     struct rb_chore role_chore; /* opens or shuts consumers after a change of role */
     struct rb_list *changing;   /* the next one; NULL: that is not under way */
     /* its group */
+    bool raises;                 /* version.c: a VERSION command waits */
     uint64_t first_incarnation;  /* to be noted as RB_JS_STATE_FIRST; 0: none */
     struct rb_js_growth *growth; /* grow.c: it becomes a replica; NULL: it does not */
     uint64_t grown_index;        /* the last command that was applied before that; 0: saved */
@@ -273,3 +274,9 @@ void rb_js_change_abandon(struct rb_js_stream *stream);
  * may wait for it.
  */
 void rb_js_stream_free(struct rb_js_stream *stream);
+
+/* version.c */
+/** Proposes the cluster's version. False: the stream has it, or does not lead. */
+bool rb_js_stream_raise(struct rb_js_stream *stream);
+/** The same for the home's streams. True: some lack it yet, so call again. */
+bool rb_js_streams_raise(struct rb_js *js);

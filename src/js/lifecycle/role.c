@@ -159,6 +159,7 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
     if (!rb_js_stream_subscribe(stream)) {
         return;
     }
+    (void)rb_js_stream_raise(stream);
     warn_of_metadata(stream);
     rb_js_sources_wake(stream->account, stream->name);
     rb_js_schedules_open(stream);

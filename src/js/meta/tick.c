@@ -2,6 +2,7 @@
  *
  * 1. A tick runs in any turn when it is due. It has a timer only for some seconds after a record or the turn of a
  *    group, and while something is unfinished. So a home whose groups are quiet is not woken. */
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
 
@@ -24,6 +25,8 @@ static void tick(struct rb_js_meta *meta)
     meta->ticks.next_ns = js->now_ns + TICK_NS;
     meta->ticks.gone_version = meta->view.gone.version;
     meta->ticks.removed = meta->view.status.removed;
+    const uint32_t version = js->homes->version;
+    meta->ticks.version = rb_js_streams_raise(js) ? 0 : version;
     rb_js_drops_report(meta);
     if (meta->view.status.removed) {
         rb_js_give_leads_away(meta);
@@ -96,7 +99,8 @@ static bool is_unfinished(const struct rb_js_meta *meta)
     const struct rb_js_home_facts *facts = &meta->ticks.facts;
     const bool replaces =
         !rb_list_empty(&meta->rounds.assignments) || facts->replaced != meta->view.gone.version;
-    return facts->incarnation == 0 || facts->incomplete > 0 || js->awaits_records ||
+    return facts->incarnation == 0 || meta->ticks.version != js->homes->version ||
+           facts->incomplete > 0 || js->awaits_records ||
            facts->outdated != rb_js_peers_is_outdated(js->peers) || !rb_list_empty(&meta->drops) ||
            (meta->view.status.removed ? facts->replicas > 0 : rb_js_meta_leads(js) && replaces);
 }

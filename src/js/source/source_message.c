@@ -187,25 +187,6 @@ static void put_origin(struct rb_writer *out, const struct rb_js_source *source,
     rb_write_slice(out, RB_S("\r\n"));
 }
 
-/* See RB_JS_SOURCE_TIMES_BYTES. */
-static struct rb_slice write_origin(const struct rb_js_source *source,
-                                    const struct rb_js_arrival *arrival, uint8_t out[UINT8_MAX])
-{
-    _Static_assert(sizeof(source->identity) + sizeof(source->epochs.bytes) <= UINT8_MAX, "a name");
-    struct rb_writer name = rb_writer_over(out, UINT8_MAX);
-    if (source->role == RB_JS_MIRROR) {
-        rb_write_slice(&name, rb_slice_text(source->identity));
-    } else {
-        rb_write_u64(&name, source->history.time_ns);
-        rb_write_u64(&name, arrival->time_ns);
-    }
-    if (source->owes_epochs) {
-        rb_write_u8(&name, 0);
-        rb_write_slice(&name, rb_slice_of(source->epochs.bytes, source->epochs.len));
-    }
-    return rb_slice_of(out, rb_writer_len(&name));
-}
-
 /* False: the source has stopped. */
 static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arrival)
 {
@@ -236,14 +217,23 @@ static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arr
     rb_write_slice(&out, arrival->body);
     command.payload = rb_slice_of(bytes, rb_writer_len(&out));
     rb_js_stream_stamp(stream, &command);
-    uint8_t name[UINT8_MAX];
-    command.origin = write_origin(source, arrival, name);
-    source->owes_epochs = false;
     if (source->role == RB_JS_MIRROR) {
         command.flags |= RB_PUBLISH_KEEP_SEQ;
         command.seq = arrival->seq;
         command.time_ns = arrival->time_ns;
     }
+    const struct rb_command_origin origin = {
+        .identity = rb_slice_text(source->identity),
+        .position_ns = source->history.time_ns,
+        .message_ns = arrival->time_ns,
+        .has_epochs = source->owes_epochs,
+        .epochs = rb_slice_of(source->epochs.bytes, source->epochs.len),
+    };
+    uint8_t name[UINT8_MAX];
+    _Static_assert(sizeof(source->identity) + sizeof(source->epochs.bytes) <= sizeof(name),
+                   "it fits");
+    rb_publish_set_origin(&command, &origin, name);
+    source->owes_epochs = false;
     const bool waits = stream->config->storage == RB_JS_FILE &&
                        rb_msgstore_home_pressure(rb_js_source_js(source)->store_home);
     enum rb_err err = waits ? RB_ERR_FULL

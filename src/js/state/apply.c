@@ -143,12 +143,18 @@ static void apply_config(struct rb_js_stream *stream, const struct rb_command_co
 static void apply_skip(struct rb_js_stream *stream, const struct rb_command_skip *command)
 {
     rb_assert(rb_js_may_apply(stream));
-    if (command->epoch != 0) {
-        rb_js_epoch_apply(stream, command->epoch);
-    } else if (command->time_ns == 0) {
+    if (command->time_ns == 0) {
         rb_msgstore_skip(stream->store, command->seq);
     } else {
         rb_msgstore_skip_at(stream->store, command->seq, command->time_ns);
+    }
+}
+
+static void apply_version(struct rb_js_stream *stream, const struct rb_command_version *command)
+{
+    rb_assert(rb_js_may_apply(stream) && command->version <= RB_PROTOCOL_NEWEST);
+    if (command->version > stream->group.version) {
+        stream->group.version = command->version;
     }
 }
 
@@ -173,6 +179,7 @@ void rb_js_state_apply(struct rb_js_stream *stream, const struct rb_command *com
         rb_js_publish_part(stream, &command->batch_part, index, outcome);
         break;
     case RB_COMMAND_LETTER:
+    case RB_COMMAND_SEQUENCED:
         rb_js_letter_apply(stream, &command->letter, outcome);
         break;
     case RB_COMMAND_DELETE:
@@ -189,6 +196,12 @@ void rb_js_state_apply(struct rb_js_stream *stream, const struct rb_command *com
         break;
     case RB_COMMAND_SKIP:
         apply_skip(stream, &command->skip);
+        break;
+    case RB_COMMAND_EPOCH:
+        rb_js_epoch_apply(stream, command->epoch.id);
+        break;
+    case RB_COMMAND_VERSION:
+        apply_version(stream, &command->version);
         break;
     case RB_COMMAND_CONSUMER:
     case RB_COMMAND_CONSUMER_DELETE:

@@ -12,20 +12,17 @@ void rb_js_ask_again(struct rb_js_outcome *outcome)
     outcome->resend = true;
 }
 
-static bool is_want_of_room(const struct rb_js_error *error)
+static bool lacks_space(const struct rb_js_error *error)
 {
     return error->code == RB_JS_E_STORE || error->code == RB_JS_E_RESOURCES ||
            error->code == RB_JS_E_ACCOUNT_RESOURCES;
 }
 
-/* Takes the epochs that follow the first `at` bytes of the command's origin. A command without one voids them. */
-static void note_epochs(struct rb_js_stream *stream, const struct rb_command_publish *command,
-                        const struct rb_js_source_header *key, size_t at)
+static void record_epochs(struct rb_js_stream *stream, const struct rb_command_origin *origin,
+                          const struct rb_js_source_header *key)
 {
-    const struct rb_slice origin = command->origin;
-    if (origin.len > at || origin.len == 0) {
-        const struct rb_js_epochs epochs = rb_js_epochs_of(
-            origin.len > at ? rb_slice_of(origin.ptr + at + 1, origin.len - at - 1) : origin);
+    if (origin->has_epochs) {
+        const struct rb_js_epochs epochs = rb_js_epochs_of(origin->epochs);
         rb_js_place_set_epochs(&stream->state->places, key, &epochs);
     }
 }
@@ -47,8 +44,8 @@ void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command_pub
     rb_js_check_and_store(stream, command, headers, outcome);
     /* From here on `headers` may point into a freed copy. */
     struct rb_js_source_header mirror = RB_JS_MIRROR_KEY;
-    struct rb_slice origin = command->origin;
-    (void)rb_slice_next_part(&origin, '\0', &mirror.identity);
+    const struct rb_command_origin origin = rb_publish_origin(command);
+    mirror.identity = origin.identity;
     source.time_ns = command->time_ns;
     source.approximate = true;
     if (outcome->error.code != 0) {
@@ -57,7 +54,7 @@ void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command_pub
                (mirror.identity.len > 0 && !rb_js_place_set(&stream->state->places, &mirror))) {
         rb_js_publish_give_up(stream, outcome);
     } else {
-        note_epochs(stream, command, &mirror, mirror.identity.len);
+        record_epochs(stream, &origin, &mirror);
     }
 }
 
@@ -73,22 +70,21 @@ void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command_pu
         return;
     }
     struct rb_js_source_header place = source;
-    struct rb_reader times = rb_reader_over(command->origin);
+    const struct rb_command_origin origin = rb_publish_origin(command);
     const bool timed = command->origin.len > 0;
-    const uint64_t before_ns = rb_read_u64(&times);
-    source.time_ns = rb_read_u64(&times);
+    source.time_ns = origin.message_ns;
     source.bound_ns = timed ? 0 : stream->clock_ns;
     rb_js_place_get(places, &place);
-    if (place.seq != command->expected_seq || (timed && place.time_ns != before_ns)) {
+    if (place.seq != command->expected_seq || (timed && place.time_ns != origin.position_ns)) {
         rb_js_ask_again(outcome);
         return;
     }
     rb_js_check_and_store(stream, command, headers, outcome);
-    if (timed ? outcome->error.code != 0 : is_want_of_room(&outcome->error)) {
+    if (timed ? outcome->error.code != 0 : lacks_space(&outcome->error)) {
         rb_js_ask_again(outcome);
     } else if (!rb_js_place_set(places, &source)) {
         rb_js_publish_give_up(stream, outcome);
     } else {
-        note_epochs(stream, command, &source, RB_JS_SOURCE_TIMES_BYTES);
+        record_epochs(stream, &origin, &source);
     }
 }

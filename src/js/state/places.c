@@ -1,8 +1,9 @@
 /* places.c - positions of sources, by the request to the origin.
  *
- * Release 0.3.0 knows only a position's key, sequence and identity. So a checkpoint stores each further detail as an
- * extra position, which that release keeps without using it. Its key is the position's key and a word, its sequence
- * field holds a time, and its identity field holds the position's sequence. The detail is void if that has changed.
+ * A checkpoint has a position's sequence, key and identity, and with RB_FEATURE_POSITION_DETAILS then its time, bound,
+ * flags and epochs. In an earlier version each detail is an extra position, which release 0.3.0 keeps without using it.
+ * Its key is the position's key and a word, its sequence field holds a time, and its identity field holds the position's
+ * sequence. The detail is void if that has changed.
  *
  *   at              the time of the position's message at the origin
  *   by, until       the time of that message's copy: from a backup; from a command without times
@@ -16,6 +17,9 @@
 #include "js/state/state_inside.h"
 
 #define IDENTITY_MAX 64u
+#define ANY_CLOCK UINT64_MAX
+
+enum position_flags { POSITION_APPROXIMATE = 1, POSITION_LOOSE = 2 };
 
 struct rb_js_source_position {
     uint64_t seq, time_ns, bound_ns;
@@ -201,8 +205,8 @@ void rb_js_place_set_epochs(struct rb_js_places *places, const struct rb_js_sour
     }
 }
 
-static void save_detail(const struct rb_js_source_position *place, uint64_t time_ns,
-                        struct rb_slice word, struct rb_slice more, struct rb_out *out)
+static void save_extra(const struct rb_js_source_position *place, uint64_t time_ns,
+                       struct rb_slice word, struct rb_slice more, struct rb_out *out)
 {
     uint8_t digits[20];
     rb_js_put_number(out, time_ns);
@@ -213,8 +217,8 @@ static void save_detail(const struct rb_js_source_position *place, uint64_t time
     rb_js_put_text(out, rb_slice_of(digits, rb_format_decimal(digits, place->seq)));
 }
 
-static void load_detail(struct rb_js_places *places, const struct rb_js_source_header *saved,
-                        struct rb_slice rest)
+static void load_extra(struct rb_js_places *places, const struct rb_js_source_header *saved,
+                       struct rb_slice rest)
 {
     struct rb_js_source_position *place = find_position(places, saved);
     const struct rb_slice word = next_word(&rest);
@@ -234,11 +238,33 @@ static void load_detail(struct rb_js_places *places, const struct rb_js_source_h
     }
 }
 
-void rb_js_places_save(const struct rb_js_places *places, uint64_t clock_ns, struct rb_out *out)
+static void save_details(const struct rb_js_source_position *place, struct rb_out *out)
+{
+    rb_js_put_number(out, place->time_ns);
+    rb_js_put_number(out, place->bound_ns);
+    rb_js_put_number(out, (place->approximate ? POSITION_APPROXIMATE : 0) |
+                              (place->loose ? POSITION_LOOSE : 0));
+    rb_js_put_text(out, rb_slice_of(place->epochs.bytes, place->epochs.len));
+}
+
+static void load_details(struct rb_js_source_position *place, struct rb_reader *reader)
+{
+    place->time_ns = rb_read_u64(reader);
+    place->bound_ns = rb_read_u64(reader);
+    const uint64_t flags = rb_read_u64(reader);
+    place->approximate = (flags & POSITION_APPROXIMATE) != 0;
+    place->loose = (flags & POSITION_LOOSE) != 0;
+    place->epochs = rb_js_epochs_of(rb_js_get_text(reader));
+    place->epochs_ns = ANY_CLOCK;
+}
+
+void rb_js_places_save(const struct rb_js_places *places, uint32_t version, uint64_t clock_ns,
+                       struct rb_out *out)
 {
     char text[RB_JS_EPOCHS_TEXT_BYTES];
+    const bool details = rb_protocol_has(version, RB_FEATURE_POSITION_DETAILS);
     uint32_t count = places->count;
-    for (uint32_t i = 0; i < places->count; i++) {
+    for (uint32_t i = 0; !details && i < places->count; i++) {
         const struct rb_js_source_position *place = places->items[i];
         count += (uint32_t)(place->time_ns != 0 || place->bound_ns != 0) + (place->epochs.len > 0);
     }
@@ -248,23 +274,29 @@ void rb_js_places_save(const struct rb_js_places *places, uint64_t clock_ns, str
         rb_js_put_number(out, place->seq);
         rb_js_put_text(out, rb_slice_of(place->text, place->key_len));
         rb_js_put_text(out, rb_slice_of(place->text + place->key_len, place->identity_len));
+        if (details) {
+            save_details(place, out);
+            continue;
+        }
         if (place->time_ns != 0) {
-            save_detail(place, place->time_ns, place->approximate ? RB_S(" by") : RB_S(" at"),
-                        RB_S(""), out);
+            save_extra(place, place->time_ns, place->approximate ? RB_S(" by") : RB_S(" at"),
+                       RB_S(""), out);
         } else if (place->bound_ns != 0) {
-            save_detail(place, place->bound_ns, place->loose ? RB_S(" before") : RB_S(" until"),
-                        RB_S(""), out);
+            save_extra(place, place->bound_ns, place->loose ? RB_S(" before") : RB_S(" until"),
+                       RB_S(""), out);
         }
         if (place->epochs.len > 0) {
-            save_detail(place, clock_ns, RB_S(" epochs "), rb_js_epochs_print(&place->epochs, text),
-                        out);
+            save_extra(place, clock_ns, RB_S(" epochs "), rb_js_epochs_print(&place->epochs, text),
+                       out);
         }
     }
 }
 
-enum rb_err rb_js_places_load(struct rb_js_places *places, struct rb_reader *reader)
+enum rb_err rb_js_places_load(struct rb_js_places *places, uint32_t version,
+                              struct rb_reader *reader)
 {
-    uint64_t count = rb_read_u64(reader);
+    const bool details = rb_protocol_has(version, RB_FEATURE_POSITION_DETAILS);
+    const uint64_t count = rb_read_u64(reader);
     for (uint64_t i = 0; i < count; i++) {
         struct rb_js_source_header header = { .seq = rb_read_u64(reader) };
         struct rb_slice rest = rb_js_get_text(reader);
@@ -275,10 +307,12 @@ enum rb_err rb_js_places_load(struct rb_js_places *places, struct rb_reader *rea
         header.origin = next_word(&rest);
         header.filter = next_word(&rest);
         header.destination = next_word(&rest);
-        if (rest.len > 0) {
-            load_detail(places, &header, rest);
+        if (rest.len > 0 && !details) {
+            load_extra(places, &header, rest);
         } else if (!rb_js_place_set(places, &header)) {
             return RB_ERR_MEMORY;
+        } else if (details) {
+            load_details(find_position(places, &header), reader);
         }
     }
     return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
@@ -288,7 +322,7 @@ void rb_js_places_loaded(struct rb_js_places *places, uint64_t clock_ns)
 {
     for (uint32_t i = 0; i < places->count; i++) {
         struct rb_js_source_position *place = places->items[i];
-        if (place->epochs.len > 0 && place->epochs_ns != clock_ns) {
+        if (place->epochs_ns != ANY_CLOCK && place->epochs_ns != clock_ns) {
             place->epochs.len = 0;
         }
         if (place->time_ns == 0 && place->bound_ns == 0 && place->text[0] != '.') {
@@ -313,6 +347,7 @@ struct rb_js_epochs rb_js_epochs_with(const struct rb_js_stream *stream, uint32_
 
 void rb_js_epoch_apply(struct rb_js_stream *stream, uint32_t id)
 {
+    rb_assert(rb_js_may_apply(stream) && id != 0);
     const struct rb_js_epochs epochs = rb_js_epochs_with(stream, id);
     if (rb_js_place_set(&stream->state->places, &OWN_KEY)) {
         rb_js_place_set_epochs(&stream->state->places, &OWN_KEY, &epochs);

@@ -22,12 +22,6 @@ struct rb_js_source_header {
     ((struct rb_js_source_header){                                                                 \
         .origin = RB_S("."), .filter = RB_S(">"), .destination = RB_S(">") })
 
-/**
- * `name` of a source's PUBLISH command: the time that the position must have, and the message's time at the origin.
- * That of a mirror's command is the origin's identity. In the first command after an answer, a zero byte and the
- * origin's epochs follow. Release 0.3.0 writes none of these.
- */
-#define RB_JS_SOURCE_TIMES_BYTES 16u
 /** False: `value` is not valid. */
 bool rb_js_source_header_parse(struct rb_slice value, struct rb_js_source_header *ret_header);
 /** True if both have the same origin, filters and destinations. */
@@ -60,15 +54,17 @@ struct rb_js_epochs rb_js_place_epochs(const struct rb_js_places *places,
                                        const struct rb_js_source_header *key);
 void rb_js_place_set_epochs(struct rb_js_places *places, const struct rb_js_source_header *key,
                             const struct rb_js_epochs *epochs);
-/** `clock_ns` is that of the stream. */
-void rb_js_places_save(const struct rb_js_places *places, uint64_t clock_ns, struct rb_out *out);
-RB_MUST_CHECK enum rb_err rb_js_places_load(struct rb_js_places *places, struct rb_reader *reader);
+/** `version` and `clock_ns` are those of the stream. */
+void rb_js_places_save(const struct rb_js_places *places, uint32_t version, uint64_t clock_ns,
+                       struct rb_out *out);
+RB_MUST_CHECK enum rb_err rb_js_places_load(struct rb_js_places *places, uint32_t version,
+                                            struct rb_reader *reader);
 /** Call after loading, with the clock that the stream's checkpoint has. */
 void rb_js_places_loaded(struct rb_js_places *places, uint64_t clock_ns);
 
 /* A stream keeps its own epochs among those positions. */
 
-/** Applies a SKIP command that has an id. */
+/** Applies an EPOCH command. */
 void rb_js_epoch_apply(struct rb_js_stream *stream, uint32_t id);
 /** Call when the log has lost entries: one may have begun an epoch. */
 void rb_js_epochs_forget(struct rb_js_stream *stream);

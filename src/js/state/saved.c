@@ -1,12 +1,13 @@
 /* saved.c - a checkpoint's state beside the messages: everything that commands made of the
  * stream. Little-endian:
  *
- *   version 3 or 4, clock, id of the last message, configuration as JSON, ids seen, due messages,
+ *   version, clock, id of the last message, configuration as JSON, ids seen, due messages,
  *   positions of sources, schedules, totals of counters, refused commands of fast batches (not in
- *   version 2), senders of dead letters (only in version 4), next consumer's id, consumers,
+ *   version 2), senders of dead letters (from version 4 on), next consumer's id, consumers,
  *   kept senders (senders.c; only if there are any), time of creation, account, bytes of that name,
  *   FOOTER
  *
+ * From 5 on, the version is the stream's (proto/protocol.h).
  * The last four are read from the end if the log has lost the stream's record. Stores of earlier
  * versions do not have them. A replica has its part of the record before them, that part's length,
  * and FOOTER_REPLICA.
@@ -25,6 +26,9 @@
 
 static uint64_t version_of(const struct rb_js_stream *stream)
 {
+    if (stream->group.version > VERSION_WITH_SETTINGS) {
+        return stream->group.version;
+    }
     RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
         if (rb_js_consumer_has_settings(consumer)) {
             return VERSION_WITH_SETTINGS;
@@ -59,7 +63,7 @@ void rb_js_stream_save_consumers(const struct rb_js_stream *stream, struct rb_ou
 static void save_rest(const struct rb_js_stream *stream, struct rb_out *out)
 {
     rb_js_fast_save(stream, out);
-    if (version_of(stream) == VERSION_WITH_SETTINGS) {
+    if (version_of(stream) >= VERSION_WITH_SETTINGS) {
         rb_js_senders_save(&stream->state->senders, out);
     }
     rb_js_stream_save_consumers(stream, out);
@@ -100,7 +104,7 @@ bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_blob *blo
                                out, steps)) {
             return false;
         }
-        rb_js_places_save(&state->places, stream->clock_ns, out);
+        rb_js_places_save(&state->places, stream->group.version, stream->clock_ns, out);
         blob->part = RB_JS_SAVE_SCHEDULES;
     }
     if (blob->part == RB_JS_SAVE_SCHEDULES) {
@@ -241,7 +245,7 @@ static enum rb_err read_head(struct rb_slice blob, struct saved_head *head)
     head->id = rb_js_get_text(&reader);
     head->config = rb_js_get_text(&reader);
     head->rest = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
-    if (head->version < VERSION_WITHOUT_FAST || head->version > VERSION_WITH_SETTINGS) {
+    if (head->version < VERSION_WITHOUT_FAST || head->version > RB_PROTOCOL_NEWEST) {
         return RB_ERR_UNSUPPORTED;
     }
     return rb_reader_ok(&reader) ? RB_OK : RB_ERR_CORRUPT;
@@ -254,7 +258,8 @@ enum rb_err rb_js_stream_load_begin(struct rb_js_stream *stream, struct rb_slice
     struct footer footer;
     const struct rb_slice senders =
         rb_js_senders_find_rest(read_footer(blob, &footer) ? footer.before : RB_S(""));
-    return err == RB_OK ? rb_js_tables_begin(stream, head.rest, senders) : err;
+    return err == RB_OK ? rb_js_tables_begin(stream, (uint32_t)head.version, head.rest, senders)
+                        : err;
 }
 
 enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice blob)
@@ -263,6 +268,7 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
     enum rb_err err = read_head(blob, &head);
     struct rb_reader reader = rb_reader_over(rb_js_tables_swap(stream));
     stream->clock_ns = head.clock_ns;
+    stream->group.version = head.version > VERSION_WITH_SETTINGS ? (uint32_t)head.version : 0;
     rb_js_places_loaded(&stream->state->places, head.clock_ns);
     if (err == RB_OK) {
         err = load_config(stream, head.config);
@@ -273,7 +279,7 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
     if (err == RB_OK && head.version != VERSION_WITHOUT_FAST) {
         err = rb_js_fast_load(stream, &reader);
     }
-    if (err == RB_OK && head.version == VERSION_WITH_SETTINGS) {
+    if (err == RB_OK && head.version >= VERSION_WITH_SETTINGS) {
         err = rb_js_senders_load(&stream->state->senders, stream->account->js->budget, &reader);
     }
     return err == RB_OK ? rb_js_stream_load_consumers(stream, &reader) : err;

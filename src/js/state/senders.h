@@ -1,6 +1,6 @@
 /* senders.h - the number that a stream has stored last for each sender of letters (letters.h).
  *
- * 1. Only the recent senders decide whether a replica stores a letter. Release 0.3.0 has the same ones.
+ * 1. Only the recent senders decide whether a replica stores a letter.
  * 2. Each owner of an MQTT session repeats some writes under the same number. Those have a stamp, a number that rises
  *    from owner to owner. Their sender is *kept* without a limit until the session ends it, and is then among the
  *    *ended* ones, which have a limit. A leader looks at both before it proposes (mqtt_fence.h).

@@ -10,6 +10,7 @@ enum table_part { IDS, DUE, FOREVER, QUIET, PLACES, SCHEDULES, COUNTERS, SENDERS
 struct rb_js_tables {
     struct rb_chore chore;
     struct rb_js_stream *stream;
+    uint32_t version; /* of the stream that has saved them */
     enum table_part part;
     enum rb_err err;
     struct rb_reader reader, senders_reader;
@@ -58,7 +59,7 @@ static void read_some(struct rb_js_tables *tables, uint32_t steps)
 {
     while (tables->err == RB_OK && tables->part < READ && steps > 0) {
         if (tables->part == PLACES) { /* no more than a configuration has sources */
-            tables->err = rb_js_places_load(&tables->places, &tables->reader);
+            tables->err = rb_js_places_load(&tables->places, tables->version, &tables->reader);
             tables->part++;
         } else if (!tables->counted) {
             tables->left = rb_read_u64(reader_of(tables));
@@ -107,7 +108,7 @@ static bool run_tables(struct rb_chore *chore, uint32_t steps)
     return rb_js_tables_state(tables->stream) == RB_ERR_BUSY;
 }
 
-enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice bytes,
+enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, uint32_t version, struct rb_slice bytes,
                                struct rb_slice senders)
 {
     struct rb_js *js = stream->account->js;
@@ -119,6 +120,7 @@ enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice byte
         return RB_ERR_MEMORY;
     }
     tables->stream = stream;
+    tables->version = version;
     tables->reader = rb_reader_over(bytes);
     tables->senders_reader = rb_reader_over(senders);
     rb_js_dedup_init(&tables->dedup, &js->pools);

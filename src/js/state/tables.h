@@ -15,8 +15,8 @@ struct rb_js_stream;
  * Begins to read them at the beginning of `bytes`, and the list `senders`. Both are lent until swap or drop. RB_ERR_BUSY:
  * others are still there; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice bytes,
-                                             struct rb_slice senders);
+RB_MUST_CHECK enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, uint32_t version,
+                                             struct rb_slice bytes, struct rb_slice senders);
 /** RB_ERR_BUSY until they are read. RB_ERR_CORRUPT, RB_ERR_MEMORY: only drop is left. */
 RB_MUST_CHECK enum rb_err rb_js_tables_state(const struct rb_js_stream *stream);
 /** Reads the rest at once, and returns the state: for when no client waits. */

@@ -98,7 +98,57 @@ TEST(commands_of_streams_keep_their_slots)
         COMMAND(EXPIRE, .expire = { .time_ns = 9, .count_max = UINT64_MAX, .forgets_ids = true }),
         SLOTS(1, 9, 0, UINT64_MAX, "", "", ""));
     expect_slots(COMMAND(SKIP, .skip = { .time_ns = 9, .seq = 3 }), SLOTS(0, 9, 3, 0, "", "", ""));
-    expect_slots(COMMAND(SKIP, .skip.epoch = UINT32_MAX), SLOTS(0, 0, 0, UINT32_MAX, "", "", ""));
+    expect_slots(COMMAND(EPOCH, .epoch.id = UINT32_MAX), SLOTS(0, 0, 0, UINT32_MAX, "", "", ""));
+    expect_slots(COMMAND(VERSION, .version = { 5 }), SLOTS(0, 0, 0, 5, "", "", ""));
+}
+
+TEST(a_log_of_an_earlier_version_has_only_its_own_types)
+{
+    struct rb_command command;
+    assert_int_equal(rb_command_record_type(RB_COMMAND_EPOCH, 0), 13);
+    assert_int_equal(rb_command_record_type(RB_COMMAND_SEQUENCED, 0), 17);
+    assert_int_equal(rb_command_record_type(RB_COMMAND_EPOCH, 5), 19);
+    assert_int_equal(rb_command_record_type(RB_COMMAND_SEQUENCED, 5), 20);
+    assert_int_equal(rb_command_decode(13, bytes_of(SLOTS(0, 0, 0, 7, "", "", "")), &command),
+                     RB_OK);
+    assert_true(command.type == RB_COMMAND_EPOCH && command.epoch.id == 7);
+    expect_slots(
+        COMMAND(
+            SEQUENCED,
+            .letter = { { MESSAGE }, .sender = 0x3837363534333231, .number = 2, .previous = 1 }),
+        SLOTS(0, 9, 2, 1, "12345678", "s", "head-body", 4));
+}
+
+TEST(a_later_version_and_an_epoch_without_id_are_refused)
+{
+    struct rb_command command;
+    assert_int_equal(rb_command_decode(18,
+                                       bytes_of(SLOTS(0, 0, 0, RB_PROTOCOL_NEWEST + 1, "", "", "")),
+                                       &command),
+                     RB_ERR_CORRUPT);
+    assert_int_equal(rb_command_decode(19, bytes_of(SLOTS(0, 0, 0, 0, "", "", "")), &command),
+                     RB_ERR_CORRUPT);
+}
+
+TEST(origins_keep_their_bytes)
+{
+    uint8_t name[UINT8_MAX];
+    struct rb_command_publish source = { .flags = RB_PUBLISH_SOURCED };
+    struct rb_command_publish mirror = { .flags = RB_PUBLISH_SOURCED | RB_PUBLISH_KEEP_SEQ };
+    struct rb_command_origin origin = { RB_S("id"), 0x3837363534333231, 0x6867666564636261, true,
+                                        RB_S("e") };
+    assert_true(rb_publish_origin(&source).has_epochs &&
+                rb_publish_origin(&source).epochs.len == 0);
+    rb_publish_set_origin(&source, &origin, name);
+    assert_true(rb_slice_equal(source.origin, RB_S("12345678abcdefgh\0e")));
+    assert_int_equal(rb_publish_origin(&source).message_ns, origin.message_ns);
+    assert_true(rb_slice_equal(rb_publish_origin(&source).epochs, RB_S("e")));
+    rb_publish_set_origin(&mirror, &origin, name);
+    assert_true(rb_slice_equal(mirror.origin, RB_S("id\0e")));
+    assert_true(rb_slice_equal(rb_publish_origin(&mirror).identity, RB_S("id")));
+    origin.has_epochs = false;
+    rb_publish_set_origin(&mirror, &origin, name);
+    assert_false(rb_publish_origin(&mirror).has_epochs);
 }
 
 TEST(commands_of_consumers_keep_their_slots)
