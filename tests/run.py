@@ -193,6 +193,7 @@ def new_seeds():
         yield simulator(name, name + "_settings", "--seeds", "2000001..2000060")
     yield simulator("system", "system_mqtt", "--seeds", "3000000..3000059")
     yield simulator("system", "system_uploads", "--seeds", "5000000..5000059")
+    yield simulator("system", "system_upgrade", "--seeds", "6000000..6000059")
     yield simulator("system", "system_late_links", "--seeds", "5100000..5100011")
     for name, (_, _, seeds) in SIMULATORS.items():
         yield simulator(name, name, "--seeds", seeds)

@@ -152,6 +152,7 @@ static bool start_jetstream(struct node *node)
                                             .ctx = node,
                                             .simulated = true,
                                             .simulated_staging = node->seed_number % 2 == 0,
+                                            .simulated_protocol = node->protocol,
                                             .simulated_homes = count_homes(node) };
     return !node->config.jetstream.enabled ||
            rb_jetstream_create(&options, &node->jetstream, error) == RB_OK;

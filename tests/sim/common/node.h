@@ -41,6 +41,7 @@ struct node {
     bool whole_slices;                /* chores work as on a real server, not a few steps a turn */
     uint32_t index, shard_count;
     uint32_t listen_shard; /* it accepts all connections */
+    uint32_t protocol;     /* the highest version that its JetStream knows; 0: the newest */
     bool log_all;
     bool misnamed; /* JetStream has to refuse the start; the node then ends */
     void (*logged)(struct node *node, const char *line); /* NULL: lines are only traced */

@@ -4,6 +4,7 @@
  * 2. A stream has a leader and as many replicas as clients asked for. Each replica votes, and has
  *    exactly the acknowledged messages.
  * 3. No other server has a replica, and none has one of a deleted stream.
+ * 4. If one server or replica has the newest version, all have it.
  */
 #include <stdarg.h>
 #include <stdio.h>
@@ -178,6 +179,30 @@ static const char *deleted_unhealthy(const struct world *w, const struct stream 
     return NULL;
 }
 
+/* Of the running servers and their replicas, as bits. */
+static uint32_t versions_of(const struct world *w)
+{
+    uint32_t versions = 0;
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        const struct node *node = &w->servers[i].node;
+        for (uint32_t shard = 0; node->listens && shard < node->shard_count; shard++) {
+            const struct rb_js_account *account = account_in(w, home_of(w, i, shard));
+            versions |= 1u << home_of(w, i, shard)->homes->version;
+            if (account != NULL) {
+                RB_LIST_EACH (const struct rb_js_stream, stream, &account->streams, link) {
+                    versions |= 1u << stream->group.version;
+                }
+            }
+        }
+    }
+    return versions;
+}
+
+uint32_t check_highest_version(const struct world *w)
+{
+    return 31 - (uint32_t)__builtin_clz(versions_of(w) | 1);
+}
+
 const char *check_unhealthy(struct world *w)
 {
     const char *why = meta_unhealthy(w);
@@ -190,6 +215,9 @@ const char *check_unhealthy(struct world *w)
         const struct stream *stream = &w->streams[i];
         why = stream->state == STREAM_LIVE ? stream_unhealthy(w, stream)
                                            : deleted_unhealthy(w, stream);
+    }
+    if (why == NULL && versions_of(w) > 1u << RB_PROTOCOL_NEWEST) { /* rule 4 */
+        return "a server or replica lacks the cluster's version";
     }
     return why;
 }

@@ -11,7 +11,7 @@ static struct server *edge_of(struct world *w)
 
 void edge_plan(struct world *w, uint64_t seed_number)
 {
-    if (seed_number / 1000000 == 4) {
+    if (seed_number / 1000000 == 4 || (seed_has_upgrade(seed_number) && seed_number % 3 == 2)) {
         w->edge.link = seed_number % 3 == 0 ? EDGE_GATEWAY : EDGE_LEAF;
         w->edge.copies = true;
         copies_begin(w);

@@ -309,6 +309,58 @@ static void slow_links(struct world *w)
     faults_heal(w);
 }
 
+/* ---- an upgrade ---- */
+
+static void replace_program(struct world *w, uint32_t server, uint32_t protocol)
+{
+    sim_host_take_down(&w->hosts, server, sim_fault_draw_end(&w->seed));
+    seed_trace(&w->seed, "n%u knows version %u", server, protocol);
+    w->servers[server].node.protocol = protocol;
+    w->servers[server].node.start_ns = w->now_ns + seed_below(&w->seed, 500) * MS;
+}
+
+/* An operator asks again and again, for a round at most. True: the first server has the version. */
+static bool ask_for_version(struct world *w, bool faults)
+{
+    for (uint32_t i = 0; i < ROUND_NS / STEP_NS && check_highest_version(w) < RB_PROTOCOL_NEWEST;
+         i++) {
+        if (i % 50 == 0) {
+            client_request(w, 0, "$JS.API.META.UPGRADE", REQUEST_ADMIN, 0, 0, "");
+        }
+        live(w, STEP_NS, everything, faults);
+    }
+    return check_highest_version(w) == RB_PROTOCOL_NEWEST;
+}
+
+/* One server after the other gets the new release, and the first goes back once. Faults follow the moment of the raise. */
+static void upgrade(struct world *w)
+{
+    const uint32_t last = some_server(w);
+    replace_program(w, last, RB_PROTOCOL_NEWEST);
+    live(w, ROUND_NS / 2, everything, true);
+    replace_program(w, last, RB_PROTOCOL_PREVIOUS);
+    (void)heal(w);
+    for (uint32_t i = 1; i < w->server_count; i++) {
+        replace_program(w, (last + i) % w->server_count, RB_PROTOCOL_NEWEST);
+        live(w, ROUND_NS / 4, everything, true);
+    }
+    if (ask_for_version(w, seed_chance(&w->seed, 500))) {
+        seed_fail(&w->seed, "the version is raised while n%u does not know it", last);
+    }
+    replace_program(w, last, RB_PROTOCOL_NEWEST);
+    faults_heal(w);
+    if (ask_for_version(w, true)) {
+        w->totals->raised_in_faults++;
+    } else if (heal(w) && !ask_for_version(w, false)) {
+        seed_fail(&w->seed, "a healthy cluster does not raise its version");
+    }
+    for (uint32_t i = 0; i < 3; i++) {
+        fault_any(w);
+        live(w, seed_below(&w->seed, 500) * MS, everything, true);
+    }
+    (void)heal(w);
+}
+
 /* ---- scenarios with an edge ---- */
 
 /* The edge may store more than it had, before its hub hears of it. */
@@ -394,11 +446,14 @@ static void run(struct world *w, uint64_t number)
     }
     workload_create(w, 1);
     live(w, ROUND_NS, everything, seed_chance(&w->seed, 300));
-    if (heal(w) && w->devices != NULL) {
+    if (heal(w) && seed_has_upgrade(number)) {
+        upgrade(w);
+    } else if (!w->seed.failed && w->devices != NULL) {
         devices_scenario(w, number);
         (void)heal(w);
     }
-    for (uint32_t i = w->devices != NULL; i < SCENARIO_COUNT && !w->seed.failed; i++) {
+    for (uint32_t i = w->devices != NULL || seed_has_upgrade(number);
+         i < SCENARIO_COUNT && !w->seed.failed; i++) {
         scenario drawn = usual[seed_below(&w->seed, sizeof(usual) / sizeof(usual[0]))];
         drawn = number % REGROWTH_EVERY == REGROWTH_EVERY - 1 ? regrowth_on_backup : drawn;
         drawn = i == 0 && w->settings.on && number % 2 == 1 ? letter_in_doubt : drawn;
@@ -446,11 +501,11 @@ static void run_seed(struct world *w)
     w->seed.now_ns = &w->now_ns;
 
     draw_plan(w);
-    w->settings.on = seed_has_settings(number);
+    w->settings.on = seed_has_settings(number) || (seed_has_upgrade(number) && number % 3 == 0);
     w->settings.retention = (uint32_t)(number % 3);
     w->settings.letters = ledger_target(w, "LETTERS");
     edge_plan(w, number);
-    if (number / 1000000 == 3) {
+    if (number / 1000000 == 3 || (seed_has_upgrade(number) && number % 3 == 1)) {
         devices_begin(w);
     }
     system_begin(w);

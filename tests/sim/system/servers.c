@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "proto/protocol.h"
 #include "world.h"
 
 #define KEYS_BYTES 96
@@ -145,6 +146,8 @@ void system_begin(struct world *w)
         server->key_owner = i;
         node->client = &server->client;
         node->shard_count = 1 + seed_below(&w->seed, 3);
+        node->protocol =
+            seed_has_upgrade(w->seed.number) && i < w->server_count ? RB_PROTOCOL_PREVIOUS : 0;
         node->logged = count_line;
         node->start_ns = UINT64_MAX;
         if (i < w->server_count) {

@@ -28,7 +28,7 @@
 SWEEP_TOTALS(backups_noticed, clones_refused, conversions, snapshots, moves, created, grown, shrunk,
              deleted, lost_streams, acked, delivered, confirmed, read, compared, ordered, letters,
              fresh_gets, refused_gets, followed, arrivals, excused, refused, repeats, listings,
-             heal_ns);
+             raised_in_faults, heal_ns);
 
 struct server {
     struct node node;
@@ -239,6 +239,12 @@ void uploads_answer(struct world *w, uint32_t what, uint32_t number, const struc
 /** False: the message is for another client. */
 bool uploads_deliver(struct world *w, uint32_t host, const struct sim_op *reply);
 
+/** The servers begin as those of the release before. In turn, seeds have settings, MQTT clients or an edge. */
+static inline bool seed_has_upgrade(uint64_t number)
+{
+    return number / 1000000 == 6;
+}
+
 /* answers.c */
 /** Checks a message that the client of `host` got, and notes it. */
 void answers_take(struct world *w, uint32_t host, const struct sim_op *reply);
@@ -250,5 +256,7 @@ struct rb_js_stream *check_replica(const struct world *w, uint32_t server, const
 uint32_t check_only_replica(struct world *w, const struct stream *stream);
 /** What keeps the cluster from being healthy; NULL: nothing. */
 const char *check_unhealthy(struct world *w);
+/** The highest version that a running server or one of its replicas has. */
+uint32_t check_highest_version(const struct world *w);
 /** At a quiet point: reads every message of every replica. */
 void check_replicas(struct world *w);
