@@ -179,7 +179,9 @@ static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *mes
             break;
         }
         rb_js_message_write_entry(writer, item.term, item.type, item.body);
-        r->command_term = item.type < RB_JS_ENTRY_TERM ? r->term : r->command_term;
+        if (item.type < RB_JS_ENTRY_TERM && item.type != RB_COMMAND_VERSION) {
+            r->command_term = r->term;
+        }
         message->log_term = item.term;
         part.entry_count++;
     }

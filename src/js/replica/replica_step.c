@@ -170,6 +170,10 @@ enum rb_err rb_js_replica_decide(struct rb_js_replica *r, struct rb_raft_event e
         const uint64_t election_ns = r->peers->options.election_ns;
         event.random =
             take_turns(r, event.random, election_ns / (event.kind == RB_RAFT_GONE ? 4 : 1));
+    } else if (event.kind == RB_RAFT_PROPOSE && event.entry_count == 1 &&
+               r->peers->made[0]->type == RB_COMMAND_VERSION) {
+        rb_js_replica_hurry(
+            r, RB_JS_HASTE_PROMPT); /* also idle streams have it, so it dials no links */
     } else if (event.kind == RB_RAFT_PROPOSE || event.kind == RB_RAFT_READ ||
                event.kind == RB_RAFT_FOLLOWER_READ) {
         rb_js_replica_hurry(r, RB_JS_HASTE_BUSY);
