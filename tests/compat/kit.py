@@ -79,6 +79,11 @@ class Server:
     def document(self, page):
         return json.loads(self.get(page)[2])
 
+    def findings(self, kind):
+        """What the findings of that kind are about."""
+        lines = [line for line in self.get("/metrics")[2].splitlines() if line.startswith("ringbus_finding{") and 'kind="%s"' % kind in line]
+        return {line.split('about="')[1].split('"')[0] for line in lines}
+
     def end(self, how=signal.SIGTERM):
         if self.process.poll() is None:
             self.process.send_signal(how)

@@ -152,11 +152,11 @@ def move_lead(nats, stream, name):
 
 def test_rolling_upgrade(stage):
     """A NATS client repeats the first owner's writes. Then the new release leads, and the old one follows and leads again."""
-    if not servers.is_ringbus(old_server()):
-        raise Skipped("a nats-server has no replicas of a ringbus")
+    if "PREVIOUS_SERVER" not in os.environ:
+        raise Skipped("PREVIOUS_SERVER, of the release before, is not set")
     ports = free_ports(3)
     old, first, second = (stage.serve(leaves.cluster("C", ports, at), binary, mqtt="stream_replicas: 3", name="n%d" % at, shards=2)
-                          for at, binary in enumerate((old_server(), None, None)))
+                          for at, binary in enumerate((os.environ["PREVIOUS_SERVER"], None, None)))
     wait_ready(stage, [first, second])
     nats = stage.nats(node=first)
 
