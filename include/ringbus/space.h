@@ -2,7 +2,7 @@
  *
  * Only a checkpoint frees the space of removed messages, and it needs room for all messages that are
  * not written yet. So whoever takes much space at once, a log for a file or a store for compaction,
- * claims it first. A claim counts until its home has asked the disk again (js/room.c).
+ * claims it first. A claim counts until its home has asked the disk again (js/space.c).
  */
 #pragma once
 

@@ -1,11 +1,11 @@
 /* ballast.c - makes and removes the ballast.
  *
- * A leader sends an entry before it knows that the logs have room. If another program has filled the disks of a majority,
+ * A leader sends an entry before it knows that the logs have space. If another program has filled the disks of a majority,
  * that entry blocks all later ones, also a purge. A quiet log is smaller than one message, so the logs share a reserve:
  *
- *   missing --the server has replicated streams, and room--> held --a log has refused a record for lack of space--> missing
+ *   missing --the server has replicated streams, and space--> held --a log has refused a record for lack of space--> missing
  *
- * While it is missing, publishes leave its size free (room.c).
+ * While it is missing, publishes leave its size free (space.c).
  */
 #include "js/ballast.h"
 
@@ -16,7 +16,7 @@
 #define PAUSE_NS UINT64_C(5000000000) /* in which logs take the space */
 #define ENTRY_EXTRA_BYTES (UINT64_C(64) << 10)
 
-/* The log's smallest file for a message of the largest size, and the part that a claim leaves free (space.h). */
+/* The log's smallest file for a message of the largest size, and the part that a claim leaves free (ringbus/space.h). */
 static uint64_t wanted_bytes(const struct rb_js *js)
 {
     const uint64_t entry_bytes = js->core->settings->options.max_payload + ENTRY_EXTRA_BYTES;
@@ -57,7 +57,7 @@ void rb_js_ballast_turn(struct rb_js *js)
             release(js);
         }
     } else if (ballast->held_bytes < wanted_bytes(js) && js->now_ns >= ballast->retry_ns &&
-               (never_opened || rb_js_room_has(js))) {
+               (never_opened || rb_js_has_space(js))) {
         ballast->op.owner = js;
         ballast->retry_ns = js->now_ns + PAUSE_NS;
         (void)!rb_disk_open(js->disk, &ballast->op, NAME, RB_DISK_CREATE); /* refused: next time */
@@ -69,7 +69,7 @@ static bool opened(struct rb_js *js)
 {
     struct rb_disk_op *const op = &js->ballast.op;
     hold(js, op->size);
-    return op->size < wanted_bytes(js) && rb_js_room_has(js) &&
+    return op->size < wanted_bytes(js) && rb_js_has_space(js) &&
            rb_disk_preallocate(js->disk, op, op->file, wanted_bytes(js)) == RB_OK;
 }
 
@@ -89,5 +89,5 @@ void rb_js_ballast_complete(struct rb_js *js)
     if (op->kind != RB_DISK_REMOVE) {
         rb_disk_close(js->disk, op->file);
     }
-    rb_js_room_ask(js);
+    rb_js_space_ask(js);
 }

@@ -23,7 +23,7 @@
 #include "core/deliver/deliver.h"
 #include "core/deliver/request.h"
 #include "js/ballast.h"
-#include "js/room.h"
+#include "js/space.h"
 #include "js/doc/config.h"
 #include "js/doc/errors.h"
 #include "base/zone.h"
@@ -32,7 +32,7 @@
 #include "js/erasure.h"
 #include "js/homes.h"
 #include "js/notes.h"
-#include "js/tidy.h"
+#include "js/reclaim.h"
 #include "ringbus/disk.h"
 #include "ringbus/log.h"
 #include "ringbus/metric.h"
@@ -116,7 +116,7 @@ struct rb_js_shared {
     _Atomic uint64_t api_total, api_errors;
     _Atomic int64_t streams, consumers, messages;
     _Atomic uint32_t batches, fast_batches;
-    /* from when a log, a store or room.c finds the disk full until there is room */
+    /* from when a log, a store or space.c finds the disk full until there is space */
     _Atomic bool out_of_space;
     struct rb_space space;
     _Atomic bool replicates; /* a stream of a client has had other replicas since the start */
@@ -317,11 +317,11 @@ struct rb_js {
     bool damaged; /* replicas that damage concerns have yet to write their new identity */
     bool ready_to_serve, failed, closing, closed;
     struct rb_js_pace pace;
-    struct rb_js_room room;
+    struct rb_js_space space;
     struct rb_js_ballast ballast;
     struct rb_js_erasure erasure;
-    struct rb_js_tidy tidy;
-    bool disk_full;     /* as far as stores and room.c know */
+    struct rb_js_reclaim reclaim;
+    bool disk_full;     /* as far as stores and space.c know */
     bool barriers_left; /* more requests could run than one turn takes */
     bool log_waits;     /* it is open, and the home has yet to know its incarnation */
     bool log_opened, log_closing, log_closed, streams_directory;
@@ -342,7 +342,7 @@ enum rb_js_timer {
     RB_JS_TIMER_SCHEDULE, /* schedule.c: one is due */
     RB_JS_TIMER_ASSIGN,   /* meta/assign.c: a decision is looked at again */
     RB_JS_TIMER_ERASURE,
-    RB_JS_TIMER_TIDY,
+    RB_JS_TIMER_RECLAIM,
     RB_JS_TIMER_TOMBSTONE,
 };
 

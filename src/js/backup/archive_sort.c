@@ -71,7 +71,7 @@ bool rb_archive_sort_ready(struct rb_archive_sort *sort, const char **ret_why)
         }
         return false;
     }
-    if (rb_msgstore_home_full(js->store_home) || !rb_js_room_has(js)) {
+    if (rb_msgstore_home_full(js->store_home) || !rb_js_has_space(js)) {
         *ret_why = "there is no room on the disk to sort its files";
         return false;
     }

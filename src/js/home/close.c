@@ -263,7 +263,7 @@ bool rb_js_close_turn(struct rb_js *js)
         js->close_stage = RB_JS_CLOSE_LOG;
         return true;
     case RB_JS_CLOSE_LOG:
-        js->closed = js->log_closed && !js->room.op.in_flight && !js->ballast.op.in_flight;
+        js->closed = js->log_closed && !js->space.op.in_flight && !js->ballast.op.in_flight;
         return false;
     }
     return false;
@@ -324,7 +324,7 @@ void rb_js_destroy(struct rb_js *js)
     rb_zones_deinit(&js->zones);
     rb_js_pools_deinit(&js->pools);
     rb_free(js->budget, js->outcome, sizeof(*js->outcome));
-    rb_js_room_deinit(js);
+    rb_js_space_deinit(js);
     rb_js_homes_destroy(js->options.homes == NULL ? js->homes : NULL);
     rb_free(js->budget, js, sizeof(*js));
 }

@@ -165,7 +165,7 @@ static bool take_log(struct rb_js *js)
 /* Updates the state of the disk. Publishes resume without further action. */
 static void look_at_disk(struct rb_js *js)
 {
-    bool full = rb_msgstore_home_full(js->store_home) || !rb_js_room_has(js);
+    bool full = rb_msgstore_home_full(js->store_home) || !rb_js_has_space(js);
     if (js->disk_full && !full) {
         atomic_store(&js->shared->out_of_space, false);
     }
@@ -178,8 +178,8 @@ static void complete(struct rb_js *js, struct rb_disk_op *op)
         rb_wal_complete(js->log, op);
     } else if (op->owner == js->store_home) {
         rb_msgstore_home_complete(js->store_home, op);
-    } else if (op == &js->room.op) {
-        rb_js_room_told(js);
+    } else if (op == &js->space.op) {
+        rb_js_space_complete(js);
     } else if (op == &js->ballast.op) {
         rb_js_ballast_complete(js);
     } else if (op->owner == js->peers) {
@@ -226,8 +226,8 @@ static void take_timer(struct rb_js *js, struct rb_timer *timer)
             rb_js_erasure_step(js);
         }
         break;
-    case RB_JS_TIMER_TIDY:
-        rb_js_tidy_step(js);
+    case RB_JS_TIMER_RECLAIM:
+        rb_js_reclaim_step(js);
         break;
     case RB_JS_TIMER_TOMBSTONE:
         rb_js_tombstone_timer(timer);
@@ -332,9 +332,9 @@ bool rb_js_turn(struct rb_js *js)
 {
     js->tally.waits = true;
     bool worked = turn_steps(js); /* those of the turns before */
-    rb_js_room_open(js, true);    /* commands from the log are applied */
+    rb_js_reserve_open(js, true); /* commands from the log are applied */
     worked |= take_log(js);
-    rb_js_room_open(js, false);
+    rb_js_reserve_open(js, false);
     rb_js_states_write_queued(js);
     worked |= rb_js_take_stores(js);
     look_at_disk(js);
@@ -344,15 +344,15 @@ bool rb_js_turn(struct rb_js *js)
     if (!js->closing) {
         worked |= run_consumers(js);
     }
-    rb_js_room_open(js, true);
+    rb_js_reserve_open(js, true);
     worked |= rb_js_meta_turn(js);
-    rb_js_room_open(js, false);
+    rb_js_reserve_open(js, false);
     worked |= rb_js_takeover_turn(js);
     worked |= rb_js_calls_turn(js);
-    rb_js_room_open(js, true);
+    rb_js_reserve_open(js, true);
     worked |= turn_groups(js);
     worked |= rb_js_others_turn(js);
-    rb_js_room_open(js, false);
+    rb_js_reserve_open(js, false);
     js->tally.waits = false;
     rb_js_tally_flush(js);
     worked |= rb_js_accounts_turn(js);
@@ -466,7 +466,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     rb_timer_init(&js->checkpoint_alarm.timer, RB_JS_TIMER_CHECKPOINT);
     js->checkpoint_alarm.owner = js;
     rb_timer_init(&js->erasure.timer, RB_JS_TIMER_ERASURE);
-    rb_js_tidy_init(js);
+    rb_js_reclaim_init(js);
     js->still_limit = (struct rb_log_limit){ .interval_ns = UINT64_C(1000000000) };
     js->republish_limit = js->letter_limit = js->still_limit;
     js->next_group = RB_JS_HOME_GROUP + 1;
@@ -488,10 +488,10 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     js->review_record = rb_js_assign_review;
     js->settled = rb_js_meta_settled;
     js->outcome = rb_alloc(js->budget, sizeof(*js->outcome));
-    rb_js_room_init(js);
+    rb_js_space_init(js);
     struct rb_msgstore_home_options home = {
         .disk = js->disk,
-        .space = &js->room.share,
+        .space = &js->space.share,
         .env = js->env,
         .budget = js->budget,
         .cache_bytes = js->settings->cache_bytes == 0 ? CACHE_BYTES : js->settings->cache_bytes,
@@ -516,13 +516,13 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     }
     if (err != RB_OK) {
         rb_free(js->budget, js->outcome, sizeof(*js->outcome));
-        rb_js_room_deinit(js);
+        rb_js_space_deinit(js);
         rb_js_homes_destroy(options->homes == NULL ? js->homes : NULL);
         rb_free(js->budget, js, sizeof(*js));
         return err;
     }
-    rb_wal_share_space(js->log, &js->room.share);
-    rb_js_room_ask(js); /* the log makes files as soon as it is open */
+    rb_wal_share_space(js->log, &js->space.share);
+    rb_js_space_ask(js); /* the log makes files as soon as it is open */
     *ret_js = js;
     return RB_OK;
 }

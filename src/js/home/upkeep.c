@@ -4,11 +4,11 @@
 
 #define PERIOD_NS UINT64_C(1000000000)
 
-/* Other homes count this one's claims and debts until it has asked the disk again (room.c). */
+/* Other homes count this one's claims and debts until it has asked the disk again (space.c). */
 static bool needs_timer(const struct rb_js *js)
 {
-    const struct rb_space_share *const share = &js->room.share;
-    return js->tidy.stream_count > 0 || js->disk_full || js->room.memory_spent ||
+    const struct rb_space_share *const share = &js->space.share;
+    return js->reclaim.stream_count > 0 || js->disk_full || js->space.memory_spent ||
            (share->claimed_bytes | share->owed_bytes | share->log_file_bytes) != 0 ||
            js->erasure.noted || js->erasure.log_due || (js->homes->erased && !js->erasure.joined);
 }
@@ -16,7 +16,7 @@ static bool needs_timer(const struct rb_js *js)
 void rb_js_upkeep_wake(struct rb_js *js)
 {
     if (!rb_timer_armed(&js->checkpoint_alarm.timer) && js->ready_to_serve && needs_timer(js)) {
-        rb_js_room_ask(js);
+        rb_js_space_ask(js);
         rb_wheel_arm(&js->wheel, &js->checkpoint_alarm.timer, js->now_ns + PERIOD_NS);
     }
 }
@@ -27,7 +27,7 @@ void rb_js_upkeep_timer(struct rb_js *js)
         rb_js_checkpoints_review(js);
         rb_js_stagings_timer(js);
         rb_js_erasure_step(js);
-        rb_js_tidy_step(js);
+        rb_js_reclaim_step(js);
     }
     rb_js_upkeep_wake(js);
 }

@@ -75,7 +75,7 @@ void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command_publish *
     }
     command->flags |= rb_js_stream_space_flags(stream, 0, bytes);
     if (!stream->in_memory) {
-        rb_js_room_take(js, bytes);
+        rb_js_space_use(js, bytes);
     }
     rb_js_epoch_begin(stream); /* last, so that its command takes no room from the message */
 }
@@ -89,13 +89,13 @@ enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream)
     if (stream->group.no_space) {
         return RB_ERR_SPACE;
     }
-    if (!rb_js_room_has_memory(js, stream->in_memory)) {
+    if (!rb_js_has_memory(js, stream->in_memory)) {
         return RB_ERR_MEMORY;
     }
     if (stream->in_memory) {
         return RB_OK;
     }
-    if (rb_msgstore_home_full(js->store_home) || !rb_js_room_has(js)) {
+    if (rb_msgstore_home_full(js->store_home) || !rb_js_has_space(js)) {
         js->disk_full = true; /* so that the client notices the end */
         return RB_ERR_SPACE;
     }

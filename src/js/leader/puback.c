@@ -105,7 +105,7 @@ void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enu
                                 stream->account->js->disk_full)) {
         note_full(stream);
     } else if (err == RB_ERR_MEMORY) {
-        rb_js_room_spent(stream->account->js);
+        rb_js_memory_spent(stream->account->js);
     }
     if (reply.len == 0 || stream->config->no_ack || err == RB_ERR_IO || err == RB_ERR_CANCELED ||
         err == RB_ERR_CORRUPT || err == RB_ERR_TIMEOUT) {

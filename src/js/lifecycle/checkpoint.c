@@ -13,7 +13,7 @@
  * - when the disk is full, and the stream has changed or keeps files without messages;
  * - when it begins and ends to stage large messages (staging.c);
  * - when a message of its home is erased (home/erasure.c);
- * - when its store or the log keeps disk space that it does not need (tidy.c);
+ * - when its store or the log keeps disk space that it does not need (reclaim.c);
  * - at the end.
  * The state of a stream beside its messages may be long; then it is written in slices, and
  * meanwhile no command is applied. The log drops entries up to the checkpoint before the newest

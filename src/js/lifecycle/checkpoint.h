@@ -54,7 +54,7 @@ bool rb_js_staging_end(struct rb_js_stream *stream);
 /** Once a second. */
 void rb_js_stagings_timer(struct rb_js *js);
 
-/* tidy.c */
-void rb_js_tidy_init(struct rb_js *js);
+/* reclaim.c */
+void rb_js_reclaim_init(struct rb_js *js);
 /** Call once a second while the home has streams, and when the timer fires. */
-void rb_js_tidy_step(struct rb_js *js);
+void rb_js_reclaim_step(struct rb_js *js);

@@ -28,7 +28,7 @@ void rb_js_stream_withdraw(struct rb_js_stream *stream)
     if (js->api.snapshots_end != NULL) {
         js->api.snapshots_end(stream);
     }
-    rb_js_tidy_remove(js, &stream->life->tidied);
+    rb_js_reclaim_remove(js, &stream->life->waste);
     rb_js_stream_unname(stream);
 }
 
@@ -176,7 +176,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
         rb_js_stream_free(stream);
         return err;
     }
-    rb_js_tidy_add(js, &stream->life->tidied);
+    rb_js_reclaim_add(js, &stream->life->waste);
     *ret_stream = stream;
     return RB_OK;
 }

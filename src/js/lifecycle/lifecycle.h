@@ -75,7 +75,7 @@ struct rb_js_life {
     uint64_t log_bytes_before, checkpoint_failed_ns;
     uint64_t look_bytes;           /* bytes of the log at which a checkpoint is considered again */
     struct rb_js_staging *staging; /* NULL: it is OFF */
-    struct rb_js_tidied tidied;
+    struct rb_js_waste waste;
 };
 
 /** True while a checkpoint's blob is made, or the store writes it. */

@@ -75,6 +75,6 @@ void rb_js_staging_step(struct rb_js_stream *stream);
 bool rb_js_staging_holds(const struct rb_js_stream *stream);
 void rb_js_staging_free(struct rb_js_stream *stream);
 
-/* tidy.c */
-void rb_js_tidy_add(struct rb_js *js, struct rb_js_tidied *stream);
-void rb_js_tidy_remove(struct rb_js *js, struct rb_js_tidied *stream);
+/* reclaim.c */
+void rb_js_reclaim_add(struct rb_js *js, struct rb_js_waste *stream);
+void rb_js_reclaim_remove(struct rb_js *js, struct rb_js_waste *stream);

@@ -141,7 +141,7 @@ static bool import_streams(struct rb_js *js)
             taking->takeover->options.directory);
         return false;
     }
-    rb_js_room_open(js, true);
+    rb_js_reserve_open(js, true);
     const bool ended = take_items(js, &pass);
     RB_LIST_EACH_SAFE (struct rb_js_import, import, &taking->finishing, link) {
         const uint64_t due_ns = js->now_ns + (rb_js_import_finish(import) ? 0 : WAIT_NS);
@@ -152,7 +152,7 @@ static bool import_streams(struct rb_js *js)
             taking->finishing_count--;
         }
     }
-    rb_js_room_open(js, false);
+    rb_js_reserve_open(js, false);
     return ended && taking->finishing_count == 0;
 }
 

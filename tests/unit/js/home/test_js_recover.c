@@ -371,7 +371,7 @@ static struct js_rig *open_nearly_full(uint64_t free_bytes)
     struct rb_sim_disk_options disk = { .capacity_bytes = 1u << 30 };
     rb_sim_disk_set(rig->disk, &disk);
     js_rig_advance(rig, UINT64_C(2000000000));
-    disk.capacity_bytes -= rig->js->room.free_bytes - free_bytes;
+    disk.capacity_bytes -= rig->js->space.free_bytes - free_bytes;
     rb_sim_disk_set(rig->disk, &disk);
     js_rig_advance(rig, UINT64_C(2000000000));
     assert_false(is_taken(rig));
@@ -447,7 +447,7 @@ static struct js_rig *open_without_a_block(void)
     struct rb_sim_disk_options disk = { .capacity_bytes = 1u << 30 };
     rb_sim_disk_set(rig->disk, &disk);
     js_rig_advance(rig, UINT64_C(2000000000));
-    disk.capacity_bytes -= rig->js->room.free_bytes;
+    disk.capacity_bytes -= rig->js->space.free_bytes;
     rb_sim_disk_set(rig->disk, &disk);
     js_rig_advance(rig, UINT64_C(4000000000));
     assert_true(rb_msgstore_home_full(rig->js->store_home));
@@ -459,7 +459,7 @@ TEST(a_deleted_stream_frees_a_disk_without_a_block)
     struct js_rig *rig = open_without_a_block();
     js_rig_expect(rig, "$JS.API.STREAM.DELETE.K", NULL, "", "\"success\":true");
     js_rig_advance(rig, UINT64_C(3000000000));
-    assert_true(rig->js->room.free_bytes > 9u << 20);
+    assert_true(rig->js->space.free_bytes > 9u << 20);
     close_rig(rig);
 }
 

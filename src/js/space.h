@@ -1,4 +1,4 @@
-/* room.h - free space on disk and in memory. Publishes are refused while there is still room to
+/* space.h - free space on disk and in memory. Publishes are refused while there is still space to
  * carry out what was accepted. */
 #pragma once
 
@@ -10,13 +10,13 @@
 
 struct rb_js;
 
-struct rb_js_room {
+struct rb_js_space {
     struct rb_disk_op op;   /* asks the disk for its free space */
     uint64_t free_bytes;    /* its answer */
     uint64_t reserve_bytes; /* publishes leave this much free; 0: not known yet */
-    uint64_t taken_bytes;   /* by publishes since the disk was asked */
-    uint64_t asking_bytes;  /* `taken_bytes` when the disk was asked */
-    uint64_t old_bytes;     /* with so much `taken_bytes` the answer is out of date */
+    uint64_t used_bytes;    /* by publishes since the disk was asked */
+    uint64_t asking_bytes;  /* `used_bytes` when the disk was asked */
+    uint64_t old_bytes;     /* with so much `used_bytes` the answer is out of date */
     uint64_t others_bytes;  /* what other homes and compaction had yet to write at the answer */
     struct rb_space_share share;
     uint64_t asking_claimed_bytes; /* the share's claims when the disk was asked */
@@ -24,28 +24,28 @@ struct rb_js_room {
 };
 
 /** Sets a part of the shard's memory budget aside, out of reach of new work. */
-void rb_js_room_init(struct rb_js *js);
-void rb_js_room_deinit(struct rb_js *js);
+void rb_js_space_init(struct rb_js *js);
+void rb_js_space_deinit(struct rb_js *js);
 /**
  * Between `open` true and false the reserve may be used: for carrying out accepted work, which must
  * not fail.
  */
-void rb_js_room_open(struct rb_js *js, bool open);
+void rb_js_reserve_open(struct rb_js *js, bool open);
 /** False: refuse publishes. The rest of the budget is for connections, requests and deliveries. */
-bool rb_js_room_has_memory(const struct rb_js *js, bool in_memory);
+bool rb_js_has_memory(const struct rb_js *js, bool in_memory);
 /**
  * Logs, once until there is memory again, that publishes are refused because the budget is spent.
  */
-void rb_js_room_spent(struct rb_js *js);
+void rb_js_memory_spent(struct rb_js *js);
 
 /**
  * Counts a publish of so many bytes, which go to the log and later to a store. Asks the disk again
  * when so much was published that its last answer is out of date.
  */
-void rb_js_room_take(struct rb_js *js, uint64_t bytes);
+void rb_js_space_use(struct rb_js *js, uint64_t bytes);
 /** False: refuse publishes to streams on disk. */
-bool rb_js_room_has(const struct rb_js *js);
+bool rb_js_has_space(const struct rb_js *js);
 /** Asks the disk; once a second. */
-void rb_js_room_ask(struct rb_js *js);
+void rb_js_space_ask(struct rb_js *js);
 /** Takes the disk's answer. */
-void rb_js_room_told(struct rb_js *js);
+void rb_js_space_complete(struct rb_js *js);

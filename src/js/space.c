@@ -1,4 +1,4 @@
-/* room.c - the reserves of the disk and of memory.
+/* space.c - the reserves of the disk and of memory.
  *
  * An acknowledged message is in the log and in memory, and has yet to be written to its stream's
  * file. A checkpoint has to be written, too, before the log can drop entries and files of removed
@@ -10,10 +10,10 @@
  *           + what the ballast lacks (ballast.c)
  *
  * A home tells the others what it has yet to write whenever it asks the disk. Logs and compaction
- * claim their room from the same figures (space.h).
+ * claim their space from the same figures (ringbus/space.h).
  *
  * Other programs may still fill the disk. Then the log and the stores get errors, and continue when
- * there is room.
+ * there is space.
  *
  * Memory: a durable command must be applied, and a stream that cannot apply one goes offline. So a
  * part of the shard's floor and of the pool (budget.h) is reserved for applying, and publishes are
@@ -21,7 +21,7 @@
  *
  *   | messages ... 7/8 | connections, requests, deliveries | limit | applying | what was configured
  */
-#include "js/room.h"
+#include "js/space.h"
 
 #include "js/js.h"
 #include "ringbus/budget.h"
@@ -42,10 +42,10 @@ static void set_moment(struct rb_js *js)
     js->pace.moment_max = rb_budget_scale(js->budget) / MOMENT_PARTS;
 }
 
-void rb_js_room_init(struct rb_js *js)
+void rb_js_space_init(struct rb_js *js)
 {
     set_moment(js);
-    js->room.share.space = &js->shared->space;
+    js->space.share.space = &js->shared->space;
     rb_budget_reserve(js->budget);
 }
 
@@ -61,13 +61,13 @@ static void end_claims(struct rb_space_share *share, uint64_t bytes)
     share->claimed_bytes -= bytes;
 }
 
-void rb_js_room_deinit(struct rb_js *js)
+void rb_js_space_deinit(struct rb_js *js)
 {
-    owe(&js->room.share, 0);
-    end_claims(&js->room.share, js->room.share.claimed_bytes);
+    owe(&js->space.share, 0);
+    end_claims(&js->space.share, js->space.share.claimed_bytes);
 }
 
-void rb_js_room_open(struct rb_js *js, bool open)
+void rb_js_reserve_open(struct rb_js *js, bool open)
 {
     rb_budget_open(js->budget, open);
     if (open && js->budget != NULL && js->budget->pool != NULL) {
@@ -75,17 +75,17 @@ void rb_js_room_open(struct rb_js *js, bool open)
     }
 }
 
-bool rb_js_room_has_memory(const struct rb_js *js, bool in_memory)
+bool rb_js_has_memory(const struct rb_js *js, bool in_memory)
 {
     return rb_budget_has_room(js->budget, in_memory ? MEMORY_STREAM_PARTS : FILE_STREAM_PARTS);
 }
 
-void rb_js_room_spent(struct rb_js *js)
+void rb_js_memory_spent(struct rb_js *js)
 {
-    if (!js->room.memory_spent) {
+    if (!js->space.memory_spent) {
         uint64_t used_bytes, limit_bytes;
         rb_budget_figures(js->budget, &used_bytes, &limit_bytes);
-        js->room.memory_spent = true;
+        js->space.memory_spent = true;
         rb_log_err(js->text_log,
                    "JetStream out of memory: publishes are refused, a shard uses %llu MiB and "
                    "cannot get more of the server's %llu MiB (memory_budget)",
@@ -96,88 +96,88 @@ void rb_js_room_spent(struct rb_js *js)
 
 static void look_at_memory(struct rb_js *js)
 {
-    if (js->room.memory_spent && !rb_budget_is_short(js->budget, 4)) {
-        js->room.memory_spent = false;
+    if (js->space.memory_spent && !rb_budget_is_short(js->budget, 4)) {
+        js->space.memory_spent = false;
     }
 }
 
 static uint64_t needed(const struct rb_js *js)
 {
-    const struct rb_js_room *room = &js->room;
-    return room->reserve_bytes + room->others_bytes + rb_msgstore_home_behind(js->store_home) +
-           2 * room->taken_bytes +
+    const struct rb_js_space *space = &js->space;
+    return space->reserve_bytes + space->others_bytes + rb_msgstore_home_behind(js->store_home) +
+           2 * space->used_bytes +
            atomic_load_explicit(&js->shared->ballast_missing_bytes, memory_order_relaxed);
 }
 
-bool rb_js_room_has(const struct rb_js *js)
+bool rb_js_has_space(const struct rb_js *js)
 {
-    return js->room.reserve_bytes == 0 || js->room.free_bytes >= needed(js);
+    return js->space.reserve_bytes == 0 || js->space.free_bytes >= needed(js);
 }
 
 static void ask_if_out_of_date(struct rb_js *js)
 {
-    const struct rb_js_room *const room = &js->room;
-    if (room->reserve_bytes > 0 && !room->op.in_flight && room->taken_bytes > room->old_bytes) {
-        rb_js_room_ask(js);
+    const struct rb_js_space *const space = &js->space;
+    if (space->reserve_bytes > 0 && !space->op.in_flight && space->used_bytes > space->old_bytes) {
+        rb_js_space_ask(js);
     }
 }
 
-void rb_js_room_take(struct rb_js *js, uint64_t bytes)
+void rb_js_space_use(struct rb_js *js, uint64_t bytes)
 {
-    js->room.taken_bytes += bytes;
+    js->space.used_bytes += bytes;
     ask_if_out_of_date(js);
 }
 
-void rb_js_room_ask(struct rb_js *js)
+void rb_js_space_ask(struct rb_js *js)
 {
-    struct rb_js_room *room = &js->room;
+    struct rb_js_space *space = &js->space;
     look_at_memory(js);
-    if (room->op.in_flight || js->closing) {
+    if (space->op.in_flight || js->closing) {
         return;
     }
-    room->op.owner = js;
-    room->asking_bytes = room->taken_bytes;
-    room->asking_claimed_bytes = room->share.claimed_bytes;
+    space->op.owner = js;
+    space->asking_bytes = space->used_bytes;
+    space->asking_claimed_bytes = space->share.claimed_bytes;
     const uint64_t behind_bytes = rb_msgstore_home_behind(js->store_home);
-    if (behind_bytes > room->share.owed_bytes) { /* less counts only with the new answer */
-        owe(&room->share, behind_bytes);
+    if (behind_bytes > space->share.owed_bytes) { /* less counts only with the new answer */
+        owe(&space->share, behind_bytes);
     }
-    (void)!rb_disk_space(js->disk, &room->op); /* refused: the next time */
+    (void)!rb_disk_space(js->disk, &space->op); /* refused: the next time */
 }
 
-static void take_answer(struct rb_js *js)
+static void on_answer(struct rb_js *js)
 {
-    struct rb_js_room *room = &js->room;
+    struct rb_js_space *space = &js->space;
     struct rb_msgstore_home_stats stores;
     struct rb_wal_stats log;
     rb_msgstore_home_stats(js->store_home, &stores);
     rb_wal_stats(js->log, &log);
-    room->free_bytes = room->op.size;
-    room->taken_bytes -= room->asking_bytes;
-    uint64_t ours = room->free_bytes + stores.disk_bytes + log.file_bytes;
+    space->free_bytes = space->op.size;
+    space->used_bytes -= space->asking_bytes;
+    uint64_t ours = space->free_bytes + stores.disk_bytes + log.file_bytes;
     uint64_t part = ours / RESERVE_PARTS + 1;
-    room->reserve_bytes = part < RESERVE_MAX ? part : RESERVE_MAX;
+    space->reserve_bytes = part < RESERVE_MAX ? part : RESERVE_MAX;
 
-    atomic_store(&room->share.space->free_bytes, room->free_bytes);
-    owe(&room->share, stores.behind_bytes + stores.moving_bytes);
-    room->others_bytes = atomic_load(&room->share.space->owed_bytes) - stores.behind_bytes;
+    atomic_store(&space->share.space->free_bytes, space->free_bytes);
+    owe(&space->share, stores.behind_bytes + stores.moving_bytes);
+    space->others_bytes = atomic_load(&space->share.space->owed_bytes) - stores.behind_bytes;
     const uint64_t needed_bytes = needed(js);
-    const uint64_t left_bytes = room->free_bytes > needed_bytes + room->reserve_bytes
-                                    ? room->free_bytes - needed_bytes
-                                    : room->reserve_bytes;
-    room->old_bytes = left_bytes / 2 / OLD_PARTS / js->homes->options.home_count;
+    const uint64_t left_bytes = space->free_bytes > needed_bytes + space->reserve_bytes
+                                    ? space->free_bytes - needed_bytes
+                                    : space->reserve_bytes;
+    space->old_bytes = left_bytes / 2 / OLD_PARTS / js->homes->options.home_count;
 }
 
-void rb_js_room_told(struct rb_js *js)
+void rb_js_space_complete(struct rb_js *js)
 {
-    struct rb_js_room *room = &js->room;
-    room->share.known = room->op.err == RB_OK;
-    if (room->share.known) {
-        take_answer(js);
+    struct rb_js_space *space = &js->space;
+    space->share.known = space->op.err == RB_OK;
+    if (space->share.known) {
+        on_answer(js);
     } else {
-        room->reserve_bytes = room->taken_bytes = 0; /* the log and the stores get the error */
+        space->reserve_bytes = space->used_bytes = 0; /* the log and the stores get the error */
     }
-    end_claims(&room->share, room->asking_claimed_bytes);
+    end_claims(&space->share, space->asking_claimed_bytes);
     rb_msgstore_home_claim_again(js->store_home);
     ask_if_out_of_date(js); /* a late answer may refuse all publishes, and then none would ask */
 }

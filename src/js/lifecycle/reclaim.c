@@ -1,0 +1,220 @@
+/* reclaim.c - frees the disk space that a home's streams would keep until many more writes had come.
+ *
+ *   every ROUND_NS:  seen --> unseen --its store wastes space, or the log is long--> working --> seen
+ *   working:         the store compacts (rb_msgtidy) --> two checkpoints --> files and entries go
+ *
+ * 1. The homes of a server together may keep SLACK_BYTES in their stores, and as much in older files of
+ *    their logs. A log may also keep a quarter of what its stores have, from which followers catch up.
+ * 2. A busy home reclaims only what frees BUSY_PARTS times as much as its checkpoints cost.
+ * 3. A calm one reclaims all. Costs beyond the gain are a debt, which time pays off. So a burst's space returns at
+ *    once, and many streams with a message now and then cost two checkpoints a second in the long run.
+ * 4. The log's reserve for a full disk grows with the stores, since more of them need more deletes.
+ */
+#include "js/reclaim.h"
+
+#include "base/duration.h"
+#include "base/number.h"
+#include "js/lifecycle/lifecycle_inside.h"
+#include "ringbus/msgtidy.h"
+
+#define ROUND_NS (5 * RB_SECOND_NS)
+#define STEP_NS (RB_SECOND_NS / 20)
+#define WAIT_NS (20 * RB_SECOND_NS)
+#define WORKING_MAX 16u
+#define ATTEMPTS_MAX 3u
+#define LIST_ITEM_BYTES UINT64_C(48) /* in a checkpoint, as of an id of usual length */
+#define SLACK_BYTES (UINT64_C(4) << 20)
+#define WASTE_MIN (UINT64_C(16) << 10)
+#define BUSY_BYTES_PER_S (UINT64_C(1) << 20) /* of the log */
+#define BUSY_PARTS 16u
+#define SYNCS_BYTES (UINT64_C(128) << 10) /* what the syncs of two checkpoints count as */
+#define DEBT_MAX (UINT64_C(1) << 30)
+
+void rb_js_reclaim_init(struct rb_js *js)
+{
+    rb_timer_init(&js->reclaim.timer, RB_JS_TIMER_RECLAIM);
+    rb_list_init(&js->reclaim.seen);
+    rb_list_init(&js->reclaim.unseen);
+    rb_list_init(&js->reclaim.working);
+    js->reclaim.begun_ns = js->now_ns;
+}
+
+void rb_js_reclaim_add(struct rb_js *js, struct rb_js_waste *stream)
+{
+    rb_list_append(&js->reclaim.seen, &stream->link);
+    js->reclaim.stream_count++;
+}
+
+void rb_js_reclaim_remove(struct rb_js *js, struct rb_js_waste *stream)
+{
+    rb_list_remove(&stream->link);
+    js->reclaim.stream_count--;
+}
+
+static uint64_t own_slack(const struct rb_js *js)
+{
+    return SLACK_BYTES / js->homes->options.shard_count;
+}
+
+/* Invariant 4. */
+static void size_log(struct rb_js *js, uint64_t stored_bytes)
+{
+    const uint64_t first_bytes = rb_min(stored_bytes / 8, own_slack(js));
+    js->space.share.log_file_bytes =
+        first_bytes > stored_bytes / 64 ? first_bytes : stored_bytes / 64;
+}
+
+static void begin_round(struct rb_js *js, uint64_t stored_bytes)
+{
+    struct rb_js_reclaim *const reclaim = &js->reclaim;
+    struct rb_wal_stats log;
+    rb_wal_stats(js->log, &log);
+    const uint64_t seconds = (js->now_ns - reclaim->begun_ns) / RB_SECOND_NS;
+    reclaim->busy = log.bytes - reclaim->round_bytes > seconds * BUSY_BYTES_PER_S;
+    reclaim->debt_bytes -= rb_min(reclaim->debt_bytes, seconds * SYNCS_BYTES);
+    reclaim->begun_ns = js->now_ns;
+    reclaim->round_bytes = log.bytes;
+
+    /* Files that the last attempt has not freed are held by something else. */
+    const uint64_t gain_bytes = rb_min(log.older_bytes, log.bytes - reclaim->reclaimed_bytes);
+    reclaim->log_gain_bytes = gain_bytes / reclaim->stream_count;
+    reclaim->log_due = log.older_bytes > own_slack(js) + stored_bytes / 4 &&
+                       (!reclaim->busy || reclaim->log_gain_bytes >= BUSY_PARTS * SYNCS_BYTES);
+    reclaim->reclaimed_bytes = reclaim->log_due ? log.bytes : reclaim->reclaimed_bytes;
+    rb_list_splice(&reclaim->unseen, &reclaim->seen);
+}
+
+static struct rb_js_stream *stream_of(struct rb_js_waste *waste)
+{
+    return RB_CONTAINER(waste, struct rb_js_life, waste)->stream;
+}
+
+static bool has_files(const struct rb_js_stream *stream)
+{
+    return stream->phase == RB_JS_STREAM_SERVING && stream->store != NULL &&
+           stream->group.options.log != NULL && !rb_js_staging_keeps(stream);
+}
+
+static uint64_t count_lists(const struct rb_js_stream *stream)
+{
+    return (uint64_t)stream->state->dedup.map.count + stream->state->expiry.heap.len;
+}
+
+/* Checkpoints keep message ids and lifetimes that have ended since. */
+static uint64_t list_waste(const struct rb_js_stream *stream)
+{
+    struct rb_js_waste *const waste = &stream->life->waste;
+    const uint64_t count = count_lists(stream);
+    waste->list_count = count > waste->list_count ? count : waste->list_count;
+    return waste->list_count > 2 * count ? 2 * LIST_ITEM_BYTES * (waste->list_count - count) : 0;
+}
+
+/* 0: not worth it, or the last attempts have changed nothing. */
+static uint64_t waste_of(const struct rb_js_stream *stream, uint64_t *ret_moved_bytes)
+{
+    const struct rb_js *const js = stream->account->js;
+    struct rb_js_waste *const waste = &stream->life->waste;
+    const uint64_t bytes = rb_msgtidy_waste(stream->store, ret_moved_bytes) + list_waste(stream);
+    waste->attempts = bytes == waste->waste_bytes ? waste->attempts : 0;
+    waste->waste_bytes = bytes;
+    const bool matters = bytes >= WASTE_MIN && bytes > own_slack(js) / js->reclaim.stream_count;
+    return matters && waste->attempts < ATTEMPTS_MAX ? bytes : 0;
+}
+
+/* Invariants 2 and 3. */
+static bool pay(struct rb_js_stream *stream, uint64_t gain_bytes, uint64_t moved_bytes)
+{
+    struct rb_js_reclaim *const reclaim = &stream->account->js->reclaim;
+    const uint64_t cost_bytes = SYNCS_BYTES + 2 * rb_msgstore_checkpoint_bytes(stream->store);
+    if (reclaim->busy) {
+        return gain_bytes >= BUSY_PARTS * cost_bytes + moved_bytes;
+    }
+    if (gain_bytes < cost_bytes && reclaim->debt_bytes >= DEBT_MAX) {
+        return false;
+    }
+    reclaim->debt_bytes += cost_bytes - rb_min(gain_bytes, cost_bytes);
+    return true;
+}
+
+/* True: the stream has begun to work. */
+static bool look_at(struct rb_js_stream *stream)
+{
+    const struct rb_js *const js = stream->account->js;
+    if (!has_files(stream)) {
+        return false;
+    }
+    uint64_t moved_bytes;
+    const uint64_t waste_bytes = waste_of(stream, &moved_bytes);
+    const bool holds_log = js->reclaim.log_due && rb_js_checkpoint_trim(stream);
+    const uint64_t log_bytes = holds_log ? js->reclaim.log_gain_bytes : 0;
+    if (waste_bytes > 0 && pay(stream, waste_bytes + log_bytes, moved_bytes)) {
+        stream->life->waste.attempts++;
+        rb_msgtidy_begin(stream->store);
+    } else if (!holds_log || !pay(stream, log_bytes, 0)) {
+        return false;
+    }
+    stream->life->waste.until_ns = js->now_ns + WAIT_NS;
+    return true;
+}
+
+/* False: the stream is done. */
+static bool work_on(struct rb_js_stream *stream)
+{
+    const struct rb_js *const js = stream->account->js;
+    struct rb_js_waste *const waste = &stream->life->waste;
+    if (!has_files(stream)) {
+        return false;
+    }
+    if (waste->until_ns != 0 && !stream->life->checkpointing &&
+        (!rb_msgtidy_works(stream->store) || js->now_ns >= waste->until_ns)) {
+        waste->until_ns = 0;
+        if (rb_js_checkpoint_twice(stream)) {
+            waste->list_count = count_lists(stream);
+        } else {
+            waste->attempts = 0;
+        }
+    }
+    return waste->until_ns != 0 || stream->life->checkpointing;
+}
+
+static void move_to(struct rb_list *list, struct rb_js_waste *waste)
+{
+    rb_list_remove(&waste->link);
+    rb_list_append(list, &waste->link);
+}
+
+void rb_js_reclaim_step(struct rb_js *js)
+{
+    struct rb_js_reclaim *const reclaim = &js->reclaim;
+    struct rb_msgstore_home_stats stores;
+    rb_msgstore_home_stats(js->store_home, &stores);
+    size_log(js, stores.disk_bytes);
+    if (js->closing || reclaim->stream_count == 0) {
+        return;
+    }
+    const bool looks = !js->disk_full; /* checkpoint.c frees a full disk */
+    if (looks && rb_list_empty(&reclaim->unseen) && js->now_ns >= reclaim->begun_ns + ROUND_NS) {
+        begin_round(js, stores.disk_bytes);
+    }
+    uint32_t count = 0;
+    RB_LIST_EACH_SAFE (struct rb_js_waste, waste, &reclaim->working, link) {
+        if (work_on(stream_of(waste))) {
+            count++;
+        } else {
+            move_to(&reclaim->seen, waste);
+            rb_js_space_ask(js); /* its compaction may have taken the last space for publishes */
+        }
+    }
+    struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
+    while (looks && count < WORKING_MAX && !rb_list_empty(&reclaim->unseen) &&
+           rb_pass_goes_on(&pass)) {
+        struct rb_js_waste *const waste =
+            RB_CONTAINER(reclaim->unseen.next, struct rb_js_waste, link);
+        const bool works = look_at(stream_of(waste)) && work_on(stream_of(waste));
+        move_to(works ? &reclaim->working : &reclaim->seen, waste);
+        count += works;
+    }
+    if (count > 0 || (looks && !rb_list_empty(&reclaim->unseen))) {
+        rb_wheel_arm(&js->wheel, &reclaim->timer, js->now_ns + STEP_NS);
+    }
+}

@@ -1,0 +1,32 @@
+/* reclaim.h - a home gives the disk space of removed messages and of its log back (lifecycle/reclaim.c). */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "base/wheel.h"
+
+/** A stream's part. */
+struct rb_js_waste {
+    struct rb_list link;  /* in a list of rb_js_reclaim, while the stream has its name */
+    uint64_t waste_bytes; /* in the last round */
+    uint32_t attempts;    /* that began with that waste */
+    uint64_t
+        list_count; /* most message ids and lifetimes that it had since space was last reclaimed */
+    uint64_t until_ns; /* its checkpoints wait for its store until then; 0: they have begun */
+};
+
+struct rb_js_reclaim {
+    struct rb_timer timer;                /* RB_JS_TIMER_RECLAIM; armed while a round has work */
+    struct rb_list seen, unseen, working; /* struct rb_js_waste */
+    uint32_t stream_count;
+    uint64_t begun_ns; /* of the last round */
+    uint64_t
+        round_bytes; /* rb_wal_stats.bytes at that time, and when the log's space was last reclaimed */
+    uint64_t reclaimed_bytes;
+    uint64_t debt_bytes; /* of checkpoints that wrote more than they freed */
+    /* of this round */
+    bool busy, log_due;
+    uint64_t log_gain_bytes; /* for each stream */
+};
