@@ -6,6 +6,8 @@
  * Any room may need an account. The top room serves its API, and takes js->reviewed in each turn (home/accounts.c).
  * Requests that outlive an account point to its state, so that is reused and not freed.
  */
+#include "js/accounts.h"
+
 #include <string.h>
 
 #include "core/account/bindings.h"
