@@ -1,9 +1,9 @@
 /* accounts.c - a home's state for each account: made when it is first needed, and found by id or name.
  *
- *   made, or taken from the spare ones --> reviewed: limits read --> listed in js->reviewed --> API opened or closed
- *   its slot goes to another account   --> gone, listed in js->reviewed --> API closed --> spare
+ *   made, or taken from the spare ones --> reviewed: limits read --> listed in `reviewed` --> API opened or closed
+ *   its slot goes to another account   --> gone, listed in `reviewed` --> API closed --> spare
  *
- * Any room may need an account. The top room serves its API, and takes js->reviewed in each turn (home/accounts.c).
+ * Any room may need an account. The top room serves its API, and empties `reviewed` in each turn (home/accounts.c).
  * Requests that outlive an account point to its state, so that is reused and not freed.
  */
 #include "js/accounts.h"
@@ -19,10 +19,20 @@
 #define TIERS_BYTES (RB_JS_TIERS * sizeof(struct rb_js_limits))
 #define UNLIMITED { -1, -1, -1, -1, -1, -1, -1 } /* of a hub's account that is not bound here */
 
+void rb_js_accounts_init(struct rb_js *js)
+{
+    rb_list_init(&js->accounts.all);
+    rb_list_init(&js->accounts.reviewed);
+    rb_list_init(&js->accounts.spare);
+    rb_list_init(&js->accounts.orphans);
+}
+
 struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account *account)
 {
     uint32_t slot = rb_account_slot(account->id);
-    return account->id != RB_ACCOUNT_NONE && slot < js->by_id_cap ? js->by_id[slot] : NULL;
+    return account->id != RB_ACCOUNT_NONE && slot < js->accounts.by_id_cap
+               ? js->accounts.by_id[slot]
+               : NULL;
 }
 
 static void init(struct rb_js *js, struct rb_account *account, struct rb_js_account *own)
@@ -42,20 +52,20 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
     rb_list_init(&own->tickets);
     rb_list_init(&own->assignments);
     rb_list_init(&own->review_link);
-    rb_list_append(&js->accounts, &own->link);
+    rb_list_append(&js->accounts.all, &own->link);
 }
 
 static void list_reviewed(struct rb_js_account *own)
 {
     if (rb_list_empty(&own->review_link)) {
-        rb_list_append(&own->js->reviewed, &own->review_link);
+        rb_list_append(&own->js->accounts.reviewed, &own->review_link);
     }
 }
 
 /* NULL: memory refused. */
 static struct rb_js_account *acquire(struct rb_js *js, struct rb_account *account)
 {
-    struct rb_list *const spare = rb_list_pop(&js->spare_accounts);
+    struct rb_list *const spare = rb_list_pop(&js->accounts.spare);
     struct rb_js_account *const own = spare != NULL
                                           ? RB_CONTAINER(spare, struct rb_js_account, review_link)
                                           : rb_alloc(js->budget, sizeof(*own));
@@ -84,7 +94,7 @@ static void take_slot(struct rb_js_account *own)
     if (former != NULL) { /* of an account that had no streams */
         rb_js_account_retire(former);
     }
-    own->js->by_id[rb_account_slot(own->id)] = own;
+    own->js->accounts.by_id[rb_account_slot(own->id)] = own;
 }
 
 struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *account)
@@ -100,7 +110,9 @@ struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *ac
         return NULL;
     }
     struct rb_js_account *const own =
-        RB_GROW_TO(js->budget, js->by_id, js->by_id_cap, 64, slot) ? acquire(js, account) : NULL;
+        RB_GROW_TO(js->budget, js->accounts.by_id, js->accounts.by_id_cap, 64, slot)
+            ? acquire(js, account)
+            : NULL;
     if (own == NULL) {
         rb_js_ledger_release(ledger);
         return NULL;
@@ -128,7 +140,8 @@ struct rb_js_account *rb_js_account_named(struct rb_js *js, struct rb_slice name
 bool rb_js_account_attach(struct rb_js_account *own, struct rb_account *account)
 {
     struct rb_js *const js = own->js;
-    if (!RB_GROW_TO(js->budget, js->by_id, js->by_id_cap, 64, rb_account_slot(account->id))) {
+    if (!RB_GROW_TO(js->budget, js->accounts.by_id, js->accounts.by_id_cap, 64,
+                    rb_account_slot(account->id))) {
         return false;
     }
     own->account->hold_count -= own->hold_count;
@@ -180,7 +193,7 @@ struct hidden {
 
 struct rb_js_account *rb_js_account_hidden(struct rb_js *js)
 {
-    if (js->hidden == NULL) {
+    if (js->accounts.hidden == NULL) {
         struct hidden *hidden = rb_alloc(js->budget, sizeof(*hidden));
         if (hidden != NULL) {
             hidden->account = (struct rb_account){ .core = js->core,
@@ -190,10 +203,10 @@ struct rb_js_account *rb_js_account_hidden(struct rb_js *js)
             hidden->ledger.name = hidden->account.name;
             hidden->own.ledger = &hidden->ledger;
             init(js, &hidden->account, &hidden->own);
-            js->hidden = &hidden->own;
+            js->accounts.hidden = &hidden->own;
         }
     }
-    return js->hidden;
+    return js->accounts.hidden;
 }
 
 void rb_js_account_free(struct rb_js_account *own)
@@ -207,7 +220,7 @@ void rb_js_account_free(struct rb_js_account *own)
         rb_js_ledger_release(own->ledger);
     }
     rb_map_deinit(&own->watches); /* empty: all consumers are gone */
-    js->hidden = own->hidden ? NULL : js->hidden;
+    js->accounts.hidden = own->hidden ? NULL : js->accounts.hidden;
     rb_free(js->budget, own, own->hidden ? sizeof(struct hidden) : sizeof(*own));
 }
 
@@ -291,7 +304,7 @@ static void add_to(_Atomic int64_t *sum, int64_t more)
 
 void rb_js_tally_flush(struct rb_js *js)
 {
-    struct rb_js_tally *tally = &js->tally;
+    struct rb_js_tally *tally = &js->accounts.tally;
     if (tally->account == NULL) {
         return;
     }

@@ -68,7 +68,7 @@ struct rb_js_account {
     } reported;    /* this home's last one */
     struct rb_js_requests requests;
     uint64_t asked_ns;                     /* barrier.c: when a request last proposed something */
-    void *api;                             /* api.c: its specials */
+    void *api;                             /* api.c: its subscriptions */
     char hash[RB_JS_ACCOUNT_HASH_LEN + 1]; /* first byte 0: not known yet */
 };
 
@@ -80,6 +80,18 @@ struct rb_js_tally {
     bool waits; /* for a later part of this turn */
 };
 
+/** The accounts of a home. */
+struct rb_js_accounts {
+    struct rb_list all;           /* struct rb_js_account.link */
+    struct rb_js_account *hidden; /* of them the one without an id; NULL: not made yet */
+    struct rb_js_account **by_id; /* the others, by the account's slot; NULL: not here */
+    uint32_t by_id_cap;
+    struct rb_list reviewed, spare; /* struct rb_js_account.review_link */
+    struct rb_list orphans; /* requests of deleted accounts that wait for an outcome (api.c) */
+    struct rb_js_tally tally;
+};
+
+void rb_js_accounts_init(struct rb_js *js);
 struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account *account);
 /** The account's JetStream state, created if there is none; NULL: memory refused. */
 struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *account);
@@ -104,7 +116,7 @@ void rb_js_account_review(struct rb_js *js, struct rb_account *account);
 void rb_js_account_lacks_memory(const struct rb_js *js, const struct rb_account *account);
 /** Call when its streams and assignments are freed. */
 void rb_js_account_free(struct rb_js_account *own);
-/** Adds js->tally to the sums of account and server. */
+/** Adds js->accounts.tally to the sums of account and server. */
 void rb_js_tally_flush(struct rb_js *js);
 
 /**

@@ -7,8 +7,6 @@
  *
  * While it is missing, publishes leave its size free (space.c).
  */
-#include "js/ballast.h"
-
 #include "js/js.h"
 
 #define NAME "log/ballast"
@@ -30,20 +28,20 @@ static uint64_t wanted_bytes(const struct rb_js *js)
 static void hold(struct rb_js *js, uint64_t bytes)
 {
     const uint64_t wanted = wanted_bytes(js);
-    js->ballast.held_bytes = bytes;
+    js->space.ballast.held_bytes = bytes;
     atomic_store(&js->shared->ballast_missing_bytes, bytes < wanted ? wanted - bytes : 0);
 }
 
 static void release(struct rb_js *js)
 {
-    if (rb_disk_remove(js->disk, &js->ballast.op, NAME) == RB_OK) {
+    if (rb_disk_remove(js->disk, &js->space.ballast.op, NAME) == RB_OK) {
         hold(js, 0);
     }
 }
 
 void rb_js_ballast_turn(struct rb_js *js)
 {
-    struct rb_js_ballast *const ballast = &js->ballast;
+    struct rb_js_ballast *const ballast = &js->space.ballast;
     struct rb_js_shared *const shared = js->shared;
     if (js->options.home != 0 || js->closing || ballast->op.in_flight ||
         !atomic_load_explicit(&shared->replicates, memory_order_relaxed)) {
@@ -67,7 +65,7 @@ void rb_js_ballast_turn(struct rb_js *js)
 /* True: the file is being allocated. */
 static bool opened(struct rb_js *js)
 {
-    struct rb_disk_op *const op = &js->ballast.op;
+    struct rb_disk_op *const op = &js->space.ballast.op;
     hold(js, op->size);
     return op->size < wanted_bytes(js) && rb_js_has_space(js) &&
            rb_disk_preallocate(js->disk, op, op->file, wanted_bytes(js)) == RB_OK;
@@ -75,7 +73,7 @@ static bool opened(struct rb_js *js)
 
 void rb_js_ballast_complete(struct rb_js *js)
 {
-    struct rb_disk_op *const op = &js->ballast.op;
+    struct rb_disk_op *const op = &js->space.ballast.op;
     if (op->kind == RB_DISK_OPEN && op->err != RB_OK) {
         release(js); /* it may have another key than the store */
         return;

@@ -17,19 +17,14 @@
 
 #include "base/list.h"
 #include "base/wheel.h"
-#include "base/zone.h"
 #include "core/core.h"
 #include "core/deliver/deliver.h"
 #include "js/accounts.h"
-#include "js/ballast.h"
 #include "js/doc/config.h"
 #include "js/doc/errors.h"
-#include "js/erasure.h"
-#include "js/group/pace.h"
 #include "js/group/pools.h"
 #include "js/homes.h"
 #include "js/notes.h"
-#include "js/reclaim.h"
 #include "js/space.h"
 #include "ringbus/disk.h"
 #include "ringbus/log.h"
@@ -44,18 +39,13 @@
 #define RB_JS_API_LEVEL 5
 
 struct rb_js_admission;
-struct rb_js_assignment;
 struct rb_js_assignment_answer;
 struct rb_js_change;
 struct rb_js_consumer;
 struct rb_js_endpoint;
 struct rb_js_feed;
-struct rb_js_meta;
-struct rb_js_peers;
 struct rb_js_peers_options;
-struct rb_js_snapshots;
 struct rb_js_stream;
-struct rb_js_taking;
 struct rb_replication_user;
 
 #define RB_JS_CONSUMERS_MAX 1000
@@ -151,16 +141,6 @@ struct rb_js_stats {
     struct rb_histogram commit_ns; /* from proposal to durable */
 };
 
-enum rb_js_close_stage {
-    RB_JS_CLOSE_NONE,
-    RB_JS_CLOSE_LEADS,     /* serves on, and gives its leads away */
-    RB_JS_CLOSE_LISTENING, /* `closing` is set at its end */
-    RB_JS_CLOSE_WRITES,
-    RB_JS_CLOSE_CHECKPOINTS,
-    RB_JS_CLOSE_STORES,
-    RB_JS_CLOSE_LOG,
-};
-
 /**
  * Functions of the API and of snapshots that streams call, since streams may not include their headers
  * (ROOMS).
@@ -209,7 +189,7 @@ struct rb_js_api_hooks {
     void (*rebuild_meta)(struct rb_js *js);
 };
 
-/** Every timer in js->wheel is the `timer` of one of these; its kind is an enum rb_js_timer. */
+/** A timer in js->wheel with its owner; its kind is an enum rb_js_timer. */
 struct rb_js_alarm {
     struct rb_timer timer;
     /* struct rb_js_consumer for CONSUMER, struct rb_js_stream for STREAM, else see the timer's
@@ -217,6 +197,7 @@ struct rb_js_alarm {
     void *owner;
 };
 
+/** What all rooms see of a home. The rest is in struct rb_js_home (home/home_inside.h). */
 struct rb_js {
     struct rb_js_options options;
     struct rb_core *core;
@@ -226,94 +207,54 @@ struct rb_js {
     const struct rb_js_settings *settings;
     struct rb_js_shared *shared;
     struct rb_js_homes *homes;
-    struct rb_list calls; /* calls.h: fetched, and not run yet */
-    uint64_t last_number; /* of tickets, admissions and fences */
-    struct rb_js_tally tally;
     struct rb_wal *log;
     struct rb_disk *disk;
     struct rb_msgstore_home *store_home;
+    /* of this turn of the shard; wall_ns goes back only in a cluster, when it was seconds ahead */
+    uint64_t now_ns, wall_ns;
+    bool ready_to_serve, failed; /* the two ends of the start */
+    bool close_begun,
+        closing; /* from rb_js_close() on; from when its streams have stopped listening */
+
+    struct rb_js_accounts accounts;
+    struct rb_js_space space;
+    struct rb_js_notes notes;
+    struct rb_list calls; /* calls.h: fetched, and not run yet */
+    struct rb_list ready; /* struct rb_js_consumer.link: may have something to deliver */
+
+    /* These parts lie in struct rb_js_home, since this header may not include theirs. */
+    struct rb_js_states *states;       /* states.h */
+    struct rb_js_streams *streams;     /* stream/stream.h */
+    struct rb_js_barriers *barriers;   /* stream/barrier.h */
+    struct rb_js_leaders *leaders;     /* leader/leader.h */
+    struct rb_js_sourcing *sourcing;   /* source/source.h */
+    struct rb_js_reclaim *reclaim;     /* lifecycle/reclaim.h */
+    struct rb_js_assigning *assigning; /* meta/assignment.h */
+
+    struct rb_js_taking *taking;       /* takeover/home.c; NULL: no take-over is under way */
     struct rb_js_peers *peers;         /* others.c; NULL: none, or the log is not open yet */
     struct rb_js_snapshots *snapshots; /* others.c; NULL: none */
-    struct rb_js_notes notes;
-    struct rb_js_meta *meta; /* NULL: the server is in no cluster */
-    struct rb_list duties; /* struct rb_js_duty.link: decisions of the cluster to be carried out */
-    /** rb_js_meta_settled(), or a test that is the meta group itself; NULL: nobody is told. */
-    void (*settled)(struct rb_js_assignment *assignment);
-    /** rb_js_assign_review(); a stream calls it when its leader or its consumers have changed. */
-    void (*review_record)(struct rb_js_stream *stream);
+    struct rb_js_meta *meta;           /* NULL: the server is in no cluster */
     /* drawn when the log was made (replica/peers.h); 0: not known yet, or the server is in no
      * cluster */
     uint64_t incarnation;
     uint64_t node; /* this server, as groups know it; likewise */
-    /* of the command being applied, until its waiter was called */
-    struct rb_js_outcome *outcome;
-    struct rb_list accounts;      /* struct rb_js_account */
-    struct rb_js_account *hidden; /* of them the one without an id; NULL: not made yet */
-    struct rb_js_account **by_id; /* the others, by the account's slot; NULL: not here */
-    uint32_t by_id_cap;
-    struct rb_list reviewed, spare_accounts; /* struct rb_js_account.review_link (accounts.c) */
-    struct rb_list groups_ready; /* struct rb_js_group.link: to be sent or committed this turn */
-    struct rb_list ready;        /* struct rb_js_consumer.link: may have something to deliver */
-    /* requests of deleted accounts that still wait for an outcome (api.c) */
-    struct rb_list orphans;
-    struct rb_list braking;  /* struct rb_js_brake.link: streams that hold clients back */
-    struct rb_list stagings; /* lifecycle/staging.c: streams for which it is not OFF */
-    uint64_t release_ns; /* lifecycle/checkpoint.c: the next look for indexes with many changes */
-    struct rb_js_stage_bounds {
-        uint32_t message_bytes, backlog_bytes;
-    } stage_from[2];         /* for streams without replicas, and with */
-    struct rb_list stepping; /* streams being made or dropped that go on next turn */
-    /* struct rb_js_barrier.link: requests that wait for earlier commands */
-    struct rb_list barriers;
-    struct rb_wheel wheel;    /* alarms, of kind enum rb_js_timer */
-    struct rb_zones zones;    /* that schedules named */
-    struct rb_js_pools pools; /* commands, ids, answers */
-    struct rb_js_alarm checkpoint_alarm;
-    struct rb_js_start *start;   /* recover.c; NULL once everything is recovered */
-    struct rb_js_taking *taking; /* takeover/home.c; NULL: no take-over is under way */
-    bool awaits_records; /* set by a take-over, until meta/adopt.c finds a record for each stream */
-    /* states.c: states that concern all streams, being written */
-    struct rb_js_home_writes *home_writes;
-    struct rb_js_home_read *home_read; /* recover.c: which ids were given out */
-    /* id of the next stream's group; the log records ids below `reserved_group` as used */
-    uint64_t next_group, reserved_group;
-    /* of this turn of the shard; wall_ns goes back only in a cluster, when it was seconds ahead */
-    uint64_t now_ns, wall_ns;
-    uint64_t begun_wall_ns;  /* of the first turn */
-    uint32_t opening;        /* stores and logs not ready yet */
-    uint32_t asks;           /* of mirrors and sources in this turn (source.c) */
-    uint64_t compared_bytes; /* by sources in this turn (source_compare.c) */
-    uint32_t deferred_count; /* barrier.c: messages kept */
-    struct rb_list dropped;  /* deleted streams that are not freed yet */
-    enum rb_js_close_stage close_stage;
-    struct rb_list close_left, close_begun; /* close.c: streams that the stage has yet to end */
-    bool close_goes_on, close_waits; /* another turn is due at once; a replica cannot leave yet */
-    uint64_t close_ns;               /* when the stage LEADS, then WRITES, began */
-    uint64_t close_linger_ns;        /* the stage lasts until then at least; 0: it need not */
-    uint64_t close_progress_ns;
-    bool damaged; /* replicas that damage concerns have yet to write their new identity */
-    bool ready_to_serve, failed, closing, closed;
-    struct rb_js_pace pace;
-    struct rb_js_space space;
-    struct rb_js_ballast ballast;
-    struct rb_js_erasure erasure;
-    struct rb_js_reclaim reclaim;
-    bool disk_full;     /* as far as stores and space.c know */
-    bool barriers_left; /* more requests could run than one turn takes */
-    bool log_waits;     /* it is open, and the home has yet to know its incarnation */
-    bool log_opened, log_closing, log_closed, streams_directory;
+
+    struct rb_wheel wheel;           /* timers, of kind enum rb_js_timer */
+    struct rb_js_pools pools;        /* commands, ids, answers */
     struct rb_log_limit still_limit; /* of brake.c's warning */
-    struct rb_log_limit republish_limit;
     struct rb_log_limit letter_limit;
     char failure[768]; /* why it cannot start */
     struct rb_js_stats stats;
     struct rb_js_api_hooks api;
+    /** rb_js_assign_review(); a stream calls it when its leader or its consumers have changed. */
+    void (*review_record)(struct rb_js_stream *stream);
 };
 
 enum rb_js_timer {
     RB_JS_TIMER_CONSUMER = 1, /* consumer.c: ack wait, heartbeat, pull expiry, inactivity, pause */
     RB_JS_TIMER_STREAM,       /* stream.c: expiry, dedup window */
-    RB_JS_TIMER_CHECKPOINT,   /* recover.c */
+    RB_JS_TIMER_UPKEEP,       /* home/upkeep.c */
     RB_JS_TIMER_API,          /* api: snapshot flow and the like */
     RB_JS_TIMER_SOURCE,
     RB_JS_TIMER_SCHEDULE, /* schedule.c: one is due */
@@ -341,7 +282,7 @@ enum rb_js_wait_tag {
 /** True in lame duck mode, and after rb_js_close(): the home wants no leads and no new replicas. */
 static inline bool rb_js_leaves(const struct rb_js *js)
 {
-    return js->core->lame_duck || js->close_stage != RB_JS_CLOSE_NONE;
+    return js->core->lame_duck || js->close_begun;
 }
 
 /** True if the server is in no cluster. */

@@ -39,7 +39,7 @@
 /* Clients are held back before memory ends. */
 static void set_moment(struct rb_js *js)
 {
-    js->pace.moment_max = rb_budget_scale(js->budget) / MOMENT_PARTS;
+    js->space.pace.moment_max = rb_budget_scale(js->budget) / MOMENT_PARTS;
 }
 
 void rb_js_space_init(struct rb_js *js)
@@ -112,6 +112,15 @@ static uint64_t needed(const struct rb_js *js)
 bool rb_js_has_space(const struct rb_js *js)
 {
     return js->space.reserve_bytes == 0 || js->space.free_bytes >= needed(js);
+}
+
+void rb_js_space_turn(struct rb_js *js)
+{
+    const bool full = rb_msgstore_home_full(js->store_home) || !rb_js_has_space(js);
+    if (js->space.full && !full) {
+        atomic_store(&js->shared->out_of_space, false);
+    }
+    js->space.full = full;
 }
 
 static void ask_if_out_of_date(struct rb_js *js)

@@ -5,10 +5,18 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "js/group/pace.h"
 #include "ringbus/disk.h"
 #include "ringbus/space.h"
 
 struct rb_js;
+
+/** A file that holds disk space for the logs of a server with replicated streams. Only home 0 has one. */
+struct rb_js_ballast {
+    struct rb_disk_op op;
+    uint64_t held_bytes;
+    uint64_t retry_ns; /* it is not made before then */
+};
 
 struct rb_js_space {
     struct rb_disk_op op;   /* asks the disk for its free space */
@@ -21,6 +29,9 @@ struct rb_js_space {
     struct rb_space_share share;
     uint64_t asking_claimed_bytes; /* the share's claims when the disk was asked */
     bool memory_spent;             /* the log has the warning */
+    bool full;                     /* the disk, as far as the stores and these figures tell */
+    struct rb_js_ballast ballast;
+    struct rb_js_pace pace; /* bounds the memory of commands that wait for the log */
 };
 
 /** Sets a part of the shard's memory budget aside, out of reach of new work. */
@@ -45,7 +56,15 @@ void rb_js_memory_spent(struct rb_js *js);
 void rb_js_space_use(struct rb_js *js, uint64_t bytes);
 /** False: refuse publishes to streams on disk. */
 bool rb_js_has_space(const struct rb_js *js);
+/** Updates `full`. Publishes resume without further action. */
+void rb_js_space_turn(struct rb_js *js);
 /** Asks the disk; once a second. */
 void rb_js_space_ask(struct rb_js *js);
 /** Takes the disk's answer. */
 void rb_js_space_complete(struct rb_js *js);
+
+/* ballast.c */
+/** Call in each turn of a server in a cluster, once its log is open. */
+void rb_js_ballast_turn(struct rb_js *js);
+/** Takes the completion of `op`. */
+void rb_js_ballast_complete(struct rb_js *js);

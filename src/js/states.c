@@ -13,14 +13,6 @@
 
 #define IDS_AHEAD 64u /* ids recorded as used with one write */
 
-struct rb_js_home_writes {
-    struct rb_list writes, orphans;
-    struct rb_list queue;    /* struct queued_state */
-    uint32_t decision_count; /* decisions being written */
-    bool decided, damaged, ids_waiting;
-    enum rb_err failed; /* the first write that did */
-    uint64_t ids_until; /* value of the write in flight */
-};
 enum home_kind { IDS, DROPPING, REMOVED, DECISION, RECORD, INCARNATION, MOVE };
 struct home_write {
     struct rb_list link;
@@ -45,26 +37,19 @@ struct orphan {
     bool left; /* destroyed when the log says that its group has another one */
 };
 
-static struct rb_js_home_writes *home_of(struct rb_js *js)
+void rb_js_states_init(struct rb_js_states *states)
 {
-    if (js->home_writes == NULL) {
-        js->home_writes = rb_alloc(js->budget, sizeof(*js->home_writes));
-        if (js->home_writes != NULL) {
-            rb_list_init(&js->home_writes->writes);
-            rb_list_init(&js->home_writes->orphans);
-            rb_list_init(&js->home_writes->queue);
-        }
-    }
-    return js->home_writes;
+    rb_list_init(&states->writes);
+    rb_list_init(&states->orphans);
+    rb_list_init(&states->queue);
+    states->next_group = RB_JS_HOME_GROUP + 1;
 }
 
 static enum rb_err write_record(struct rb_js *js, enum home_kind kind,
                                 const struct rb_wal_record *record)
 {
-    struct rb_js_home_writes *home = home_of(js);
     struct home_write *own = rb_alloc(js->budget, sizeof(*own));
-    if (home == NULL || own == NULL) {
-        rb_free(js->budget, own, sizeof(*own));
+    if (own == NULL) {
         return RB_ERR_MEMORY;
     }
     own->write = (struct rb_wal_write){ .owner = own, .tag = RB_JS_WRITE_HOME };
@@ -74,7 +59,7 @@ static enum rb_err write_record(struct rb_js *js, enum home_kind kind,
         rb_free(js->budget, own, sizeof(*own));
         return err;
     }
-    rb_list_append(&home->writes, &own->link);
+    rb_list_append(&js->states->writes, &own->link);
     return RB_OK;
 }
 
@@ -88,7 +73,7 @@ static enum rb_err write_state(struct rb_js *js, enum home_kind kind, uint64_t g
 
 bool rb_js_states_are_queued(const struct rb_js *js)
 {
-    return js->home_writes != NULL && !rb_list_empty(&js->home_writes->queue);
+    return !rb_list_empty(&js->states->queue);
 }
 
 /* As write_state(), but a log that has no room in this turn gets the state in a later one. */
@@ -108,7 +93,7 @@ static enum rb_err queue_state(struct rb_js *js, enum home_kind kind, uint64_t g
     queued->kind = kind;
     queued->record = (struct rb_wal_record){ RB_WAL_STATE, type, group, .index = key,
                                              .body = rb_slice_of(queued->body, body.len) };
-    rb_list_append(&js->home_writes->queue, &queued->link);
+    rb_list_append(&js->states->queue, &queued->link);
     return RB_OK;
 }
 
@@ -122,7 +107,7 @@ static void free_queued(struct rb_js *js, struct queued_state *queued)
 static bool is_outdated(struct rb_js *js, const struct rb_wal_record *record)
 {
     struct rb_wal_group_info info;
-    return js->start == NULL && record->group != RB_JS_HOME_GROUP &&
+    return js->ready_to_serve && record->group != RB_JS_HOME_GROUP &&
            (!rb_wal_group(js->log, record->group, &info) ||
             (record->type == RB_JS_STATE_STREAM &&
              rb_js_has_state(js->log, record->group, record->type, record->index)));
@@ -130,10 +115,9 @@ static bool is_outdated(struct rb_js *js, const struct rb_wal_record *record)
 
 void rb_js_states_write_queued(struct rb_js *js)
 {
-    struct rb_js_home_writes *const home = js->home_writes;
     while (rb_js_states_are_queued(js)) {
         struct queued_state *const queued =
-            RB_CONTAINER(home->queue.next, struct queued_state, link);
+            RB_CONTAINER(js->states->queue.next, struct queued_state, link);
         const enum rb_err err = is_outdated(js, &queued->record)
                                     ? RB_ERR_STALE
                                     : write_record(js, queued->kind, &queued->record);
@@ -141,9 +125,9 @@ void rb_js_states_write_queued(struct rb_js *js)
             return;
         }
         if (err != RB_OK && queued->kind == DECISION) { /* the next start decides anew */
-            home->decision_count--;
-            home->damaged = true;
-            home->decided = false;
+            js->states->decision_count--;
+            js->states->damaged = true;
+            js->states->decided = false;
         }
         free_queued(js, queued);
     }
@@ -161,9 +145,7 @@ enum rb_err rb_js_states_remove(struct rb_js *js, uint64_t group, uint8_t type, 
 
 enum rb_err rb_js_states_durable(const struct rb_js *js)
 {
-    return !rb_js_states_settled(js) ? RB_ERR_BUSY
-           : js->home_writes == NULL ? RB_OK
-                                     : js->home_writes->failed;
+    return rb_js_states_settled(js) ? js->states->failed : RB_ERR_BUSY;
 }
 
 bool rb_js_has_state(struct rb_wal *log, uint64_t group, uint8_t type, uint64_t key)
@@ -179,10 +161,10 @@ bool rb_js_has_state(struct rb_wal *log, uint64_t group, uint8_t type, uint64_t 
 
 enum rb_err rb_js_states_next_group(struct rb_js *js, uint64_t *ret_group)
 {
-    if (js->next_group >= js->reserved_group) {
+    if (js->states->next_group >= js->states->reserved_group) {
         uint8_t body[8];
         struct rb_writer writer = rb_writer_over(body, sizeof(body));
-        uint64_t until = js->next_group + IDS_AHEAD;
+        uint64_t until = js->states->next_group + IDS_AHEAD;
         rb_write_u64(&writer, until);
         /* The log keeps its order, so this is durable before any use of the ids. */
         enum rb_err err = write_state(js, IDS, RB_JS_HOME_GROUP, RB_JS_STATE_NEXT, 0,
@@ -190,9 +172,9 @@ enum rb_err rb_js_states_next_group(struct rb_js *js, uint64_t *ret_group)
         if (err != RB_OK) {
             return err;
         }
-        js->reserved_group = until;
+        js->states->reserved_group = until;
     }
-    *ret_group = js->next_group++;
+    *ret_group = js->states->next_group++;
     return RB_OK;
 }
 
@@ -207,7 +189,7 @@ enum rb_err rb_js_files_mark(struct rb_js *js, uint64_t group)
 {
     enum rb_err err = RB_OK;
     if (rb_msgwipe_any(js->store_home)) { /* the store may be the last to know of an erasure */
-        js->erasure.log_due = true;
+        js->states->wipe_due = true;
         err = rb_js_states_note_erasure(js);
     }
     return err != RB_OK ? err
@@ -252,9 +234,8 @@ enum rb_err rb_js_home_draw(struct rb_js *js)
 
 static void look_decided(struct rb_js *js)
 {
-    struct rb_js_home_writes *home = js->home_writes;
-    if (home->decided && home->decision_count == 0) {
-        home->decided = false;
+    if (js->states->decided && js->states->decision_count == 0) {
+        js->states->decided = false;
         rb_wal_damage_handled(js->log);
     }
 }
@@ -275,13 +256,11 @@ static void write_decision(struct rb_js *js, uint64_t group, uint8_t type, uint6
 {
     enum rb_err err = queue_state(js, DECISION, group, type, key, body);
     if (err == RB_OK) {
-        js->home_writes->decision_count++;
+        js->states->decision_count++;
     } else { /* the next start finds the damage again and decides anew */
         rb_log_err(js->text_log, "JetStream group %llu: decision about its damage not recorded: %s",
                    (unsigned long long)group, rb_err_text(err));
-        if (js->home_writes != NULL) {
-            js->home_writes->damaged = true;
-        }
+        js->states->damaged = true;
     }
 }
 
@@ -330,18 +309,16 @@ void rb_js_states_queue(struct rb_js *js, uint64_t group, uint8_t type, uint64_t
 
 void rb_js_states_decided(struct rb_js *js)
 {
-    struct rb_js_home_writes *home = home_of(js);
-    if (home != NULL && !home->damaged) {
-        home->decided = true;
+    if (!js->states->damaged) {
+        js->states->decided = true;
         look_decided(js);
     }
 }
 
 /* `keep`: the log does not say that they are left. */
-static void end_left(struct rb_js_home_writes *home, bool keep)
+static void end_left(struct rb_js *js, bool keep)
 {
-    for (struct rb_list *at = home->orphans.next; at != &home->orphans; at = at->next) {
-        struct orphan *orphan = RB_CONTAINER(at, struct orphan, link);
+    RB_LIST_EACH (struct orphan, orphan, &js->states->orphans, link) {
         if (orphan->left) {
             orphan->left = false;
             (keep ? rb_msgstore_close : rb_msgstore_destroy)(orphan->store);
@@ -352,19 +329,18 @@ static void end_left(struct rb_js_home_writes *home, bool keep)
 void rb_js_states_written(struct rb_js *js, struct rb_wal_write *write)
 {
     struct home_write *own = write->owner;
-    struct rb_js_home_writes *home = js->home_writes;
     if (own->kind == DECISION) {
-        home->decision_count--;
-        home->damaged |= write->err != RB_OK;
-        home->decided &= !home->damaged;
+        js->states->decision_count--;
+        js->states->damaged |= write->err != RB_OK;
+        js->states->decided &= !js->states->damaged;
         look_decided(js);
     }
-    home->failed = home->failed != RB_OK ? home->failed : write->err;
+    js->states->failed = js->states->failed != RB_OK ? js->states->failed : write->err;
     bool failed = own->kind == MOVE && write->err != RB_OK;
     rb_list_remove(&own->link);
     rb_free(js->budget, own, sizeof(*own));
-    if (failed || rb_list_empty(&home->writes)) {
-        end_left(home, failed);
+    if (failed || rb_list_empty(&js->states->writes)) {
+        end_left(js, failed);
     }
 }
 
@@ -404,39 +380,34 @@ enum rb_err rb_js_store_move(struct rb_js *js, uint64_t group, uint64_t from, ui
 
 void rb_js_store_leave(struct rb_js *js, uint64_t group, uint64_t from, struct rb_msgstore *store)
 {
-    struct rb_js_home_writes *home = home_of(js);
     struct orphan *orphan = rb_alloc(js->budget, sizeof(*orphan));
     if (from != group) { /* a record too many does not matter */
         (void)!rb_js_states_remove(js, group, RB_JS_STATE_STORE, from);
     }
-    if (home == NULL || orphan == NULL) { /* the next start removes the files */
-        rb_free(js->budget, orphan, sizeof(*orphan));
+    if (orphan == NULL) { /* the next start removes the files */
         rb_msgstore_give(store, NULL, NULL);
         rb_msgstore_close(store);
         return;
     }
     *orphan = (struct orphan){ .group = from, .store = store, .left = true };
     rb_msgstore_give(store, &orphan->owner, NULL);
-    rb_list_append(&home->orphans, &orphan->link);
-    if (rb_list_empty(&home->writes)) {
-        end_left(home, false);
+    rb_list_append(&js->states->orphans, &orphan->link);
+    if (rb_list_empty(&js->states->writes)) {
+        end_left(js, false);
     }
 }
 
 bool rb_js_states_settled(const struct rb_js *js)
 {
-    const struct rb_js_home_writes *const home = js->home_writes;
-    return home == NULL || (rb_list_empty(&home->writes) && rb_list_empty(&home->queue));
+    return rb_list_empty(&js->states->writes) && rb_list_empty(&js->states->queue);
 }
 
 /* ---- files to be removed ---- */
 
 static enum rb_err open_files(struct rb_js *js, uint64_t group, struct rb_js_scratch *scratch)
 {
-    struct rb_js_home_writes *home = home_of(js);
     struct orphan *orphan = rb_alloc(js->budget, sizeof(*orphan));
-    if (home == NULL || orphan == NULL) {
-        rb_free(js->budget, orphan, sizeof(*orphan));
+    if (orphan == NULL) {
         return RB_ERR_MEMORY;
     }
     orphan->group = group;
@@ -449,7 +420,7 @@ static enum rb_err open_files(struct rb_js *js, uint64_t group, struct rb_js_scr
         rb_free(js->budget, orphan, sizeof(*orphan));
         return err;
     }
-    rb_list_append(&home->orphans, &orphan->link);
+    rb_list_append(&js->states->orphans, &orphan->link);
     if (scratch != NULL) {
         scratch->orphan = orphan;
     } else {
@@ -487,7 +458,7 @@ bool rb_js_scratch_open(struct rb_js *js, struct rb_js_scratch *scratch)
         scratch->err = err == RB_ERR_FULL ? RB_OK : err;
     }
     const struct orphan *orphan = scratch->orphan;
-    if (orphan != NULL && orphan->opened && rb_list_empty(&js->home_writes->writes)) {
+    if (orphan != NULL && orphan->opened && rb_list_empty(&js->states->writes)) {
         scratch->store = orphan->store;
     }
     return scratch->store != NULL;
@@ -536,29 +507,22 @@ void rb_js_files_event(struct rb_js *js, struct rb_js_store_owner *owner,
 
 bool rb_js_states_idle(const struct rb_js *js)
 {
-    return rb_js_states_settled(js) &&
-           (js->home_writes == NULL || rb_list_empty(&js->home_writes->orphans));
+    return rb_js_states_settled(js) && rb_list_empty(&js->states->orphans);
 }
 
 void rb_js_states_deinit(struct rb_js *js)
 {
-    struct rb_js_home_writes *home = js->home_writes;
-    if (home == NULL) {
-        return;
-    }
-    for (struct rb_list *link; (link = rb_list_pop(&home->writes)) != NULL;) {
+    for (struct rb_list *link; (link = rb_list_pop(&js->states->writes)) != NULL;) {
         rb_free(js->budget, RB_CONTAINER(link, struct home_write, link), sizeof(struct home_write));
     }
-    RB_LIST_EACH_SAFE (struct queued_state, queued, &home->queue, link) {
+    RB_LIST_EACH_SAFE (struct queued_state, queued, &js->states->queue, link) {
         free_queued(js, queued);
     }
-    for (struct rb_list *link; (link = rb_list_pop(&home->orphans)) != NULL;) {
+    for (struct rb_list *link; (link = rb_list_pop(&js->states->orphans)) != NULL;) {
         struct orphan *orphan = RB_CONTAINER(link, struct orphan, link);
         if (orphan->scratch != NULL) {
             orphan->scratch->orphan = NULL;
         }
         rb_free(js->budget, orphan, sizeof(*orphan));
     }
-    rb_free(js->budget, home, sizeof(*home));
-    js->home_writes = NULL;
 }

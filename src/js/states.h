@@ -49,6 +49,17 @@ struct rb_js_store_owner {
     struct rb_js_receiving *receiving;
 };
 
+struct rb_js_states {
+    struct rb_list writes, orphans, queue; /* struct home_write, orphan and queued_state */
+    uint32_t decision_count;               /* decisions being written */
+    bool decided, damaged;
+    bool wipe_due;      /* the log needs a wipe that has not begun (home/erasure.c) */
+    enum rb_err failed; /* the first write that did */
+    /* id of the next stream's group; the log records ids below `reserved_group` as used */
+    uint64_t next_group, reserved_group;
+};
+void rb_js_states_init(struct rb_js_states *states);
+
 /* Writing */
 
 /** Errors as of the log's writes. */

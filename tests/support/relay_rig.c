@@ -251,7 +251,7 @@ struct rb_js_stream *relay_rig_replica(struct world *w, uint32_t server, uint32_
     char name[16];
     (void)snprintf(name, sizeof(name), "S%u", number);
     for (uint32_t i = 0; node->state != NODE_DOWN && i < node->shard_count; i++) {
-        RB_LIST_EACH (struct rb_js_account, account, &home_of(node, i)->accounts, link) {
+        RB_LIST_EACH (struct rb_js_account, account, &home_of(node, i)->accounts.all, link) {
             struct rb_js_stream *stream = rb_js_stream_find(account, rb_slice_text(name));
             if (stream != NULL) {
                 return stream;
@@ -266,7 +266,7 @@ uint32_t relay_rig_leads(struct world *w, uint32_t server)
     const struct node *node = &w->nodes[server];
     uint32_t count = 0;
     for (uint32_t i = 0; node->state != NODE_DOWN && i < node->shard_count; i++) {
-        RB_LIST_EACH (struct rb_js_account, account, &home_of(node, i)->accounts, link) {
+        RB_LIST_EACH (struct rb_js_account, account, &home_of(node, i)->accounts.all, link) {
             RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
                 count += !account->hidden && rb_js_stream_leads(stream);
             }

@@ -281,8 +281,8 @@ void rb_js_api_close(struct rb_js_account *account)
 
 void rb_js_api_abandon(struct rb_js *js)
 {
-    while (!rb_list_empty(&js->orphans)) {
-        rb_js_request_free(RB_CONTAINER(js->orphans.next, struct rb_js_request, link));
+    while (!rb_list_empty(&js->accounts.orphans)) {
+        rb_js_request_free(RB_CONTAINER(js->accounts.orphans.next, struct rb_js_request, link));
     }
 }
 

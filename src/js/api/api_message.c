@@ -151,8 +151,7 @@ void rb_js_message_gets_end(const struct rb_js_stream *stream)
         struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
         next = at->next;
         if (request->reading == stream) {
-            bool stays =
-                !rb_js_stream_leads(stream) || stream->account->js->close_stage != RB_JS_CLOSE_NONE;
+            bool stays = !rb_js_stream_leads(stream) || stream->account->js->close_begun;
             rb_js_answer_code(request, stays ? RB_JS_E_UNAVAILABLE : RB_JS_E_NO_STREAM, NULL);
         }
     }

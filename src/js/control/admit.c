@@ -99,7 +99,7 @@ static bool send_state(struct rb_js_account *account, struct rb_slice name,
 void rb_js_admit_tell(struct rb_js_account *account, struct rb_slice name)
 {
     const struct rb_js *js = account->js;
-    if (!rb_js_is_alone(js) || account->hidden || js->start != NULL || js->closing ||
+    if (!rb_js_is_alone(js) || account->hidden || !js->ready_to_serve || js->closing ||
         rb_js_is_admitting(account, name)) {
         return;
     }
@@ -286,7 +286,7 @@ static struct ticket *add_ticket(struct rb_js_account *account)
     if (ticket != NULL) {
         ticket->account = account;
         rb_js_account_hold(account);
-        ticket->number = ++js->last_number;
+        ticket->number = ++js->streams->last_number;
         ticket->timed.fired = ticket_fired;
         rb_timer_init(&ticket->timed.timer, RB_JS_TIMER_API);
         rb_wheel_arm(&js->wheel, &ticket->timed.timer, js->now_ns + TICKET_NS);
@@ -365,7 +365,7 @@ static struct asking *begin_asking(struct rb_js_account *account, struct rb_slic
     struct asking *asking =
         location == NULL || taken ? NULL : rb_alloc(js->budget, sizeof(*asking));
     if (asking != NULL) {
-        *asking = (struct asking){ .location = location, .number = ++js->last_number };
+        *asking = (struct asking){ .location = location, .number = ++js->streams->last_number };
         if (account->admitting.equal == NULL) {
             rb_map_init(&account->admitting, account->js->budget, 0, asking_equal, asking_hash);
         }

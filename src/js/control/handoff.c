@@ -147,7 +147,7 @@ static bool begin_fence(struct rb_js_request *request)
     struct rb_js_account *account = request->account;
     struct rb_js_call call = { .take = take_fence,
                                .account_name = account->ledger->name,
-                               .number = ++js->last_number };
+                               .number = ++js->streams->last_number };
     for (uint64_t homes = rb_js_other_homes(account); homes != 0; homes &= homes - 1) {
         call.to = (uint32_t)__builtin_ctzll(homes);
         request->fence_count += rb_js_call_send_through(js, &call, request->shard);

@@ -35,14 +35,14 @@ static void serve(struct rb_js_account *own)
     }
     if (own->gone) {
         rb_js_remote_usage_expire(own, UINT64_MAX);
-        rb_list_append(&own->js->spare_accounts, &own->review_link);
+        rb_list_append(&own->js->accounts.spare, &own->review_link);
     }
 }
 
 bool rb_js_accounts_turn(struct rb_js *js)
 {
-    const bool some = !rb_list_empty(&js->reviewed);
-    for (struct rb_list *link; (link = rb_list_pop(&js->reviewed)) != NULL;) {
+    const bool some = !rb_list_empty(&js->accounts.reviewed);
+    for (struct rb_list *link; (link = rb_list_pop(&js->accounts.reviewed)) != NULL;) {
         serve(RB_CONTAINER(link, struct rb_js_account, review_link));
     }
     return some;

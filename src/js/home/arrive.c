@@ -27,7 +27,7 @@ static struct move_head head_of(const struct rb_js_call *call)
 
 static void on_move_written(struct rb_js *js, struct rb_js_call *call)
 {
-    if (js->start != NULL) {
+    if (!js->ready_to_serve) {
         rb_js_move_written(js, call->number, head_of(call).new_group,
                            (enum rb_err)head_of(call).err);
     }
@@ -43,12 +43,12 @@ static void take_records(struct rb_js *js, struct rb_js_call *call)
         rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
         return;
     }
-    call->kept = js->start->goes_on = true;
+    call->kept = rb_js_home(js)->start.goes_on = true;
     *arrival = (struct rb_js_moved_records){ .call = call,
                                              .group = head_of(call).new_group,
                                              .records = rb_reader_over(call->body) };
     (void)rb_read_slice(&arrival->records, sizeof(struct move_head));
-    rb_list_append(&js->start->arrivals, &arrival->link);
+    rb_list_append(&rb_js_home(js)->start.arrivals, &arrival->link);
 }
 
 bool rb_js_arrive_send(struct rb_js *js, uint32_t to, uint64_t group, uint64_t new_group,
@@ -95,8 +95,9 @@ static void free_arrival(struct rb_js *js, struct rb_js_moved_records *arrival)
 
 void rb_js_arrivals_turn(struct rb_js *js)
 {
-    RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &js->start->arrivals, link) {
-        enum rb_err err = js->start->damages > 0 ? RB_ERR_CORRUPT : write_records(js, arrival);
+    RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &rb_js_home(js)->start.arrivals, link) {
+        enum rb_err err =
+            rb_js_home(js)->start.damages > 0 ? RB_ERR_CORRUPT : write_records(js, arrival);
         if (err == RB_ERR_FULL || err == RB_ERR_BUSY) {
             continue;
         }
@@ -116,7 +117,7 @@ void rb_js_arrivals_turn(struct rb_js *js)
 
 static enum rb_err list_marked(struct rb_js *js)
 {
-    struct rb_js_settling *own = &js->start->settling;
+    struct rb_js_settling *own = &rb_js_home(js)->start.settling;
     struct rb_wal_group_info info;
     for (uint32_t at = 0; rb_wal_group_next(js->log, &at, &info);) {
         if (!rb_js_has_state(js->log, info.id, RB_JS_STATE_MOVING, 0)) {
@@ -145,7 +146,7 @@ static enum rb_err settle_group(struct rb_js *js, uint64_t group, enum rb_err fo
 
 static enum rb_err step_settling(struct rb_js *js)
 {
-    struct rb_js_settling *own = &js->start->settling;
+    struct rb_js_settling *own = &rb_js_home(js)->start.settling;
     enum rb_err err = RB_OK;
     switch (own->step) {
     case RB_JS_SETTLING_LISTS:
@@ -179,7 +180,7 @@ static enum rb_err step_settling(struct rb_js *js)
 
 bool rb_js_arrivals_settle(struct rb_js *js)
 {
-    const struct rb_js_settling *own = &js->start->settling;
+    const struct rb_js_settling *own = &rb_js_home(js)->start.settling;
     enum rb_err err = RB_OK;
     while (err == RB_OK && !own->op.in_flight && own->step != RB_JS_SETTLING_ENDED) {
         err = step_settling(js);
@@ -192,8 +193,8 @@ bool rb_js_arrivals_settle(struct rb_js *js)
 
 void rb_js_arrivals_end(struct rb_js *js)
 {
-    struct rb_js_settling *own = &js->start->settling;
-    RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &js->start->arrivals, link) {
+    struct rb_js_settling *own = &rb_js_home(js)->start.settling;
+    RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &rb_js_home(js)->start.arrivals, link) {
         free_arrival(js, arrival);
     }
     rb_free(js->budget, own->groups, own->cap * sizeof(*own->groups));

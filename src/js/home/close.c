@@ -4,7 +4,7 @@
  *     --> checkpoints --> stores closed --> log closed
  *
  * Clients are served meanwhile, so each stage takes some streams in a turn: they go from
- * js->close_left to js->close_begun, and leave that list when the stage is done with them.
+ * `left` to `begun`, and leave that list when the stage is done with them.
  * After the last lead has moved, and after the streams have stopped listening, the home lingers: it
  * answers what other servers sent before they heard of that.
  */
@@ -25,32 +25,16 @@
 #define LEADS_NS UINT64_C(1000000000) /* to give the leads away */
 #define LINGER_NS UINT64_C(25000000)
 
-typedef void (*stream_visit)(struct rb_js_stream *stream, void *ctx);
-
-static void each_stream(struct rb_js *js, stream_visit visit, void *ctx)
-{
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        struct rb_js_account *own = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = own->streams.next, *next; link != &own->streams; link = next) {
-            next = link->next;
-            visit(RB_CONTAINER(link, struct rb_js_stream, link), ctx);
-        }
-    }
-}
-
 /* ---- stages ---- */
-
-static void enlist(struct rb_js_stream *stream, void *ctx)
-{
-    struct rb_js *js = ctx;
-    rb_list_append(&js->close_left, &stream->life->close_link);
-}
 
 static void begin_stage(struct rb_js *js, enum rb_js_close_stage stage)
 {
-    js->close_stage = stage;
-    js->close_goes_on = true;
-    each_stream(js, enlist, js);
+    struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
+    own->stage = stage;
+    own->goes_on = true;
+    RB_JS_EACH_STREAM (stream, js) {
+        rb_list_append(&own->left, &stream->life->close_link);
+    }
 }
 
 static struct rb_js_stream *stream_of(struct rb_list *link)
@@ -59,45 +43,34 @@ static struct rb_js_stream *stream_of(struct rb_list *link)
 }
 
 /* Begins with further streams. True: the stage is done with all. `is_busy` may be NULL. */
-static bool run_stage(struct rb_js *js, stream_visit begin,
+static bool run_stage(struct rb_js *js, void (*begin)(struct rb_js_stream *stream),
                       bool (*is_busy)(const struct rb_js_stream *stream))
 {
+    struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
     struct rb_pass pass = rb_js_pass(js);
     uint32_t count = 0;
-    for (struct rb_list *link = js->close_begun.next, *next; link != &js->close_begun;
-         link = next) {
+    for (struct rb_list *link = own->begun.next, *next; link != &own->begun; link = next) {
         next = link->next;
         if (is_busy != NULL && is_busy(stream_of(link))) {
             count++;
         } else {
             rb_list_remove(link);
-            js->close_progress_ns = js->now_ns;
+            own->progress_ns = js->now_ns;
         }
     }
-    while (count < BEGUN_MAX && !rb_list_empty(&js->close_left) && rb_pass_goes_on(&pass)) {
-        struct rb_list *link = rb_list_pop(&js->close_left);
-        begin(stream_of(link), NULL);
+    while (count < BEGUN_MAX && !rb_list_empty(&own->left) && rb_pass_goes_on(&pass)) {
+        struct rb_list *link = rb_list_pop(&own->left);
+        begin(stream_of(link));
         if (is_busy != NULL && is_busy(stream_of(link))) {
-            rb_list_append(&js->close_begun, link);
+            rb_list_append(&own->begun, link);
             count++;
         }
     }
-    js->close_goes_on = count < BEGUN_MAX && !rb_list_empty(&js->close_left);
-    return count == 0 && rb_list_empty(&js->close_left);
+    own->goes_on = count < BEGUN_MAX && !rb_list_empty(&own->left);
+    return count == 0 && rb_list_empty(&own->left);
 }
 
-static void stop_listening(struct rb_js_stream *stream, void *ctx)
-{
-    rb_js_stream_stop_serving(stream);
-}
-
-/* A checkpoint has only what the log has. */
-static void log_all(struct rb_js_stream *stream, void *ctx)
-{
-    rb_js_stream_log_all(stream);
-}
-
-static void unlisten(struct rb_js_stream *stream, void *ctx)
+static void unlisten(struct rb_js_stream *stream)
 {
     rb_js_handover_begin(stream);
     if (rb_js_stream_leads(stream)) {
@@ -110,31 +83,37 @@ static void unlisten(struct rb_js_stream *stream, void *ctx)
  * made or took a lead meanwhile. */
 static void end_listening(struct rb_js *js)
 {
+    struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
     if (!run_stage(js, unlisten, NULL)) {
         return;
     }
-    each_stream(js, log_all, NULL);
+    RB_JS_EACH_STREAM (stream, js) {
+        rb_js_stream_log_all(stream); /* a checkpoint has only what the log has */
+    }
     js->closing = true;
-    js->close_stage = RB_JS_CLOSE_WRITES;
-    js->close_ns = js->now_ns;
-    js->close_linger_ns =
+    own->stage = RB_JS_CLOSE_WRITES;
+    own->begun_ns = js->now_ns;
+    own->linger_ns =
         (js->core->cluster.live | js->core->gateways.live) != 0 ? js->now_ns + LINGER_NS : 0;
     rb_js_meta_close(js);
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        rb_js_account_turn_off(RB_CONTAINER(at, struct rb_js_account, link));
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
+        rb_js_account_turn_off(account);
     }
-    each_stream(js, stop_listening, NULL);
+    RB_JS_EACH_STREAM (stream, js) {
+        rb_js_stream_stop_serving(stream);
+    }
 }
 
 static bool lingers(struct rb_js *js)
 {
-    js->close_linger_ns = js->now_ns < js->close_linger_ns ? js->close_linger_ns : 0;
-    return js->close_linger_ns != 0;
+    struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
+    own->linger_ns = js->now_ns < own->linger_ns ? own->linger_ns : 0;
+    return own->linger_ns != 0;
 }
 
-static void give_lead(struct rb_js_stream *stream, void *ctx)
+static void give_lead(struct rb_js_stream *stream)
 {
-    stream->account->js->close_waits |=
+    rb_js_home(stream->account->js)->shutdown.waits |=
         rb_js_others_give_lead(stream) || rb_js_handover_waits(stream);
 }
 
@@ -142,21 +121,21 @@ static void give_lead(struct rb_js_stream *stream, void *ctx)
  * each gets requests for the others. Home 0 moves that of the meta group. */
 static bool end_leads(struct rb_js *js)
 {
+    struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
     if (js->peers == NULL || !js->ready_to_serve) {
         (void)rb_js_homes_reach(js->homes, js->options.home, RB_JS_HOME_FOLLOWS);
         return true;
     }
-    if (rb_list_empty(&js->close_left)) {
-        js->close_waits = rb_js_meta_leads(js) && js->options.home != 0;
+    if (rb_list_empty(&own->left)) {
+        own->waits = rb_js_meta_leads(js) && js->options.home != 0;
         begin_stage(js, RB_JS_CLOSE_LEADS);
     }
     if (!run_stage(js, give_lead, NULL)) {
         return false;
     }
-    bool waits =
-        js->close_waits || !rb_js_homes_reach(js->homes, js->options.home, RB_JS_HOME_FOLLOWS);
-    if (waits && js->now_ns < js->close_ns + LEADS_NS) {
-        js->close_linger_ns = js->now_ns + LINGER_NS;
+    bool waits = own->waits || !rb_js_homes_reach(js->homes, js->options.home, RB_JS_HOME_FOLLOWS);
+    if (waits && js->now_ns < own->begun_ns + LEADS_NS) {
+        own->linger_ns = js->now_ns + LINGER_NS;
     }
     return !lingers(js);
 }
@@ -172,42 +151,43 @@ static void stop_serving(struct rb_js *js)
 
 void rb_js_close(struct rb_js *js)
 {
-    if (js->close_stage == RB_JS_CLOSE_NONE) {
-        js->close_stage = RB_JS_CLOSE_LEADS;
-        js->close_ns = js->now_ns;
+    struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
+    if (!js->close_begun) {
+        js->close_begun = true;
+        rb_list_init(&own->left);
+        rb_list_init(&own->begun);
+        own->stage = RB_JS_CLOSE_LEADS;
+        own->begun_ns = js->now_ns;
         stop_serving(js);
     }
 }
 
-static void look_unwritten(struct rb_js_stream *stream, void *ctx)
+static void leave_others(struct rb_js_stream *stream)
 {
-    *(bool *)ctx |=
-        !rb_js_group_idle(&stream->group) || stream->life->awaits != RB_JS_AWAITS_NOTHING;
-}
-
-static void leave_others(struct rb_js_stream *stream, void *ctx)
-{
-    stream->account->js->close_waits |= !rb_js_others_leave(stream);
+    rb_js_home(stream->account->js)->shutdown.waits |= !rb_js_others_leave(stream);
 }
 
 /* Goes through all streams in rounds, until none of them waits in one. True: their
  * groups have ended, and the log has all that they proposed. */
 static bool end_writes(struct rb_js *js)
 {
-    if (rb_list_empty(&js->close_left)) {
-        js->close_waits = false;
+    struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
+    if (rb_list_empty(&own->left)) {
+        own->waits = false;
         begin_stage(js, RB_JS_CLOSE_WRITES);
     }
     if (!run_stage(js, leave_others, NULL)) {
         return false;
     }
-    bool busy = lingers(js) || js->close_waits;
-    each_stream(js, look_unwritten, &busy);
-    return !busy && !rb_js_others_busy(js) && !rb_js_meta_busy(js) && rb_list_empty(&js->dropped) &&
-           rb_js_recover_idle(js);
+    bool busy = lingers(js) || own->waits;
+    RB_JS_EACH_STREAM (stream, js) {
+        busy |= !rb_js_group_idle(&stream->group) || stream->life->awaits != RB_JS_AWAITS_NOTHING;
+    }
+    return !busy && !rb_js_others_busy(js) && !rb_js_meta_busy(js) &&
+           rb_list_empty(&js->streams->dropped) && rb_js_recover_idle(js);
 }
 
-static void begin_checkpoint(struct rb_js_stream *stream, void *ctx)
+static void begin_checkpoint(struct rb_js_stream *stream)
 {
     (void)rb_js_staging_end(stream);
     if (stream->group.log_bytes > 0 && !stream->account->js->settings->temporary) {
@@ -220,7 +200,7 @@ static bool is_checkpointing(const struct rb_js_stream *stream)
     return stream->life->checkpointing;
 }
 
-static void close_store(struct rb_js_stream *stream, void *ctx)
+static void close_store(struct rb_js_stream *stream)
 {
     rb_js_stream_close_store(stream, RB_S("409 Server Shutdown"));
 }
@@ -232,38 +212,38 @@ static bool is_closing(const struct rb_js_stream *stream)
 
 bool rb_js_close_turn(struct rb_js *js)
 {
-    switch (js->close_stage) {
+    struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
+    switch (own->stage) {
     case RB_JS_CLOSE_NONE:
         return false;
     case RB_JS_CLOSE_LEADS:
         stop_serving(js);
-        return js->close_goes_on || js->close_stage != RB_JS_CLOSE_LEADS;
+        return own->goes_on || own->stage != RB_JS_CLOSE_LEADS;
     case RB_JS_CLOSE_LISTENING:
         end_listening(js);
         return true;
     case RB_JS_CLOSE_WRITES:
         if (!end_writes(js)) {
-            return js->close_goes_on;
+            return own->goes_on;
         }
         begin_stage(js, RB_JS_CLOSE_CHECKPOINTS);
         return true;
     case RB_JS_CLOSE_CHECKPOINTS:
         if (!run_stage(js, begin_checkpoint, is_checkpointing)) {
-            return js->close_goes_on;
+            return own->goes_on;
         }
         begin_stage(js, RB_JS_CLOSE_STORES);
         return true;
     case RB_JS_CLOSE_STORES:
         if (!run_stage(js, close_store, is_closing)) {
-            return js->close_goes_on;
+            return own->goes_on;
         }
         rb_wal_flush(js->log);
         rb_wal_close(js->log);
-        js->log_closing = true;
-        js->close_stage = RB_JS_CLOSE_LOG;
+        own->stage = RB_JS_CLOSE_LOG;
         return true;
     case RB_JS_CLOSE_LOG:
-        js->closed = js->log_closed && !js->space.op.in_flight && !js->ballast.op.in_flight;
+        own->closed = own->log_closed && !js->space.op.in_flight && !js->space.ballast.op.in_flight;
         return false;
     }
     return false;
@@ -271,17 +251,17 @@ bool rb_js_close_turn(struct rb_js *js)
 
 bool rb_js_closed(const struct rb_js *js)
 {
-    return js->closed;
+    return rb_js_home(js)->shutdown.closed;
 }
 
 uint64_t rb_js_close_progress_ns(const struct rb_js *js)
 {
-    return js->close_progress_ns;
+    return rb_js_home(js)->shutdown.progress_ns;
 }
 
 /* ---- memory ---- */
 
-static void free_stream(struct rb_js_stream *stream, void *ctx)
+static void free_stream(struct rb_js_stream *stream)
 {
     rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
     if (stream->store != NULL) {
@@ -295,18 +275,20 @@ static void free_stream(struct rb_js_stream *stream, void *ctx)
 
 void rb_js_destroy(struct rb_js *js)
 {
-    rb_assert(js->closed || js->store_home == NULL);
+    rb_assert(rb_js_closed(js) || js->store_home == NULL);
     rb_js_recover_deinit(js);
     rb_js_meta_end(js);
     rb_js_snapshots_destroy(js); /* they refer to streams */
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        rb_js_account_turn_off(RB_CONTAINER(at, struct rb_js_account, link));
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
+        rb_js_account_turn_off(account);
     }
-    each_stream(js, free_stream, NULL);
-    for (struct rb_list *link; (link = rb_list_pop(&js->dropped)) != NULL;) {
-        free_stream(RB_CONTAINER(link, struct rb_js_life, drop_link)->stream, NULL);
+    RB_JS_EACH_STREAM (stream, js) {
+        free_stream(stream);
     }
-    for (struct rb_list *link; (link = rb_list_pop(&js->accounts)) != NULL;) {
+    for (struct rb_list *link; (link = rb_list_pop(&js->streams->dropped)) != NULL;) {
+        free_stream(RB_CONTAINER(link, struct rb_js_life, drop_link)->stream);
+    }
+    for (struct rb_list *link; (link = rb_list_pop(&js->accounts.all)) != NULL;) {
         struct rb_js_account *const own = RB_CONTAINER(link, struct rb_js_account, link);
         rb_js_assignments_free(own);
         rb_js_account_free(own);
@@ -316,15 +298,20 @@ void rb_js_destroy(struct rb_js *js)
     rb_js_calls_deinit(js);
     rb_js_meta_destroy(js);
     rb_js_others_end(js);
-    rb_free(js->budget, js->by_id, js->by_id_cap * sizeof(struct rb_js_account *));
+    rb_free(js->budget, js->accounts.by_id,
+            js->accounts.by_id_cap * sizeof(struct rb_js_account *));
     rb_wal_destroy(js->log);
+    rb_js_home_free(js);
+}
+
+void rb_js_home_free(struct rb_js *js)
+{
     if (js->store_home != NULL) {
         rb_msgstore_home_destroy(js->store_home);
     }
-    rb_zones_deinit(&js->zones);
+    rb_zones_deinit(&js->leaders->zones);
     rb_js_pools_deinit(&js->pools);
-    rb_free(js->budget, js->outcome, sizeof(*js->outcome));
     rb_js_space_deinit(js);
     rb_js_homes_destroy(js->options.homes == NULL ? js->homes : NULL);
-    rb_free(js->budget, js, sizeof(*js));
+    rb_free(js->budget, rb_js_home(js), sizeof(struct rb_js_home));
 }

@@ -10,8 +10,6 @@
  * 4. A stream may have been in another home before the start. So with the server's first erasure each home
  *    that has had a stream wipes its log, and the state stays until all have their own.
  */
-#include "js/erasure.h"
-
 #include "base/duration.h"
 #include "js/home/home_inside.h"
 #include "js/lifecycle/lifecycle.h"
@@ -31,10 +29,10 @@ static bool is_noted(const struct rb_js *js)
 
 static bool should_warn(struct rb_js *js, uint64_t begun_ns)
 {
-    if (js->now_ns < begun_ns + LATE_NS || js->now_ns < js->erasure.warn_ns) {
+    if (js->now_ns < begun_ns + LATE_NS || js->now_ns < rb_js_home(js)->erasure.warn_ns) {
         return false;
     }
-    js->erasure.warn_ns = js->now_ns + WARN_NS;
+    rb_js_home(js)->erasure.warn_ns = js->now_ns + WARN_NS;
     return true;
 }
 
@@ -54,7 +52,8 @@ static bool step_store(struct rb_js_stream *stream, enum rb_msgwipe_state state)
         return false;
     }
     /* Their state has subjects, and a checkpoint from before the erasure may have put it into the log. */
-    js->erasure.log_due |= stream->config->allow_msg_counter || stream->config->allow_msg_schedules;
+    js->states->wipe_due |=
+        stream->config->allow_msg_counter || stream->config->allow_msg_schedules;
     rb_js_checkpoint_unless_failed(stream);
     return stream->life->checkpointing;
 }
@@ -62,18 +61,16 @@ static bool step_store(struct rb_js_stream *stream, enum rb_msgwipe_state state)
 static void step_stores(struct rb_js *js, bool may_begin)
 {
     uint32_t count = 0;
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
-        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
-            const bool open = stream->store != NULL && stream->phase != RB_JS_STREAM_OPENING;
-            const enum rb_msgwipe_state state =
-                open ? rb_msgwipe_state(stream->store) : RB_MSGWIPE_NONE;
-            if (state == RB_MSGWIPE_DUE && may_begin) {
-                rb_msgwipe_begin(stream->store);
-                js->erasure.log_due = true;
-                js->erasure.begin_ns = js->now_ns + PAUSE_NS;
-            } else if (state > RB_MSGWIPE_DUE && count < STREAMS_MAX) {
-                count += step_store(stream, state);
-            }
+    RB_JS_EACH_STREAM (stream, js) {
+        const bool open = stream->store != NULL && stream->phase != RB_JS_STREAM_OPENING;
+        const enum rb_msgwipe_state state =
+            open ? rb_msgwipe_state(stream->store) : RB_MSGWIPE_NONE;
+        if (state == RB_MSGWIPE_DUE && may_begin) {
+            rb_msgwipe_begin(stream->store);
+            js->states->wipe_due = true;
+            rb_js_home(js)->erasure.begin_ns = js->now_ns + PAUSE_NS;
+        } else if (state > RB_MSGWIPE_DUE && count < STREAMS_MAX) {
+            count += step_store(stream, state);
         }
     }
 }
@@ -89,10 +86,10 @@ static bool log_wipes(const struct rb_js *js)
 
 static void step_log(struct rb_js *js, bool may_begin)
 {
-    struct rb_js_erasure *const erasure = &js->erasure;
+    struct rb_js_erasure *const erasure = &rb_js_home(js)->erasure;
     if (!log_wipes(js)) {
-        if (erasure->log_due && may_begin && rb_wal_wipe(js->log) == RB_OK) {
-            erasure->log_due = false;
+        if (js->states->wipe_due && may_begin && rb_wal_wipe(js->log) == RB_OK) {
+            js->states->wipe_due = false;
             erasure->log_begun_ns = js->now_ns;
             erasure->begin_ns = js->now_ns + PAUSE_NS;
         }
@@ -123,29 +120,29 @@ static void join(struct rb_js *js, bool works)
             rb_js_homes_wake(js->homes, home); /* one without streams has no timer */
         }
     }
-    if (js->homes->erased && !js->erasure.joined) {
-        js->erasure.joined = true;
-        js->erasure.log_due |= !works && js->next_group > RB_JS_HOME_GROUP + 1;
+    if (js->homes->erased && !rb_js_home(js)->erasure.joined) {
+        rb_js_home(js)->erasure.joined = true;
+        js->states->wipe_due |= !works && js->states->next_group > RB_JS_HOME_GROUP + 1;
     }
 }
 
 /* Tells the others that this home's log is clean, or has the state. True if that holds for all. */
 static bool all_have_joined(struct rb_js *js)
 {
-    const uint64_t own = js->erasure.joined ? UINT64_C(1) << js->options.home : 0;
+    const uint64_t own = rb_js_home(js)->erasure.joined ? UINT64_C(1) << js->options.home : 0;
     const uint64_t all = UINT64_MAX >> (64 - js->homes->options.shard_count);
     return ((atomic_fetch_or(&js->homes->erasure_homes, own) | own) & all) == all;
 }
 
 void rb_js_erasure_step(struct rb_js *js)
 {
-    struct rb_js_erasure *const erasure = &js->erasure;
+    struct rb_js_erasure *const erasure = &rb_js_home(js)->erasure;
     const bool noted = is_noted(js), stores = rb_msgwipe_any(js->store_home);
-    erasure->log_due |= noted && !erasure->looked;
+    js->states->wipe_due |= noted && !erasure->looked;
     erasure->looked = true;
     erasure->noted = noted;
-    join(js, stores || erasure->log_due);
-    if (!stores && !erasure->log_due && !log_wipes(js)) {
+    join(js, stores || js->states->wipe_due);
+    if (!stores && !js->states->wipe_due && !log_wipes(js)) {
         if (all_have_joined(js) && noted) { /* after an error: in the next step */
             (void)!rb_js_states_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0);
         }

@@ -2,7 +2,12 @@
 #pragma once
 
 #include "js/home/home.h"
+#include "js/leader/leader.h"
+#include "js/lifecycle/reclaim.h"
+#include "js/meta/assignment.h"
+#include "js/source/source.h"
 #include "js/states.h"
+#include "js/stream/barrier.h"
 
 /* accounts.c */
 /** Opens or closes the API of the accounts that were reviewed. True: there were some. */
@@ -181,12 +186,6 @@ bool rb_js_salvage_passes(struct rb_js_recovery *job, const struct rb_wal_record
 
 /* recover.c */
 
-struct rb_js_home_read {
-    struct rb_wal_read read;
-    struct rb_wal_record record;
-    bool begun;
-};
-
 enum rb_js_start_step {
     RB_JS_START_SETTLES,
     RB_JS_START_RECOVERS,
@@ -197,10 +196,15 @@ enum rb_js_start_step {
     RB_JS_START_EXPIRES,
 };
 
+/** In use until js->ready_to_serve. */
 struct rb_js_start {
     enum rb_js_start_step step;
-    bool goes_on; /* another turn is due at once */
-    bool siblings_checked, recovered;
+    bool goes_on;   /* another turn is due at once */
+    bool log_waits; /* it is open, and the home has yet to know its incarnation */
+    bool log_opened, has_directory, siblings_checked, recovered;
+    struct rb_wal_read ids_read; /* which ids were given out */
+    struct rb_wal_record ids_record;
+    bool ids_asked;
     struct rb_js_moves moves;
     struct rb_js_settling settling;
     struct rb_list arrivals;
@@ -221,23 +225,61 @@ struct rb_js_start {
     bool home_read, listed, looked;
 };
 
+RB_MUST_CHECK enum rb_err rb_js_recover_init(struct rb_js *js);
+void rb_js_recover_deinit(struct rb_js *js);
+/** Starts recovery; called when the log is open. */
+void rb_js_recover_begin(struct rb_js *js);
+/** Continues with streams that wait for their turn. */
+void rb_js_recover_turn(struct rb_js *js);
+/** True if no recovery is under way. */
+bool rb_js_recover_idle(const struct rb_js *js);
+void rb_js_recover_read(struct rb_js *js, struct rb_wal_read *read);
+void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op);
+void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err);
+/** Called when an unusable store was removed: an empty one takes its place. */
+void rb_js_recover_store_closed(struct rb_js_stream *stream);
+void rb_js_recover_damage(struct rb_js *js, const struct rb_wal_damage *damage);
 /** Has a group of the log recovered. False: memory refused. */
 bool rb_js_recover_add(struct rb_js *js, uint64_t group);
 /** Logs, once, that JetStream cannot start. */
 void rb_js_start_fail(struct rb_js *js, const char *what, enum rb_err err);
 
 /* close.c */
+
+enum rb_js_close_stage {
+    RB_JS_CLOSE_NONE,
+    RB_JS_CLOSE_LEADS,     /* serves on, and gives its leads away */
+    RB_JS_CLOSE_LISTENING, /* `closing` is set at its end */
+    RB_JS_CLOSE_WRITES,
+    RB_JS_CLOSE_CHECKPOINTS,
+    RB_JS_CLOSE_STORES,
+    RB_JS_CLOSE_LOG,
+};
+
+struct rb_js_shutdown {
+    enum rb_js_close_stage stage;
+    struct rb_list left, begun; /* streams that the stage has yet to end */
+    bool goes_on, waits;        /* another turn is due at once; a replica cannot leave yet */
+    bool log_closed, closed;
+    uint64_t begun_ns;  /* when the stage LEADS, then WRITES, began */
+    uint64_t linger_ns; /* the stage lasts until then at least; 0: it need not */
+    uint64_t progress_ns;
+};
 /** Goes on with what rb_js_close() began, if it did. True: there was something to do. */
 bool rb_js_close_turn(struct rb_js *js);
-
-/** Bounds a pass over streams, groups, consumers or timers; simulators make it short. */
-static inline struct rb_pass rb_js_pass(const struct rb_js *js)
-{
-    return rb_pass_of(js->env, js->core->chores.slice_steps);
-}
+/** Frees a home that has no accounts and no meta group. Its log stays. */
+void rb_js_home_free(struct rb_js *js);
 
 /* erasure.c */
-/** Call once a second while the home has streams or `noted`, `log_due` or an erasure to hear of; and when the
+struct rb_js_erasure {
+    struct rb_timer timer; /* RB_JS_TIMER_ERASURE; armed while there is work */
+    bool looked;           /* for the state that an earlier start has left */
+    bool joined;           /* it has heard of the server's first erasure since the start */
+    bool noted;            /* the last step has left work, or a state in the log */
+    uint64_t log_begun_ns;
+    uint64_t begin_ns, warn_ns; /* no wipe begins, and no warning is logged, before these */
+};
+/** Call once a second while the home has streams or `noted`, `wipe_due` or an erasure to hear of; and when the
  * timer fires. */
 void rb_js_erasure_step(struct rb_js *js);
 
@@ -247,19 +289,37 @@ void rb_js_upkeep_timer(struct rb_js *js);
 /** Once a turn: starts that timer again if it is needed. */
 void rb_js_upkeep_wake(struct rb_js *js);
 
-/* recover.c */
-RB_MUST_CHECK enum rb_err rb_js_recover_create(struct rb_js *js);
-void rb_js_recover_deinit(struct rb_js *js);
-/** Starts recovery; called when the log is open. */
-void rb_js_recover_begin(struct rb_js *js);
-/** Continues with streams that wait for their turn. */
-void rb_js_recover_turn(struct rb_js *js);
-/** True if no recovery is under way. */
-bool rb_js_recover_idle(const struct rb_js *js);
-struct rb_slice rb_js_recover_progress(struct rb_js *js, char *out, size_t cap);
-void rb_js_recover_read(struct rb_js *js, struct rb_wal_read *read);
-void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op);
-void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err);
-/** Called when an unusable store was removed: an empty one takes its place. */
-void rb_js_recover_store_closed(struct rb_js_stream *stream);
-void rb_js_recover_damage(struct rb_js *js, const struct rb_wal_damage *damage);
+/* The whole home */
+
+struct rb_js_home {
+    struct rb_js js;
+    struct rb_js_states states;
+    struct rb_js_streams streams;
+    struct rb_js_barriers barriers;
+    struct rb_js_leaders leaders;
+    struct rb_js_sourcing sourcing;
+    struct rb_js_reclaim reclaim;
+    struct rb_js_assigning assigning;
+    /* Only this room sees the rest. */
+    struct rb_js_shutdown shutdown;
+    struct rb_js_erasure erasure;
+    struct rb_timer upkeep;
+    bool damaged; /* replicas that damage concerns have yet to write their new identity */
+    struct rb_js_start start;
+};
+
+static inline struct rb_js_home *rb_js_home(const struct rb_js *js)
+{
+    return RB_CONTAINER(js, struct rb_js_home, js);
+}
+
+/** Bounds a pass over streams, groups, consumers or timers; simulators make it short. */
+static inline struct rb_pass rb_js_pass(const struct rb_js *js)
+{
+    return rb_pass_of(js->env, js->core->chores.slice_steps);
+}
+
+/** Declares `stream` as each stream of the home. The body may remove it, but must not `break`. */
+#define RB_JS_EACH_STREAM(stream, js)                                                              \
+    RB_LIST_EACH (struct rb_js_account, its_account, &(js)->accounts.all, link)                    \
+        RB_LIST_EACH_SAFE (struct rb_js_stream, stream, &its_account->streams, link)

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
 #include "js/consumer/tombstones.h"
@@ -37,25 +38,17 @@ static void stop_all(struct rb_js *js, enum rb_err err)
                "JetStream: the log cannot be written any more (%s): publishes and "
                "changes are refused, stored messages can be read",
                rb_err_text(err));
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        struct rb_js_account *own = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = own->streams.next, *next; link != &own->streams; link = next) {
-            next = link->next;
-            struct rb_js_stream *stream = RB_CONTAINER(link, struct rb_js_stream, link);
-            if (stream->group.options.log != NULL) {
-                rb_js_group_stop(&stream->group, RB_ERR_IO);
-            }
+    RB_JS_EACH_STREAM (stream, js) {
+        if (stream->group.options.log != NULL) {
+            rb_js_group_stop(&stream->group, RB_ERR_IO);
         }
     }
 }
 
 static void room_for_all(struct rb_js *js)
 {
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        struct rb_js_account *own = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = own->streams.next; link != &own->streams; link = link->next) {
-            rb_js_group_retry(&RB_CONTAINER(link, struct rb_js_stream, link)->group);
-        }
+    RB_JS_EACH_STREAM (stream, js) {
+        rb_js_group_retry(&stream->group);
     }
 }
 
@@ -68,7 +61,8 @@ static void fail(struct rb_js *js, const char *what, enum rb_err err)
 /* Goes on once the log is open, and again whenever it has written all. */
 static void begin(struct rb_js *js)
 {
-    if (!js->log_waits || js->closing || js->failed) {
+    struct rb_js_start *const start = &rb_js_home(js)->start;
+    if (!start->log_waits || js->closing || js->failed) {
         return;
     }
     enum rb_err err = rb_js_states_durable(js);
@@ -79,8 +73,8 @@ static void begin(struct rb_js *js)
     err = err == RB_OK ? rb_js_siblings_check(js) : err;
     err = err == RB_OK ? rb_js_others_begin(js) : err;
     if (err == RB_OK) {
-        js->log_waits = false;
-        js->log_opened = true;
+        start->log_waits = false;
+        start->log_opened = true;
         rb_js_recover_begin(js);
     } else if (err != RB_ERR_BUSY) {
         fail(js, "it cannot begin to talk to other servers", err);
@@ -112,7 +106,7 @@ static void take_log_event(struct rb_js *js, const struct rb_wal_event *event)
     switch (event->kind) {
     case RB_WAL_OPENED:
         if (event->err == RB_OK) {
-            js->log_waits = true;
+            rb_js_home(js)->start.log_waits = true;
             begin(js);
         } else {
             fail(js, "the log cannot be opened", event->err);
@@ -143,7 +137,7 @@ static void take_log_event(struct rb_js *js, const struct rb_wal_event *event)
         room_for_all(js);
         break;
     case RB_WAL_CLOSED:
-        js->log_closed = true;
+        rb_js_home(js)->shutdown.log_closed = true;
         break;
     }
 }
@@ -162,16 +156,6 @@ static bool take_log(struct rb_js *js)
     return worked;
 }
 
-/* Updates the state of the disk. Publishes resume without further action. */
-static void look_at_disk(struct rb_js *js)
-{
-    bool full = rb_msgstore_home_full(js->store_home) || !rb_js_has_space(js);
-    if (js->disk_full && !full) {
-        atomic_store(&js->shared->out_of_space, false);
-    }
-    js->disk_full = full;
-}
-
 static void complete(struct rb_js *js, struct rb_disk_op *op)
 {
     if (op->owner == js->log) {
@@ -180,7 +164,7 @@ static void complete(struct rb_js *js, struct rb_disk_op *op)
         rb_msgstore_home_complete(js->store_home, op);
     } else if (op == &js->space.op) {
         rb_js_space_complete(js);
-    } else if (op == &js->ballast.op) {
+    } else if (op == &js->space.ballast.op) {
         rb_js_ballast_complete(js);
     } else if (op->owner == js->peers) {
         rb_js_peers_complete(js->peers, op);
@@ -218,7 +202,7 @@ static void take_timer(struct rb_js *js, struct rb_timer *timer)
     case RB_JS_TIMER_STREAM:
         rb_js_stream_timer(alarm->owner, timer);
         break;
-    case RB_JS_TIMER_CHECKPOINT:
+    case RB_JS_TIMER_UPKEEP:
         rb_js_upkeep_timer(js);
         break;
     case RB_JS_TIMER_ERASURE:
@@ -290,8 +274,9 @@ static bool turn_groups(struct rb_js *js)
     struct rb_list groups;
     bool worked = false;
     rb_list_init(&groups);
-    rb_list_splice(&groups, &js->groups_ready);
-    for (struct rb_list *link; (link = rb_pass_next(&pass, &groups, &js->groups_ready)) != NULL;) {
+    rb_list_splice(&groups, &js->streams->groups_ready);
+    for (struct rb_list *link;
+         (link = rb_pass_next(&pass, &groups, &js->streams->groups_ready)) != NULL;) {
         worked |= rb_js_group_turn(RB_CONTAINER(link, struct rb_js_group, link));
     }
     return worked;
@@ -302,9 +287,10 @@ static bool turn_steps(struct rb_js *js)
     struct rb_pass pass = rb_js_pass(js);
     struct rb_list steps;
     rb_list_init(&steps);
-    rb_list_splice(&steps, &js->stepping);
+    rb_list_splice(&steps, &js->streams->stepping);
     bool worked = !rb_list_empty(&steps);
-    for (struct rb_list *link; (link = rb_pass_next(&pass, &steps, &js->stepping)) != NULL;) {
+    for (struct rb_list *link;
+         (link = rb_pass_next(&pass, &steps, &js->streams->stepping)) != NULL;) {
         rb_js_stream_step(RB_CONTAINER(link, struct rb_js_stream, step_link));
     }
     return worked;
@@ -313,8 +299,7 @@ static bool turn_steps(struct rb_js *js)
 void rb_js_begin(struct rb_js *js, uint64_t now_ns)
 {
     js->now_ns = now_ns;
-    js->asks = 0;
-    js->compared_bytes = 0;
+    *js->sourcing = (struct rb_js_sourcing){ 0 };
     uint64_t wall_ns = js->env->wall_ns(js->env->ctx);
     if (js->peers != NULL) {
         wall_ns = rb_js_others_time(js, wall_ns);
@@ -323,21 +308,20 @@ void rb_js_begin(struct rb_js *js, uint64_t now_ns)
     }
     /* as exact as a store's index, because a stream's first_ts has to equal its message's time */
     js->wall_ns = wall_ns - wall_ns % 1000;
-    js->begun_wall_ns = js->begun_wall_ns == 0 ? js->wall_ns : js->begun_wall_ns;
     rb_js_meta_begin(js);
     rb_js_calls_begin(js);
 }
 
 bool rb_js_turn(struct rb_js *js)
 {
-    js->tally.waits = true;
+    js->accounts.tally.waits = true;
     bool worked = turn_steps(js); /* those of the turns before */
     rb_js_reserve_open(js, true); /* commands from the log are applied */
     worked |= take_log(js);
     rb_js_reserve_open(js, false);
     rb_js_states_write_queued(js);
     worked |= rb_js_take_stores(js);
-    look_at_disk(js);
+    rb_js_space_turn(js);
     begin(js);
     rb_js_recover_turn(js);
     worked |= run_timers(js);
@@ -353,7 +337,7 @@ bool rb_js_turn(struct rb_js *js)
     worked |= turn_groups(js);
     worked |= rb_js_others_turn(js);
     rb_js_reserve_open(js, false);
-    js->tally.waits = false;
+    js->accounts.tally.waits = false;
     rb_js_tally_flush(js);
     worked |= rb_js_accounts_turn(js);
     worked |= rb_js_barriers_turn(js, worked);
@@ -361,8 +345,8 @@ bool rb_js_turn(struct rb_js *js)
     worked |= rb_js_close_turn(js);
     rb_js_upkeep_wake(js);
     rb_msgstore_home_flush(js->store_home);
-    if (!js->log_closed && !js->log_closing) {
-        (rb_list_empty(&js->barriers) ? rb_wal_flush_awaited : rb_wal_flush)(js->log);
+    if (!rb_js_home(js)->shutdown.log_closed && rb_js_home(js)->shutdown.stage != RB_JS_CLOSE_LOG) {
+        (rb_list_empty(&js->barriers->waiting) ? rb_wal_flush_awaited : rb_wal_flush)(js->log);
     }
     return worked;
 }
@@ -371,7 +355,8 @@ bool rb_js_turn(struct rb_js *js)
  * completion. */
 static bool group_wants_turn(const struct rb_js *js)
 {
-    for (const struct rb_list *at = js->groups_ready.next; at != &js->groups_ready; at = at->next) {
+    for (const struct rb_list *at = js->streams->groups_ready.next;
+         at != &js->streams->groups_ready; at = at->next) {
         if (!RB_CONTAINER(at, struct rb_js_group, link)->log_busy) {
             return true;
         }
@@ -381,22 +366,24 @@ static bool group_wants_turn(const struct rb_js *js)
 
 bool rb_js_recovery_goes_on(const struct rb_js *js)
 {
-    return js->start != NULL && js->start->goes_on && !js->failed;
+    return !js->ready_to_serve && rb_js_home(js)->start.goes_on && !js->failed;
 }
 
 uint64_t rb_js_due(struct rb_js *js)
 {
-    bool now = !rb_list_empty(&js->ready) || !rb_list_empty(&js->reviewed) ||
+    bool now = !rb_list_empty(&js->ready) || !rb_list_empty(&js->accounts.reviewed) ||
                group_wants_turn(js) || rb_js_recovery_goes_on(js);
     uint64_t now_ns = rb_env_now(js->env);
-    if ((now && !js->closing) || js->close_goes_on || rb_js_calls_wait(js)) {
+    if ((now && !js->closing) || rb_js_home(js)->shutdown.goes_on || rb_js_calls_wait(js)) {
         return now_ns;
     }
-    uint64_t due = js->log_closed ? UINT64_MAX : rb_wal_due(js->log);
-    if (!rb_list_empty(&js->stepping) && now_ns + STEP_NS < due) {
+    uint64_t due = rb_js_home(js)->shutdown.log_closed ? UINT64_MAX : rb_wal_due(js->log);
+    if (!rb_list_empty(&js->streams->stepping) && now_ns + STEP_NS < due) {
         due = now_ns + STEP_NS;
     }
-    due = js->close_linger_ns != 0 && js->close_linger_ns < due ? js->close_linger_ns : due;
+    due = rb_js_home(js)->shutdown.linger_ns != 0 && rb_js_home(js)->shutdown.linger_ns < due
+              ? rb_js_home(js)->shutdown.linger_ns
+              : due;
     uint64_t store_due = rb_msgstore_home_due(js->store_home);
     due = store_due < due ? store_due : due;
     uint64_t others_due = rb_js_others_due(js);
@@ -418,22 +405,68 @@ uint64_t rb_js_due(struct rb_js *js)
 
 /* ---- creation ---- */
 
+static const struct rb_js_api_hooks hooks = {
+    .endpoints = rb_js_endpoints,
+    .direct_open = rb_js_direct_open,
+    .direct_close = rb_js_direct_close,
+    .answer_applied = rb_js_answer_applied,
+    .admit = rb_js_admit,
+    .tell_state = rb_js_admit_tell,
+    .end_ticket = rb_js_admit_answered,
+    .config_of = rb_js_config_of,
+    .lead_changed = rb_js_lead_changed,
+    .want_snapshot = rb_js_snapshots_want,
+    .repair = rb_js_snapshots_damaged,
+    .viewed = rb_js_snapshots_viewed,
+    .snapshots_end = rb_js_snapshots_end,
+    .server_name = rb_js_others_name,
+    .rebuild_meta = rb_js_meta_rebuild,
+};
+
+static void init_parts(struct rb_js_home *home)
+{
+    struct rb_js *const js = &home->js;
+    js->states = &home->states;
+    js->streams = &home->streams;
+    js->barriers = &home->barriers;
+    js->leaders = &home->leaders;
+    js->sourcing = &home->sourcing;
+    js->reclaim = &home->reclaim;
+    js->assigning = &home->assigning;
+    rb_list_init(&js->calls);
+    rb_list_init(&js->ready);
+    rb_js_begin(js, rb_env_now(js->env));
+    rb_wheel_init(&js->wheel, js->now_ns);
+    rb_js_pools_init(&js->pools, js->budget);
+    rb_js_accounts_init(js);
+    rb_js_space_init(js);
+    rb_js_notes_init(js);
+    js->notes.take[RB_JS_NOTE_API] = rb_js_control_note;
+    js->notes.take[RB_JS_NOTE_TAKEOVER] = rb_js_takeover_note;
+    rb_js_states_init(js->states);
+    rb_js_streams_init(js->streams);
+    rb_js_barriers_init(js->barriers);
+    rb_js_leaders_init(js->leaders, js->budget);
+    rb_js_staging_init(js);
+    rb_js_reclaim_init(js);
+    rb_js_assigning_init(js->assigning, js->wall_ns);
+    rb_timer_init(&home->upkeep, RB_JS_TIMER_UPKEEP);
+    rb_timer_init(&home->erasure.timer, RB_JS_TIMER_ERASURE);
+}
+
 enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret_js)
 {
-    struct rb_core *core = options->core;
-    struct rb_js *js = rb_alloc(core->budget, sizeof(*js));
-    if (js == NULL) {
+    struct rb_core *const core = options->core;
+    const struct rb_js_homes_options only_one = { .shard_count = 1, .home_count = 1 };
+    struct rb_js_homes *homes = options->homes;
+    struct rb_js_home *const home = rb_alloc(core->budget, sizeof(*home));
+    if (home == NULL || (homes == NULL && rb_js_homes_create(&only_one, &homes) != RB_OK)) {
+        rb_free(core->budget, home, sizeof(*home));
         return RB_ERR_MEMORY;
     }
-    js->homes = options->homes;
-    if (js->homes == NULL &&
-        rb_js_homes_create(&(struct rb_js_homes_options){ .shard_count = 1, .home_count = 1 },
-                           &js->homes) != RB_OK) {
-        rb_free(core->budget, js, sizeof(*js));
-        return RB_ERR_MEMORY;
-    }
+    struct rb_js *const js = &home->js;
     js->options = *options;
-    rb_list_init(&js->calls);
+    js->homes = homes;
     js->core = core;
     js->env = core->env;
     js->text_log = core->log;
@@ -442,54 +475,11 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     js->shared = options->shared;
     js->log = options->log;
     js->disk = options->disk;
-    rb_list_init(&js->accounts);
-    rb_list_init(&js->reviewed);
-    rb_list_init(&js->spare_accounts);
-    rb_js_notes_init(js);
-    js->notes.take[RB_JS_NOTE_API] = rb_js_control_note;
-    js->notes.take[RB_JS_NOTE_TAKEOVER] = rb_js_takeover_note;
-    rb_list_init(&js->groups_ready);
-    rb_list_init(&js->ready);
-    rb_list_init(&js->braking);
-    rb_list_init(&js->stepping);
-    rb_list_init(&js->barriers);
-    rb_list_init(&js->orphans);
-    rb_list_init(&js->dropped);
-    rb_list_init(&js->duties);
-    rb_list_init(&js->close_left);
-    rb_list_init(&js->close_begun);
-    rb_js_staging_init(js);
-    rb_js_pools_init(&js->pools, js->budget);
-    rb_zones_init(&js->zones, js->budget);
-    rb_js_begin(js, rb_env_now(js->env));
-    rb_wheel_init(&js->wheel, js->now_ns);
-    rb_timer_init(&js->checkpoint_alarm.timer, RB_JS_TIMER_CHECKPOINT);
-    js->checkpoint_alarm.owner = js;
-    rb_timer_init(&js->erasure.timer, RB_JS_TIMER_ERASURE);
-    rb_js_reclaim_init(js);
-    js->still_limit = (struct rb_log_limit){ .interval_ns = UINT64_C(1000000000) };
-    js->republish_limit = js->letter_limit = js->still_limit;
-    js->next_group = RB_JS_HOME_GROUP + 1;
-    js->api = (struct rb_js_api_hooks){ .endpoints = rb_js_endpoints,
-                                        .direct_open = rb_js_direct_open,
-                                        .direct_close = rb_js_direct_close,
-                                        .answer_applied = rb_js_answer_applied,
-                                        .admit = rb_js_admit,
-                                        .tell_state = rb_js_admit_tell,
-                                        .end_ticket = rb_js_admit_answered,
-                                        .config_of = rb_js_config_of,
-                                        .lead_changed = rb_js_lead_changed,
-                                        .want_snapshot = rb_js_snapshots_want,
-                                        .repair = rb_js_snapshots_damaged,
-                                        .viewed = rb_js_snapshots_viewed,
-                                        .snapshots_end = rb_js_snapshots_end,
-                                        .server_name = rb_js_others_name,
-                                        .rebuild_meta = rb_js_meta_rebuild };
+    js->still_limit.interval_ns = js->letter_limit.interval_ns = RB_SECOND_NS;
+    js->api = hooks;
     js->review_record = rb_js_assign_review;
-    js->settled = rb_js_meta_settled;
-    js->outcome = rb_alloc(js->budget, sizeof(*js->outcome));
-    rb_js_space_init(js);
-    struct rb_msgstore_home_options home = {
+    init_parts(home);
+    const struct rb_msgstore_home_options stores = {
         .disk = js->disk,
         .space = &js->space.share,
         .env = js->env,
@@ -499,36 +489,15 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
         .index_bytes = js->settings->index_bytes,
         .never_compacts = js->homes->options.inspects,
     };
-    enum rb_err err =
-        js->outcome == NULL ? RB_ERR_MEMORY : rb_msgstore_home_create(&home, &js->store_home);
-    if (err == RB_OK) {
-        err = rb_js_recover_create(js);
-        if (err != RB_OK) {
-            rb_msgstore_home_destroy(js->store_home);
-        }
-    }
-    if (err == RB_OK) {
-        err = rb_js_meta_create(js);
-        if (err != RB_OK) {
-            rb_js_recover_deinit(js);
-            rb_msgstore_home_destroy(js->store_home);
-        }
-    }
+    enum rb_err err = rb_msgstore_home_create(&stores, &js->store_home);
+    err = err == RB_OK ? rb_js_recover_init(js) : err;
+    err = err == RB_OK ? rb_js_meta_create(js) : err;
     if (err != RB_OK) {
-        rb_free(js->budget, js->outcome, sizeof(*js->outcome));
-        rb_js_space_deinit(js);
-        rb_js_homes_destroy(options->homes == NULL ? js->homes : NULL);
-        rb_free(js->budget, js, sizeof(*js));
+        rb_js_home_free(js);
         return err;
     }
     rb_wal_share_space(js->log, &js->space.share);
     rb_js_space_ask(js); /* the log makes files as soon as it is open */
     *ret_js = js;
     return RB_OK;
-}
-
-struct rb_slice rb_js_progress(struct rb_js *js, char *out, size_t cap)
-{
-    return js->ready_to_serve || js->failed ? rb_slice_of(NULL, 0)
-                                            : rb_js_recover_progress(js, out, cap);
 }

@@ -59,8 +59,9 @@ static bool can_move(const struct rb_js_stream *stream)
     const struct rb_js *js = stream->account->js;
     uint64_t group = stream->group.options.id, applied = stream->group.applied;
     struct rb_wal_group_info info;
-    if (stream->phase != RB_JS_STREAM_OPENING || stream->life->damaged || js->start->damages > 0 ||
-        rb_msgstore_lacks(stream->store) || !rb_wal_group(js->log, group, &info)) {
+    if (stream->phase != RB_JS_STREAM_OPENING || stream->life->damaged ||
+        rb_js_home(js)->start.damages > 0 || rb_msgstore_lacks(stream->store) ||
+        !rb_wal_group(js->log, group, &info)) {
         return false;
     }
     return stream->group_origin.len == 0 || (info.base <= applied && applied <= info.last);
@@ -76,20 +77,17 @@ static int by_size(const void *a, const void *b)
 
 static bool list_streams(struct rb_js *js)
 {
-    struct rb_js_moves *moves = &js->start->moves;
+    struct rb_js_moves *moves = &rb_js_home(js)->start.moves;
     struct rb_msgstore_state state;
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
-        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
-            if (account->hidden || !can_move(stream)) {
-                continue;
-            }
-            if (moves->count == moves->cap &&
-                !RB_GROW(js->budget, moves->leavers, moves->cap, 64)) {
-                return false;
-            }
-            rb_msgstore_state(stream->store, &state);
-            moves->leavers[moves->count++] = (struct rb_js_leaver){ stream, NULL, state.last_seq };
+    RB_JS_EACH_STREAM (stream, js) {
+        if (stream->account->hidden || !can_move(stream)) {
+            continue;
         }
+        if (moves->count == moves->cap && !RB_GROW(js->budget, moves->leavers, moves->cap, 64)) {
+            return false;
+        }
+        rb_msgstore_state(stream->store, &state);
+        moves->leavers[moves->count++] = (struct rb_js_leaver){ stream, NULL, state.last_seq };
     }
     return true;
 }
@@ -105,7 +103,7 @@ static uint32_t wanted_home(const struct rb_js_stream *stream)
 /* Streams that have had many messages are likely to be busy. They are dealt out in turn, and this home keeps its share. */
 static void choose(struct rb_js *js)
 {
-    struct rb_js_moves *moves = &js->start->moves;
+    struct rb_js_moves *moves = &rb_js_home(js)->start.moves;
     uint32_t shards = js->homes->options.shard_count;
     if (moves->count > 0) {
         qsort(moves->leavers, moves->count, sizeof(*moves->leavers), by_size);
@@ -169,7 +167,7 @@ static void save(struct rb_js *js, struct move *move)
     if (rb_msgstore_durable_index(stream->store) < stream->group.applied &&
         move->checkpoints++ < CHECKPOINTS_MAX) {
         rb_js_checkpoint(stream, true);
-        js->start->goes_on = true;
+        rb_js_home(js)->start.goes_on = true;
         return;
     }
     begin_records(js, move);
@@ -252,10 +250,10 @@ void rb_js_move_was_read(struct rb_js *js, struct rb_wal_read *read)
 
 void rb_js_move_written(struct rb_js *js, uint64_t group, uint64_t new_group, enum rb_err err)
 {
-    RB_LIST_EACH (struct move, move, &js->start->moves.begun, link) {
+    RB_LIST_EACH (struct move, move, &rb_js_home(js)->start.moves.begun, link) {
         if (move->group == group) {
             move->waits = false;
-            js->start->goes_on = true;
+            rb_js_home(js)->start.goes_on = true;
             move->new_group = new_group;
             move->step = move->all_read ? RENAMES : READS;
             if (err != RB_OK) {
@@ -291,7 +289,7 @@ void rb_js_move_renamed(struct rb_js *js, struct rb_disk_op *op)
 {
     struct move *move = RB_CONTAINER(op, struct move, op);
     move->step = ENDED;
-    js->start->moves.moved_count += op->err == RB_OK;
+    rb_js_home(js)->start.moves.moved_count += op->err == RB_OK;
     if (op->err != RB_OK) {
         give_up(js, move, op->err);
     }
@@ -351,7 +349,7 @@ static bool begin_move(struct rb_js *js, struct rb_js_leaver *leaver)
                                        .records = move->found,
                                        .record_max = RECORDS_MAX };
     move->op.owner = js;
-    rb_list_append(&js->start->moves.begun, &move->link);
+    rb_list_append(&rb_js_home(js)->start.moves.begun, &move->link);
     return true;
 }
 
@@ -371,7 +369,7 @@ void rb_js_moves_begin(struct rb_js *js)
 
 bool rb_js_moves_turn(struct rb_js *js)
 {
-    struct rb_js_moves *moves = &js->start->moves;
+    struct rb_js_moves *moves = &rb_js_home(js)->start.moves;
     for (size_t count = rb_list_count(&moves->begun);
          count < MOVES_MAX && moves->next < moves->count; moves->next++) {
         struct rb_js_leaver *leaver = &moves->leavers[moves->next];
@@ -391,7 +389,7 @@ bool rb_js_moves_turn(struct rb_js *js)
         }
         if (move->step == ENDED) {
             free_move(js, move);
-            js->start->goes_on = true;
+            rb_js_home(js)->start.goes_on = true;
         }
     }
     return rb_list_empty(&moves->begun) && moves->next == moves->count;
@@ -399,7 +397,7 @@ bool rb_js_moves_turn(struct rb_js *js)
 
 bool rb_js_moves_busy(const struct rb_js *js)
 {
-    RB_LIST_EACH (const struct move, move, &js->start->moves.begun, link) {
+    RB_LIST_EACH (const struct move, move, &rb_js_home(js)->start.moves.begun, link) {
         if (is_busy(move)) {
             return true;
         }
@@ -409,7 +407,7 @@ bool rb_js_moves_busy(const struct rb_js *js)
 
 void rb_js_moves_end(struct rb_js *js)
 {
-    struct rb_js_moves *moves = &js->start->moves;
+    struct rb_js_moves *moves = &rb_js_home(js)->start.moves;
     RB_LIST_EACH_SAFE (struct move, move, &moves->begun, link) {
         free_move(js, move);
     }

@@ -19,7 +19,7 @@
 
 static bool talks(const struct rb_js *js)
 {
-    return js->peers != NULL && js->close_stage <= RB_JS_CLOSE_WRITES;
+    return js->peers != NULL && rb_js_home(js)->shutdown.stage <= RB_JS_CLOSE_WRITES;
 }
 
 enum rb_err rb_js_others_begin(struct rb_js *js)
@@ -63,11 +63,11 @@ bool rb_js_others_turn(struct rb_js *js)
         return false;
     }
     rb_js_ballast_turn(js);
-    rb_js_peers_spent(js->peers, js->disk_full);
+    rb_js_peers_spent(js->peers, js->space.full);
     bool worked = rb_js_snapshots_turn(js);
     worked |= rb_js_peers_turn(js->peers); /* records of a switch are before those of its group */
-    if (js->damaged && rb_js_peers_settled(js->peers)) {
-        js->damaged = false;
+    if (rb_js_home(js)->damaged && rb_js_peers_settled(js->peers)) {
+        rb_js_home(js)->damaged = false;
         rb_js_states_decided(js);
     }
     return worked;
@@ -135,7 +135,7 @@ bool rb_js_others_leave(struct rb_js_stream *stream)
     }
     bool proposed = rb_js_group_status(group).leads ? !rb_js_group_idle(group)
                                                     : group->applied < stream->led_index;
-    if (proposed && js->now_ns < js->close_ns + END_NS) {
+    if (proposed && js->now_ns < rb_js_home(js)->shutdown.begun_ns + END_NS) {
         return false;
     }
     rb_js_group_stop(group, RB_ERR_CANCELED);

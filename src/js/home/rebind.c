@@ -76,20 +76,20 @@ static void review_streams(struct rb_js_account *own)
 void rb_js_rebind(struct rb_js *js)
 {
     char text[RB_UNBOUND_NAME_MAX];
-    RB_LIST_EACH (struct rb_js_account, own, &js->accounts, link) {
-        const bool placed = !own->hidden && js->by_id[rb_account_slot(own->id)] == own;
+    RB_LIST_EACH (struct rb_js_account, own, &js->accounts.all, link) {
+        const bool placed = !own->hidden && js->accounts.by_id[rb_account_slot(own->id)] == own;
         const bool freed = placed && own->id != own->account->id; /* invariant 4 */
         own->moves = placed && !freed &&
                      !rb_slice_equal(own->account->name,
                                      rb_bindings_local_name(js->core, own->ledger->name, text));
         if (own->moves || freed) {
-            js->by_id[rb_account_slot(own->id)] = NULL;
+            js->accounts.by_id[rb_account_slot(own->id)] = NULL;
         }
         if (freed) {
             rb_js_account_retire(own);
         }
     }
-    RB_LIST_EACH (struct rb_js_account, own, &js->accounts, link) {
+    RB_LIST_EACH (struct rb_js_account, own, &js->accounts.all, link) {
         if (own->moves) {
             move(own);
         }

@@ -46,13 +46,13 @@ void rb_js_start_fail(struct rb_js *js, const char *what, enum rb_err err)
 
 static bool add_group(struct rb_js *js, const struct rb_wal_group_info *info)
 {
-    struct rb_js_start *start = js->start;
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     if (start->group_count == start->group_cap &&
         !RB_GROW(js->budget, start->groups, start->group_cap, 64)) {
         return false;
     }
-    if (info->id >= js->next_group) {
-        js->next_group = info->id + 1;
+    if (info->id >= js->states->next_group) {
+        js->states->next_group = info->id + 1;
     }
     start->groups[start->group_count++] = *info;
     return true;
@@ -64,7 +64,7 @@ bool rb_js_recover_add(struct rb_js *js, uint64_t group)
     if (!rb_wal_group(js->log, group, &info)) {
         return true;
     }
-    js->start->total += info.last - info.base;
+    rb_js_home(js)->start.total += info.last - info.base;
     return add_group(js, &info);
 }
 
@@ -80,9 +80,9 @@ static bool is_dropped(struct rb_js *js, uint64_t group)
 }
 
 /* Adds groups that have a store but are missing in the log. */
-static void take_names(struct rb_js *js, uint64_t bytes)
+static void on_names(struct rb_js *js, uint64_t bytes)
 {
-    struct rb_js_start *start = js->start;
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     for (uint64_t at = 0; at < bytes; at += strlen(start->names + at) + 1) {
         char *end;
         struct rb_wal_group_info info = { .id = strtoull(start->names + at, &end, 10) }, known;
@@ -101,7 +101,7 @@ static void take_names(struct rb_js *js, uint64_t bytes)
 /* False: the listing has not begun. */
 static bool list_stores(struct rb_js *js, uint32_t bytes)
 {
-    struct rb_js_start *const start = js->start;
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     rb_free(js->budget, start->names, start->names_cap);
     start->names = rb_alloc(js->budget, bytes);
     start->names_cap = bytes;
@@ -112,41 +112,33 @@ static bool list_stores(struct rb_js *js, uint32_t bytes)
 /* Lists the directory of stores if needed. True: that is under way. */
 static bool look_for_stores(struct rb_js *js)
 {
-    struct rb_js_start *start = js->start;
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     if (start->looked || (start->damages == 0 && start->group_count > 0)) {
         return false;
     }
     if (start->names != NULL || list_stores(js, NAMES_BYTES_FIRST)) {
         return true;
     }
-    take_names(js, 0);
+    on_names(js, 0);
     return false;
 }
 
-enum rb_err rb_js_recover_create(struct rb_js *js)
+enum rb_err rb_js_recover_init(struct rb_js *js)
 {
-    struct rb_js_start *start = rb_alloc(js->budget, sizeof(*start));
-    if (start == NULL) {
-        return RB_ERR_MEMORY;
-    }
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     rb_list_init(&start->jobs);
     rb_list_init(&start->moves.begun);
     rb_list_init(&start->arrivals);
     start->started_ns = js->now_ns;
     start->op.owner = js;
-    enum rb_err err = rb_disk_make_directory(js->disk, &start->op, "streams");
-    if (err != RB_OK) {
-        rb_free(js->budget, start, sizeof(*start));
-        return err;
-    }
-    js->start = start;
-    return RB_OK;
+    return rb_disk_make_directory(js->disk, &start->op, "streams");
 }
 
 void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op)
 {
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     enum rb_err err = op->err;
-    if (op == &js->start->settling.op) {
+    if (op == &start->settling.op) {
         return;
     }
     if (op->kind == RB_DISK_RENAME) {
@@ -154,9 +146,9 @@ void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op)
         return;
     }
     if (op->kind == RB_DISK_LIST) {
-        if (err != RB_ERR_FULL || js->start->names_cap == NAMES_BYTES ||
+        if (err != RB_ERR_FULL || start->names_cap == NAMES_BYTES ||
             !list_stores(js, NAMES_BYTES)) {
-            take_names(js, err == RB_OK ? op->size : 0);
+            on_names(js, err == RB_OK ? op->size : 0);
         }
         return;
     }
@@ -170,23 +162,24 @@ void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op)
         rb_js_start_fail(js, "its directory for streams cannot be made", err);
         return;
     }
-    js->streams_directory = true;
+    start->has_directory = true;
 }
 
 /* ---- the list of groups ---- */
 
-static bool list_groups(struct rb_js *js)
+void rb_js_recover_begin(struct rb_js *js)
 {
     struct rb_wal_group_info info;
     for (uint32_t at = 0; rb_wal_group_next(js->log, &at, &info);) {
-        js->next_group = info.id >= js->next_group ? info.id + 1 : js->next_group;
+        js->states->next_group =
+            info.id >= js->states->next_group ? info.id + 1 : js->states->next_group;
         if (info.id != RB_JS_HOME_GROUP &&
             !rb_js_has_state(js->log, info.id, RB_JS_STATE_MOVING, 0) &&
             !rb_js_recover_add(js, info.id)) {
-            return false;
+            rb_js_start_fail(js, "its groups cannot be listed", RB_ERR_MEMORY);
+            return;
         }
     }
-    return true;
 }
 
 /* Handles directories whose removal was recorded: removes those that no group uses; for the others the
@@ -203,8 +196,8 @@ static bool remove_dropped(struct rb_js *js)
         }
     }
     for (uint32_t i = 0; i < count; i++) {
-        if (keys[i] >= js->next_group) {
-            js->next_group = keys[i] + 1;
+        if (keys[i] >= js->states->next_group) {
+            js->states->next_group = keys[i] + 1;
         }
         if (rb_js_store_used(js, keys[i])) {
             rb_js_files_unmark(js, keys[i]);
@@ -219,13 +212,6 @@ static bool remove_dropped(struct rb_js *js)
     return good;
 }
 
-void rb_js_recover_begin(struct rb_js *js)
-{
-    if (!list_groups(js)) {
-        rb_js_start_fail(js, "its groups cannot be listed", RB_ERR_MEMORY);
-    }
-}
-
 void rb_js_recover_damage(struct rb_js *js, const struct rb_wal_damage *damage)
 {
     if (damage->missing_serial == 0) {
@@ -237,10 +223,7 @@ void rb_js_recover_damage(struct rb_js *js, const struct rb_wal_damage *damage)
     } else {
         rb_log_err(js->text_log, "JetStream: the log is damaged: %s is missing", damage->file);
     }
-    struct rb_js_start *const start = js->start;
-    if (start == NULL) {
-        return;
-    }
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     start->damages++;
     if (damage->missing_serial != 0 && start->missing_count < RB_WAL_DAMAGES_MAX) {
         start->missing[start->missing_count++] = damage->missing_serial;
@@ -268,91 +251,87 @@ static void drop_half_restored(struct rb_js_stream *stream)
     rb_js_stream_drop(stream);
 }
 
+static const char *with_commas(char out[32], uint64_t value)
+{
+    char digits[24];
+    size_t len = (size_t)snprintf(digits, sizeof(digits), "%llu", (unsigned long long)value);
+    size_t at = 0;
+    for (size_t i = 0; i < len; i++) {
+        if (i > 0 && (len - i) % 3 == 0) {
+            out[at++] = ',';
+        }
+        out[at++] = digits[i];
+    }
+    out[at] = '\0';
+    return out;
+}
+
 /* Logs a recovered stream with nats-server's text, which tools wait for. Streams are recovered side
  * by side, so the time is that of all. */
 static void log_restored(const struct rb_js_stream *stream, uint64_t ms)
 {
     struct rb_msgstore_state state;
-    char digits[24], text[32];
+    char text[32];
     rb_msgstore_state(stream->store, &state);
-    int len = snprintf(digits, sizeof(digits), "%llu", (unsigned long long)state.messages), at = 0;
-    for (int i = 0; i < len; i++) {
-        if (i > 0 && (len - i) % 3 == 0) {
-            text[at++] = ',';
-        }
-        text[at++] = digits[i];
-    }
     rb_log_inf(stream->account->js->text_log,
-               "  Restored %.*s messages for stream '%.*s > %.*s' in %llums", at, text,
-               RB_S_ARG(stream->account->ledger->name), RB_S_ARG(stream->name),
-               (unsigned long long)ms);
+               "  Restored %s messages for stream '%.*s > %.*s' in %llums",
+               with_commas(text, state.messages), RB_S_ARG(stream->account->ledger->name),
+               RB_S_ARG(stream->name), (unsigned long long)ms);
 }
 
 static void expired(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome)
 {
-    struct rb_js_start *start =
-        ((struct rb_js_stream *)RB_CONTAINER(waiter, struct rb_js_replier, waiter)->ctx)
-            ->account->js->start;
-    if (start != NULL) { /* otherwise the server is shutting down */
-        start->expiring--;
-    }
+    const struct rb_js_stream *const stream =
+        RB_CONTAINER(waiter, struct rb_js_replier, waiter)->ctx;
+    rb_js_home(stream->account->js)->start.expiring--;
 }
 
 /* Removes messages that expired while the server was down, before clients can get them. With a
  * damaged log, which accepts nothing yet, that happens later. */
 static void expire_all(struct rb_js *js)
 {
-    struct rb_js_start *start = js->start;
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        struct rb_js_account *own = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = own->streams.next; link != &own->streams; link = link->next) {
-            struct rb_js_stream *stream = RB_CONTAINER(link, struct rb_js_stream, link);
-            if (stream->phase == RB_JS_STREAM_OPENING && start->damages == 0 &&
-                !half_restored(stream) && !rb_js_takeover_left(stream) &&
-                rb_js_stream_expire_first(stream, expired)) {
-                start->expiring++;
-            }
+    struct rb_js_start *const start = &rb_js_home(js)->start;
+    RB_JS_EACH_STREAM (stream, js) {
+        if (stream->phase == RB_JS_STREAM_OPENING && start->damages == 0 &&
+            !half_restored(stream) && !rb_js_takeover_left(stream) &&
+            rb_js_stream_expire_first(stream, expired)) {
+            start->expiring++;
         }
     }
 }
 
 static void finish(struct rb_js *js)
 {
-    struct rb_js_start *start = js->start;
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     uint64_t ms = (js->now_ns - start->started_ns) / 1000000;
     uint32_t streams = 0;
     bool all_replicated = js->peers != NULL;
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        struct rb_js_account *own = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = own->streams.next, *next; link != &own->streams; link = next) {
-            struct rb_js_stream *stream = RB_CONTAINER(link, struct rb_js_stream, link);
-            next = link->next;
-            if (rb_js_takeover_left(stream)) {
-                rb_js_stream_drop(stream);
-                continue;
+    RB_JS_EACH_STREAM (stream, js) {
+        if (rb_js_takeover_left(stream)) {
+            rb_js_stream_drop(stream);
+            continue;
+        }
+        streams += !stream->account->hidden;
+        all_replicated &= stream->replicated;
+        if (stream->phase == RB_JS_STREAM_OPENING && half_restored(stream)) {
+            drop_half_restored(stream);
+        } else if (stream->phase == RB_JS_STREAM_OPENING) {
+            rb_js_stream_opened(stream);
+            if (!stream->account->hidden) {
+                log_restored(stream, ms);
             }
-            streams += !own->hidden;
-            all_replicated &= stream->replicated;
-            if (stream->phase == RB_JS_STREAM_OPENING && half_restored(stream)) {
-                drop_half_restored(stream);
-            } else if (stream->phase == RB_JS_STREAM_OPENING) {
-                rb_js_stream_opened(stream);
-                if (!own->hidden) {
-                    log_restored(stream, ms);
-                }
-                /* Forced for a damaged stream, whose checkpoints may be lost and whose log may be
+            /* Forced for a damaged stream, whose checkpoints may be lost and whose log may be
                  * shorter than it. For others, a checkpoint after a long replay avoids a second
                  * one. */
-                rb_js_checkpoint(stream, stream->life->damaged);
-                (void)rb_js_staging_end(stream);
-            }
+            rb_js_checkpoint(stream, stream->life->damaged);
+            (void)rb_js_staging_end(stream);
         }
     }
     for (uint32_t i = 0; i < start->missing_count; i++) {
         rb_js_home_note_missing(js, start->missing[i], all_replicated);
     }
-    js->damaged = start->damages > 0 && js->peers != NULL;
-    if (start->damages > 0 && !js->damaged) {
+    rb_js_home(js)->damaged = start->damages > 0 && js->peers != NULL;
+    if (start->damages > 0 && !rb_js_home(js)->damaged) {
         rb_js_states_decided(js);
     }
     if (streams > 0) {
@@ -365,14 +344,12 @@ static void finish(struct rb_js *js)
                    start->moves.moved_count, js->options.home);
     }
     rb_free(js->budget, start->groups, start->group_cap * sizeof(*start->groups));
-    rb_free(js->budget, start, sizeof(*start));
-    js->start = NULL;
-    RB_LIST_EACH (struct rb_js_account, own, &js->accounts, link) {
-        RB_LIST_EACH (const struct rb_js_stream, stream, &own->streams, link) {
-            js->api.tell_state(own, stream->name);
-        }
-    }
+    start->groups = NULL;
+    start->group_cap = 0;
     js->ready_to_serve = true;
+    RB_JS_EACH_STREAM (stream, js) {
+        js->api.tell_state(stream->account, stream->name);
+    }
     rb_wal_repeat_failed(js->log, js->peers != NULL);
     rb_js_upkeep_timer(js);
 }
@@ -391,14 +368,14 @@ void rb_js_recover_read(struct rb_js *js, struct rb_wal_read *read)
         rb_reader_over(read->err == RB_OK && read->record_count == 1 ? read->records[0].body
                                                                      : rb_slice_of(NULL, 0));
     uint64_t until = rb_read_u64(&reader);
-    js->next_group = until > js->next_group ? until : js->next_group;
-    js->start->home_read = true;
+    js->states->next_group = until > js->states->next_group ? until : js->states->next_group;
+    rb_js_home(js)->start.home_read = true;
 }
 
-/* Reads the ids in use. The read and its memory are those of a job without a stream. */
+/* Reads the ids in use. */
 static void read_home(struct rb_js *js)
 {
-    struct rb_js_start *start = js->start;
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     struct rb_wal_state_at at = { 0 };
     bool found = false;
     while (rb_wal_state_next(js->log, RB_JS_HOME_GROUP, &at)) {
@@ -408,28 +385,22 @@ static void read_home(struct rb_js *js)
         start->home_read = true;
         return;
     }
-    if (js->home_read == NULL) {
-        js->home_read = rb_alloc(js->budget, sizeof(*js->home_read));
-        uint8_t *bytes = rb_disk_alloc(js->disk, rb_wal_read_bytes(8));
-        if (js->home_read == NULL || bytes == NULL) {
-            rb_disk_free(js->disk, bytes, rb_wal_read_bytes(8));
-            rb_js_start_fail(js, "no memory to read the log", RB_ERR_MEMORY);
-            return;
-        }
-        js->home_read->read = (struct rb_wal_read){ .bytes = bytes,
-                                                    .len = rb_wal_read_bytes(8),
-                                                    .records = &js->home_read->record,
-                                                    .record_max = 1 };
+    struct rb_wal_read *const read = &start->ids_read;
+    if (read->bytes == NULL) {
+        *read = (struct rb_wal_read){ .bytes = rb_disk_alloc(js->disk, rb_wal_read_bytes(8)),
+                                      .len = rb_wal_read_bytes(8),
+                                      .records = &start->ids_record,
+                                      .record_max = 1 };
     }
-    if (js->home_read->read.in_flight || js->home_read->begun) {
+    if (read->bytes == NULL) {
+        rb_js_start_fail(js, "no memory to read the log", RB_ERR_MEMORY);
         return;
     }
-    enum rb_err err =
-        rb_wal_read_state(js->log, &js->home_read->read, RB_JS_HOME_GROUP, RB_JS_STATE_NEXT, 0);
-    js->home_read->begun = err == RB_OK;
+    const enum rb_err err = rb_wal_read_state(js->log, read, RB_JS_HOME_GROUP, RB_JS_STATE_NEXT, 0);
+    start->ids_asked = err == RB_OK;
     /* continues above all known ids, with a margin of a thousand lost ones */
     if (err == RB_ERR_CORRUPT) {
-        js->next_group += 1000;
+        js->states->next_group += 1000;
         start->home_read = true;
     } else if (err != RB_OK && err != RB_ERR_FULL && err != RB_ERR_BUSY) {
         rb_js_start_fail(js, "the log cannot be read", err);
@@ -439,11 +410,12 @@ static void read_home(struct rb_js *js)
 /* True: the home knows its ids and its cluster. */
 static bool read_own(struct rb_js *js)
 {
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     bool failed = false;
-    if (!js->start->home_read) {
+    if (!start->home_read && !start->ids_asked) {
         read_home(js);
     }
-    if (js->start->home_read && !js->failed && rb_js_meta_known(js, &failed)) {
+    if (start->home_read && !js->failed && rb_js_meta_known(js, &failed)) {
         return true;
     }
     if (failed) {
@@ -455,7 +427,7 @@ static bool read_own(struct rb_js *js)
 /* True: all groups that were added are recovered. */
 static bool run_jobs(struct rb_js *js)
 {
-    struct rb_js_start *start = js->start;
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     RB_LIST_EACH_SAFE (struct rb_js_recovery, job, &start->jobs, link) {
         rb_js_job_retry(job);
     }
@@ -467,8 +439,8 @@ static bool run_jobs(struct rb_js *js)
 
 static bool recover_own(struct rb_js *js)
 {
-    if (!js->start->listed) {
-        js->start->listed = true;
+    if (!rb_js_home(js)->start.listed) {
+        rb_js_home(js)->start.listed = true;
         if (!remove_dropped(js)) {
             rb_js_start_fail(js, "files of deleted streams cannot be removed", RB_ERR_MEMORY);
             return false;
@@ -490,16 +462,14 @@ static bool has_retired(struct rb_js *js)
     if (!homes->options.clustered || !rb_js_home_retires(homes, js->options.home)) {
         return true;
     }
-    RB_LIST_EACH (const struct rb_js_account, own, &js->accounts, link) {
-        RB_LIST_EACH (const struct rb_js_stream, stream, &own->streams, link) {
-            js->failed = true;
-            (void)snprintf(
-                js->failure, sizeof(js->failure),
-                RB_JS_STREAM_TEXT
-                " cannot move to another shard: start with `shards: %u` until it is repaired",
-                RB_JS_STREAM_ARGS(stream), homes->options.home_count);
-            return false;
-        }
+    RB_JS_EACH_STREAM (stream, js) {
+        js->failed = true;
+        (void)snprintf(
+            js->failure, sizeof(js->failure),
+            RB_JS_STREAM_TEXT
+            " cannot move to another shard: start with `shards: %u` until it is repaired",
+            RB_JS_STREAM_ARGS(stream), homes->options.home_count);
+        return false;
     }
     return true;
 }
@@ -515,15 +485,16 @@ static bool record_siblings(struct rb_js *js)
 }
 
 /* True: the present step has ended. */
-static bool take_step(struct rb_js *js)
+static bool run_step(struct rb_js *js)
 {
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     struct rb_js_homes *homes = js->homes;
-    switch (js->start->step) {
+    switch (start->step) {
     case RB_JS_START_SETTLES:
         return read_own(js) && rb_js_arrivals_settle(js);
     case RB_JS_START_RECOVERS:
-        js->start->recovered = recover_own(js);
-        return js->start->recovered && !homes->options.inspects;
+        start->recovered = recover_own(js);
+        return start->recovered && !homes->options.inspects;
     case RB_JS_START_MOVES:
         rb_js_arrivals_turn(js);
         return rb_js_moves_turn(js) && rb_js_homes_reach(homes, js->options.home, RB_JS_HOME_MOVED);
@@ -542,12 +513,12 @@ static bool take_step(struct rb_js *js)
 
 void rb_js_recover_turn(struct rb_js *js)
 {
-    struct rb_js_start *start = js->start;
-    if (start == NULL || !js->log_opened || !js->streams_directory || js->closing) {
+    struct rb_js_start *const start = &rb_js_home(js)->start;
+    if (js->ready_to_serve || !start->log_opened || !start->has_directory || js->closing) {
         return;
     }
     start->goes_on = false;
-    while (!js->failed && take_step(js)) {
+    while (!js->failed && run_step(js)) {
         start->step++;
         rb_js_moves_end(js);
         if (start->step == RB_JS_START_MOVES) {
@@ -565,46 +536,28 @@ void rb_js_recover_turn(struct rb_js *js)
 
 bool rb_js_inspected(const struct rb_js *js)
 {
-    return js->homes->options.inspects && js->start->recovered;
+    return js->homes->options.inspects && rb_js_home(js)->start.recovered;
 }
 
 bool rb_js_recover_idle(const struct rb_js *js)
 {
-    bool busy = js->home_read != NULL && js->home_read->read.in_flight;
-    if (js->start != NULL) {
-        busy |= js->start->op.in_flight || js->start->settling.op.in_flight || rb_js_moves_busy(js);
-        for (struct rb_list *link = js->start->jobs.next; link != &js->start->jobs;
-             link = link->next) {
-            struct rb_js_recovery *job = RB_CONTAINER(link, struct rb_js_recovery, link);
-            busy |= rb_js_job_busy(job);
-        }
+    const struct rb_js_start *const start = &rb_js_home(js)->start;
+    bool busy = start->ids_read.in_flight || start->op.in_flight || start->settling.op.in_flight ||
+                rb_js_moves_busy(js);
+    RB_LIST_EACH (const struct rb_js_recovery, job, &start->jobs, link) {
+        busy |= rb_js_job_busy(job);
     }
     return !busy && rb_js_states_idle(js);
 }
 
-static size_t with_commas(char *out, uint64_t value)
-{
-    char digits[24];
-    size_t len = (size_t)snprintf(digits, sizeof(digits), "%llu", (unsigned long long)value);
-    size_t at = 0;
-    for (size_t i = 0; i < len; i++) {
-        if (i > 0 && (len - i) % 3 == 0) {
-            out[at++] = ',';
-        }
-        out[at++] = digits[i];
-    }
-    out[at] = '\0';
-    return at;
-}
-
-struct rb_slice rb_js_recover_progress(struct rb_js *js, char *out, size_t cap)
+struct rb_slice rb_js_progress(struct rb_js *js, char *out, size_t cap)
 {
     char done[40], total[40];
-    struct rb_js_start *start = js->start;
-    if (start == NULL) {
+    struct rb_js_start *const start = &rb_js_home(js)->start;
+    if (js->ready_to_serve || js->failed) {
         return rb_slice_of(NULL, 0);
     }
-    if (!js->log_opened) {
+    if (!start->log_opened) {
         struct rb_wal_stats stats;
         rb_wal_stats(js->log, &stats);
         int len = snprintf(out, cap, "reading the log, %llu of %llu MiB",
@@ -612,33 +565,25 @@ struct rb_slice rb_js_recover_progress(struct rb_js *js, char *out, size_t cap)
                            (unsigned long long)(stats.log_bytes >> 20));
         return rb_slice_of(out, (size_t)len);
     }
-    (void)with_commas(done, start->done);
-    (void)with_commas(total, start->total);
-    int len = snprintf(out, cap, "recovering %s of %s messages", done, total);
+    int len = snprintf(out, cap, "recovering %s of %s messages", with_commas(done, start->done),
+                       with_commas(total, start->total));
     return rb_slice_of(out, (size_t)len < cap ? (size_t)len : cap - 1);
 }
 
 void rb_js_recover_deinit(struct rb_js *js)
 {
-    if (js->home_read != NULL) {
-        rb_disk_free(js->disk, js->home_read->read.bytes, rb_wal_read_bytes(8));
-        rb_free(js->budget, js->home_read, sizeof(*js->home_read));
-    }
-    if (js->start != NULL) {
-        /* After a simulated power loss, reads of these jobs may never complete. */
-        while (!rb_list_empty(&js->start->jobs)) {
-            struct rb_js_recovery *job =
-                RB_CONTAINER(js->start->jobs.next, struct rb_js_recovery, link);
-            if (job->stream != NULL) {
-                job->stream->recovery = NULL;
-            }
-            rb_js_job_free(job);
+    struct rb_js_start *const start = &rb_js_home(js)->start;
+    rb_disk_free(js->disk, start->ids_read.bytes, start->ids_read.len);
+    /* After a simulated power loss, reads of these jobs may never complete. */
+    RB_LIST_EACH_SAFE (struct rb_js_recovery, job, &start->jobs, link) {
+        if (job->stream != NULL) {
+            job->stream->recovery = NULL;
         }
-        rb_js_moves_end(js);
-        rb_js_arrivals_end(js);
-        rb_free(js->budget, js->start->groups, js->start->group_cap * sizeof(*js->start->groups));
-        rb_free(js->budget, js->start->names, js->start->names_cap);
-        rb_free(js->budget, js->start, sizeof(*js->start));
+        rb_js_job_free(job);
     }
+    rb_js_moves_end(js);
+    rb_js_arrivals_end(js);
+    rb_free(js->budget, start->groups, start->group_cap * sizeof(*start->groups));
+    rb_free(js->budget, start->names, start->names_cap);
     rb_js_states_deinit(js);
 }

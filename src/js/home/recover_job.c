@@ -48,7 +48,7 @@ void rb_js_job_free(struct rb_js_recovery *job)
 {
     struct rb_js *js = job->js;
     rb_list_remove(&job->link);
-    js->start->job_count--;
+    rb_js_home(js)->start.job_count--;
     for (uint32_t i = 0; i < 2; i++) {
         rb_disk_free(js->disk, job->pieces[i].bytes, job->pieces[i].cap);
     }
@@ -166,7 +166,7 @@ static void begin_read(struct rb_js_recovery *job)
 
 void rb_js_job_begin(struct rb_js *js, const struct rb_wal_group_info *info)
 {
-    struct rb_js_start *start = js->start;
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     struct rb_js_recovery *job = rb_alloc(js->budget, sizeof(*job));
     if (job == NULL) {
         rb_js_start_fail(js, "no memory to read the log", RB_ERR_MEMORY);
@@ -504,7 +504,8 @@ static void mend_record(struct rb_js_recovery *job, struct rb_slice body)
         if (key != job->record_key &&
             (key < job->record_key ||
              !rb_js_has_state(job->js->log, job->info.id, RB_JS_STATE_STREAM, key))) {
-            rb_js_states_put_record(job->js, job->info.id, key, body, job->js->start->damages > 0);
+            rb_js_states_put_record(job->js, job->info.id, key, body,
+                                    rb_js_home(job->js)->start.damages > 0);
         }
     }
 }
@@ -571,7 +572,7 @@ static void replay(struct rb_js_recovery *job, const struct rb_wal_read *read)
         enum rb_err err = read->records[i].type == RB_JS_ENTRY_STAGED
                               ? replay_staged(job, &read->records[i])
                               : replay_whole(job, &read->records[i]);
-        job->js->start->done++;
+        rb_js_home(job->js)->start.done++;
         if (err != RB_OK && err != RB_ERR_CORRUPT) {
             end_unreadable(job, read->records[i].index, err);
             return;

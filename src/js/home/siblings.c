@@ -30,18 +30,19 @@ static uint64_t find_missing(struct rb_js *js, const _Atomic uint64_t *incarnati
 
 enum rb_err rb_js_siblings_check(struct rb_js *js)
 {
+    struct rb_js_start *const start = &rb_js_home(js)->start;
     struct rb_js_homes *homes = js->homes;
     uint32_t home = js->options.home;
-    if (!homes->options.clustered || js->start->siblings_checked) {
+    if (!homes->options.clustered || start->siblings_checked) {
         return RB_OK;
     }
-    const bool lacks_file = js->start->missing_count > 0;
+    const bool lacks_file = start->missing_count > 0;
     uint64_t own = rb_js_home_incarnation(js);
     homes->found_incarnations[home] = lacks_file ? 0 : own;
     if (!rb_js_homes_reach(homes, home, RB_JS_HOME_OPENED)) {
         return RB_ERR_BUSY;
     }
-    js->start->siblings_checked = true;
+    start->siblings_checked = true;
     if (own == 0 || rb_js_home_retires(homes, home) ||
         (!lacks_file &&
          find_missing(js, homes->found_incarnations, homes->options.home_count) == 0)) {

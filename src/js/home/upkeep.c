@@ -8,16 +8,17 @@
 static bool needs_timer(const struct rb_js *js)
 {
     const struct rb_space_share *const share = &js->space.share;
-    return js->reclaim.stream_count > 0 || js->disk_full || js->space.memory_spent ||
+    return js->reclaim->stream_count > 0 || js->space.full || js->space.memory_spent ||
            (share->claimed_bytes | share->owed_bytes | share->log_file_bytes) != 0 ||
-           js->erasure.noted || js->erasure.log_due || (js->homes->erased && !js->erasure.joined);
+           rb_js_home(js)->erasure.noted || js->states->wipe_due ||
+           (js->homes->erased && !rb_js_home(js)->erasure.joined);
 }
 
 void rb_js_upkeep_wake(struct rb_js *js)
 {
-    if (!rb_timer_armed(&js->checkpoint_alarm.timer) && js->ready_to_serve && needs_timer(js)) {
+    if (!rb_timer_armed(&rb_js_home(js)->upkeep) && js->ready_to_serve && needs_timer(js)) {
         rb_js_space_ask(js);
-        rb_wheel_arm(&js->wheel, &js->checkpoint_alarm.timer, js->now_ns + PERIOD_NS);
+        rb_wheel_arm(&js->wheel, &rb_js_home(js)->upkeep, js->now_ns + PERIOD_NS);
     }
 }
 

@@ -47,7 +47,7 @@ static void close_gate(struct rb_js *js, struct rb_js_stream *stream)
     if (brake->ticket != 0) { /* otherwise the next message tries again */
         brake->moved_ns = js->now_ns;
         brake->written = written(stream);
-        rb_list_append(&js->braking, &brake->link);
+        rb_list_append(&js->leaders->braking, &brake->link);
     }
 }
 
@@ -94,7 +94,7 @@ static void stand_still(struct rb_js *js, struct rb_js_stream *stream)
 
 void rb_js_brakes_turn(struct rb_js *js)
 {
-    RB_LIST_EACH_SAFE (struct rb_js_brake, brake, &js->braking, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_brake, brake, &js->leaders->braking, link) {
         struct rb_js_stream *stream = RB_CONTAINER(brake, struct rb_js_leader, brake)->stream;
         bool moved = brake->written != written(stream);
         if (!is_behind(stream, 2) || (brake->still && moved)) {
@@ -111,7 +111,7 @@ void rb_js_brakes_turn(struct rb_js *js)
 uint64_t rb_js_brakes_due(const struct rb_js *js)
 {
     uint64_t due = UINT64_MAX;
-    RB_LIST_EACH (const struct rb_js_brake, brake, &js->braking, link) {
+    RB_LIST_EACH (const struct rb_js_brake, brake, &js->leaders->braking, link) {
         if (!is_behind(RB_CONTAINER(brake, const struct rb_js_leader, brake)->stream, 2)) {
             return js->now_ns; /* a chore has caught up */
         }

@@ -24,7 +24,7 @@ struct rb_msg;
 
 /** The brake of a stream. Zeroed at first, except the link. */
 struct rb_js_brake {
-    struct rb_list link; /* in js->braking, unless it is OPEN */
+    struct rb_list link; /* in js->leaders->braking, unless it is OPEN */
     uint64_t ticket;     /* of the gate; 0: no client is held back */
     uint64_t shards;     /* shards with clients named at the gate */
     uint64_t moved_ns;   /* when something was last written */

@@ -1,5 +1,13 @@
 /* leader.c - the leader's state begins, carries out the effects of commands, and ends. */
+#include "base/duration.h"
 #include "js/leader/leader_inside.h"
+
+void rb_js_leaders_init(struct rb_js_leaders *leaders, struct rb_budget *budget)
+{
+    rb_list_init(&leaders->braking);
+    rb_zones_init(&leaders->zones, budget);
+    leaders->republish_limit.interval_ns = RB_SECOND_NS;
+}
 
 enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream)
 {

@@ -10,11 +10,20 @@
  */
 #pragma once
 
+#include "base/zone.h"
 #include "js/stream/epochs.h"
 #include "js/stream/stream.h"
 
 struct rb_js_schedule;
 struct rb_js_upload;
+
+/** What the leaders of a home's streams share. */
+struct rb_js_leaders {
+    struct rb_list braking; /* struct rb_js_brake.link: streams that hold clients back */
+    struct rb_zones zones;  /* that schedules named */
+    struct rb_log_limit republish_limit;
+};
+void rb_js_leaders_init(struct rb_js_leaders *leaders, struct rb_budget *budget);
 
 /** Sets stream->leader. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream);

@@ -96,7 +96,7 @@ enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream)
         return RB_OK;
     }
     if (rb_msgstore_home_full(js->store_home) || !rb_js_has_space(js)) {
-        js->disk_full = true; /* so that the client notices the end */
+        js->space.full = true; /* so that the client notices the end */
         return RB_ERR_SPACE;
     }
     return RB_OK;

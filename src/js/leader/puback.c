@@ -102,7 +102,7 @@ void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enu
     rb_counter_add(&stream->account->js->stats.refused, 1);
     /* not for the disks of other replicas: nothing here would end that state */
     if (err == RB_ERR_SPACE && (stream->group.replica == NULL || stream->group.no_space ||
-                                stream->account->js->disk_full)) {
+                                stream->account->js->space.full)) {
         note_full(stream);
     } else if (err == RB_ERR_MEMORY) {
         rb_js_memory_spent(stream->account->js);

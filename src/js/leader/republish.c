@@ -29,7 +29,7 @@ static void warn_suppressed(const struct rb_js_stream *stream, struct rb_slice t
 {
     struct rb_js *js = stream->account->js;
     uint64_t skipped;
-    if (rb_log_limit_pass(&js->republish_limit, js->now_ns, &skipped)) {
+    if (rb_log_limit_pass(&js->leaders->republish_limit, js->now_ns, &skipped)) {
         rb_log_wrn(js->text_log,
                    RB_JS_STREAM_TEXT " does not republish to \"%.*s\", which is not a valid "
                                      "subject or is reserved (%llu more like it)",

@@ -20,7 +20,7 @@ struct rb_js_arming {
 static uint64_t schedule_due_ns(const struct rb_js_schedule *schedule)
 {
     struct rb_cron cron;
-    struct rb_zones *zones = &schedule->stream->account->js->zones;
+    struct rb_zones *zones = &schedule->stream->account->js->leaders->zones;
     if (schedule->next_ns != 0) {
         return schedule->next_ns;
     }
@@ -91,7 +91,7 @@ void rb_js_schedules_open(struct rb_js_stream *stream)
     struct rb_js_leader *const leader = stream->leader;
     struct rb_map *map = &stream->state->schedules.map;
     rb_js_schedules_stop(stream);
-    leader->opening = ++js->last_number;
+    leader->opening = ++js->streams->last_number;
     bool many = map->count > js->core->chores.slice_steps;
     struct rb_js_arming *arming = many ? rb_alloc(js->budget, sizeof(*arming)) : NULL;
     if (arming == NULL) {
@@ -125,7 +125,7 @@ uint8_t rb_js_schedule_flags(struct rb_js_stream *stream, struct rb_slice block)
         return 0;
     }
     struct rb_slice zone = rb_header_get(block, RB_JS_ZONE_HEADER);
-    return zone.len == 0 || rb_zone_find(&stream->account->js->zones, zone) != NULL
+    return zone.len == 0 || rb_zone_find(&stream->account->js->leaders->zones, zone) != NULL
                ? 0
                : RB_PUBLISH_NO_ZONE;
 }
@@ -197,7 +197,7 @@ static void put_message(struct rb_out *out, const struct rb_js_schedule *schedul
                         uint32_t *ret_header_len)
 {
     struct rb_js *js = schedule->stream->account->js;
-    const struct rb_zone *zone = rb_zone_find(&js->zones, rb_js_schedule_zone(schedule));
+    const struct rb_zone *zone = rb_zone_find(&js->leaders->zones, rb_js_schedule_zone(schedule));
     uint64_t next = next_after(schedule, zone);
     put_lines(out, rb_slice_of(base->payload.ptr, base->header_len));
     rb_out_put(out, RB_S("Nats-Scheduler: "));

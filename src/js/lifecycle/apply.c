@@ -76,7 +76,7 @@ static bool keep_outcome(struct rb_js_stream *stream)
     struct rb_js_work *work = &stream->work;
     work->outcome = rb_alloc(js->budget, sizeof(*work->outcome));
     if (work->outcome != NULL) {
-        *work->outcome = *js->outcome;
+        *work->outcome = js->streams->outcome;
     }
     return work->outcome != NULL;
 }
@@ -90,7 +90,7 @@ void rb_js_work_init(struct rb_js_work *work)
 static bool begin_work(struct rb_js_stream *stream)
 {
     struct rb_chores *chores = &stream->account->js->core->chores;
-    while (!do_slice(stream, stream->account->js->outcome, chores->slice_steps)) {
+    while (!do_slice(stream, &stream->account->js->streams->outcome, chores->slice_steps)) {
         if (stream->phase == RB_JS_STREAM_OFFLINE) { /* the next start applies the whole command */
             stream->work.step = NULL;
             break;
@@ -109,7 +109,7 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
                         const void **ret_outcome)
 {
     struct rb_js_stream *const stream = owner;
-    struct rb_js_outcome *const outcome = stream->account->js->outcome;
+    struct rb_js_outcome *const outcome = &stream->account->js->streams->outcome;
     rb_js_outcome_begin(outcome);
     *ret_outcome = outcome;
     if (stream->phase == RB_JS_STREAM_OFFLINE) {

@@ -336,7 +336,7 @@ void rb_js_checkpoint_view_ready(struct rb_js_stream *stream, enum rb_err err)
 
 static struct rb_js_stream *stream_of_group(struct rb_js *js, uint64_t group)
 {
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
         RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
             if (stream->group.options.id == group && stream->group.options.log != NULL) {
                 return stream;
@@ -412,7 +412,7 @@ const struct rb_js_stream *rb_js_checkpoint_unpin(struct rb_js *js)
 static void give_back(struct rb_js *js)
 {
     uint32_t begun = 0;
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
         RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
             if (begun == PINNED_MAX || !may_begin(stream)) {
                 continue;
@@ -430,7 +430,7 @@ static void give_back(struct rb_js *js)
 static void shorten_log(struct rb_js *js)
 {
     uint32_t begun = 0;
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
         RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
             if (begun == PINNED_MAX || !may_begin(stream) ||
                 stream->group.applied <
@@ -449,14 +449,14 @@ static void shorten_log(struct rb_js *js)
 static void release_pages(struct rb_js *js)
 {
     struct rb_msgstore_home_stats stats;
-    js->release_ns = js->now_ns + CHANGED_PERIOD_NS;
+    js->streams->release_ns = js->now_ns + CHANGED_PERIOD_NS;
     rb_msgstore_home_stats(js->store_home, &stats);
     uint64_t half = stats.index_limit_bytes / 2;
     uint64_t much_bytes = half > 0 && half < CHANGED_BYTES ? half : CHANGED_BYTES;
     if (stats.index_bytes < much_bytes) {
         return;
     }
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
         RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
             if (stream->group.log_bytes > 0 && may_begin(stream) && !failed_lately(stream) &&
                 stream->clock_ns + PAUSE_NS < js->wall_ns &&
@@ -478,10 +478,10 @@ void rb_js_checkpoints_review(struct rb_js *js)
     if (stats.entry_count > ENTRIES_MAX) {
         shorten_log(js);
     }
-    if (js->now_ns >= js->release_ns) {
+    if (js->now_ns >= js->streams->release_ns) {
         release_pages(js);
     }
-    if (js->disk_full) {
+    if (js->space.full) {
         give_back(js);
     }
 }

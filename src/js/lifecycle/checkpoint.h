@@ -53,8 +53,3 @@ static inline bool rb_js_staging_keeps(const struct rb_js_stream *stream)
 bool rb_js_staging_end(struct rb_js_stream *stream);
 /** Once a second. */
 void rb_js_stagings_timer(struct rb_js *js);
-
-/* reclaim.c */
-void rb_js_reclaim_init(struct rb_js *js);
-/** Call once a second while the home has streams, and when the timer fires. */
-void rb_js_reclaim_step(struct rb_js *js);

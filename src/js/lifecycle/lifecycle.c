@@ -104,9 +104,9 @@ static void init_group(struct rb_js_stream *stream, uint64_t group,
         .log = memory ? NULL : js->log,
         .pools = &js->pools,
         .env = js->env,
-        .ready = &js->groups_ready,
+        .ready = &js->streams->groups_ready,
         .commit_ns = &js->stats.commit_ns,
-        .pace = memory ? NULL : &js->pace,
+        .pace = memory ? NULL : &js->space.pace,
         .lazy = !memory && !account->hidden &&
                 (js->settings->lazy || config->persist_mode == RB_JS_PERSIST_ASYNC),
         .as_memory = memory,
@@ -187,7 +187,7 @@ void rb_js_stream_be_durable(struct rb_js_stream *stream)
     struct rb_js *js = stream->account->js;
     stream->in_memory = options->lazy = false;
     options->log = js->log;
-    options->pace = &js->pace;
+    options->pace = &js->space.pace;
     options->must_wait = must_wait;
 }
 

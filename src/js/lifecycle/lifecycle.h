@@ -6,6 +6,7 @@
 #pragma once
 
 #include "js/lifecycle/checkpoint.h"
+#include "js/lifecycle/reclaim.h"
 #include "js/states.h"
 #include "raft/raft.h"
 
@@ -45,8 +46,8 @@ struct rb_js_life {
     bool files_marked;            /* the log records that its files are to be removed */
     struct rb_js_change *waiting; /* changes that wait until the stream is created or deleted */
     struct rb_wal_write write, prefix_write;
-    struct rb_list drop_link;  /* in js->dropped, when the stream has no name */
-    struct rb_list close_link; /* in js->close_left or js->close_begun */
+    struct rb_list drop_link;  /* in js->streams->dropped, when the stream has no name */
+    struct rb_list close_link; /* in a list of struct rb_js_shutdown */
     /* its home and its store */
     struct rb_js_location *location; /* held; NULL: of the meta group */
     struct rb_js_store_owner store_owner;

@@ -74,7 +74,3 @@ void rb_js_staging_step(struct rb_js_stream *stream);
 /** True if publishes are to wait for it to begin. */
 bool rb_js_staging_holds(const struct rb_js_stream *stream);
 void rb_js_staging_free(struct rb_js_stream *stream);
-
-/* reclaim.c */
-void rb_js_reclaim_add(struct rb_js *js, struct rb_js_waste *stream);
-void rb_js_reclaim_remove(struct rb_js *js, struct rb_js_waste *stream);

@@ -10,7 +10,7 @@
  *    once, and many streams with a message now and then cost two checkpoints a second in the long run.
  * 4. The log's reserve for a full disk grows with the stores, since more of them need more deletes.
  */
-#include "js/reclaim.h"
+#include "js/lifecycle/reclaim.h"
 
 #include "base/duration.h"
 #include "base/number.h"
@@ -32,23 +32,23 @@
 
 void rb_js_reclaim_init(struct rb_js *js)
 {
-    rb_timer_init(&js->reclaim.timer, RB_JS_TIMER_RECLAIM);
-    rb_list_init(&js->reclaim.seen);
-    rb_list_init(&js->reclaim.unseen);
-    rb_list_init(&js->reclaim.working);
-    js->reclaim.begun_ns = js->now_ns;
+    rb_timer_init(&js->reclaim->timer, RB_JS_TIMER_RECLAIM);
+    rb_list_init(&js->reclaim->seen);
+    rb_list_init(&js->reclaim->unseen);
+    rb_list_init(&js->reclaim->working);
+    js->reclaim->begun_ns = js->now_ns;
 }
 
 void rb_js_reclaim_add(struct rb_js *js, struct rb_js_waste *stream)
 {
-    rb_list_append(&js->reclaim.seen, &stream->link);
-    js->reclaim.stream_count++;
+    rb_list_append(&js->reclaim->seen, &stream->link);
+    js->reclaim->stream_count++;
 }
 
 void rb_js_reclaim_remove(struct rb_js *js, struct rb_js_waste *stream)
 {
     rb_list_remove(&stream->link);
-    js->reclaim.stream_count--;
+    js->reclaim->stream_count--;
 }
 
 static uint64_t own_slack(const struct rb_js *js)
@@ -66,7 +66,7 @@ static void size_log(struct rb_js *js, uint64_t stored_bytes)
 
 static void begin_round(struct rb_js *js, uint64_t stored_bytes)
 {
-    struct rb_js_reclaim *const reclaim = &js->reclaim;
+    struct rb_js_reclaim *const reclaim = js->reclaim;
     struct rb_wal_stats log;
     rb_wal_stats(js->log, &log);
     const uint64_t seconds = (js->now_ns - reclaim->begun_ns) / RB_SECOND_NS;
@@ -117,14 +117,14 @@ static uint64_t waste_of(const struct rb_js_stream *stream, uint64_t *ret_moved_
     const uint64_t bytes = rb_msgtidy_waste(stream->store, ret_moved_bytes) + list_waste(stream);
     waste->attempts = bytes == waste->waste_bytes ? waste->attempts : 0;
     waste->waste_bytes = bytes;
-    const bool matters = bytes >= WASTE_MIN && bytes > own_slack(js) / js->reclaim.stream_count;
+    const bool matters = bytes >= WASTE_MIN && bytes > own_slack(js) / js->reclaim->stream_count;
     return matters && waste->attempts < ATTEMPTS_MAX ? bytes : 0;
 }
 
 /* Invariants 2 and 3. */
 static bool pay(struct rb_js_stream *stream, uint64_t gain_bytes, uint64_t moved_bytes)
 {
-    struct rb_js_reclaim *const reclaim = &stream->account->js->reclaim;
+    struct rb_js_reclaim *const reclaim = stream->account->js->reclaim;
     const uint64_t cost_bytes = SYNCS_BYTES + 2 * rb_msgstore_checkpoint_bytes(stream->store);
     if (reclaim->busy) {
         return gain_bytes >= BUSY_PARTS * cost_bytes + moved_bytes;
@@ -145,8 +145,8 @@ static bool look_at(struct rb_js_stream *stream)
     }
     uint64_t moved_bytes;
     const uint64_t waste_bytes = waste_of(stream, &moved_bytes);
-    const bool holds_log = js->reclaim.log_due && rb_js_checkpoint_trim(stream);
-    const uint64_t log_bytes = holds_log ? js->reclaim.log_gain_bytes : 0;
+    const bool holds_log = js->reclaim->log_due && rb_js_checkpoint_trim(stream);
+    const uint64_t log_bytes = holds_log ? js->reclaim->log_gain_bytes : 0;
     if (waste_bytes > 0 && pay(stream, waste_bytes + log_bytes, moved_bytes)) {
         stream->life->waste.attempts++;
         rb_msgtidy_begin(stream->store);
@@ -185,14 +185,14 @@ static void move_to(struct rb_list *list, struct rb_js_waste *waste)
 
 void rb_js_reclaim_step(struct rb_js *js)
 {
-    struct rb_js_reclaim *const reclaim = &js->reclaim;
+    struct rb_js_reclaim *const reclaim = js->reclaim;
     struct rb_msgstore_home_stats stores;
     rb_msgstore_home_stats(js->store_home, &stores);
     size_log(js, stores.disk_bytes);
     if (js->closing || reclaim->stream_count == 0) {
         return;
     }
-    const bool looks = !js->disk_full; /* checkpoint.c frees a full disk */
+    const bool looks = !js->space.full; /* checkpoint.c frees a full disk */
     if (looks && rb_list_empty(&reclaim->unseen) && js->now_ns >= reclaim->begun_ns + ROUND_NS) {
         begin_round(js, stores.disk_bytes);
     }

@@ -171,7 +171,7 @@ void rb_js_stream_opened(struct rb_js_stream *stream)
     const struct rb_js *js = stream->account->js;
     stream->phase = RB_JS_STREAM_SERVING;
     stream->life->step = RB_JS_LIFE_LIVES;
-    stream->unconfirmed = (js->start != NULL || stream->life->imported) && js->meta != NULL &&
+    stream->unconfirmed = (!js->ready_to_serve || stream->life->imported) && js->meta != NULL &&
                           !stream->account->hidden;
     js->api.tell_state(stream->account, stream->name);
     rb_js_stream_settle(stream);

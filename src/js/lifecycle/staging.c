@@ -20,7 +20,7 @@
 #define IDLE_NS UINT64_C(10000000000)
 
 struct rb_js_staging {
-    struct rb_list link; /* in js->stagings */
+    struct rb_list link; /* in js->streams->staging.all */
     struct rb_js_stream *stream;
     struct rb_js_stage stage;
     bool wanted;        /* BEGINS or ON */
@@ -35,10 +35,11 @@ void rb_js_staging_init(struct rb_js *js)
         settings->stage_message_bytes == 0 ? MESSAGE_BYTES : settings->stage_message_bytes;
     uint32_t backlog_bytes =
         settings->stage_backlog_bytes == 0 ? BACKLOG_BYTES : settings->stage_backlog_bytes;
-    js->stage_from[0] = (struct rb_js_stage_bounds){ message_bytes, backlog_bytes };
+    js->streams->staging.from[0] = (struct rb_js_stage_bounds){ message_bytes, backlog_bytes };
     /* A replicated message waits for the network anyway, and each replica saves a write. */
-    js->stage_from[1] = (struct rb_js_stage_bounds){ message_bytes / 4, (backlog_bytes + 1) / 2 };
-    rb_list_init(&js->stagings);
+    js->streams->staging.from[1] =
+        (struct rb_js_stage_bounds){ message_bytes / 4, (backlog_bytes + 1) / 2 };
+    rb_list_init(&js->streams->staging.all);
 }
 
 /* NULL: no memory. */
@@ -51,14 +52,14 @@ static struct rb_js_staging *staging_of(struct rb_js_stream *stream)
     }
     struct rb_js_staging *staging = rb_alloc(js->budget, sizeof(*staging));
     if (staging != NULL) {
-        const struct rb_js_stage_bounds *from = &js->stage_from[stream->replicated];
+        const struct rb_js_stage_bounds *from = &js->streams->staging.from[stream->replicated];
         staging->stream = stream;
         staging->stage = (struct rb_js_stage){ .store = stream->store,
                                                .clock_ns = &stream->clock_ns,
                                                .sent = &js->stats.staged,
                                                .message_bytes = from->message_bytes,
                                                .backlog_bytes = from->backlog_bytes };
-        rb_list_append(&js->stagings, &staging->link);
+        rb_list_append(&js->streams->staging.all, &staging->link);
     }
     life->staging = staging;
     return staging;
@@ -169,10 +170,11 @@ void rb_js_stagings_timer(struct rb_js *js)
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
     struct rb_list now;
     rb_list_init(&now);
-    rb_list_splice(&now, &js->stagings);
-    for (struct rb_list *link; (link = rb_pass_next(&pass, &now, &js->stagings)) != NULL;) {
+    rb_list_splice(&now, &js->streams->staging.all);
+    for (struct rb_list *link;
+         (link = rb_pass_next(&pass, &now, &js->streams->staging.all)) != NULL;) {
         struct rb_js_staging *staging = RB_CONTAINER(link, struct rb_js_staging, link);
-        rb_list_append(&js->stagings, link);
+        rb_list_append(&js->streams->staging.all, link);
         if (!staging->wanted || js->now_ns - staging->used_ns >= IDLE_NS) {
             (void)rb_js_staging_end(staging->stream);
         }

@@ -1,6 +1,6 @@
 /* steps.c - creates and deletes a stream, step by step (enum rb_js_life_step).
  *
- * A stream in js->stepping takes its next step in the next turn, as when log or disk have no room. A
+ * A stream in js->streams->stepping takes its next step in the next turn, as when log or disk have no room. A
  * crash between the two writes of a drop leaves the stream as it was; a crash after them leaves
  * files, which the next start removes (home/recover.c).
  */
@@ -276,7 +276,7 @@ void rb_js_stream_drop(struct rb_js_stream *stream)
 {
     struct rb_js_life *const life = stream->life;
     rb_js_stream_withdraw(stream);
-    rb_list_append(&stream->account->js->dropped, &life->drop_link);
+    rb_list_append(&stream->account->js->streams->dropped, &life->drop_link);
     stream->phase = RB_JS_STREAM_DELETING;
     rb_js_stream_count_led(stream);
     if (life->awaits != RB_JS_AWAITS_LOG) { /* else the growth ends with its write */

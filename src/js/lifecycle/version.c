@@ -31,11 +31,9 @@ bool rb_js_stream_raise(struct rb_js_stream *stream)
 bool rb_js_streams_raise(struct rb_js *js)
 {
     uint32_t count = 0;
-    RB_LIST_EACH (const struct rb_js_account, account, &js->accounts, link) {
-        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
-            if (rb_js_stream_raise(stream) && ++count == RAISES_MAX) {
-                return true;
-            }
+    RB_JS_EACH_STREAM (stream, js) {
+        if (rb_js_stream_raise(stream) && ++count == RAISES_MAX) {
+            return true;
         }
     }
     return count > 0;

@@ -235,7 +235,8 @@ static bool scan_account(struct rb_js_meta *meta, struct rb_js_account *account,
         own->all_listed &= assignment == NULL || assignment->version != 0;
         if (is_unknown(stream, server) && !rb_js_listed_no_more(stream)) {
             own->all_listed = false;
-            own->due_ns = meta->js->now_ns + NEXT_NS / (meta->js->awaits_records ? HURRY : 1);
+            own->due_ns =
+                meta->js->now_ns + NEXT_NS / (meta->js->assigning->awaits_records ? HURRY : 1);
             offer_stream(meta, stream);
             return true;
         }
@@ -250,7 +251,7 @@ void rb_js_adopt_turn(struct rb_js_meta *meta)
 {
     struct rb_js_adopts *own = &meta->adopts;
     uint32_t left = LOOKED_MAX;
-    if (meta->js->awaits_records && own->due_ns > meta->js->now_ns + ROUND_NS / HURRY) {
+    if (meta->js->assigning->awaits_records && own->due_ns > meta->js->now_ns + ROUND_NS / HURRY) {
         own->due_ns = meta->js->now_ns + ROUND_NS / HURRY;
     }
     if (!meta->current || !rb_list_empty(&meta->untold) || meta->js->now_ns < own->due_ns) {
@@ -259,13 +260,14 @@ void rb_js_adopt_turn(struct rb_js_meta *meta)
     own->due_ns = meta->js->now_ns + (own->removing ? NEXT_NS : 0);
     while (left > 0 && own->due_ns <= meta->js->now_ns) {
         if (own->account == NULL) {
-            own->account = meta->js->accounts.next;
-            own->all_listed = meta->js->awaits_records;
+            own->account = meta->js->accounts.all.next;
+            own->all_listed = meta->js->assigning->awaits_records;
         }
-        if (own->account == &meta->js->accounts) { /* a round is over */
+        if (own->account == &meta->js->accounts.all) { /* a round is over */
             own->account = NULL;
-            meta->js->awaits_records &= !own->all_listed;
-            own->due_ns = meta->js->now_ns + ROUND_NS / (meta->js->awaits_records ? HURRY : 1);
+            meta->js->assigning->awaits_records &= !own->all_listed;
+            own->due_ns =
+                meta->js->now_ns + ROUND_NS / (meta->js->assigning->awaits_records ? HURRY : 1);
         } else if (!scan_account(meta, RB_CONTAINER(own->account, struct rb_js_account, link),
                                  &left)) {
             own->account = own->account->next;
@@ -279,7 +281,7 @@ void rb_js_adopt_turn(struct rb_js_meta *meta)
 uint64_t rb_js_adopt_due(const struct rb_js_meta *meta)
 {
     const struct rb_js_home_facts *facts = &meta->ticks.facts;
-    const bool needs_timer = meta->adopts.account != NULL || meta->js->awaits_records ||
+    const bool needs_timer = meta->adopts.account != NULL || meta->js->assigning->awaits_records ||
                              (facts->streams > 0 && facts->replicas == 0) ||
                              meta->js->now_ns < meta->ticks.until_ns;
     return meta->current && needs_timer ? meta->adopts.due_ns : UINT64_MAX;

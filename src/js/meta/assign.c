@@ -46,7 +46,7 @@ static void wake(struct rb_js_duty *duty)
 {
     rb_wheel_disarm(&duty->js->wheel, &duty->alarm.timer);
     if (rb_list_empty(&duty->link)) {
-        rb_list_append(&duty->js->duties, &duty->link);
+        rb_list_append(&duty->js->assigning->duties, &duty->link);
     }
 }
 
@@ -545,9 +545,16 @@ static void examine_duty(struct rb_js_duty *duty)
 
 /* ---------------------------------------------------------------- turns */
 
+void rb_js_assigning_init(struct rb_js_assigning *assigning, uint64_t wall_ns)
+{
+    rb_list_init(&assigning->duties);
+    assigning->settled = rb_js_meta_settled;
+    assigning->begun_wall_ns = wall_ns;
+}
+
 static bool may_look(const struct rb_js *js)
 {
-    return js->ready_to_serve && !js->closing && !rb_list_empty(&js->duties);
+    return js->ready_to_serve && !js->closing && !rb_list_empty(&js->assigning->duties);
 }
 
 bool rb_js_assign_turn(struct rb_js *js)
@@ -557,7 +564,7 @@ bool rb_js_assign_turn(struct rb_js *js)
     }
     struct rb_list now;
     rb_list_init(&now);
-    rb_list_splice(&now, &js->duties);
+    rb_list_splice(&now, &js->assigning->duties);
     for (uint32_t i = 0; i < LOOKS_MAX && !rb_list_empty(&now); i++) {
         struct rb_js_duty *duty = RB_CONTAINER(rb_list_pop(&now), struct rb_js_duty, link);
         const struct rb_js_assignment *assignment = duty->assignment;
@@ -565,7 +572,7 @@ bool rb_js_assign_turn(struct rb_js *js)
         examine_duty(duty);
         check_assignment(assignment);
     }
-    rb_list_splice(&js->duties, &now);
+    rb_list_splice(&js->assigning->duties, &now);
     return true;
 }
 

@@ -20,7 +20,7 @@ enum rb_js_duty_state {
 
 /** Something of a record that this server has yet to carry out. */
 struct rb_js_duty {
-    struct rb_list link; /* in js->duties: to be looked at in this turn */
+    struct rb_list link; /* in js->assigning->duties: to be looked at in this turn */
     struct rb_js_alarm alarm;
     struct rb_js *js;
     struct rb_js_assignment *assignment; /* NULL: it is gone, and only `change` is awaited */

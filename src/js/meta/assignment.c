@@ -237,7 +237,7 @@ void rb_js_assignments_free(struct rb_js_account *account)
 bool rb_js_assignment_is_new(const struct rb_js_assignment *assignment)
 {
     const struct rb_js *js = assignment == NULL ? NULL : assignment->account->js;
-    return js != NULL && assignment->doc->created >= js->begun_wall_ns &&
+    return js != NULL && assignment->doc->created >= js->assigning->begun_wall_ns &&
            assignment->doc->created + 10 * RB_SECOND_NS >= js->wall_ns;
 }
 

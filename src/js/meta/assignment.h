@@ -184,3 +184,13 @@ bool rb_js_assignment_outdates(const struct rb_js_assignment *assignment,
                                const struct rb_js_stream *stream);
 /** The number of a server in frames and lists of members. */
 uint64_t rb_js_server_number(struct rb_slice name);
+
+/** What the assignments of a home share. */
+struct rb_js_assigning {
+    struct rb_list duties; /* struct rb_js_duty.link: decisions of the cluster to be carried out */
+    /** rb_js_meta_settled(), or a test that is the meta group itself; NULL: nobody is told. */
+    void (*settled)(struct rb_js_assignment *assignment);
+    uint64_t begun_wall_ns; /* of the first turn */
+    bool awaits_records;    /* set by a take-over, until adopt.c finds a record for each stream */
+};
+void rb_js_assigning_init(struct rb_js_assigning *assigning, uint64_t wall_ns);

@@ -217,7 +217,7 @@ static uint64_t draw(struct rb_js_meta *meta)
  * damaged, too, this server takes part in nothing. */
 static bool find_in_stream(struct rb_js_meta *meta)
 {
-    struct rb_js_account *hidden = meta->js->hidden;
+    struct rb_js_account *hidden = meta->js->accounts.hidden;
     const struct rb_js_stream *stream = rb_js_meta_stream(meta);
     if (stream == NULL) {
         return hidden != NULL && rb_js_stream_any(hidden, RB_S(RB_JS_META_STREAM)) != NULL;

@@ -44,7 +44,7 @@
 
 struct rb_js_stream *rb_js_meta_stream(const struct rb_js_meta *meta)
 {
-    struct rb_js_account *account = meta->js->hidden;
+    struct rb_js_account *account = meta->js->accounts.hidden;
     struct rb_js_stream *stream =
         account == NULL ? NULL : rb_js_stream_any(account, RB_S(RB_JS_META_STREAM));
     return stream != NULL && stream->phase == RB_JS_STREAM_SERVING ? stream : NULL;

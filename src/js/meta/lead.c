@@ -100,8 +100,8 @@ static uint64_t change_members(struct rb_js_duty *duty, struct rb_js_stream *str
     if (rb_js_group_status(group).changing) { /* a member that is removed may still be needed */
         return SOON_NS;
     }
-    if (rb_js_assignment_moves(doc) && duty->js->settled != NULL) {
-        duty->js->settled(duty->assignment);
+    if (rb_js_assignment_moves(doc) && duty->js->assigning->settled != NULL) {
+        duty->js->assigning->settled(duty->assignment);
         return 10 * LATER_NS;
     }
     return RB_JS_DUTY_DONE;

@@ -241,7 +241,7 @@ static bool take_record(struct rb_js_meta *meta, const struct rb_js_posted *reco
 static void sweep(struct rb_js_meta *meta)
 {
     struct rb_js *js = meta->js;
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
+    for (struct rb_list *at = js->accounts.all.next; at != &js->accounts.all; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         for (struct rb_list *link = account->assignments.next, *next; link != &account->assignments;
              link = next) {
@@ -693,7 +693,7 @@ bool rb_js_meta_busy(const struct rb_js *js)
 void rb_js_meta_end(struct rb_js *js)
 {
     rb_js_meta_close(js);
-    for (struct rb_list *at = js->accounts.next; js->meta != NULL && at != &js->accounts;
+    for (struct rb_list *at = js->accounts.all.next; js->meta != NULL && at != &js->accounts.all;
          at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         rb_js_remote_usage_expire(account, UINT64_MAX);

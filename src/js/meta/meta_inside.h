@@ -473,10 +473,10 @@ void rb_js_report_owned(struct rb_js_account *account, uint64_t created_ns, stru
 /** How far the streams of this home were looked at. */
 struct rb_js_adopts {
     uint64_t due_ns;
-    struct rb_list *account; /* in js->accounts, which only grows; NULL: a round begins */
+    struct rb_list *account; /* in js->accounts.all, which only grows; NULL: a round begins */
     uint32_t name_len;
     uint8_t name[RB_JS_NAME_MAX];
-    bool all_listed; /* since js->awaits_records was set, this round has found a record for each */
+    bool all_listed; /* since `awaits_records` was set, this round has found a record for each */
     bool removing;   /* `change` is lent */
     struct rb_js_change change;
 };

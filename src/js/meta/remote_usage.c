@@ -162,7 +162,7 @@ void rb_js_remote_usage_turn(struct rb_js_meta *meta)
     meta->usage_counts = meta->usage_waits = false;
     meta->usage_sum = server_sum(js);
     meta->usage_ns = js->now_ns + LOOK_NS;
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
+    for (struct rb_list *at = js->accounts.all.next; at != &js->accounts.all; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         bool limited = account->tiers != NULL || account->limits.max_memory >= 0 ||
                        account->limits.max_storage >= 0;

@@ -429,7 +429,7 @@ void rb_js_replace_replicas(struct rb_js_meta *meta)
 /* The records that let others lead do not come here. */
 void rb_js_give_leads_away(struct rb_js_meta *meta)
 {
-    const struct rb_list *accounts = &meta->js->accounts;
+    const struct rb_list *accounts = &meta->js->accounts.all;
     for (const struct rb_list *at = accounts->next; at != accounts; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         for (struct rb_list *link = account->streams.next; link != &account->streams;

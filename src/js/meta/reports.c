@@ -112,7 +112,7 @@ static bool has_to_drop(const struct rb_js_assignment *assignment, struct rb_sli
         !rb_js_assignment_outdates(assignment, stream)) {
         return true;
     }
-    const struct rb_list *dropped = &account->js->dropped;
+    const struct rb_list *dropped = &account->js->streams->dropped;
     for (const struct rb_list *at = dropped->next; at != dropped; at = at->next) {
         stream = RB_CONTAINER(at, struct rb_js_life, drop_link)->stream;
         if (stream->account == account &&
@@ -241,7 +241,7 @@ static void take_consumers(struct rb_js_account *account, uint64_t version, stru
 
 static struct rb_js_account *account_of(const struct rb_js *js, struct rb_slice name)
 {
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
+    for (struct rb_list *at = js->accounts.all.next; at != &js->accounts.all; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         if (!account->hidden && !account->gone && rb_slice_equal(account->ledger->name, name)) {
             return account;

@@ -290,7 +290,7 @@ void rb_js_rescue_tend(struct rb_js_meta *meta)
 void rb_js_rescue_take(struct rb_js_meta *meta, uint64_t cluster,
                        const struct rb_raft_members *founders)
 {
-    struct rb_js_account *hidden = meta->js->hidden;
+    struct rb_js_account *hidden = meta->js->accounts.hidden;
     const struct rb_js_stream *stream =
         hidden == NULL ? NULL : rb_js_stream_any(hidden, RB_S(RB_JS_META_STREAM));
     struct rb_js_replica_log log = { .runs = false };
@@ -311,7 +311,7 @@ void rb_js_rescue_take(struct rb_js_meta *meta, uint64_t cluster,
 static bool take_offline(struct rb_js *js)
 {
     uint32_t count = 0;
-    for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
+    for (struct rb_list *at = js->accounts.all.next; at != &js->accounts.all; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         for (struct rb_list *link = account->streams.next;
              link != &account->streams && count < OFFLINE_MAX; link = link->next) {

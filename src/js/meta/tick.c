@@ -12,7 +12,7 @@
 uint32_t rb_js_count_streams(const struct rb_js *js)
 {
     uint32_t count = 0;
-    RB_LIST_EACH (const struct rb_js_account, account, &js->accounts, link) {
+    RB_LIST_EACH (const struct rb_js_account, account, &js->accounts.all, link) {
         count += account->hidden ? 0 : account->stream_count;
     }
     return count;
@@ -34,7 +34,7 @@ static void tick(struct rb_js_meta *meta)
         rb_js_replace_replicas(meta);
     }
     rb_js_peers_stats(js->peers, &stats);
-    uint32_t hidden = js->hidden == NULL ? 0 : js->hidden->stream_count;
+    uint32_t hidden = js->accounts.hidden == NULL ? 0 : js->accounts.hidden->stream_count;
     meta->ticks.facts = (struct rb_js_home_facts){ .incarnation = js->incarnation,
                                                    .replicas = stats.groups - hidden,
                                                    .streams = rb_js_count_streams(js),
@@ -84,7 +84,7 @@ void rb_js_ticks_turn(struct rb_js_meta *meta)
 {
     struct rb_js_ticks *ticks = &meta->ticks;
     const uint64_t group_turns = rb_js_peers_group_turns(meta->js->peers);
-    if (group_turns != ticks->group_turns || !rb_list_empty(&meta->js->dropped)) {
+    if (group_turns != ticks->group_turns || !rb_list_empty(&meta->js->streams->dropped)) {
         ticks->group_turns = group_turns;
         rb_js_ticks_stir(meta);
     }
@@ -100,7 +100,7 @@ static bool is_unfinished(const struct rb_js_meta *meta)
     const bool replaces =
         !rb_list_empty(&meta->rounds.assignments) || facts->replaced != meta->view.gone.version;
     return facts->incarnation == 0 || meta->ticks.version != js->homes->version ||
-           facts->incomplete > 0 || js->awaits_records ||
+           facts->incomplete > 0 || js->assigning->awaits_records ||
            facts->outdated != rb_js_peers_is_outdated(js->peers) || !rb_list_empty(&meta->drops) ||
            (meta->view.status.removed ? facts->replicas > 0 : rb_js_meta_leads(js) && replaces);
 }

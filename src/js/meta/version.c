@@ -122,7 +122,7 @@ bool rb_js_version_pins(const struct rb_js *js)
 {
     const struct rb_js_identity *own = &js->meta->identity;
     return !rb_protocol_has(own->version, RB_FEATURE_ANY_HOME) &&
-           (own->cluster != 0 || js->hidden != NULL);
+           (own->cluster != 0 || js->accounts.hidden != NULL);
 }
 
 void rb_js_version_tend(struct rb_js_meta *meta)

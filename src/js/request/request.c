@@ -223,7 +223,7 @@ void rb_js_requests_end(struct rb_js_account *account)
                 rb_js_answer_unknown_outcome(request);
             }
             detach(request);
-            rb_list_append(&request->js->orphans, at);
+            rb_list_append(&request->js->accounts.orphans, at);
         } else if (request->left_here && request->js->closing) {
             rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* no other server will answer */
         } else {

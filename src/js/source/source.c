@@ -177,10 +177,10 @@ static void ask_when_due(struct rb_js_source *source)
         rb_js_source_arm(source, source->try_ns);
     } else if (js->homes->starting_count > 0) { /* no origin on this server would answer */
         rb_js_source_arm(source, js->now_ns + START_NS);
-    } else if (js->asks >= ASKS_MAX) {
+    } else if (js->sourcing->asks >= ASKS_MAX) {
         rb_js_source_arm(source, js->now_ns + ASKS_NS);
     } else {
-        js->asks++;
+        js->sourcing->asks++;
         ask(source);
     }
 }

@@ -24,6 +24,12 @@
 
 struct rb_js_source;
 
+/** What the mirrors and sources of a home have done in this turn. */
+struct rb_js_sourcing {
+    uint32_t asks;
+    uint64_t compared_bytes;
+};
+
 /** Sets origin, filter and destination, which borrow from `config` and `arena`. False: memory refused. */
 bool rb_js_source_key(const struct rb_js_source_config *config, struct rb_arena *arena,
                       struct rb_js_source_header *key);

@@ -97,7 +97,8 @@ static enum rb_js_source_comparison read_slice(struct rb_js_source *source)
     struct rb_js_source_history *history = &source->history;
     struct rb_msgstore *store = source->stream->store;
     struct rb_js *js = rb_js_source_js(source);
-    for (; js->compared_bytes < SLICE_BYTES; js->compared_bytes += MESSAGE_BYTES) {
+    for (; js->sourcing->compared_bytes < SLICE_BYTES;
+         js->sourcing->compared_bytes += MESSAGE_BYTES) {
         const uint64_t seq =
             history->compared_seq == 0 ? 0 : rb_msgstore_next(store, history->compared_seq);
         struct rb_message message;
@@ -114,7 +115,7 @@ static enum rb_js_source_comparison read_slice(struct rb_js_source *source)
         if (err == RB_OK && completes(source, &message)) {
             return RB_JS_COMPARED_SAME;
         }
-        js->compared_bytes += err == RB_OK ? message.payload.len : 0;
+        js->sourcing->compared_bytes += err == RB_OK ? message.payload.len : 0;
     }
     rb_js_source_arm(source, js->now_ns + PAUSE_NS);
     return RB_JS_COMPARING;

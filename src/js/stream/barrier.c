@@ -1,6 +1,6 @@
 /* barrier.c - delays requests until earlier commands are applied (barrier.h).
  *
- * js->barriers is in order of arrival. A request that changes something proposes a command when it
+ * js->barriers->waiting is in order of arrival. A request that changes something proposes a command when it
  * runs, and later requests wait for that command as well; account->asked_ns is the time of the
  * proposal.
  */
@@ -21,10 +21,15 @@ struct deferred {
     uint8_t text[];
 };
 
+void rb_js_barriers_init(struct rb_js_barriers *barriers)
+{
+    rb_list_init(&barriers->waiting);
+}
+
 void rb_js_barrier_add(struct rb_js_barrier *barrier)
 {
     barrier->since_ns = 0;
-    rb_list_append(&barrier->account->js->barriers, &barrier->link);
+    rb_list_append(&barrier->account->js->barriers->waiting, &barrier->link);
 }
 
 /* When the oldest operation under way for `stream` began; UINT64_MAX: none is. */
@@ -76,14 +81,14 @@ static bool waits(const struct rb_js_barrier *barrier, struct oldest *oldest, ui
 
 uint64_t rb_js_barriers_due(const struct rb_js *js)
 {
-    if (rb_list_empty(&js->barriers)) {
+    if (rb_list_empty(&js->barriers->waiting)) {
         return UINT64_MAX;
     }
     const struct rb_js_barrier *first =
-        RB_CONTAINER(js->barriers.next, const struct rb_js_barrier, link);
+        RB_CONTAINER(js->barriers->waiting.next, const struct rb_js_barrier, link);
     const struct rb_js_barrier *last =
-        RB_CONTAINER(js->barriers.prev, const struct rb_js_barrier, link);
-    return js->barriers_left || last->since_ns == 0 ? 0 : first->since_ns + WAIT_MAX_NS;
+        RB_CONTAINER(js->barriers->waiting.prev, const struct rb_js_barrier, link);
+    return js->barriers->more || last->since_ns == 0 ? 0 : first->since_ns + WAIT_MAX_NS;
 }
 
 bool rb_js_barriers_turn(struct rb_js *js, bool worked)
@@ -92,11 +97,11 @@ bool rb_js_barriers_turn(struct rb_js *js, bool worked)
     struct oldest oldest = { NULL, 0 };
     uint32_t count = 0;
     uint64_t end_ns = 0;
-    if (rb_list_empty(&js->barriers) || (!worked && rb_js_barriers_due(js) > js->now_ns)) {
+    if (rb_list_empty(&js->barriers->waiting) || (!worked && rb_js_barriers_due(js) > js->now_ns)) {
         return false;
     }
     rb_list_init(&all);
-    rb_list_splice(&all, &js->barriers);
+    rb_list_splice(&all, &js->barriers->waiting);
     for (bool more = true; more && !js->core->mail_tight && !rb_list_empty(&all);) {
         struct rb_js_barrier *barrier = RB_CONTAINER(rb_list_pop(&all), struct rb_js_barrier, link);
         struct rb_js_account *account = barrier->account;
@@ -104,7 +109,7 @@ bool rb_js_barriers_turn(struct rb_js *js, bool worked)
         uint64_t now_ns = rb_env_now(js->env);
         barrier->since_ns = barrier->since_ns == 0 ? now_ns : barrier->since_ns;
         if (waits(barrier, &oldest, now_ns)) {
-            rb_list_append(&js->barriers, &barrier->link);
+            rb_list_append(&js->barriers->waiting, &barrier->link);
             continue;
         }
         barrier->run(barrier); /* frees it */
@@ -116,8 +121,8 @@ bool rb_js_barriers_turn(struct rb_js *js, bool worked)
             oldest.account = NULL;
         }
     }
-    js->barriers_left = !rb_list_empty(&all);
-    rb_list_splice(&js->barriers, &all);
+    js->barriers->more = !rb_list_empty(&all);
+    rb_list_splice(&js->barriers->waiting, &all);
     return count > 0;
 }
 
@@ -127,7 +132,7 @@ static void free_deferred(struct deferred *deferred)
 {
     struct rb_js *js = deferred->barrier.account->js;
     rb_list_remove(&deferred->barrier.link);
-    js->deferred_count--;
+    js->barriers->deferred_count--;
     rb_free(js->budget, deferred, deferred->bytes);
 }
 
@@ -144,7 +149,7 @@ static void run_deferred(struct rb_js_barrier *barrier)
 static bool is_behind(const struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
-    return rb_js_group_busy(&stream->group) || !rb_list_empty(&js->barriers) ||
+    return rb_js_group_busy(&stream->group) || !rb_list_empty(&js->barriers->waiting) ||
            (stream->config->retention != RB_JS_LIMITS && !rb_list_empty(&js->ready));
 }
 
@@ -159,7 +164,7 @@ struct rb_js_barrier *rb_js_deferred_create(struct rb_js_stream *stream, struct 
                                             const struct rb_msg *msg, rb_js_deferred_take take)
 {
     struct rb_js *js = stream->account->js;
-    if (js->deferred_count >= RB_JS_DEFERRED_MAX) {
+    if (js->barriers->deferred_count >= RB_JS_DEFERRED_MAX) {
         return NULL;
     }
     size_t len = stream->name.len + name.len + msg->subject.len + msg->reply.len + msg->payload.len;
@@ -178,7 +183,7 @@ struct rb_js_barrier *rb_js_deferred_create(struct rb_js_stream *stream, struct 
     deferred->msg.reply = copy_into(&out, msg->reply);
     deferred->msg.payload = copy_into(&out, msg->payload);
     deferred->msg.header_len = msg->header_len;
-    js->deferred_count++;
+    js->barriers->deferred_count++;
     return &deferred->barrier;
 }
 
@@ -202,7 +207,7 @@ void rb_js_deferred_refuse(struct rb_js_barrier *barrier, struct rb_slice line)
 
 void rb_js_deferred_end(struct rb_js_account *account)
 {
-    RB_LIST_EACH_SAFE (struct rb_js_barrier, barrier, &account->js->barriers, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_barrier, barrier, &account->js->barriers->waiting, link) {
         if (barrier->account == account && barrier->run == run_deferred) {
             rb_js_deferred_refuse(barrier, RB_S("503"));
         }

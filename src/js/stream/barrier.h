@@ -25,13 +25,20 @@
 
 /** Embedded in the request that waits. */
 struct rb_js_barrier {
-    struct rb_list link; /* js->barriers */
+    struct rb_list link; /* js->barriers->waiting */
     struct rb_js_account *account;
     struct rb_slice stream; /* borrowed; empty: every stream of the account */
     uint64_t since_ns;      /* arrival, env's clock; 0: the turn of the arrival is not over */
     bool changes;           /* the request proposes a command, for which later requests wait, too */
     void (*run)(struct rb_js_barrier *barrier);
 };
+
+struct rb_js_barriers {
+    struct rb_list waiting;  /* struct rb_js_barrier.link */
+    uint32_t deferred_count; /* messages kept */
+    bool more;               /* more requests could run than one turn takes */
+};
+void rb_js_barriers_init(struct rb_js_barriers *barriers);
 
 /**
  * Queues a request. rb_js_barriers_turn calls `barrier->run`, unless the link is removed before.

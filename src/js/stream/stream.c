@@ -79,10 +79,17 @@ void rb_js_stream_unname(struct rb_js_stream *stream)
     rb_js_stream_unreserve(stream);
 }
 
+void rb_js_streams_init(struct rb_js_streams *streams)
+{
+    rb_list_init(&streams->groups_ready);
+    rb_list_init(&streams->stepping);
+    rb_list_init(&streams->dropped);
+}
+
 void rb_js_stream_step_later(struct rb_js_stream *stream)
 {
     if (rb_list_empty(&stream->step_link)) {
-        rb_list_append(&stream->account->js->stepping, &stream->step_link);
+        rb_list_append(&stream->account->js->streams->stepping, &stream->step_link);
     }
 }
 

@@ -40,6 +40,23 @@ struct rb_js_outcome {
     struct rb_js_consumer *consumer; /* CONSUMER */
 };
 
+/** What the streams of a home share. */
+struct rb_js_streams {
+    struct rb_list groups_ready; /* struct rb_js_group.link: to be sent or committed this turn */
+    struct rb_list stepping;     /* streams being made or dropped that go on next turn */
+    struct rb_list dropped;      /* deleted streams that are not freed yet */
+    struct rb_js_stagings {
+        struct rb_list all; /* lifecycle/staging.c: streams for which it is not OFF */
+        struct rb_js_stage_bounds {
+            uint32_t message_bytes, backlog_bytes;
+        } from[2]; /* for streams without replicas, and with */
+    } staging;
+    uint64_t release_ns;  /* lifecycle/checkpoint.c: the next look for indexes with many changes */
+    uint64_t last_number; /* of tickets, admissions and fences */
+    struct rb_js_outcome outcome; /* of the command being applied, until its waiter was called */
+};
+void rb_js_streams_init(struct rb_js_streams *streams);
+
 /**
  * Resets an outcome before a command is applied. An initializer would also clear the error's text,
  * which takes longer than storing a message.
@@ -143,7 +160,7 @@ struct rb_js_stream {
     struct rb_js_handover *handover; /* leader/handover.c */
     struct rb_js_sources *sources;   /* source/source_set.c */
     struct rb_js_recovery *recovery; /* home/recover_job.c */
-    struct rb_list step_link;        /* in js->stepping */
+    struct rb_list step_link;        /* in js->streams->stepping */
     bool wants_staging;              /* large messages queue up */
 
     /* its configuration */
@@ -289,7 +306,8 @@ static inline bool rb_js_take_step(const struct rb_js_stream *stream, uint32_t *
 static inline bool rb_js_staging_pays(const struct rb_js_stream *stream, size_t bytes,
                                       uint64_t backlog_bytes)
 {
-    const struct rb_js_stage_bounds *from = &stream->account->js->stage_from[stream->replicated];
+    const struct rb_js_stage_bounds *from =
+        &stream->account->js->streams->staging.from[stream->replicated];
     return bytes >= from->message_bytes && backlog_bytes >= from->backlog_bytes;
 }
 

@@ -29,7 +29,7 @@ void rb_js_stream_unreserve(struct rb_js_stream *stream)
 static void count_in_tier(struct rb_js_stream *stream, uint64_t bytes, uint64_t messages)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_tally *tally = &js->tally;
+    struct rb_js_tally *tally = &js->accounts.tally;
     if (stream->account->hidden) {
         return;
     }

@@ -40,7 +40,7 @@ static bool has_records(const struct rb_js_stream *meta)
 static void tell_streams(struct rb_js *js, struct rb_js_takeover *takeover)
 {
     pthread_mutex_lock(&takeover->lock);
-    RB_LIST_EACH (const struct rb_js_account, account, &js->accounts, link) {
+    RB_LIST_EACH (const struct rb_js_account, account, &js->accounts.all, link) {
         RB_LIST_EACH (const struct rb_js_stream, stream, &account->streams, link) {
             takeover->has_streams |= !account->hidden || has_records(stream);
             json_t *subjects =
@@ -134,7 +134,7 @@ static bool import_streams(struct rb_js *js)
 {
     struct rb_js_taking *taking = js->taking;
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
-    if (js->disk_full) {
+    if (js->space.full) {
         rb_js_takeover_fail(
             taking->takeover,
             "too little room to take over nats-server's store: the disk of \"%s\" is full",
@@ -171,7 +171,7 @@ static bool open_streams(struct rb_js *js)
         rb_js_import_free(import);
     }
     taking->due_ns = js->now_ns;
-    js->awaits_records = js->meta != NULL;
+    js->assigning->awaits_records = js->meta != NULL;
     return rb_list_empty(&taking->saved);
 }
 
@@ -199,7 +199,7 @@ static bool run_phase(struct rb_js *js, enum rb_js_takeover_phase phase)
 {
     switch (phase) {
     case RB_JS_TAKEOVER_STARTS:
-        if (!rb_list_empty(&js->dropped)) { /* those hold their names */
+        if (!rb_list_empty(&js->streams->dropped)) { /* those hold their names */
             js->taking->due_ns = js->now_ns + WAIT_NS;
             return false;
         }
@@ -214,7 +214,7 @@ static bool run_phase(struct rb_js *js, enum rb_js_takeover_phase phase)
     case RB_JS_TAKEOVER_OPENS:
         return open_streams(js);
     case RB_JS_TAKEOVER_SERVES:
-        return !js->awaits_records && look_for_streams(js);
+        return !js->assigning->awaits_records && look_for_streams(js);
     case RB_JS_TAKEOVER_DECLINED:
     case RB_JS_TAKEOVER_FAILED:
         break;
@@ -225,7 +225,7 @@ static bool run_phase(struct rb_js *js, enum rb_js_takeover_phase phase)
 bool rb_js_takeover_turn(struct rb_js *js)
 {
     struct rb_js_takeover *takeover = js->homes->takeover;
-    if (takeover == NULL || !js->ready_to_serve || js->close_stage != RB_JS_CLOSE_NONE ||
+    if (takeover == NULL || !js->ready_to_serve || js->close_begun ||
         rb_js_home_retires(js->homes, js->options.home)) {
         return false;
     }
@@ -254,8 +254,7 @@ bool rb_js_takeover_turn(struct rb_js *js)
 
 uint64_t rb_js_takeover_due(const struct rb_js *js)
 {
-    return js->taking == NULL || js->close_stage != RB_JS_CLOSE_NONE ? UINT64_MAX
-                                                                     : js->taking->due_ns;
+    return js->taking == NULL || js->close_begun ? UINT64_MAX : js->taking->due_ns;
 }
 
 void rb_js_takeover_end(struct rb_js *js)

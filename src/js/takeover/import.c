@@ -109,7 +109,7 @@ static void made(struct rb_js_change *change, struct rb_js_stream *stream,
     if (stream != NULL) {
         import->stage = RB_JS_IMPORT_FILLS;
         set_working_config(import);
-    } else if (import->js->close_stage == RB_JS_CLOSE_NONE) {
+    } else if (!import->js->close_begun) {
         fail(import, outcome->error.text);
     }
 }
@@ -219,7 +219,7 @@ static void take_stored(struct rb_js_import *import, const struct rb_command_pub
     if (!store(import, command)) {
         rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, import->about,
                          "message %llu: %s", (unsigned long long)command->seq,
-                         import->js->outcome->error.text);
+                         import->js->streams->outcome.error.text);
     }
 }
 

@@ -263,7 +263,7 @@ enum report_walk { WALK_NONE, WALK_STREAMS, WALK_ASSIGNMENTS };
 struct rb_js_collect {
     uint32_t part_at;     /* the next home */
     struct rb_js *js;     /* NULL: begin with the next home */
-    struct rb_list *next; /* of js->accounts */
+    struct rb_list *next; /* of js->accounts.all */
     struct rb_js_account *account;
     uint32_t account_at, stream_cap;    /* in report->js_accounts, and the room for its streams */
     uint32_t consumer_at, consumer_end; /* of the last copied stream */
@@ -465,12 +465,14 @@ static bool step_home(const struct rb_jetstream_part *part, struct rb_report *re
     if (js != NULL && !js->failed && !js->closing) {
         note_failure(report, js);
         const struct rb_js_stream *meta =
-            js->hidden == NULL ? NULL : rb_js_stream_find(js->hidden, RB_S(RB_JS_META_STREAM));
+            js->accounts.hidden == NULL
+                ? NULL
+                : rb_js_stream_find(js->accounts.hidden, RB_S(RB_JS_META_STREAM));
         if (meta != NULL) {
             report->js_meta_raft = copy_raft(report, meta);
         }
         collect->js = js;
-        collect->next = js->accounts.next;
+        collect->next = js->accounts.all.next;
     }
     return js != NULL;
 }
@@ -501,7 +503,7 @@ bool rb_shard_report_js(void *shard, struct rb_report *report, struct rb_js_coll
         } else if (collect->walk == WALK_ASSIGNMENTS) {
             step_assignment(report, collect);
             taken = STREAM_STEPS;
-        } else if (collect->js != NULL && collect->next != &collect->js->accounts) {
+        } else if (collect->js != NULL && collect->next != &collect->js->accounts.all) {
             step_account(report, collect);
         } else {
             collect->js = NULL;

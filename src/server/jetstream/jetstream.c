@@ -486,7 +486,7 @@ static void destroy_home(struct home *home)
 static bool has_streams(const struct rb_js *js)
 {
     bool found = false;
-    RB_LIST_EACH (const struct rb_js_account, account, &js->accounts, link) {
+    RB_LIST_EACH (const struct rb_js_account, account, &js->accounts.all, link) {
         found |= account->stream_count > 0;
     }
     return found;

@@ -318,7 +318,7 @@ static bool recover(struct rb_inspection *in)
 
 static bool visit_all(struct rb_inspection *in)
 {
-    RB_LIST_EACH (struct rb_js_account, account, &in->js->accounts, link) {
+    RB_LIST_EACH (struct rb_js_account, account, &in->js->accounts.all, link) {
         RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
             if (stream->store == NULL || !rb_msgstore_is_open(stream->store)) {
                 continue; /* it is offline, as the report has said */

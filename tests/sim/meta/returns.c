@@ -19,12 +19,13 @@ static const char *const names[GROUPS] = { "EMPTY", "QUIET", "BUSY", RB_JS_META_
 
 static struct rb_js_group *group_of(struct server *server, enum group group)
 {
-    if (!server->serves || server->paused_until != 0 || server->rig.js->hidden == NULL) {
+    if (!server->serves || server->paused_until != 0 || server->rig.js->accounts.hidden == NULL) {
         return NULL;
     }
     struct rb_js_stream *const stream =
-        group == META ? rb_js_stream_find(server->rig.js->hidden, rb_slice_text(names[META]))
-                      : js_rig_stream(&server->rig, names[group]);
+        group == META
+            ? rb_js_stream_find(server->rig.js->accounts.hidden, rb_slice_text(names[META]))
+            : js_rig_stream(&server->rig, names[group]);
     return stream == NULL || stream->phase != RB_JS_STREAM_SERVING ? NULL : &stream->group;
 }
 

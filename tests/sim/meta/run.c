@@ -23,9 +23,9 @@ static struct server *some_server(struct world *world)
 
 static const struct rb_js_stream *stream_of(const struct server *server)
 {
-    return !server->serves || server->rig.js->hidden == NULL
+    return !server->serves || server->rig.js->accounts.hidden == NULL
                ? NULL
-               : rb_js_stream_find(server->rig.js->hidden, RB_S(RB_JS_META_STREAM));
+               : rb_js_stream_find(server->rig.js->accounts.hidden, RB_S(RB_JS_META_STREAM));
 }
 
 /* True if all vote, and have all that this one has: then a majority has everything without it. */

@@ -70,7 +70,7 @@ static void settled(struct rb_js_assignment *assignment)
 
 void decide_begin(struct home *home)
 {
-    home->rig->js->settled = settled;
+    home->rig->js->assigning->settled = settled;
     home->told_version = 0;
 }
 

@@ -38,7 +38,7 @@ static struct rb_js *home_of(const struct world *w, uint32_t server, uint32_t sh
 
 static struct rb_js_account *account_in(const struct world *w, struct rb_js *js)
 {
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
         if (!account->hidden && rb_slice_equal(account->account->name, rb_slice_text(w->account))) {
             return account;
         }

@@ -662,7 +662,7 @@ TEST(streams_in_memory_are_made_and_found)
     js_rig_listen(rig, "in");
     js_rig_publish(rig, "$JS.API.STREAM.CREATE.B", "in", NULL,
                    "{\"name\":\"B\",\"subjects\":[\"b\"],\"storage\":\"memory\"}");
-    while (rb_list_empty(&rig->js->stepping)) {
+    while (rb_list_empty(&rig->js->streams->stepping)) {
         assert_true(js_rig_turn(rig));
     }
     assert_true(rb_js_due(rig->js) < rig->now_ns + 1000000);

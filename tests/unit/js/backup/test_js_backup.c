@@ -636,7 +636,7 @@ TEST(sorting_is_cut)
             js_rig_publish_bytes(rig, subject, "ack", 0, rb_slice_of(archive.bytes + at, 20000));
             js_rig_advance(rig, 20 * MS);
         }
-        uint64_t group = rig->js->next_group - 1;
+        uint64_t group = rig->js->states->next_group - 1;
         char directory[RB_JS_DIRECTORY_MAX];
         rb_js_store_directory(group, directory);
         assert_true(has_files(rig, directory));

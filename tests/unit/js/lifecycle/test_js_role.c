@@ -52,7 +52,7 @@ static void apply_both(void *owner, const struct rb_command *command, uint64_t i
     assert_int_equal(rb_js_group_propose(group, command, NULL), RB_OK);
     the_pair->apply(owner, command, index, ret_outcome);
     if (group->options.log == NULL) {
-        struct rb_js_outcome *outcome = the_pair->rig->js->outcome, kept = *outcome;
+        struct rb_js_outcome *outcome = &the_pair->rig->js->streams->outcome, kept = *outcome;
         (void)rb_js_group_turn(group);
         *outcome = kept;
         char what[32];

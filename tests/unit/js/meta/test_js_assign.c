@@ -50,7 +50,7 @@ static void open(struct world *w)
 {
     js_rig_open(&w->rig);
     w->rig.js->api.answer_applied = answer_applied;
-    w->rig.js->settled = settled;
+    w->rig.js->assigning->settled = settled;
     w->incarnation = w->rig.js->incarnation;
 }
 

@@ -171,7 +171,7 @@ TEST(hidden)
     assert_int_equal(atomic_load(&rig->shared.storage), 0);
     js_rig_expect(rig, "$JS.API.STREAM.INFO._meta_", NULL, "", "10059");
     js_rig_expect(rig, "$JS.API.INFO", NULL, "", "\"storage\":0");
-    for (const struct rb_list *at = rig->js->accounts.next; at != &rig->js->accounts;
+    for (const struct rb_list *at = rig->js->accounts.all.next; at != &rig->js->accounts.all;
          at = at->next) {
         const struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         assert_true(!account->hidden ||

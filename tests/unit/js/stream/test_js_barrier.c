@@ -158,7 +158,7 @@ TEST(streams_may_go_meanwhile)
                                                                : 0;
     }
     assert_int_equal(found, 15);
-    assert_int_equal(rig->js->deferred_count, 0);
+    assert_int_equal(rig->js->barriers->deferred_count, 0);
 }
 
 /* A disk that writes nothing does not keep anybody from looking. */
@@ -188,7 +188,7 @@ TEST(waiting_is_bounded)
     for (uint32_t i = 0; i < RB_JS_DEFERRED_MAX + 3; i++) {
         js_rig_publish(rig, "$JS.API.DIRECT.GET.S.s", "in", NULL, "");
     }
-    assert_int_equal(rig->js->deferred_count, RB_JS_DEFERRED_MAX);
+    assert_int_equal(rig->js->barriers->deferred_count, RB_JS_DEFERRED_MAX);
     assert_int_equal(js_rig_heard(rig, "in"), 3);
     js_rig_close(rig);
 }

@@ -1,11 +1,7 @@
-/* reclaim.h - a home gives the disk space of removed messages and of its log back (lifecycle/reclaim.c). */
+/* reclaim.h - a home gives the disk space of removed messages and of its log back. */
 #pragma once
 
-#include <stdbool.h>
-#include <stdint.h>
-
-#include "base/list.h"
-#include "base/wheel.h"
+#include "js/js.h"
 
 /** A stream's part. */
 struct rb_js_waste {
@@ -30,3 +26,9 @@ struct rb_js_reclaim {
     bool busy, log_due;
     uint64_t log_gain_bytes; /* for each stream */
 };
+
+void rb_js_reclaim_init(struct rb_js *js);
+/** Call once a second while the home has streams, and when the timer fires. */
+void rb_js_reclaim_step(struct rb_js *js);
+void rb_js_reclaim_add(struct rb_js *js, struct rb_js_waste *stream);
+void rb_js_reclaim_remove(struct rb_js *js, struct rb_js_waste *stream);
