@@ -5,9 +5,8 @@
  * publish come by mail like any other, since a stream is a subscription of the server's own on its
  * shard. One home of each account gets its requests, and checks names, subjects and limits.
  *
- * One turn (rb_js_turn): completions of disk -> log -> committed commands applied -> bodies loaded
- * -> timers -> consumers deliver -> proposals to the log, one write. Everything that clients send
- * comes in between, through internal subscriptions.
+ * The table `parts` in home/js.c has the order of a turn. Everything that clients send comes between
+ * turns, through internal subscriptions.
  */
 #pragma once
 

@@ -249,6 +249,12 @@ bool rb_js_close_turn(struct rb_js *js)
     return false;
 }
 
+uint64_t rb_js_close_due(const struct rb_js *js)
+{
+    const uint64_t linger_ns = rb_js_home(js)->shutdown.linger_ns;
+    return linger_ns == 0 ? UINT64_MAX : linger_ns;
+}
+
 bool rb_js_closed(const struct rb_js *js)
 {
     return rb_js_home(js)->shutdown.closed;

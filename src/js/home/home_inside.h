@@ -22,11 +22,9 @@ void rb_js_account_turn_off(struct rb_js_account *own);
 RB_MUST_CHECK enum rb_err rb_js_others_begin(struct rb_js *js);
 /** Once a turn, before the log's flush. True: there was work. */
 bool rb_js_others_turn(struct rb_js *js);
-uint64_t rb_js_others_due(struct rb_js *js);
+uint64_t rb_js_others_due(const struct rb_js *js);
 /** The time of day for commands, when this server's clock shows `wall_ns`. */
 uint64_t rb_js_others_time(struct rb_js *js, uint64_t wall_ns);
-/** True: it was their read of the log. */
-bool rb_js_others_read(struct rb_js *js, struct rb_wal_read *read);
 bool rb_js_others_busy(struct rb_js *js);
 /** Moves the stream's lead away, so that clients need not wait for an election. True: it is moving. */
 bool rb_js_others_give_lead(struct rb_js_stream *stream);
@@ -40,7 +38,7 @@ void rb_js_others_end(struct rb_js *js);
 /* stores.c */
 
 /** True: there were events. */
-bool rb_js_take_stores(struct rb_js *js);
+bool rb_js_stores_turn(struct rb_js *js);
 
 /* siblings.c */
 
@@ -267,6 +265,7 @@ struct rb_js_shutdown {
 };
 /** Goes on with what rb_js_close() began, if it did. True: there was something to do. */
 bool rb_js_close_turn(struct rb_js *js);
+uint64_t rb_js_close_due(const struct rb_js *js);
 /** Frees a home that has no accounts and no meta group. Its log stays. */
 void rb_js_home_free(struct rb_js *js);
 
@@ -304,6 +303,7 @@ struct rb_js_home {
     struct rb_js_shutdown shutdown;
     struct rb_js_erasure erasure;
     struct rb_timer upkeep;
+    bool worked;  /* in this turn, so far */
     bool damaged; /* replicas that damage concerns have yet to write their new identity */
     struct rb_js_start start;
 };

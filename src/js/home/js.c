@@ -1,13 +1,10 @@
 /* js.c - JetStream of one shard: its turn. Its accounts are in accounts.c, its start is in
- * recover.c, and its end in close.c.
- *
- * One turn: log -> committed commands applied -> stores -> timers -> consumers deliver -> calls -> groups ->
- * requests -> one write of the log.
- */
+ * recover.c, and its end in close.c. */
 #include <stdio.h>
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/number.h"
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
 #include "js/consumer/tombstones.h"
@@ -19,6 +16,7 @@
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
+#include "js/replica/peers.h"
 #include "js/snapshot/snapshots.h"
 #include "js/source/source.h"
 #include "js/stream/barrier.h"
@@ -42,13 +40,6 @@ static void stop_all(struct rb_js *js, enum rb_err err)
         if (stream->group.options.log != NULL) {
             rb_js_group_stop(&stream->group, RB_ERR_IO);
         }
-    }
-}
-
-static void room_for_all(struct rb_js *js)
-{
-    RB_JS_EACH_STREAM (stream, js) {
-        rb_js_group_retry(&stream->group);
     }
 }
 
@@ -81,7 +72,7 @@ static void begin(struct rb_js *js)
     }
 }
 
-static void take_written(struct rb_js *js, struct rb_wal_write *write)
+static void on_written(struct rb_js *js, struct rb_wal_write *write)
 {
     switch ((enum rb_js_write_tag)write->tag) {
     case RB_JS_WRITE_ENTRY:
@@ -101,7 +92,7 @@ static void take_written(struct rb_js *js, struct rb_wal_write *write)
     }
 }
 
-static void take_log_event(struct rb_js *js, const struct rb_wal_event *event)
+static void on_log_event(struct rb_js *js, const struct rb_wal_event *event)
 {
     switch (event->kind) {
     case RB_WAL_OPENED:
@@ -113,7 +104,7 @@ static void take_log_event(struct rb_js *js, const struct rb_wal_event *event)
         }
         break;
     case RB_WAL_WRITTEN:
-        take_written(js, event->write);
+        on_written(js, event->write);
         break;
     case RB_WAL_WAS_READ:
         if (event->read->tag == RB_JS_READ_META) {
@@ -122,7 +113,9 @@ static void take_log_event(struct rb_js *js, const struct rb_wal_event *event)
             rb_js_grow_was_read(event->read);
         } else if (event->read->tag == RB_JS_READ_MOVE) {
             rb_js_move_was_read(js, event->read);
-        } else if (!rb_js_others_read(js, event->read)) {
+        } else if (event->read->tag == RB_JS_READ_PEERS) {
+            rb_js_peers_was_read(js->peers, event->read);
+        } else {
             rb_js_recover_read(js, event->read);
         }
         break;
@@ -134,7 +127,9 @@ static void take_log_event(struct rb_js *js, const struct rb_wal_event *event)
         break;
     case RB_WAL_ROOM:
         atomic_store(&js->shared->out_of_space, false);
-        room_for_all(js);
+        RB_JS_EACH_STREAM (stream, js) {
+            rb_js_group_retry(&stream->group);
+        }
         break;
     case RB_WAL_CLOSED:
         rb_js_home(js)->shutdown.log_closed = true;
@@ -142,21 +137,21 @@ static void take_log_event(struct rb_js *js, const struct rb_wal_event *event)
     }
 }
 
-static bool take_log(struct rb_js *js)
+static bool turn_log(struct rb_js *js)
 {
     struct rb_wal_event *events;
     bool worked = false;
     for (uint32_t count = RB_WAL_EVENTS_MAX; count == RB_WAL_EVENTS_MAX;) {
         count = rb_wal_poll(js->log, &events);
         for (uint32_t i = 0; i < count; i++) {
-            take_log_event(js, &events[i]);
+            on_log_event(js, &events[i]);
         }
         worked |= count > 0;
     }
     return worked;
 }
 
-static void complete(struct rb_js *js, struct rb_disk_op *op)
+static void on_completion(struct rb_js *js, struct rb_disk_op *op)
 {
     if (op->owner == js->log) {
         rb_wal_complete(js->log, op);
@@ -184,13 +179,13 @@ void rb_js_complete(struct rb_js *js, struct rb_disk_op *const *ops, uint32_t co
     }
     for (uint32_t i = 0; i < count; i++) {
         ops[i]->in_flight = false;
-        complete(js, ops[i]);
+        on_completion(js, ops[i]);
     }
 }
 
 /* ---- the turn ---- */
 
-static void take_timer(struct rb_js *js, struct rb_timer *timer)
+static void on_timer(struct rb_js *js, struct rb_timer *timer)
 {
     struct rb_js_alarm *alarm = RB_CONTAINER(timer, struct rb_js_alarm, timer);
     switch ((enum rb_js_timer)timer->kind) {
@@ -231,20 +226,23 @@ static void take_timer(struct rb_js *js, struct rb_timer *timer)
     }
 }
 
-static bool run_timers(struct rb_js *js)
+static bool turn_timers(struct rb_js *js)
 {
     struct rb_pass pass = rb_js_pass(js);
     bool worked = false;
     for (struct rb_timer *timer; (!worked || rb_pass_goes_on(&pass)) &&
                                  (timer = rb_wheel_expire(&js->wheel, js->now_ns)) != NULL;) {
-        take_timer(js, timer);
+        on_timer(js, timer);
         worked = true;
     }
     return worked;
 }
 
-static bool run_consumers(struct rb_js *js)
+static bool turn_consumers(struct rb_js *js)
 {
+    if (js->closing) {
+        return false;
+    }
     struct rb_pass pass = rb_js_pass(js);
     struct rb_list run;
     bool worked = false;
@@ -312,43 +310,71 @@ void rb_js_begin(struct rb_js *js, uint64_t now_ns)
     rb_js_calls_begin(js);
 }
 
-bool rb_js_turn(struct rb_js *js)
+static void flush_tally(struct rb_js *js)
 {
-    js->accounts.tally.waits = true;
-    bool worked = turn_steps(js); /* those of the turns before */
-    rb_js_reserve_open(js, true); /* commands from the log are applied */
-    worked |= take_log(js);
-    rb_js_reserve_open(js, false);
-    rb_js_states_write_queued(js);
-    worked |= rb_js_take_stores(js);
-    rb_js_space_turn(js);
-    begin(js);
-    rb_js_recover_turn(js);
-    worked |= run_timers(js);
-    if (!js->closing) {
-        worked |= run_consumers(js);
-    }
-    rb_js_reserve_open(js, true);
-    worked |= rb_js_meta_turn(js);
-    rb_js_reserve_open(js, false);
-    worked |= rb_js_takeover_turn(js);
-    worked |= rb_js_calls_turn(js);
-    rb_js_reserve_open(js, true);
-    worked |= turn_groups(js);
-    worked |= rb_js_others_turn(js);
-    rb_js_reserve_open(js, false);
     js->accounts.tally.waits = false;
     rb_js_tally_flush(js);
-    worked |= rb_js_accounts_turn(js);
-    worked |= rb_js_barriers_turn(js, worked);
-    rb_js_brakes_turn(js);
-    worked |= rb_js_close_turn(js);
-    rb_js_upkeep_wake(js);
+}
+
+static bool turn_barriers(struct rb_js *js)
+{
+    return rb_js_barriers_turn(js, rb_js_home(js)->worked);
+}
+
+/* The parts of a home, in the order of its turn. Each has either `turn` or `check`. */
+static const struct home_part {
+    bool (*turn)(struct rb_js *js);          /* true: it did work */
+    uint64_t (*due)(const struct rb_js *js); /* NULL: see rb_js_due() */
+    void (*check)(struct rb_js *js);         /* never counts as work */
+    bool applies;                            /* commands, so it may use the memory reserve */
+} parts[] = {
+    { turn_steps }, /* those of the turns before */
+    { turn_log, .applies = true },
+    { .check = rb_js_states_write_queued },
+    { rb_js_stores_turn },
+    { .check = rb_js_space_turn },
+    { .check = begin },
+    { .check = rb_js_recover_turn },
+    { turn_timers },
+    { turn_consumers },
+    { rb_js_meta_turn, rb_js_meta_due, .applies = true },
+    { rb_js_takeover_turn, rb_js_takeover_due },
+    { rb_js_calls_turn },
+    { turn_groups, .applies = true },
+    { rb_js_others_turn, rb_js_others_due, .applies = true },
+    { .check = flush_tally },
+    { rb_js_accounts_turn },
+    { turn_barriers, rb_js_barriers_due },
+    { .check = rb_js_brakes_turn, .due = rb_js_brakes_due },
+    { rb_js_close_turn, rb_js_close_due },
+    { .check = rb_js_upkeep_wake },
+};
+#define PART_COUNT (sizeof(parts) / sizeof(parts[0]))
+
+bool rb_js_turn(struct rb_js *js)
+{
+    struct rb_js_home *const home = rb_js_home(js);
+    bool reserve_open = false;
+    home->worked = false;
+    js->accounts.tally.waits = true;
+#pragma GCC unroll 32 /* so that the calls are direct */
+    for (size_t i = 0; i < PART_COUNT; i++) {
+        if (parts[i].applies != reserve_open) {
+            reserve_open = parts[i].applies;
+            rb_js_reserve_open(js, reserve_open);
+        }
+        if (parts[i].turn == NULL) {
+            parts[i].check(js);
+        } else if (parts[i].turn(js)) {
+            home->worked = true;
+        }
+    }
+    rb_assert(!reserve_open);
     rb_msgstore_home_flush(js->store_home);
-    if (!rb_js_home(js)->shutdown.log_closed && rb_js_home(js)->shutdown.stage != RB_JS_CLOSE_LOG) {
+    if (!home->shutdown.log_closed && home->shutdown.stage != RB_JS_CLOSE_LOG) {
         (rb_list_empty(&js->barriers->waiting) ? rb_wal_flush_awaited : rb_wal_flush)(js->log);
     }
-    return worked;
+    return home->worked;
 }
 
 /* True if a group needs another turn. Groups that wait for the log get theirs with its next
@@ -378,29 +404,14 @@ uint64_t rb_js_due(struct rb_js *js)
         return now_ns;
     }
     uint64_t due = rb_js_home(js)->shutdown.log_closed ? UINT64_MAX : rb_wal_due(js->log);
-    if (!rb_list_empty(&js->streams->stepping) && now_ns + STEP_NS < due) {
-        due = now_ns + STEP_NS;
+    due = rb_min(due, rb_msgstore_home_due(js->store_home));
+    due = rb_list_empty(&js->streams->stepping) ? due : rb_min(due, now_ns + STEP_NS);
+#pragma GCC unroll 32
+    for (size_t i = 0; i < PART_COUNT; i++) {
+        due = parts[i].due == NULL ? due : rb_min(due, parts[i].due(js));
     }
-    due = rb_js_home(js)->shutdown.linger_ns != 0 && rb_js_home(js)->shutdown.linger_ns < due
-              ? rb_js_home(js)->shutdown.linger_ns
-              : due;
-    uint64_t store_due = rb_msgstore_home_due(js->store_home);
-    due = store_due < due ? store_due : due;
-    uint64_t others_due = rb_js_others_due(js);
-    due = others_due < due ? others_due : due;
-    uint64_t meta_due = rb_js_meta_due(js);
-    due = meta_due < due ? meta_due : due;
-    uint64_t takeover_due = rb_js_takeover_due(js);
-    due = takeover_due < due ? takeover_due : due;
-    uint64_t brakes_due = rb_js_brakes_due(js);
-    due = brakes_due < due ? brakes_due : due;
-    uint64_t barriers_due = rb_js_barriers_due(js);
-    due = barriers_due < due ? barriers_due : due;
-    int64_t wait_ns = rb_wheel_wait_ns(&js->wheel, now_ns);
-    if (wait_ns >= 0 && now_ns + (uint64_t)wait_ns < due) {
-        due = now_ns + (uint64_t)wait_ns;
-    }
-    return due;
+    const int64_t wait_ns = rb_wheel_wait_ns(&js->wheel, now_ns);
+    return wait_ns < 0 ? due : rb_min(due, now_ns + (uint64_t)wait_ns);
 }
 
 /* ---- creation ---- */

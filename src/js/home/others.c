@@ -4,6 +4,7 @@
  * Frames are taken from when the log is open until all groups have ended. Then the log is closed,
  * and nothing may read it for a follower any more.
  */
+#include "base/number.h"
 #include "core/replication.h"
 #include "js/home/home.h"
 #include "js/home/home_inside.h"
@@ -88,22 +89,9 @@ uint64_t rb_js_others_time(struct rb_js *js, uint64_t wall_ns)
     return rb_js_peers_time(js->peers, js->now_ns, wall_ns, js->wall_ns);
 }
 
-uint64_t rb_js_others_due(struct rb_js *js)
+uint64_t rb_js_others_due(const struct rb_js *js)
 {
-    if (!talks(js)) {
-        return UINT64_MAX;
-    }
-    uint64_t due = rb_js_peers_due(js->peers), snapshots_due = rb_js_snapshots_due(js);
-    return due < snapshots_due ? due : snapshots_due;
-}
-
-bool rb_js_others_read(struct rb_js *js, struct rb_wal_read *read)
-{
-    if (read->tag != RB_JS_READ_PEERS) {
-        return false;
-    }
-    rb_js_peers_was_read(js->peers, read);
-    return true;
+    return talks(js) ? rb_min(rb_js_peers_due(js->peers), rb_js_snapshots_due(js)) : UINT64_MAX;
 }
 
 bool rb_js_others_busy(struct rb_js *js)

@@ -37,7 +37,7 @@ static void loaded(struct rb_js *js, struct rb_msgstore_wait *wait)
     }
 }
 
-static void take_store_event(struct rb_js *js, const struct rb_msgstore_event *event)
+static void on_store_event(struct rb_js *js, const struct rb_msgstore_event *event)
 {
     struct rb_js_store_owner *owner = event->owner;
     struct rb_js_stream *stream = owner == NULL ? NULL : owner->stream;
@@ -89,12 +89,12 @@ static void take_store_event(struct rb_js *js, const struct rb_msgstore_event *e
     }
 }
 
-bool rb_js_take_stores(struct rb_js *js)
+bool rb_js_stores_turn(struct rb_js *js)
 {
     struct rb_msgstore_event *events;
     uint32_t count = rb_msgstore_home_poll(js->store_home, &events);
     for (uint32_t i = 0; i < count; i++) {
-        take_store_event(js, &events[i]);
+        on_store_event(js, &events[i]);
     }
     return count > 0;
 }
