@@ -85,7 +85,7 @@ def check_calls(symbols: list[tuple[Path, str, str]]) -> list[str]:
 def check_js_accounts(js: Path) -> list[str]:
     """Subscriptions of JetStream that would stay behind when an edge binds their account anew."""
     instead = {'rb_account_listen': 'rb_js_listen', 'rb_inbox_open': 'rb_js_inbox_open'}
-    return [f'{source} uses {symbol}: call {instead[symbol]} (js/js.h)' for source in js.rglob('*.[ch]') for symbol in instead
+    return [f'{source} uses {symbol}: call {instead[symbol]} (js/accounts.h)' for source in js.rglob('*.[ch]') for symbol in instead
             if source != js / 'accounts.c' and symbol + '(' in source.read_text()]
 
 

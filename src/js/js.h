@@ -212,8 +212,7 @@ struct rb_js {
     /* of this turn of the shard; wall_ns goes back only in a cluster, when it was seconds ahead */
     uint64_t now_ns, wall_ns;
     bool ready_to_serve, failed; /* the two ends of the start */
-    bool close_begun,
-        closing; /* from rb_js_close() on; from when its streams have stopped listening */
+    bool close_begun, closing;   /* from rb_js_close(); from when streams have stopped listening */
 
     struct rb_js_accounts accounts;
     struct rb_js_space space;

@@ -94,13 +94,6 @@ void rb_js_memory_spent(struct rb_js *js)
     }
 }
 
-static void look_at_memory(struct rb_js *js)
-{
-    if (js->space.memory_spent && !rb_budget_is_short(js->budget, 4)) {
-        js->space.memory_spent = false;
-    }
-}
-
 static uint64_t needed(const struct rb_js *js)
 {
     const struct rb_js_space *space = &js->space;
@@ -140,7 +133,7 @@ void rb_js_space_use(struct rb_js *js, uint64_t bytes)
 void rb_js_space_ask(struct rb_js *js)
 {
     struct rb_js_space *space = &js->space;
-    look_at_memory(js);
+    space->memory_spent = space->memory_spent && rb_budget_is_short(js->budget, 4);
     if (space->op.in_flight || js->closing) {
         return;
     }

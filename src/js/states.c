@@ -13,7 +13,7 @@
 
 #define IDS_AHEAD 64u /* ids recorded as used with one write */
 
-enum home_kind { IDS, DROPPING, REMOVED, DECISION, RECORD, INCARNATION, MOVE };
+enum home_kind { RECORD, REMOVED, DECISION, MOVE };
 struct home_write {
     struct rb_list link;
     struct rb_wal_write write;
@@ -167,7 +167,7 @@ enum rb_err rb_js_states_next_group(struct rb_js *js, uint64_t *ret_group)
         uint64_t until = js->states->next_group + IDS_AHEAD;
         rb_write_u64(&writer, until);
         /* The log keeps its order, so this is durable before any use of the ids. */
-        enum rb_err err = write_state(js, IDS, RB_JS_HOME_GROUP, RB_JS_STATE_NEXT, 0,
+        enum rb_err err = write_state(js, RECORD, RB_JS_HOME_GROUP, RB_JS_STATE_NEXT, 0,
                                       rb_slice_of(body, sizeof(body)));
         if (err != RB_OK) {
             return err;
@@ -192,9 +192,9 @@ enum rb_err rb_js_files_mark(struct rb_js *js, uint64_t group)
         js->states->wipe_due = true;
         err = rb_js_states_note_erasure(js);
     }
-    return err != RB_OK ? err
-                        : write_state(js, DROPPING, RB_JS_HOME_GROUP, RB_JS_STATE_DROPPING, group,
-                                      RB_S("d"));
+    return err != RB_OK
+               ? err
+               : write_state(js, RECORD, RB_JS_HOME_GROUP, RB_JS_STATE_DROPPING, group, RB_S("d"));
 }
 
 void rb_js_store_directory(uint64_t id, char out[RB_JS_DIRECTORY_MAX])
@@ -229,7 +229,7 @@ enum rb_err rb_js_home_draw(struct rb_js *js)
     while (number == 0) {
         js->env->entropy(js->env->ctx, &number, sizeof(number));
     }
-    return write_state(js, INCARNATION, RB_JS_HOME_GROUP, RB_JS_STATE_HOME, number, RB_S("i"));
+    return write_state(js, RECORD, RB_JS_HOME_GROUP, RB_JS_STATE_HOME, number, RB_S("i"));
 }
 
 static void look_decided(struct rb_js *js)

@@ -1,6 +1,4 @@
 /* accounts.c - a home opens and closes the API of its accounts, as their limits say (../accounts.c). */
-#include <string.h>
-
 #include "base/steps.h"
 #include "core/account/account.h"
 #include "js/api/api.h"
@@ -11,8 +9,6 @@
 #include "js/home/home.h"
 #include "js/home/home_inside.h"
 #include "js/meta/meta.h"
-#include "proto/subject.h"
-#include "ringbus/check.h"
 
 #define ACCOUNT_STEPS 32u /* about the number of subscriptions of an account's API */
 

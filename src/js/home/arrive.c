@@ -33,7 +33,7 @@ static void on_move_written(struct rb_js *js, struct rb_js_call *call)
     }
 }
 
-static void take_records(struct rb_js *js, struct rb_js_call *call)
+static void on_records(struct rb_js *js, struct rb_js_call *call)
 {
     if (js->closing) {
         return;
@@ -60,7 +60,7 @@ bool rb_js_arrive_send(struct rb_js *js, uint32_t to, uint64_t group, uint64_t n
     rb_out_put(&body, rb_slice_of(&head, sizeof(head)));
     rb_out_put(&body, records);
     const struct rb_js_call call = {
-        .take = take_records, .to = to, .number = group, .body = rb_out_slice(&body)
+        .take = on_records, .to = to, .number = group, .body = rb_out_slice(&body)
     };
     bool sent = !body.failed && rb_js_call_send(js, &call);
     rb_out_deinit(&body);

@@ -37,11 +37,6 @@ static void begin_stage(struct rb_js *js, enum rb_js_close_stage stage)
     }
 }
 
-static struct rb_js_stream *stream_of(struct rb_list *link)
-{
-    return RB_CONTAINER(link, struct rb_js_life, close_link)->stream;
-}
-
 /* Begins with further streams. True: the stage is done with all. `is_busy` may be NULL. */
 static bool run_stage(struct rb_js *js, void (*begin)(struct rb_js_stream *stream),
                       bool (*is_busy)(const struct rb_js_stream *stream))
@@ -49,20 +44,20 @@ static bool run_stage(struct rb_js *js, void (*begin)(struct rb_js_stream *strea
     struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
     struct rb_pass pass = rb_js_pass(js);
     uint32_t count = 0;
-    for (struct rb_list *link = own->begun.next, *next; link != &own->begun; link = next) {
-        next = link->next;
-        if (is_busy != NULL && is_busy(stream_of(link))) {
+    RB_LIST_EACH_SAFE (struct rb_js_life, life, &own->begun, close_link) {
+        if (is_busy != NULL && is_busy(life->stream)) {
             count++;
         } else {
-            rb_list_remove(link);
+            rb_list_remove(&life->close_link);
             own->progress_ns = js->now_ns;
         }
     }
     while (count < BEGUN_MAX && !rb_list_empty(&own->left) && rb_pass_goes_on(&pass)) {
-        struct rb_list *link = rb_list_pop(&own->left);
-        begin(stream_of(link));
-        if (is_busy != NULL && is_busy(stream_of(link))) {
-            rb_list_append(&own->begun, link);
+        struct rb_js_life *const life =
+            RB_CONTAINER(rb_list_pop(&own->left), struct rb_js_life, close_link);
+        begin(life->stream);
+        if (is_busy != NULL && is_busy(life->stream)) {
+            rb_list_append(&own->begun, &life->close_link);
             count++;
         }
     }
@@ -223,17 +218,15 @@ bool rb_js_close_turn(struct rb_js *js)
         end_listening(js);
         return true;
     case RB_JS_CLOSE_WRITES:
-        if (!end_writes(js)) {
-            return own->goes_on;
+        if (end_writes(js)) {
+            begin_stage(js, RB_JS_CLOSE_CHECKPOINTS);
         }
-        begin_stage(js, RB_JS_CLOSE_CHECKPOINTS);
-        return true;
+        return own->goes_on;
     case RB_JS_CLOSE_CHECKPOINTS:
-        if (!run_stage(js, begin_checkpoint, is_checkpointing)) {
-            return own->goes_on;
+        if (run_stage(js, begin_checkpoint, is_checkpointing)) {
+            begin_stage(js, RB_JS_CLOSE_STORES);
         }
-        begin_stage(js, RB_JS_CLOSE_STORES);
-        return true;
+        return own->goes_on;
     case RB_JS_CLOSE_STORES:
         if (!run_stage(js, close_store, is_closing)) {
             return own->goes_on;

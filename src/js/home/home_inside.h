@@ -166,7 +166,7 @@ struct rb_js_recovery {
 /** Starts recovery of one group of the log; its stream is linked into its account. */
 void rb_js_job_begin(struct rb_js *js, const struct rb_wal_group_info *info);
 /** Takes a completed read. */
-void rb_js_job_take(struct rb_js_recovery *job, struct rb_wal_read *read);
+void rb_js_job_was_read(struct rb_js_recovery *job, struct rb_wal_read *read);
 /** Tries again when the log or the disk was busy. */
 void rb_js_job_retry(struct rb_js_recovery *job);
 /** True while the log or a store may write to the job's memory. */
@@ -318,8 +318,3 @@ static inline struct rb_pass rb_js_pass(const struct rb_js *js)
 {
     return rb_pass_of(js->env, js->core->chores.slice_steps);
 }
-
-/** Declares `stream` as each stream of the home. The body may remove it, but must not `break`. */
-#define RB_JS_EACH_STREAM(stream, js)                                                              \
-    RB_LIST_EACH (struct rb_js_account, its_account, &(js)->accounts.all, link)                    \
-        RB_LIST_EACH_SAFE (struct rb_js_stream, stream, &its_account->streams, link)

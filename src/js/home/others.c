@@ -141,7 +141,8 @@ void rb_js_others_end(struct rb_js *js)
 
 /* ---- frames ---- */
 
-static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, struct rb_slice frame)
+static void on_frame(void *ctx, struct rb_home_id from, enum rb_channel channel,
+                     struct rb_slice frame)
 {
     struct rb_js *js = ctx;
     if (talks(js) && channel == RB_CHANNEL_NOTES && !rb_js_is_bundle(frame)) {
@@ -152,7 +153,7 @@ static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, str
     }
 }
 
-static void room(void *ctx, struct rb_home_id to, enum rb_channel channel)
+static void on_writable(void *ctx, struct rb_home_id to, enum rb_channel channel)
 {
     struct rb_js *js = ctx;
     if (talks(js) && channel == RB_CHANNEL_NOTES) {
@@ -164,7 +165,7 @@ static void room(void *ctx, struct rb_home_id to, enum rb_channel channel)
     }
 }
 
-static void changed(void *ctx, uint64_t node, uint32_t home_count)
+static void on_changed(void *ctx, uint64_t node, uint32_t home_count)
 {
     struct rb_js *js = ctx;
     if (talks(js)) {
@@ -179,7 +180,7 @@ static void changed(void *ctx, uint64_t node, uint32_t home_count)
 
 struct rb_replication_user rb_js_replication_user(struct rb_js *js)
 {
-    return (struct rb_replication_user){ js, take, room, changed };
+    return (struct rb_replication_user){ js, on_frame, on_writable, on_changed };
 }
 
 struct rb_slice rb_js_others_name(const struct rb_js_stream *stream, uint64_t node)

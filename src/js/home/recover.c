@@ -44,6 +44,11 @@ void rb_js_start_fail(struct rb_js *js, const char *what, enum rb_err err)
     }
 }
 
+static void skip_ids(struct rb_js *js, uint64_t until)
+{
+    js->states->next_group = until > js->states->next_group ? until : js->states->next_group;
+}
+
 static bool add_group(struct rb_js *js, const struct rb_wal_group_info *info)
 {
     struct rb_js_start *const start = &rb_js_home(js)->start;
@@ -51,9 +56,7 @@ static bool add_group(struct rb_js *js, const struct rb_wal_group_info *info)
         !RB_GROW(js->budget, start->groups, start->group_cap, 64)) {
         return false;
     }
-    if (info->id >= js->states->next_group) {
-        js->states->next_group = info->id + 1;
-    }
+    skip_ids(js, info->id + 1);
     start->groups[start->group_count++] = *info;
     return true;
 }
@@ -68,11 +71,12 @@ bool rb_js_recover_add(struct rb_js *js, uint64_t group)
     return add_group(js, &info);
 }
 
-static bool is_dropped(struct rb_js *js, uint64_t group)
+/* Unlike rb_js_has_state(), also true if the log has lost the body. */
+static bool lists_state(struct rb_js *js, uint8_t type, uint64_t key)
 {
     struct rb_wal_state_at at = { 0 };
     while (rb_wal_state_next(js->log, RB_JS_HOME_GROUP, &at)) {
-        if (at.type == RB_JS_STATE_DROPPING && at.key == group) {
+        if (at.type == type && at.key == key) {
             return true;
         }
     }
@@ -87,8 +91,9 @@ static void on_names(struct rb_js *js, uint64_t bytes)
         char *end;
         struct rb_wal_group_info info = { .id = strtoull(start->names + at, &end, 10) }, known;
         if (*end == '\0' && info.id > RB_JS_HOME_GROUP && info.id < UINT64_MAX / 2 &&
-            !rb_wal_group(js->log, info.id, &known) && !is_dropped(js, info.id) &&
-            !rb_js_store_used(js, info.id) && !add_group(js, &info)) {
+            !rb_wal_group(js->log, info.id, &known) &&
+            !lists_state(js, RB_JS_STATE_DROPPING, info.id) && !rb_js_store_used(js, info.id) &&
+            !add_group(js, &info)) {
             rb_js_start_fail(js, "its groups cannot be listed", RB_ERR_MEMORY);
             break;
         }
@@ -171,8 +176,7 @@ void rb_js_recover_begin(struct rb_js *js)
 {
     struct rb_wal_group_info info;
     for (uint32_t at = 0; rb_wal_group_next(js->log, &at, &info);) {
-        js->states->next_group =
-            info.id >= js->states->next_group ? info.id + 1 : js->states->next_group;
+        skip_ids(js, info.id + 1);
         if (info.id != RB_JS_HOME_GROUP &&
             !rb_js_has_state(js->log, info.id, RB_JS_STATE_MOVING, 0) &&
             !rb_js_recover_add(js, info.id)) {
@@ -196,9 +200,7 @@ static bool remove_dropped(struct rb_js *js)
         }
     }
     for (uint32_t i = 0; i < count; i++) {
-        if (keys[i] >= js->states->next_group) {
-            js->states->next_group = keys[i] + 1;
-        }
+        skip_ids(js, keys[i] + 1);
         if (rb_js_store_used(js, keys[i])) {
             rb_js_files_unmark(js, keys[i]);
         } else {
@@ -321,8 +323,7 @@ static void finish(struct rb_js *js)
                 log_restored(stream, ms);
             }
             /* Forced for a damaged stream, whose checkpoints may be lost and whose log may be
-                 * shorter than it. For others, a checkpoint after a long replay avoids a second
-                 * one. */
+             * shorter than it. For others, a checkpoint after a long replay avoids a second one. */
             rb_js_checkpoint(stream, stream->life->damaged);
             (void)rb_js_staging_end(stream);
         }
@@ -345,7 +346,6 @@ static void finish(struct rb_js *js)
     }
     rb_free(js->budget, start->groups, start->group_cap * sizeof(*start->groups));
     start->groups = NULL;
-    start->group_cap = 0;
     js->ready_to_serve = true;
     RB_JS_EACH_STREAM (stream, js) {
         js->api.tell_state(stream->account, stream->name);
@@ -360,15 +360,14 @@ void rb_js_recover_read(struct rb_js *js, struct rb_wal_read *read)
         return;
     }
     if (read->owner != NULL) {
-        rb_js_job_take(read->owner, read);
+        rb_js_job_was_read(read->owner, read);
         return;
     }
     /* The ids in use. */
     struct rb_reader reader =
         rb_reader_over(read->err == RB_OK && read->record_count == 1 ? read->records[0].body
                                                                      : rb_slice_of(NULL, 0));
-    uint64_t until = rb_read_u64(&reader);
-    js->states->next_group = until > js->states->next_group ? until : js->states->next_group;
+    skip_ids(js, rb_read_u64(&reader));
     rb_js_home(js)->start.home_read = true;
 }
 
@@ -376,12 +375,7 @@ void rb_js_recover_read(struct rb_js *js, struct rb_wal_read *read)
 static void read_home(struct rb_js *js)
 {
     struct rb_js_start *const start = &rb_js_home(js)->start;
-    struct rb_wal_state_at at = { 0 };
-    bool found = false;
-    while (rb_wal_state_next(js->log, RB_JS_HOME_GROUP, &at)) {
-        found |= at.type == RB_JS_STATE_NEXT;
-    }
-    if (!found) {
+    if (!lists_state(js, RB_JS_STATE_NEXT, 0)) {
         start->home_read = true;
         return;
     }

@@ -10,6 +10,7 @@
  * (lifecycle/replicated.c). On a server that is in no cluster its VOTE and MEMBERS are read before STORE: the
  * only member of its group goes on as a stream that is alone.
  */
+#include <stdarg.h>
 #include <stdio.h>
 
 #include "js/group/saved.h"
@@ -31,11 +32,8 @@ static bool need_bytes(struct rb_js *js, struct rb_js_piece *piece, uint32_t byt
         return true;
     }
     rb_disk_free(js->disk, piece->bytes, piece->cap);
-    piece->cap = 0;
     piece->bytes = rb_disk_alloc(js->disk, bytes);
-    if (piece->bytes != NULL) {
-        piece->cap = bytes;
-    }
+    piece->cap = piece->bytes == NULL ? 0 : bytes;
     return piece->bytes != NULL;
 }
 
@@ -71,18 +69,22 @@ static void end_job(struct rb_js_recovery *job)
 }
 
 /* Ends a job whose stream stays offline. */
-static void end_offline(struct rb_js_recovery *job, const char *why)
+__attribute__((format(printf, 2, 3))) static void end_offline(struct rb_js_recovery *job,
+                                                              const char *format, ...)
 {
+    char why[160];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(why, sizeof(why), format, args);
+    va_end(args);
     rb_js_stream_go_offline(job->stream, why);
     end_job(job);
 }
 
 static void end_unreadable(struct rb_js_recovery *job, uint64_t index, enum rb_err err)
 {
-    char why[160];
-    (void)snprintf(why, sizeof(why), "damaged: entry %llu of the log cannot be read (%s)",
-                   (unsigned long long)index, rb_err_text(err));
-    end_offline(job, why);
+    end_offline(job, "damaged: entry %llu of the log cannot be read (%s)",
+                (unsigned long long)index, rb_err_text(err));
 }
 
 /* Ends a job whose group belongs to no known stream: its files are left alone, and the log names
@@ -190,13 +192,6 @@ static struct rb_js_account *account_of(struct rb_js *js, struct rb_slice name,
                                                         : rb_js_account_named(js, name);
 }
 
-static void cannot_open(struct rb_js_recovery *job, enum rb_err err)
-{
-    char why[160];
-    (void)snprintf(why, sizeof(why), "its store cannot be opened: %s", rb_err_text(err));
-    end_offline(job, why);
-}
-
 static void open_store(struct rb_js_recovery *job)
 {
     job->stage = RB_JS_JOB_STORE;
@@ -213,7 +208,7 @@ static void open_store(struct rb_js_recovery *job)
     }
     job->retry = err == RB_ERR_FULL;
     if (err != RB_OK && err != RB_ERR_FULL) {
-        cannot_open(job, err);
+        end_offline(job, "its store cannot be opened: %s", rb_err_text(err));
     }
 }
 
@@ -425,7 +420,7 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
     struct rb_js_recovery *job = stream->recovery;
     struct rb_slice blob;
     if (err != RB_OK) {
-        cannot_open(job, err);
+        end_offline(job, "its store cannot be opened: %s", rb_err_text(err));
         return;
     }
     uint64_t restored = rb_msgstore_restored(stream->store, &blob);
@@ -498,7 +493,7 @@ void rb_js_recover_found(struct rb_js_recovery *job)
 
 /* Writes each missing copy of the stream's record: it was lost, or an earlier version wrote only
  * one. */
-static void mend_record(struct rb_js_recovery *job, struct rb_slice body)
+static void repair_record(struct rb_js_recovery *job, struct rb_slice body)
 {
     for (uint64_t key = 0; key < 2; key++) {
         if (key != job->record_key &&
@@ -578,10 +573,8 @@ static void replay(struct rb_js_recovery *job, const struct rb_wal_read *read)
             return;
         }
         if (err != RB_OK) {
-            char why[160];
-            (void)snprintf(why, sizeof(why), "entry %llu of its log is not known to this version",
-                           (unsigned long long)read->records[i].index);
-            end_offline(job, why);
+            end_offline(job, "entry %llu of its log is not known to this version",
+                        (unsigned long long)read->records[i].index);
             return;
         }
         if (job->stream->phase == RB_JS_STREAM_OFFLINE) {
@@ -591,7 +584,7 @@ static void replay(struct rb_js_recovery *job, const struct rb_wal_read *read)
     go_on(job);
 }
 
-static void take_group(struct rb_js_recovery *job, const struct rb_wal_read *read)
+static void on_group(struct rb_js_recovery *job, const struct rb_wal_read *read)
 {
     if (read->err == RB_OK && job->stage == RB_JS_JOB_VOTE) {
         job->incarnation = rb_js_replica_incarnation(read->records[0].body);
@@ -605,7 +598,7 @@ static void take_group(struct rb_js_recovery *job, const struct rb_wal_read *rea
     open_store(job);
 }
 
-static void take_outline(struct rb_js_recovery *job, const struct rb_wal_read *read)
+static void on_outline(struct rb_js_recovery *job, const struct rb_wal_read *read)
 {
     struct rb_js_outline outline;
     if (read->err == RB_OK && rb_js_outline_read(read->records[0].body, &outline) &&
@@ -615,21 +608,21 @@ static void take_outline(struct rb_js_recovery *job, const struct rb_wal_read *r
     open_store(job);
 }
 
-void rb_js_job_take(struct rb_js_recovery *job, struct rb_wal_read *read)
+void rb_js_job_was_read(struct rb_js_recovery *job, struct rb_wal_read *read)
 {
     if (job->ended) {
         end_job(job);
         return;
     }
     if (reads_group(job)) {
-        take_group(job, read);
+        on_group(job, read);
     } else if (job->stage == RB_JS_JOB_OUTLINE) {
-        take_outline(job, read);
+        on_outline(job, read);
     } else if (read->err == RB_OK) {
         if (job->stage == RB_JS_JOB_ENTRIES) {
             replay(job, read);
         } else {
-            mend_record(job, read->records[0].body);
+            repair_record(job, read->records[0].body);
             make_stream(job, read->records[0].body);
         }
     } else if (job->stage == RB_JS_JOB_STATE && job->record_key == 0) {

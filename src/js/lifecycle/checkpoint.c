@@ -336,11 +336,9 @@ void rb_js_checkpoint_view_ready(struct rb_js_stream *stream, enum rb_err err)
 
 static struct rb_js_stream *stream_of_group(struct rb_js *js, uint64_t group)
 {
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
-        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
-            if (stream->group.options.id == group && stream->group.options.log != NULL) {
-                return stream;
-            }
+    RB_JS_EACH_STREAM (stream, js) {
+        if (stream->group.options.id == group && stream->group.options.log != NULL) {
+            return stream;
         }
     }
     return NULL;
@@ -412,16 +410,14 @@ const struct rb_js_stream *rb_js_checkpoint_unpin(struct rb_js *js)
 static void give_back(struct rb_js *js)
 {
     uint32_t begun = 0;
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
-        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
-            if (begun == PINNED_MAX || !may_begin(stream)) {
-                continue;
-            }
-            rb_msgstore_compact_open(stream->store);
-            if (stream->group.log_bytes > 0 || rb_msgstore_holds_dead_files(stream->store)) {
-                checkpoint_twice(stream);
-                begun++;
-            }
+    RB_JS_EACH_STREAM (stream, js) {
+        if (begun == PINNED_MAX || !may_begin(stream)) {
+            continue;
+        }
+        rb_msgstore_compact_open(stream->store);
+        if (stream->group.log_bytes > 0 || rb_msgstore_holds_dead_files(stream->store)) {
+            checkpoint_twice(stream);
+            begun++;
         }
     }
 }
@@ -430,18 +426,15 @@ static void give_back(struct rb_js *js)
 static void shorten_log(struct rb_js *js)
 {
     uint32_t begun = 0;
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
-        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
-            if (begun == PINNED_MAX || !may_begin(stream) ||
-                stream->group.applied <
-                    rb_msgstore_durable_index(stream->store) + OWN_ENTRIES_MIN) {
-                continue;
-            }
-            uint64_t bytes = rb_msgstore_checkpoint_bytes(stream->store);
-            if (bytes <= CHEAP_BYTES || stream->group.log_bytes >= bytes / COST_PARTS) {
-                rb_js_checkpoint_unless_failed(stream);
-                begun++;
-            }
+    RB_JS_EACH_STREAM (stream, js) {
+        if (begun == PINNED_MAX || !may_begin(stream) ||
+            stream->group.applied < rb_msgstore_durable_index(stream->store) + OWN_ENTRIES_MIN) {
+            continue;
+        }
+        uint64_t bytes = rb_msgstore_checkpoint_bytes(stream->store);
+        if (bytes <= CHEAP_BYTES || stream->group.log_bytes >= bytes / COST_PARTS) {
+            rb_js_checkpoint_unless_failed(stream);
+            begun++;
         }
     }
 }
@@ -456,13 +449,11 @@ static void release_pages(struct rb_js *js)
     if (stats.index_bytes < much_bytes) {
         return;
     }
-    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
-        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
-            if (stream->group.log_bytes > 0 && may_begin(stream) && !failed_lately(stream) &&
-                stream->clock_ns + PAUSE_NS < js->wall_ns &&
-                rb_msgstore_checkpoint_bytes(stream->store) >= much_bytes) {
-                checkpoint_twice(stream);
-            }
+    RB_JS_EACH_STREAM (stream, js) {
+        if (stream->group.log_bytes > 0 && may_begin(stream) && !failed_lately(stream) &&
+            stream->clock_ns + PAUSE_NS < js->wall_ns &&
+            rb_msgstore_checkpoint_bytes(stream->store) >= much_bytes) {
+            checkpoint_twice(stream);
         }
     }
 }

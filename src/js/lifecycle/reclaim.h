@@ -8,18 +8,16 @@ struct rb_js_waste {
     struct rb_list link;  /* in a list of rb_js_reclaim, while the stream has its name */
     uint64_t waste_bytes; /* in the last round */
     uint32_t attempts;    /* that began with that waste */
-    uint64_t
-        list_count; /* most message ids and lifetimes that it had since space was last reclaimed */
-    uint64_t until_ns; /* its checkpoints wait for its store until then; 0: they have begun */
+    uint64_t list_count;  /* most message ids and lifetimes that it had since the last reclaim */
+    uint64_t until_ns;    /* its checkpoints wait for its store until then; 0: they have begun */
 };
 
 struct rb_js_reclaim {
     struct rb_timer timer;                /* RB_JS_TIMER_RECLAIM; armed while a round has work */
     struct rb_list seen, unseen, working; /* struct rb_js_waste */
     uint32_t stream_count;
-    uint64_t begun_ns; /* of the last round */
-    uint64_t
-        round_bytes; /* rb_wal_stats.bytes at that time, and when the log's space was last reclaimed */
+    uint64_t begun_ns;    /* of the last round */
+    uint64_t round_bytes; /* rb_wal_stats.bytes at that time, and at the last reclaim of the log */
     uint64_t reclaimed_bytes;
     uint64_t debt_bytes; /* of checkpoints that wrote more than they freed */
     /* of this round */

@@ -57,6 +57,11 @@ struct rb_js_streams {
 };
 void rb_js_streams_init(struct rb_js_streams *streams);
 
+/** Declares `stream` as each stream of the home. The body may remove it, but must not `break`. */
+#define RB_JS_EACH_STREAM(stream, js)                                                              \
+    RB_LIST_EACH (struct rb_js_account, its_account, &(js)->accounts.all, link)                    \
+        RB_LIST_EACH_SAFE (struct rb_js_stream, stream, &its_account->streams, link)
+
 /**
  * Resets an outcome before a command is applied. An initializer would also clear the error's text,
  * which takes longer than storing a message.
