@@ -15,6 +15,7 @@ from pathlib import Path
 INCLUDE = re.compile(r'^#include "([^"]+)"', re.MULTILINE)
 LIBRARY = re.compile(r"'(src/\w+|storage|transport)'")
 TAG = re.compile(r'\b(?:struct|union|enum) (\w+) \{')
+WITHOUT_OBJECT = {'room-transport-dpdk'}  # optional, and compiled file by file (transport/dpdk/meson.build)
 ADVICE = 'Move the function to a room that both may use, or let the upper room do the calling.'
 
 
@@ -67,10 +68,13 @@ def read_symbols(libraries: list[Path], build: Path) -> list[tuple[Path, str, st
     """(room's folder, symbol, its type as nm prints it) for all rooms from the bottom up. Each room is one object (src/meson.build)."""
     objects = {Path(command['file']).stem: command['output'] for command in json.loads((build / 'compile_commands.json').read_text())}
     titles = {f'room-{library.name}-{room}'.removesuffix('-.'): library / room for library in libraries for room in read_rooms(library) or ['.']}
+    with_sources = {title for title, folder in titles.items() if any(folder.glob('*.c'))}
+    if missing := sorted(with_sources - objects.keys() - WITHOUT_OBJECT):
+        sys.exit(f'{build} has no object for {", ".join(missing)}: configure it without by_file, and list each room in its meson.build')
     folders = {objects[title]: folder for title, folder in titles.items() if title in objects}
     listing = subprocess.run(['nm', '-AgP', *folders], cwd=build, capture_output=True, text=True, check=False)
-    if listing.returncode != 0 or not folders:
-        sys.exit(f'build {build} first, without by_file: {listing.stderr[:500]}')
+    if listing.returncode != 0:
+        sys.exit(f'build {build} first: {listing.stderr[:500]}')
     return [(folders[name[:-1]], symbol, kind) for name, symbol, kind, *_ in map(str.split, listing.stdout.splitlines())]
 
 
