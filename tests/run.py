@@ -50,8 +50,8 @@ monitoring/test_link_monitor.py""".split()
 # The values of the mark "part" in tests/features. A suite below runs each, and tests/conftest.py refuses others.
 PYTEST_PARTS = "interop smoke embed clients migration crash deploy dpdk cards systemd long faults takeover observers".split()
 
-# The gate may skip only what a machine can lack: Go, Node.js, the history of a shallow clone, or io_uring under a seccomp profile.
-GATE_SKIPS = re.compile(r": needs (Go|Node|the commit)|io_uring")
+# The gate may skip only what a machine can lack: Go, Node.js, the history of a shallow clone, or what a seccomp profile refuses.
+GATE_SKIPS = re.compile(r": needs (Go|Node|the commit|setarch)|io_uring")
 
 # name: folder below tests/sim, seeds in the gate, further fixed seeds in the sweep
 SIMULATORS = {
@@ -169,6 +169,8 @@ def tsan(features, unit_tests=None):
     of libraries that are built without it, so what OpenSSL does to its own objects is left out."""
     env = {"TSAN_OPTIONS": "halt_on_error=1 allocator_may_return_null=1 second_deadlock_stack=1 ignore_noninstrumented_modules=1"}
     fixed = ["setarch", "-R"]
+    if subprocess.run([*fixed, "true"], capture_output=True, check=False).returncode != 0:
+        return [Job("tsan", [], skip="needs setarch -R, which this machine refuses")]
     found = {job.name: job for job in meson_tests("build-tsan", "threads", env, fixed)}
     return [pytest("features", "interop", TSAN, *("features/" + path for path in features), env=env, workers=2, wrapper=fixed),
             *(found[name] for name in unit_tests or found)]
