@@ -15,6 +15,7 @@
 #include <time.h>
 
 #include "ringbus/check.h"
+#include "base/number.h"
 
 static uint64_t read_clock(clockid_t clock)
 {
@@ -36,10 +37,8 @@ static uint64_t system_wall(void *ctx)
 
 static uint64_t split_mix(uint64_t *state)
 {
-    uint64_t mixed = *state += UINT64_C(0x9e3779b97f4a7c15);
-    mixed = (mixed ^ mixed >> 30) * UINT64_C(0xbf58476d1ce4e5b9);
-    mixed = (mixed ^ mixed >> 27) * UINT64_C(0x94d049bb133111eb);
-    return mixed ^ mixed >> 31;
+    *state += UINT64_C(0x9e3779b97f4a7c15);
+    return rb_mix64(*state);
 }
 
 static void system_entropy(void *ctx, void *out, size_t len)

@@ -21,6 +21,14 @@ static inline uint64_t rb_or_default(uint64_t value, uint64_t fallback)
     return value != 0 ? value : fallback;
 }
 
+/** Spreads each bit over all. Stored checksums depend on it. Source: Steele, SplitMix64. */
+static inline uint64_t rb_mix64(uint64_t value)
+{
+    value = (value ^ value >> 30) * UINT64_C(0xBF58476D1CE4E5B9);
+    value = (value ^ value >> 27) * UINT64_C(0x94D049BB133111EB);
+    return value ^ value >> 31;
+}
+
 /** Reads eight little-endian bytes at any alignment. */
 static inline uint64_t rb_get_le64(const uint8_t *bytes)
 {

@@ -9,9 +9,9 @@
  */
 #include "ringbus/slice.h"
 
-#include <endian.h>
 #include <xxhash.h>
 
+#include "base/number.h"
 #include "base/utf8.h"
 
 bool rb_slice_equal_fold(struct rb_slice a, struct rb_slice b)
@@ -91,21 +91,13 @@ uint16_t rb_read_u16(struct rb_reader *reader)
 uint32_t rb_read_u32(struct rb_reader *reader)
 {
     const uint8_t *p = read_bytes(reader, 4);
-    if (p == NULL) {
-        return 0;
-    }
-    return (uint32_t)p[0] | (uint32_t)p[1] << 8 | (uint32_t)p[2] << 16 | (uint32_t)p[3] << 24;
+    return p == NULL ? 0 : rb_get_le32(p);
 }
 
 uint64_t rb_read_u64(struct rb_reader *reader)
 {
     const uint8_t *p = read_bytes(reader, 8);
-    if (p == NULL) {
-        return 0;
-    }
-    uint64_t little;
-    memcpy(&little, p, sizeof(little));
-    return le64toh(little);
+    return p == NULL ? 0 : rb_get_le64(p);
 }
 
 struct rb_slice rb_read_slice(struct rb_reader *reader, size_t len)
@@ -147,10 +139,7 @@ void rb_write_u32(struct rb_writer *writer, uint32_t value)
 {
     uint8_t *p = write_bytes(writer, 4);
     if (p != NULL) {
-        p[0] = (uint8_t)value;
-        p[1] = (uint8_t)(value >> 8);
-        p[2] = (uint8_t)(value >> 16);
-        p[3] = (uint8_t)(value >> 24);
+        rb_put_le32(p, value);
     }
 }
 
@@ -158,8 +147,7 @@ void rb_write_u64(struct rb_writer *writer, uint64_t value)
 {
     uint8_t *p = write_bytes(writer, 8);
     if (p != NULL) {
-        const uint64_t little = htole64(value);
-        memcpy(p, &little, sizeof(little));
+        rb_put_le64(p, value);
     }
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "ringbus/slice.h"
+#include "base/number.h"
 
 #define RB_LINE_SIZE_DIGITS 9 /* of a payload; longer numbers are refused */
 
@@ -14,11 +15,7 @@ static inline const uint8_t *rb_line_token_end(const uint8_t *at, const uint8_t 
 {
     const uint64_t ones = UINT64_MAX / 255;
     while (end - at >= 8) {
-        uint64_t word;
-        memcpy(&word, at, 8);
-#if __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__
-        word = __builtin_bswap64(word);
-#endif
+        const uint64_t word = rb_get_le64(at);
         /* The lowest marked byte is the first one below 0x21; marks above it may be borrows. */
         uint64_t marks = (word - ones * 0x21) & ~word & (ones * 0x80);
         if (marks != 0) {

@@ -15,8 +15,6 @@
  */
 #include "proto/s2.h"
 
-#include <endian.h>
-
 #include "base/varint.h"
 #include "ringbus/check.h"
 
@@ -66,13 +64,6 @@ void rb_s2_packer_destroy(struct rb_s2_packer *packer)
 }
 
 /* ---- bytes ---- */
-
-static inline uint32_t load32(const uint8_t *at)
-{
-    uint32_t value;
-    memcpy(&value, at, 4);
-    return le32toh(value);
-}
 
 /* Of the first `bytes` of a word. */
 static inline uint32_t hash(uint64_t word, int bytes, int bits)
@@ -196,7 +187,7 @@ static inline size_t match_len(const struct pack *pack, size_t at, size_t from)
 /* Takes the match with `from` if it saves more than *best. */
 static inline void try_match(const struct pack *pack, size_t at, size_t from, struct match *best)
 {
-    if (load32(pack->src + at) != load32(pack->src + from)) {
+    if (rb_get_le32(pack->src + at) != rb_get_le32(pack->src + from)) {
         return;
     }
     size_t offset = at - from;
@@ -223,11 +214,11 @@ static inline void walk_chain(struct rb_s2_packer *packer, struct pack *pack, si
 {
     for (; pack->chained < at; pack->chained++) {
         size_t i = pack->chained;
-        uint32_t index = hash(load32(pack->src + i), 4, CHAIN_BITS);
+        uint32_t index = hash(rb_get_le32(pack->src + i), 4, CHAIN_BITS);
         uint32_t old = swap_place(packer, packer->chains, index, i);
         packer->before[i] = old != UINT32_MAX ? (uint16_t)(i - old) : 0;
     }
-    uint32_t place = packer->chains[hash(load32(pack->src + at), 4, CHAIN_BITS)];
+    uint32_t place = packer->chains[hash(rb_get_le32(pack->src + at), 4, CHAIN_BITS)];
     if (place < packer->base) {
         return;
     }
@@ -294,14 +285,14 @@ static inline bool next_fast(struct rb_s2_packer *packer, const struct pack *pac
         uint32_t *place = &packer->shorts[hash(word, FAST_BYTES, SHORT_BITS)];
         uint32_t from = *place;
         *place = base + (uint32_t)i;
-        if (from >= base && (uint32_t)word == load32(src + (from - base))) {
+        if (from >= base && (uint32_t)word == rb_get_le32(src + (from - base))) {
             from -= base;
             *at = i;
             ret_match->offset = i - from;
             ret_match->len = 4 + match_len(pack, i + 4, from + 4);
             return true;
         }
-        if (offset != 0 && (uint32_t)(word >> 8) == load32(src + i + 1 - offset)) {
+        if (offset != 0 && (uint32_t)(word >> 8) == rb_get_le32(src + i + 1 - offset)) {
             *at = i + 1;
             ret_match->offset = offset;
             ret_match->len = 4 + match_len(pack, i + 5, i + 5 - offset);

@@ -7,24 +7,26 @@
  * Source: Ongaro's thesis, 3.5, 3.8 and 5. */
 #include "raft/raft_inside.h"
 
+#include "base/number.h"
+
 #define HINT_STEPS_MAX 256
 
 /* Up to here the log is that of each leader, and terms need no comparison. */
 static uint64_t settled(const struct rb_raft *raft)
 {
-    return raft_max(raft->commit, raft->log->first(raft->log_ctx) - 1);
+    return rb_max(raft->commit, raft->log->first(raft->log_ctx) - 1);
 }
 
 static uint64_t confirmed(const struct rb_raft *raft)
 {
-    return raft->term_durable ? raft_min(raft->durable, raft->matched) : 0;
+    return raft->term_durable ? rb_min(raft->durable, raft->matched) : 0;
 }
 
 /* Where the leader should try next: not inside a later term than that of its own entry. */
 static void refuse(struct step *step, const struct rb_raft_message *message)
 {
     const struct rb_raft *raft = step->raft;
-    uint64_t hint = raft_min(message->index - 1, raft->last);
+    uint64_t hint = rb_min(message->index - 1, raft->last);
     for (uint32_t i = 0;
          i < HINT_STEPS_MAX && hint > settled(raft) && raft_term_at(raft, hint) > message->log_term;
          i++) {
@@ -32,7 +34,7 @@ static void refuse(struct step *step, const struct rb_raft_message *message)
     }
     struct rb_raft_message *answer = rb_raft_send(step, RB_RAFT_APPEND_ANSWER, message->from);
     answer->round = message->index;
-    answer->index = raft_max(hint, settled(raft));
+    answer->index = rb_max(hint, settled(raft));
     answer->log_term = raft_term_at(raft, answer->index);
 }
 
@@ -40,7 +42,7 @@ static void cut_log(struct step *step, uint64_t first)
 {
     struct rb_raft *raft = step->raft;
     raft->cuts++;
-    raft->durable = raft_min(raft->durable, first - 1);
+    raft->durable = rb_min(raft->durable, first - 1);
     raft->last_term = raft_term_at(raft, first - 1);
     raft->last = first - 1;
     if (raft->members_index >= first) {
@@ -62,7 +64,7 @@ static uint32_t count_present(const struct rb_raft *raft, const struct rb_raft_m
 {
     const uint64_t done = settled(raft);
     uint32_t count =
-        done > message->index ? (uint32_t)raft_min(done - message->index, message->entry_count) : 0;
+        done > message->index ? (uint32_t)rb_min(done - message->index, message->entry_count) : 0;
     while (count < message->entry_count && message->index + count < raft->last &&
            raft_term_at(raft, message->index + 1 + count) == message->entries[count].term) {
         count++;
@@ -81,7 +83,7 @@ bool rb_raft_contradicts_log(const struct rb_raft *raft, const struct rb_raft_me
     const uint32_t present = count_present(raft, message);
     const uint64_t matched = message->term == raft->term ? raft->matched : 0;
     return present < message->entry_count &&
-           message->index + present < raft_min(raft->last, raft_max(matched, raft->known_commit));
+           message->index + present < rb_min(raft->last, rb_max(matched, raft->known_commit));
 }
 
 /* Skips what is there, removes what disagrees, appends the rest. */
@@ -106,17 +108,17 @@ void rb_raft_on_append(struct step *step, const struct rb_raft_message *message)
         return;
     }
     take_entries(step, message);
-    raft->matched = raft_max(raft->matched, end);
-    raft->known_commit = raft_max(raft->known_commit, raft_min(message->commit_index, end));
-    rb_raft_commit_to(step, raft_min(raft->known_commit, raft->durable));
+    raft->matched = rb_max(raft->matched, end);
+    raft->known_commit = rb_max(raft->known_commit, rb_min(message->commit_index, end));
+    rb_raft_commit_to(step, rb_min(raft->known_commit, raft->durable));
     raft->owes_answer = raft->owes_answer || end <= raft->durable;
 }
 
 void rb_raft_on_heartbeat(struct step *step, const struct rb_raft_message *message)
 {
     struct rb_raft *raft = step->raft;
-    raft->known_commit = raft_max(raft->known_commit, message->commit_index);
-    rb_raft_commit_to(step, raft_min(raft->known_commit, raft->durable));
+    raft->known_commit = rb_max(raft->known_commit, message->commit_index);
+    rb_raft_commit_to(step, rb_min(raft->known_commit, raft->durable));
     raft->quiet = message->quiet && raft->term_durable && raft->commit == raft->last &&
                   raft->last == message->index && raft->matched == raft->last;
     struct rb_raft_message *answer = rb_raft_send(step, RB_RAFT_HEARTBEAT_ANSWER, message->from);
@@ -145,18 +147,18 @@ enum rb_err rb_raft_snapshot_ready(struct step *step)
         return RB_OK; /* entries were faster */
     }
     if (event->index <= raft->last && raft_term_at(raft, event->index) == event->term) {
-        raft->matched = raft_max(raft->matched, event->index);
-        raft->known_commit = raft_max(raft->known_commit, event->index);
-        rb_raft_commit_to(step, raft_min(raft->known_commit, raft->durable));
+        raft->matched = rb_max(raft->matched, event->index);
+        raft->known_commit = rb_max(raft->known_commit, event->index);
+        rb_raft_commit_to(step, rb_min(raft->known_commit, raft->durable));
         return RB_OK;
     }
     rb_assert(raft->role != RB_RAFT_LEADER); /* it has all that is committed */
     raft->cuts++;
-    raft->durable = raft_min(raft->durable, raft_min(raft->matched, event->index));
+    raft->durable = rb_min(raft->durable, rb_min(raft->matched, event->index));
     raft->last = event->index;
     raft->last_term = event->term;
-    raft->matched = raft_max(raft->matched, event->index);
-    raft->known_commit = raft_max(raft->known_commit, event->index);
+    raft->matched = rb_max(raft->matched, event->index);
+    raft->known_commit = rb_max(raft->known_commit, event->index);
     rb_raft_members_use(raft, event->members, step->now_ns);
     step->effects->install = true;
     step->effects->install_index = event->index;

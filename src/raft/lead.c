@@ -17,6 +17,8 @@
  * Source: Ongaro's thesis, 3.6.2, 3.10, 6.2, 6.4 and 10.2.1. */
 #include "raft/raft_inside.h"
 
+#include "base/number.h"
+
 #define STALLS_MAX 2u
 
 static bool is_self(const struct rb_raft *raft, const struct slot *slot)
@@ -166,7 +168,7 @@ static void measure(const struct step *step, struct slot *slot)
 static void confirm(const struct step *step, struct slot *slot, uint64_t index, bool of_append)
 {
     const struct rb_raft *raft = step->raft;
-    slot->match = raft_max(slot->match, index);
+    slot->match = rb_max(slot->match, index);
     while (slot->flight_count > 0 && slot->flight_last[slot->flight_head] <= slot->match) {
         slot->flight_bytes -= slot->flight_size[slot->flight_head];
         slot->flight_head = (slot->flight_head + 1) % RB_RAFT_IN_FLIGHT_MAX;
@@ -177,9 +179,9 @@ static void confirm(const struct step *step, struct slot *slot, uint64_t index, 
     if (slot->feed == FEED_SNAPSHOT ? fed : slot->feed == FEED_PROBE && of_append) {
         slot->feed = FEED_STREAM;
         slot->stalls = slot->probed > slot->match ? STALLS_MAX : 0;
-        slot->next = raft_max(slot->match, slot->probed) + 1;
+        slot->next = rb_max(slot->match, slot->probed) + 1;
     }
-    slot->next = raft_max(slot->next, slot->match + 1);
+    slot->next = rb_max(slot->next, slot->match + 1);
 }
 
 static void on_refusal(struct rb_raft *raft, struct slot *slot,
@@ -189,8 +191,8 @@ static void on_refusal(struct rb_raft *raft, struct slot *slot,
         (slot->feed == FEED_PROBE && message->round != slot->next - 1)) {
         return; /* late */
     }
-    uint64_t next = raft_min(message->index + 1, message->round);
-    probe(slot, raft_max(next, slot->match + 1));
+    uint64_t next = rb_min(message->index + 1, message->round);
+    probe(slot, rb_max(next, slot->match + 1));
 }
 
 /* Entries that were sent and did not arrive between two heartbeats may be lost. */
@@ -222,7 +224,7 @@ enum rb_err rb_raft_on_answer(struct step *step, const struct rb_raft_message *m
     }
     confirm(step, slot, message->index, message->kind == RB_RAFT_APPEND_ANSWER);
     if (message->kind == RB_RAFT_HEARTBEAT_ANSWER) {
-        slot->round = raft_max(slot->round, message->round);
+        slot->round = rb_max(slot->round, message->round);
         slot->quiet_index = message->quiet ? message->index : 0;
         watch_losses(slot, message->received_index);
     }
@@ -323,7 +325,7 @@ static void send_heartbeat(struct step *step, struct slot *slot, bool calm)
     const struct rb_raft *raft = step->raft;
     struct rb_raft_message *message = rb_raft_send(step, RB_RAFT_HEARTBEAT, slot->member.id);
     message->index = raft->last;
-    message->commit_index = raft_min(raft->commit, slot->match);
+    message->commit_index = rb_min(raft->commit, slot->match);
     message->round = raft->round;
     message->quiet = calm;
     slot->told_commit = message->commit_index;

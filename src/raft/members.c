@@ -10,6 +10,7 @@
  * term). */
 #include <string.h>
 
+#include "base/number.h"
 #include "raft/raft_inside.h"
 
 struct slot *rb_raft_slot(struct rb_raft *raft, struct rb_raft_id id)
@@ -216,7 +217,7 @@ static void propose_members(struct step *step, const struct rb_raft_members *mem
  * for it (thesis, 4.2.1). */
 static bool is_near(const struct rb_raft *raft, const struct slot *slot)
 {
-    return slot->match + raft_max(slot->gained, slot->match - slot->mark_index) >= raft->commit;
+    return slot->match + rb_max(slot->gained, slot->match - slot->mark_index) >= raft->commit;
 }
 
 /* Has all but the latest entries, and is there. A quiet group has heard nothing for long, but its

@@ -17,6 +17,7 @@
 
 #include <string.h>
 
+#include "base/number.h"
 #include "raft/raft_inside.h"
 
 static void check_raft(const struct rb_raft *raft)
@@ -34,7 +35,7 @@ size_t rb_raft_bytes(uint32_t members_max)
 
 size_t rb_raft_bytes_used(const struct rb_raft *raft)
 {
-    return rb_raft_bytes((uint32_t)raft_max(raft->count, raft->before_count));
+    return rb_raft_bytes((uint32_t)rb_max(raft->count, raft->before_count));
 }
 
 bool rb_raft_may_grow(const struct rb_raft_event *event)
@@ -197,7 +198,7 @@ static void lose_leader(struct step *step)
 
 void rb_raft_commit_to(struct step *step, uint64_t index)
 {
-    step->raft->commit = raft_max(step->raft->commit, index);
+    step->raft->commit = rb_max(step->raft->commit, index);
 }
 
 void rb_raft_append(struct step *step, const struct rb_raft_entry *entries, uint32_t count)
@@ -227,7 +228,7 @@ static void step_durable(struct step *step)
     struct rb_raft *raft = step->raft;
     const struct rb_raft_mark *mark = &step->event->mark;
     if (mark->cuts == raft->cuts) {
-        raft->durable = raft_max(raft->durable, mark->index);
+        raft->durable = rb_max(raft->durable, mark->index);
     }
     if (mark->term == raft->term) {
         raft->term_durable = true;
@@ -239,7 +240,7 @@ static void step_durable(struct step *step)
     if (raft->role == RB_RAFT_LEADER) {
         rb_raft_lead_count(step);
     } else {
-        rb_raft_commit_to(step, raft_min(raft->known_commit, raft->durable));
+        rb_raft_commit_to(step, rb_min(raft->known_commit, raft->durable));
     }
 }
 

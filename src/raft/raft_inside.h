@@ -98,16 +98,6 @@ static inline uint64_t raft_term_at(const struct rb_raft *raft, uint64_t index)
     return index == raft->last ? raft->last_term : raft->log->term(raft->log_ctx, index);
 }
 
-static inline uint64_t raft_min(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static inline uint64_t raft_max(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 /* members.c */
 struct slot *rb_raft_slot(struct rb_raft *raft, struct rb_raft_id id);
 struct slot *rb_raft_slot_of_node(struct rb_raft *raft, uint64_t node);

@@ -7,6 +7,8 @@
  */
 #include "storage/log/wal_inside.h"
 
+#include "base/number.h"
+
 #define READ_BYTES (32u << 10)
 #define FILES_KEPT 3u /* by a log whose files have one size */
 
@@ -73,7 +75,7 @@ static bool load_state(struct wal *w, const struct wal_state *state)
         return true;
     }
     const uint32_t need =
-        (uint32_t)wal_max(rb_wal_read_bytes(wal_place_body(state->place)), READ_BYTES);
+        (uint32_t)rb_max(rb_wal_read_bytes(wal_place_body(state->place)), READ_BYTES);
     if (read->len < need) {
         free_carry_memory(w);
         read->bytes = rb_disk_alloc(w->options.disk, need);

@@ -40,6 +40,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
+#include "base/number.h"
 #include "storage/log/wal_inside.h"
 
 #define BUSY_NS UINT64_C(1000000000)
@@ -297,7 +298,7 @@ static void fill_file(struct wal *w, uint64_t offset)
         rb_wal_files_began(w, FILES_FILL, w->files_slot,
                            rb_disk_write(w->options.disk, &w->files_op,
                                          w->files[w->files_slot].file, offset, fill_zeroes,
-                                         (uint32_t)wal_min(w->making_bytes - offset, FILL_BYTES)));
+                                         (uint32_t)rb_min(w->making_bytes - offset, FILL_BYTES)));
         return;
     }
     w->files[w->files_slot].size = w->making_bytes;
@@ -341,7 +342,7 @@ static void sync_name(struct wal *w)
 static void take_size(struct wal *w)
 {
     struct wal_sizes *const s = &w->sizes;
-    s->file_bytes = wal_min(w->making_bytes, w->options.file_bytes);
+    s->file_bytes = rb_min(w->making_bytes, w->options.file_bytes);
     w->switches = w->making_bytes == s->file_bytes && wal_is_elastic(w);
     const bool grows_on = s->wanted_bytes > s->file_bytes && w->making == MAKING_LONG;
     s->wanted_bytes = grows_on ? s->wanted_bytes : 0;

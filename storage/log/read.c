@@ -6,6 +6,7 @@
  *    replaced during the read gives RB_ERR_STALE.
  */
 #include "ringbus/check.h"
+#include "base/number.h"
 #include "storage/log/wal_inside.h"
 
 bool rb_wal_is_released(const struct wal *w, wal_place place)
@@ -75,7 +76,7 @@ enum rb_err rb_wal_read_at(struct wal *w, struct rb_wal_read *read, wal_place pl
     }
     if (read->kind == RB_WAL_STATE) {
         /* carry.c takes the next ones too, unless a bad block among them has failed its last read */
-        len = read->internal && read->op.err == RB_OK ? wal_min(len, read->len) : need;
+        len = read->internal && read->op.err == RB_OK ? rb_min(len, read->len) : need;
     } else {
         uint64_t wanted = wanted_end(w, read, place) - from;
         uint64_t room = read->len / RB_DISK_ALIGN * RB_DISK_ALIGN;

@@ -25,6 +25,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
+#include "base/number.h"
 #include "storage/log/recover_inside.h"
 
 #define LIST_BYTES_FIRST 1024u
@@ -371,7 +372,7 @@ static void settle(struct wal *w)
     }
     w->epoch = r->epoch + 1;
     w->durable_oldest = r->chain_count == 0 ? 1 : chain_file(r, r->chain_count - 1)->oldest;
-    w->durable_oldest = wal_min(w->durable_oldest, w->oldest_limit); /* newest.c, invariant 4 */
+    w->durable_oldest = rb_min(w->durable_oldest, w->oldest_limit); /* newest.c, invariant 4 */
     struct wal_file *last = rb_wal_current(w);
     w->released_serial = last == NULL ? 0 : last->serial;
     w->released_end = w->write_offset;
@@ -657,7 +658,7 @@ static bool make_room_for_files(struct wal *w)
         r->cap += r->names[at] == '\0';
     }
     const uint32_t count =
-        (uint32_t)wal_min(wal_max(r->cap, w->options.files_max) + SLOTS_MORE, SLOT_COUNT);
+        (uint32_t)rb_min(rb_max(r->cap, w->options.files_max) + SLOTS_MORE, SLOT_COUNT);
     r->found = rb_alloc(budget, r->cap * sizeof(*r->found));
     r->chain = rb_alloc(budget, r->cap * sizeof(*r->chain));
     w->files = rb_alloc(budget, count * sizeof(*w->files));

@@ -11,6 +11,7 @@
  */
 #include <string.h>
 
+#include "base/number.h"
 #include "storage/log/recover_inside.h"
 
 #define WINDOW_BYTES (4u << 20)
@@ -207,12 +208,11 @@ enum rb_err rb_recover_window_create(struct wal *w)
     r->window_bytes = options->batch_bytes > WINDOW_BYTES ? options->batch_bytes : WINDOW_BYTES;
     uint64_t largest_bytes = RB_DISK_ALIGN;
     for (uint32_t i = 0; i < r->count; i++) {
-        largest_bytes = wal_max(largest_bytes, r->found[i].size);
+        largest_bytes = rb_max(largest_bytes, r->found[i].size);
     }
-    r->window_bytes =
-        (uint32_t)wal_min(r->window_bytes, wal_min(options->file_bytes, largest_bytes));
+    r->window_bytes = (uint32_t)rb_min(r->window_bytes, rb_min(options->file_bytes, largest_bytes));
     r->slack =
-        r->window_bytes < largest_bytes ? (uint32_t)wal_min(options->batch_bytes, WINDOW_BYTES) : 0;
+        r->window_bytes < largest_bytes ? (uint32_t)rb_min(options->batch_bytes, WINDOW_BYTES) : 0;
     r->window.bytes = rb_disk_alloc(options->disk, r->window_bytes + r->slack);
     r->window.cap = r->window_bytes + r->slack;
     r->ahead_op.owner = w;

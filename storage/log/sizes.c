@@ -12,6 +12,8 @@
  */
 #include "storage/log/wal_inside.h"
 
+#include "base/number.h"
+
 #define SPAN_NS                                                                                    \
     UINT64_C(125000000) /* a longer one would make files that are zeroed and never used */
 #define FILES_MANY 16u
@@ -22,7 +24,7 @@ uint64_t rb_wal_size_for(const struct wal *w, uint64_t bytes)
     while (size < bytes && size < w->options.file_bytes) {
         size *= 2;
     }
-    return wal_min(size, w->options.file_bytes);
+    return rb_min(size, w->options.file_bytes);
 }
 
 bool rb_wal_may_spare(const struct wal *w, uint64_t size)
@@ -48,21 +50,21 @@ static uint64_t owner_bytes(const struct wal *w)
 /* A state that needed a larger file for its copy would let the log grow and shrink for ever. */
 static uint64_t bytes_for_states(const struct wal *w)
 {
-    const uint64_t longest_bytes = wal_min(w->longest_state_bytes, w->stats.state_bytes);
-    return wal_max(w->stats.state_bytes / 2, 2 * wal_pad(WAL_HEADER_BYTES + longest_bytes));
+    const uint64_t longest_bytes = rb_min(w->longest_state_bytes, w->stats.state_bytes);
+    return rb_max(w->stats.state_bytes / 2, 2 * wal_pad(WAL_HEADER_BYTES + longest_bytes));
 }
 
 /* Invariant 3. */
 static uint64_t least_size(const struct wal *w)
 {
     const uint64_t length_bytes = w->order_count > FILES_MANY ? rb_wal_older_bytes(w) / 8 : 0;
-    return rb_wal_size_for(w, wal_max(wal_max(owner_bytes(w), bytes_for_states(w)), length_bytes));
+    return rb_wal_size_for(w, rb_max(rb_max(owner_bytes(w), bytes_for_states(w)), length_bytes));
 }
 
 void rb_wal_sizes_begin(struct wal *w, uint64_t newest_bytes)
 {
     const uint64_t before_bytes = newest_bytes <= w->options.file_bytes ? newest_bytes : 0;
-    w->sizes.file_bytes = rb_wal_size_for(w, wal_max(before_bytes, bytes_for_states(w)));
+    w->sizes.file_bytes = rb_wal_size_for(w, rb_max(before_bytes, bytes_for_states(w)));
     w->sizes.spare_count = SPARES_MAX;
 }
 
@@ -102,7 +104,7 @@ void rb_wal_sizes_count(struct wal *w, const struct wal_batch *batch)
     s->span_bytes += wal_pad(batch->used);
     s->span_batches++;
     s->period_bytes += wal_pad(batch->used);
-    s->peak_bytes = wal_max(s->peak_bytes, s->span_bytes);
+    s->peak_bytes = rb_max(s->peak_bytes, s->span_bytes);
     if (s->span_bytes > s->file_bytes) { /* each step holds a waiting writer up, so it gets fewer */
         grow_to(w, rb_wal_size_for(w, s->file_bytes * (w->refused ? 16 : 4)));
     }
@@ -111,12 +113,12 @@ void rb_wal_sizes_count(struct wal *w, const struct wal_batch *batch)
 static void end_period(struct wal *w, uint64_t now_ns)
 {
     struct wal_sizes *const s = &w->sizes;
-    const uint64_t size = wal_max(least_size(w), rb_wal_size_for(w, 2 * s->peak_bytes));
+    const uint64_t size = rb_max(least_size(w), rb_wal_size_for(w, 2 * s->peak_bytes));
     if (size < s->file_bytes) {
         s->wanted_bytes = size;
     }
     grow_to(w, least_size(w));
-    s->spare_count = (uint32_t)wal_min(1 + s->period_bytes / s->file_bytes, SPARES_BUSY_MAX);
+    s->spare_count = (uint32_t)rb_min(1 + s->period_bytes / s->file_bytes, SPARES_BUSY_MAX);
     s->period_end_ns = 0;
     if (s->period_bytes == 0 || size < s->file_bytes) {
         rb_wal_free_batches(w);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "storage/log/wal_inside.h"
 
 #define FILES_NEEDED 3u  /* the current one, the next, and a spare */
@@ -77,7 +78,7 @@ static bool claim_long_file(struct wal *w)
     if (rb_space_claim(w->space, w->long_bytes, w->sizes.file_bytes)) {
         return true;
     }
-    w->long_bytes = wal_max(w->long_least_bytes, w->sizes.file_bytes);
+    w->long_bytes = rb_max(w->long_least_bytes, w->sizes.file_bytes);
     return rb_space_claim(w->space, w->long_bytes, w->sizes.file_bytes);
 }
 
@@ -98,7 +99,7 @@ static void make_resized_file(struct wal *w)
     uint64_t bytes = may_replace_next(w) ? w->sizes.wanted_bytes : present_bytes;
     while (bytes > present_bytes && !rb_space_claim(w->space, bytes, GROWTH_PARTS * bytes)) {
         const uint64_t half_bytes = rb_wal_size_for(w, bytes / 2);
-        bytes = half_bytes < bytes ? wal_max(half_bytes, present_bytes) : present_bytes;
+        bytes = half_bytes < bytes ? rb_max(half_bytes, present_bytes) : present_bytes;
     }
     if (bytes == present_bytes) {
         rb_wal_sizes_refused(w);

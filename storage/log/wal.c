@@ -19,6 +19,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
+#include "base/number.h"
 #include "storage/log/wal_inside.h"
 
 #define URGENT_PARTS 2u /* relative to the reserve */
@@ -257,7 +258,7 @@ static enum rb_err take_memory(struct wal *w, uint64_t bytes)
     while (cap < bytes) {
         cap *= MEMORY_GROWTH;
     }
-    cap = wal_max(wal_min(cap, w->options.batch_bytes), bytes);
+    cap = rb_max(rb_min(cap, w->options.batch_bytes), bytes);
     uint8_t *const larger = rb_disk_alloc(w->options.disk, cap);
     if (larger == NULL) {
         return RB_ERR_MEMORY;
@@ -376,13 +377,13 @@ bool rb_wal_has_leeway(struct wal *w)
 
 static uint64_t reserve_of(uint64_t file_bytes)
 {
-    return wal_max(file_bytes / 8, RESERVE_MIN);
+    return rb_max(file_bytes / 8, RESERVE_MIN);
 }
 
 /* The size of the next file, or of later ones if that is less. */
 static uint64_t coming_bytes(const struct wal *w)
 {
-    return wal_min(w->sizes.file_bytes, w->next == SLOT_NONE ? UINT64_MAX : w->files[w->next].size);
+    return rb_min(w->sizes.file_bytes, w->next == SLOT_NONE ? UINT64_MAX : w->files[w->next].size);
 }
 
 /* Room that a record leaves free: entries leave some for states, states for drops and truncations,
@@ -427,7 +428,7 @@ static bool lacks_long_file(struct wal *w, uint64_t need, uint64_t keep)
 {
     const uint64_t bytes = 2 * need > w->options.file_bytes ? need + w->options.file_bytes
                                                             : rb_wal_size_for(w, 4 * need);
-    if (wal_min(bytes, need + keep) <= coming_bytes(w)) {
+    if (rb_min(bytes, need + keep) <= coming_bytes(w)) {
         return false;
     }
     const uint64_t open_bytes = w->open == NULL ? 0 : wal_pad(w->open->used);
@@ -437,10 +438,10 @@ static bool lacks_long_file(struct wal *w, uint64_t need, uint64_t keep)
         return false;
     }
     if (w->next == SLOT_NONE || w->files[w->next].size < bytes) {
-        w->long_bytes = wal_max(wal_max(bytes, w->long_bytes), w->sizes.file_bytes);
+        w->long_bytes = rb_max(rb_max(bytes, w->long_bytes), w->sizes.file_bytes);
         w->long_least_bytes = 2 * need > w->options.file_bytes
                                   ? bytes
-                                  : rb_wal_size_for(w, need + wal_max(need / 2, keep));
+                                  : rb_wal_size_for(w, need + rb_max(need / 2, keep));
     }
     return true;
 }
@@ -800,9 +801,9 @@ static uint64_t wal_due(struct rb_wal *log)
     if (w->stuck_count > 0 && w->stuck_due_ns < due) {
         due = w->stuck_due_ns;
     }
-    due = wal_min(due, rb_wal_sizes_due(w));
+    due = rb_min(due, rb_wal_sizes_due(w));
     if (has_queued(w) && w->open->waits_ns != 0) {
-        return wal_min(due, w->open->waits_ns);
+        return rb_min(due, w->open->waits_ns);
     }
     if (w->flying_count == 0 && w->last_records > w->marked && !w->carry_read.in_flight &&
         (room_in_file(w) > 0 || w->next_ready)) {

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
+#include "base/number.h"
 #include "storage/log/wal_inside.h"
 
 #define PLACES_MIN 8u
@@ -439,7 +440,7 @@ static void apply_state(struct wal *w, const struct rb_wal_record *record, wal_p
     w->stats.state_bytes -= wal_record_bytes(wal_place_body(state->place));
     w->stats.state_bytes += wal_record_bytes(wal_place_body(place));
     w->longest_state_bytes =
-        wal_max(w->longest_state_bytes, wal_record_bytes(wal_place_body(place)));
+        rb_max(w->longest_state_bytes, wal_record_bytes(wal_place_body(place)));
     state->place = place;
     state->carried_from = 0;
     rb_list_remove(&state->in_file);

@@ -25,16 +25,6 @@
 
 _Static_assert(RB_WAL_FILES_MAX + SLOTS_MORE <= SLOT_COUNT, "a slot for every file");
 
-static inline uint64_t wal_min(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static inline uint64_t wal_max(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 /**
  * Place of a record: slot of its file (10 bits), offset / 8 (29), size of the body / 8 (25). No
  * record is at the beginning of a file, so a place at offset 0 of slot 0 stands for a lost record.

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/number.h"
 #include "storage/log/wal.h"
 
 #define FILE_BYTES_DEFAULT (UINT64_C(64) << 20)
@@ -35,6 +36,6 @@ bool rb_wal_options_sound(const struct rb_wal_options *o)
            o->writes_max <= RB_WAL_WRITES_MAX && o->files_max >= 4 &&
            o->files_max <= RB_WAL_FILES_MAX && o->file_bytes_min % RB_DISK_ALIGN == 0 &&
            o->file_bytes_min <= o->file_bytes &&
-           o->file_bytes_min >= wal_min(FILE_BYTES_MIN, o->file_bytes) &&
+           o->file_bytes_min >= rb_min(FILE_BYTES_MIN, o->file_bytes) &&
            strlen(o->directory) <= RB_DISK_NAME_MAX - 32;
 }

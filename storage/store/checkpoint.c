@@ -8,6 +8,7 @@
 #include <xxhash.h>
 
 #include "ringbus/check.h"
+#include "base/number.h"
 #include "storage/index/index.h"
 
 #define CHECKPOINT_HEADER_KEY UINT64_C(0x5242434B736D6831)
@@ -22,13 +23,6 @@
 #define SEGMENT_EXPOSED 2u
 #define CHECKPOINT_CHECKSUM_AT (CHECKPOINT_HEADER_BYTES - 8)
 #define BLOCK_COUNT_AT 28u /* offset in the entry of a segment */
-
-static uint64_t mix(uint64_t value)
-{
-    value = (value ^ value >> 30) * UINT64_C(0xBF58476D1CE4E5B9);
-    value = (value ^ value >> 27) * UINT64_C(0x94D049BB133111EB);
-    return value ^ value >> 31;
-}
 
 void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header)
 {
@@ -169,7 +163,7 @@ bool rb_checkpoint_decode_mark(const uint8_t *bytes, struct checkpoint_mark *ret
 
 uint64_t rb_checkpoint_table_checksum(const struct checkpoint_header *header, struct rb_slice table)
 {
-    return XXH3_64bits(table.ptr, table.len) ^ mix(header->seed + header->generation);
+    return XXH3_64bits(table.ptr, table.len) ^ rb_mix64(header->seed + header->generation);
 }
 
 struct checkpoint_sum *rb_checkpoint_sum_create(void)
@@ -195,7 +189,8 @@ void rb_checkpoint_sum_add(struct checkpoint_sum *sum, struct rb_slice piece)
 uint64_t rb_checkpoint_sum_end(const struct checkpoint_sum *sum,
                                const struct checkpoint_header *header)
 {
-    return XXH3_64bits_digest((const XXH3_state_t *)sum) ^ mix(header->seed + header->generation);
+    return XXH3_64bits_digest((const XXH3_state_t *)sum) ^
+           rb_mix64(header->seed + header->generation);
 }
 
 uint32_t rb_checkpoint_page_len(const uint8_t *page)
@@ -214,7 +209,7 @@ uint32_t rb_checkpoint_page_len(const uint8_t *page)
 uint64_t rb_checkpoint_page_checksum(uint64_t seed, uint32_t number, struct rb_slice page)
 {
     return XXH3_64bits(page.ptr, page.len) ^
-           mix(seed ^ (number + UINT64_C(1)) * UINT64_C(0x9E3779B97F4A7C15));
+           rb_mix64(seed ^ (number + UINT64_C(1)) * UINT64_C(0x9E3779B97F4A7C15));
 }
 
 void rb_checkpoint_write_page(struct rb_writer *writer, const struct checkpoint_page *page)

@@ -13,6 +13,7 @@
 #pragma once
 
 #include "ringbus/msgstore.h"
+#include "base/number.h"
 
 #define STORE_SEGMENT_MAGIC 0x47534252u /* "RBSG" */
 #define STORE_SEGMENT_VERSION 1
@@ -63,10 +64,7 @@ static inline uint32_t rb_store_record_bytes(size_t subject_bytes, size_t payloa
 /** Seed for the checksum of a record at this place. */
 static inline uint64_t rb_store_place_key(uint64_t seed, uint64_t serial, uint64_t offset)
 {
-    uint64_t key = seed + serial * UINT64_C(0x9E3779B97F4A7C15) + offset;
-    key = (key ^ key >> 30) * UINT64_C(0xBF58476D1CE4E5B9);
-    key = (key ^ key >> 27) * UINT64_C(0x94D049BB133111EB);
-    return key ^ key >> 31;
+    return rb_mix64(seed + serial * UINT64_C(0x9E3779B97F4A7C15) + offset);
 }
 
 /**

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/chore.h"
+#include "base/number.h"
 #include "storage/store/store_opening.h"
 
 #define CACHE_BYTES_DEFAULT (UINT64_C(64) << 20)
@@ -24,17 +25,12 @@
 #define SEGMENT_BYTES_MIN (64u << 10)
 #define SEGMENT_BYTES_MAX (1u << 30)
 
-static uint64_t lowest(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* A small budget is shared by all of these and by messages, and other shards take of it. */
 static void set_limits(struct rb_msgstore_home *home)
 {
     const uint64_t scale = rb_budget_scale(home->budget);
-    home->cache_max = lowest(home->options.cache_bytes, scale / CACHE_SHARE);
-    home->behind_max = lowest(home->options.behind_bytes, scale / INDEX_SHARE);
+    home->cache_max = rb_min(home->options.cache_bytes, scale / CACHE_SHARE);
+    home->behind_max = rb_min(home->options.behind_bytes, scale / INDEX_SHARE);
     rb_store_limit_index(home);
 }
 

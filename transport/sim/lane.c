@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
+#include "base/number.h"
 
 #define LIMITED_CHUNK_BYTES 8192u /* on a limited link a long send arrives piece by piece */
 
@@ -61,14 +62,13 @@ void rb_sim_put_bytes(struct rb_sim_net *net, struct rb_sim_cable *cable, struct
     if (len > 1 && rb_sim_chance(net, net->options.split_permille)) {
         size_t part = rb_sim_draw_part(net, len - 1);
         put_chunk(net, lane, bytes, part);
-        lane->last_due_ns =
-            rb_sim_max_ns(lane->last_due_ns, net->now_ns) + rb_sim_draw_delay(net) + 1;
+        lane->last_due_ns = rb_max(lane->last_due_ns, net->now_ns) + rb_sim_draw_delay(net) + 1;
         bytes += part;
         len -= part;
     }
     put_chunk(net, lane, bytes, len);
     if (rb_sim_chance(net, net->options.reset_permille)) {
-        cable->break_ns = rb_sim_min_ns(cable->break_ns, lane->last_due_ns);
+        cable->break_ns = rb_min(cable->break_ns, lane->last_due_ns);
         cable->fault = true;
     }
 }

@@ -6,11 +6,11 @@
 #include "transport/sim/sim_inside.h"
 
 #include "ringbus/check.h"
+#include "base/number.h"
 
 uint64_t rb_sim_arrival(struct rb_sim_net *net, const struct rb_sim_lane *lane)
 {
-    return rb_sim_max_ns(lane->last_due_ns,
-                         net->now_ns + rb_sim_draw_delay(net) + lane->link.delay_ns);
+    return rb_max(lane->last_due_ns, net->now_ns + rb_sim_draw_delay(net) + lane->link.delay_ns);
 }
 
 uint64_t rb_sim_transfer_ns(const struct rb_sim_lane *lane, size_t len)

@@ -6,6 +6,7 @@
 
 #include "ringbus/check.h"
 #include "base/list.h"
+#include "base/number.h"
 #include "transport/sim/sim.h"
 
 #define START_NS 1000000000ull         /* timers read a due time of 0 as "not armed" */
@@ -25,7 +26,7 @@ static uint64_t lane_due(const struct rb_sim_lane *lane, uint64_t now_ns)
         chunk = chunk->next;
     }
     uint64_t due = chunk == NULL ? RB_SIM_NEVER : chunk->due_ns;
-    return lane->reader_gone ? RB_SIM_NEVER : rb_sim_min_ns(due, after(lane->end_ns, now_ns));
+    return lane->reader_gone ? RB_SIM_NEVER : rb_min(due, after(lane->end_ns, now_ns));
 }
 
 static uint64_t conn_due(const struct rb_sim_conn *conn, uint64_t now_ns)
@@ -35,9 +36,9 @@ static uint64_t conn_due(const struct rb_sim_conn *conn, uint64_t now_ns)
         due = after(conn->closed_ns, now_ns);
     }
     if (conn->send.active && conn->send.done) {
-        due = rb_sim_min_ns(due, after(conn->send.done_ns, now_ns));
+        due = rb_min(due, after(conn->send.done_ns, now_ns));
     } else if (conn->send.active && conn->send.submitted) {
-        due = rb_sim_min_ns(due, after(conn->cable->lane[1 - conn->side].ready_ns, now_ns));
+        due = rb_min(due, after(conn->cable->lane[1 - conn->side].ready_ns, now_ns));
     }
     return due;
 }
@@ -46,13 +47,13 @@ static uint64_t cable_due(const struct rb_sim_cable *cable, uint64_t now_ns)
 {
     uint64_t due = RB_SIM_NEVER;
     if (!cable->broken) {
-        due = rb_sim_min_ns(cable->break_ns, cable->accept_ns);
-        due = rb_sim_min_ns(due, lane_due(&cable->lane[0], now_ns));
-        due = rb_sim_min_ns(due, lane_due(&cable->lane[1], now_ns));
+        due = rb_min(cable->break_ns, cable->accept_ns);
+        due = rb_min(due, lane_due(&cable->lane[0], now_ns));
+        due = rb_min(due, lane_due(&cable->lane[1], now_ns));
     }
     for (int side = 0; side < 2; side++) {
         if (cable->conn[side] != NULL) {
-            due = rb_sim_min_ns(due, conn_due(cable->conn[side], now_ns));
+            due = rb_min(due, conn_due(cable->conn[side], now_ns));
         }
     }
     return due;
@@ -62,15 +63,14 @@ uint64_t rb_sim_net_due(const struct rb_sim_net *net)
 {
     uint64_t due = RB_SIM_NEVER;
     for (struct rb_list *at = net->cables.next; at != &net->cables; at = at->next) {
-        due = rb_sim_min_ns(due,
-                            cable_due(RB_CONTAINER(at, struct rb_sim_cable, at_net), net->now_ns));
+        due = rb_min(due, cable_due(RB_CONTAINER(at, struct rb_sim_cable, at_net), net->now_ns));
     }
     return due == RB_SIM_HELD ? RB_SIM_NEVER : due;
 }
 
 uint64_t rb_sim_net_advance(struct rb_sim_net *net, uint64_t limit_ns)
 {
-    return rb_sim_net_leap(net, rb_sim_min_ns(rb_sim_net_due(net) - net->now_ns, limit_ns));
+    return rb_sim_net_leap(net, rb_min(rb_sim_net_due(net) - net->now_ns, limit_ns));
 }
 
 uint64_t rb_sim_net_leap(struct rb_sim_net *net, uint64_t ns)
@@ -190,7 +190,7 @@ void rb_sim_peer_close(struct rb_sim_peer *peer, bool reset)
     cable->lane[0].reader_gone = true;
     rb_sim_drop_chunks(&cable->lane[0]);
     if (reset) {
-        cable->break_ns = rb_sim_min_ns(cable->break_ns, net->now_ns + rb_sim_draw_delay(net));
+        cable->break_ns = rb_min(cable->break_ns, net->now_ns + rb_sim_draw_delay(net));
         if (cable->accept_ns != RB_SIM_NEVER || cable->break_ns <= net->now_ns) {
             rb_sim_break_cable(net, cable);
         }

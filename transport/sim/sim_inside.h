@@ -123,16 +123,6 @@ static inline bool rb_sim_chance(struct rb_sim_net *net, uint32_t permille)
     return permille > 0 && rb_env_below(&net->draw, 1000) < permille;
 }
 
-static inline uint64_t rb_sim_max_ns(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
-static inline uint64_t rb_sim_min_ns(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* link.c */
 /** Arrival time of bytes that are put on the lane now. */
 uint64_t rb_sim_arrival(struct rb_sim_net *net, const struct rb_sim_lane *lane);

@@ -1,11 +1,10 @@
 /* record.c - see record.h. */
 #include "js/archive/record.h"
 
-#include <endian.h>
-
 #include <openssl/evp.h>
 
 #include "ringbus/check.h"
+#include "base/number.h"
 
 #define HAS_HEADERS (UINT32_C(1) << 31)
 #define ERASED (UINT64_C(1) << 63)
@@ -13,21 +12,9 @@
 #define HEAD_BYTES 22u
 #define SUM_BYTES 8u
 
-static uint32_t get_u32(const uint8_t *at)
-{
-    uint32_t value;
-    memcpy(&value, at, sizeof(value));
-    return le32toh(value);
-}
-
-static uint64_t get_u64(const uint8_t *at)
-{
-    return get_u32(at) | (uint64_t)get_u32(at + 4) << 32;
-}
-
 uint32_t rb_archive_record_len(struct rb_slice bytes)
 {
-    return bytes.len < 4 ? 0 : get_u32(bytes.ptr) & ~HAS_HEADERS;
+    return bytes.len < 4 ? 0 : rb_get_le32(bytes.ptr) & ~HAS_HEADERS;
 }
 
 bool rb_archive_record_read(struct rb_slice bytes, struct rb_archive_record *ret_record)
@@ -36,21 +23,21 @@ bool rb_archive_record_read(struct rb_slice bytes, struct rb_archive_record *ret
     if (len < RB_ARCHIVE_RECORD_MIN || len > RB_ARCHIVE_RECORD_MAX || len > bytes.len) {
         return false;
     }
-    const bool headers = (get_u32(bytes.ptr) & HAS_HEADERS) != 0;
-    const uint32_t subject_len = get_u32(bytes.ptr + 20) & UINT16_MAX;
+    const bool headers = (rb_get_le32(bytes.ptr) & HAS_HEADERS) != 0;
+    const uint32_t subject_len = rb_get_le32(bytes.ptr + 20) & UINT16_MAX;
     const uint32_t text_at = HEAD_BYTES + subject_len + (headers ? 4 : 0);
     if (text_at > len - SUM_BYTES) {
         return false;
     }
-    const uint64_t seq = get_u64(bytes.ptr + 4);
+    const uint64_t seq = rb_get_le64(bytes.ptr + 4);
     *ret_record = (struct rb_archive_record){
         .bytes = rb_slice_of(bytes.ptr, len),
         .subject = rb_slice_of(bytes.ptr + HEAD_BYTES, subject_len),
         .text = rb_slice_of(bytes.ptr + text_at, len - SUM_BYTES - text_at),
-        .header_len = headers ? get_u32(bytes.ptr + text_at - 4) : 0,
+        .header_len = headers ? rb_get_le32(bytes.ptr + text_at - 4) : 0,
         .seq = seq & ~(ERASED | TOMBSTONE),
-        .checksum = get_u64(bytes.ptr + len - SUM_BYTES),
-        .time_ns = (int64_t)get_u64(bytes.ptr + 12),
+        .checksum = rb_get_le64(bytes.ptr + len - SUM_BYTES),
+        .time_ns = (int64_t)rb_get_le64(bytes.ptr + 12),
         .erased = (seq & ERASED) != 0,
         .tombstone = (seq & TOMBSTONE) != 0,
     };
