@@ -78,7 +78,7 @@ static void cut_inode(struct rb_sim_disk *d, struct rb_sim_disk_inode *inode)
         }
     }
     if (inode->size > inode->stable_size) {
-        rb_sim_disk_hold_pages(inode, rb_sim_disk_page_up(inode->stable_size), inode->size, false);
+        rb_sim_disk_hold_pages(inode, rb_disk_pad(inode->stable_size), inode->size, false);
     }
     inode->size = inode->stable_size;
     if (inode->cap > 0) {

@@ -107,7 +107,6 @@ void rb_sim_disk_clear_journal(struct rb_sim_disk *d, uint32_t apply);
 /* sim_names.c */
 void rb_sim_disk_drop_inode(struct rb_sim_disk_inode *inode);
 struct rb_sim_disk_inode *rb_sim_disk_new_inode(bool directory);
-uint64_t rb_sim_disk_page_up(uint64_t bytes);
 /* Makes the pages of from..end take space, or turns them into holes. */
 void rb_sim_disk_hold_pages(struct rb_sim_disk_inode *inode, uint64_t from, uint64_t end,
                             bool held);

@@ -34,7 +34,7 @@ static void grow_inode(struct rb_sim_disk_inode *inode, uint64_t size)
     if (size <= inode->cap) {
         return;
     }
-    const uint64_t cap = rb_sim_disk_page_up(inode->cap * 2 > size ? inode->cap * 2 : size);
+    const uint64_t cap = rb_disk_pad(inode->cap * 2 > size ? inode->cap * 2 : size);
     inode->bytes = grow_zeroed(inode->bytes, inode->cap, cap);
     inode->stable = grow_zeroed(inode->stable, inode->cap, cap);
     inode->held = realloc(inode->held, cap / RB_DISK_ALIGN * sizeof(*inode->held));
@@ -52,11 +52,6 @@ struct rb_sim_disk_inode *rb_sim_disk_new_inode(bool directory)
     return inode;
 }
 
-uint64_t rb_sim_disk_page_up(uint64_t bytes)
-{
-    return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
-}
-
 void rb_sim_disk_hold_pages(struct rb_sim_disk_inode *inode, uint64_t from, uint64_t end, bool held)
 {
     for (uint64_t page = from / RB_DISK_ALIGN; page * RB_DISK_ALIGN < end; page++) {
@@ -71,7 +66,7 @@ void rb_sim_disk_inode_resize(struct rb_sim_disk_inode *inode, uint64_t size)
     grow_inode(inode, size);
     if (size < inode->size) {
         memset(inode->bytes + size, 0, rb_sim_disk_touched(inode, size, inode->size));
-        rb_sim_disk_hold_pages(inode, rb_sim_disk_page_up(size), inode->size, false);
+        rb_sim_disk_hold_pages(inode, rb_disk_pad(size), inode->size, false);
     }
     inode->size = size;
 }

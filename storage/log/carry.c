@@ -35,8 +35,8 @@ static bool meets_twin(struct wal *w, const struct wal_state *state)
             : rb_wal_state_find(w, state->group, state->type, state->key ^ 1);
     return twin != NULL && !wal_place_lost(twin->place) &&
            wal_place_slot(twin->place) == w->open->slot &&
-           wal_pad(wal_place_offset(twin->place) + WAL_RECORD_BYTES + wal_place_body(twin->place)) >
-               w->open->offset + w->open->used;
+           rb_disk_pad(wal_place_offset(twin->place) + WAL_RECORD_BYTES +
+                       wal_place_body(twin->place)) > w->open->offset + w->open->used;
 }
 
 static void carry_loaded_state(struct wal *w)

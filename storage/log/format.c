@@ -41,7 +41,7 @@ void rb_wal_encode_header(uint8_t *out, const struct wal_batch_header *header)
 
 static bool header_sound(const struct wal_batch_header *header)
 {
-    uint64_t padded = wal_pad(header->bytes);
+    uint64_t padded = rb_disk_pad(header->bytes);
     return header->serial > 0 && header->offset % RB_DISK_ALIGN == 0 &&
            header->offset < WAL_FILE_MAX && header->sequence > header->durable &&
            header->file_first > 0 && header->sequence >= header->file_first && header->oldest > 0 &&

@@ -67,11 +67,6 @@ static inline uint64_t wal_align8(uint64_t bytes)
     return (bytes + 7) & ~UINT64_C(7);
 }
 
-static inline uint64_t wal_pad(uint64_t bytes)
-{
-    return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
-}
-
 /** Bytes that a record takes in its batch. */
 static inline uint64_t wal_record_bytes(uint64_t body_bytes)
 {

@@ -58,7 +58,7 @@ static uint64_t wanted_end(struct wal *w, const struct rb_wal_read *read, wal_pl
         wal_place_offset(last) < wal_place_offset(place)) {
         return UINT64_MAX; /* also if that entry is lost */
     }
-    return wal_pad(wal_place_offset(last) + WAL_RECORD_BYTES + wal_place_body(last));
+    return rb_disk_pad(wal_place_offset(last) + WAL_RECORD_BYTES + wal_place_body(last));
 }
 
 enum rb_err rb_wal_read_at(struct wal *w, struct rb_wal_read *read, wal_place place)
@@ -66,7 +66,7 @@ enum rb_err rb_wal_read_at(struct wal *w, struct rb_wal_read *read, wal_place pl
     struct wal_file *file = &w->files[wal_place_slot(place)];
     uint64_t offset = wal_place_offset(place);
     uint64_t from = offset / RB_DISK_ALIGN * RB_DISK_ALIGN;
-    uint64_t need = wal_pad(offset - from + WAL_RECORD_BYTES + wal_place_body(place));
+    uint64_t need = rb_disk_pad(offset - from + WAL_RECORD_BYTES + wal_place_body(place));
     uint64_t len = readable_end(w, place) - from;
     if (need > read->len || read->record_max == 0) {
         return RB_ERR_INVALID;

@@ -16,7 +16,7 @@ enum rb_err rb_recover_header_at(const struct found *f, const uint8_t *bytes, ui
         return err;
     }
     if (header.serial != f->serial || header.offset != offset ||
-        offset + wal_pad(header.bytes) > f->size) {
+        offset + rb_disk_pad(header.bytes) > f->size) {
         return RB_ERR_CORRUPT;
     }
     *ret_header = header;

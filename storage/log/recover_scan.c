@@ -333,7 +333,7 @@ static void accepted(struct wal_recover *r, struct found *f, const struct wal_ba
     r->next_record = header->first_record == 0 ? 0 : header->first_record + header->record_count;
     r->next_epoch = header->epoch;
     f->oldest = header->oldest;
-    r->offset += wal_pad(header->bytes);
+    r->offset += rb_disk_pad(header->bytes);
     if (header->epoch > r->epoch) {
         r->epoch = header->epoch;
     }
@@ -343,7 +343,7 @@ static void accepted(struct wal_recover *r, struct found *f, const struct wal_ba
 static bool take_batch(struct wal *w, struct found *f, const struct wal_batch_header *header)
 {
     struct wal_recover *r = w->recover;
-    uint8_t *bytes = rb_recover_need(w, f, r->offset, (uint32_t)wal_pad(header->bytes));
+    uint8_t *bytes = rb_recover_need(w, f, r->offset, (uint32_t)rb_disk_pad(header->bytes));
     if (bytes == NULL) {
         return false;
     }
@@ -358,7 +358,7 @@ static bool take_batch(struct wal *w, struct found *f, const struct wal_batch_he
             cut_here(w);
             return false;
         }
-        rb_recover_name_damage(w, f, r->offset, r->offset + wal_pad(header->bytes),
+        rb_recover_name_damage(w, f, r->offset, r->offset + rb_disk_pad(header->bytes),
                                header->sequence, 1);
         r->counted_damages++;
         r->unclaimed_count += header->record_count;

@@ -51,7 +51,7 @@ static uint64_t owner_bytes(const struct wal *w)
 static uint64_t bytes_for_states(const struct wal *w)
 {
     const uint64_t longest_bytes = rb_min(w->longest_state_bytes, w->stats.state_bytes);
-    return rb_max(w->stats.state_bytes / 2, 2 * wal_pad(WAL_HEADER_BYTES + longest_bytes));
+    return rb_max(w->stats.state_bytes / 2, 2 * rb_disk_pad(WAL_HEADER_BYTES + longest_bytes));
 }
 
 /* Invariant 3. */
@@ -101,9 +101,9 @@ void rb_wal_sizes_count(struct wal *w, const struct wal_batch *batch)
         s->span_end_ns = batch->started_ns + SPAN_NS;
         s->span_bytes = s->span_batches = 0;
     }
-    s->span_bytes += wal_pad(batch->used);
+    s->span_bytes += rb_disk_pad(batch->used);
     s->span_batches++;
-    s->period_bytes += wal_pad(batch->used);
+    s->period_bytes += rb_disk_pad(batch->used);
     s->peak_bytes = rb_max(s->peak_bytes, s->span_bytes);
     if (s->span_bytes > s->file_bytes) { /* each step holds a waiting writer up, so it gets fewer */
         grow_to(w, rb_wal_size_for(w, s->file_bytes * (w->refused ? 16 : 4)));

@@ -121,7 +121,7 @@ static void release(struct wal *w)
         rb_assert(batch->sequence == w->released + 1);
         w->released = batch->sequence;
         w->released_serial = w->files[batch->slot].serial;
-        w->released_end = batch->offset + wal_pad(batch->used);
+        w->released_end = batch->offset + rb_disk_pad(batch->used);
         if (batch->record_count > 0) {
             w->recorded = batch->sequence;
             w->recorded_serial = w->released_serial;
@@ -182,7 +182,7 @@ static void write_stuck(struct wal *w, uint64_t now)
         struct wal_batch *batch = w->flying[(w->flying_head + i) % RB_WAL_WRITES_MAX];
         if (batch->state == BATCH_STUCK &&
             rb_disk_write(w->options.disk, &batch->op, w->files[batch->slot].file, batch->offset,
-                          batch->bytes, (uint32_t)wal_pad(batch->used)) == RB_OK) {
+                          batch->bytes, (uint32_t)rb_disk_pad(batch->used)) == RB_OK) {
             batch->state = BATCH_FLYING;
             w->stuck_count--;
         }
@@ -306,7 +306,7 @@ bool rb_wal_submit(struct wal *w)
     if (w->flying_count >= w->options.writes_max || take_memory(w, RB_DISK_ALIGN) != RB_OK) {
         return false;
     }
-    uint32_t padded = (uint32_t)wal_pad(batch->used);
+    uint32_t padded = (uint32_t)rb_disk_pad(batch->used);
     memset(batch->bytes + batch->used, 0, padded - batch->used);
     fill_header(w, batch);
     if (rb_disk_write(w->options.disk, &batch->op, w->files[batch->slot].file, batch->offset,
@@ -357,7 +357,7 @@ static uint64_t room_known(struct wal *w)
 {
     uint64_t room = room_in_file(w);
     if (w->open != NULL) {
-        room -= wal_pad(w->open->used); /* its room was checked when it grew */
+        room -= rb_disk_pad(w->open->used); /* its room was checked when it grew */
     }
     return room + (w->next_ready ? w->files[w->next].size : 0);
 }
@@ -402,8 +402,9 @@ static bool for_urgent(struct wal *w, uint64_t bytes, const struct rb_wal_record
         return false;
     }
     uint64_t room = room_in_file(w);
-    room -= w->open == NULL ? 0 : wal_pad(w->open->used);
-    uint64_t need = wal_pad(WAL_HEADER_BYTES + bytes) + URGENT_PARTS * reserve_of(coming_bytes(w));
+    room -= w->open == NULL ? 0 : rb_disk_pad(w->open->used);
+    uint64_t need =
+        rb_disk_pad(WAL_HEADER_BYTES + bytes) + URGENT_PARTS * reserve_of(coming_bytes(w));
     return room < need || room_known(w) < need + RB_DISK_ALIGN + reserve_from(w, RB_WAL_ENTRY);
 }
 
@@ -431,7 +432,7 @@ static bool lacks_long_file(struct wal *w, uint64_t need, uint64_t keep)
     if (rb_min(bytes, need + keep) <= coming_bytes(w)) {
         return false;
     }
-    const uint64_t open_bytes = w->open == NULL ? 0 : wal_pad(w->open->used);
+    const uint64_t open_bytes = w->open == NULL ? 0 : rb_disk_pad(w->open->used);
     const uint64_t next_bytes = w->next_ready ? w->files[w->next].size : 0;
     if ((room_in_file(w) - open_bytes >= need || next_bytes >= need) &&
         room_known(w) >= need + keep) {
@@ -468,7 +469,7 @@ static enum rb_err make_room(struct wal *w, uint64_t bytes, const struct rb_wal_
 {
     enum rb_wal_record_kind kind = record->kind;
     uint64_t keep = RB_DISK_ALIGN + reserve_from(w, kind);
-    const uint64_t need = wal_pad(WAL_HEADER_BYTES + bytes);
+    const uint64_t need = rb_disk_pad(WAL_HEADER_BYTES + bytes);
     if (rb_wal_lacks_room(w) && kind == RB_WAL_ENTRY && !record->urgent) {
         return refuse(w);
     }
@@ -483,7 +484,7 @@ static enum rb_err make_room(struct wal *w, uint64_t bytes, const struct rb_wal_
         return refuse(w);
     }
     if (w->open != NULL) {
-        uint64_t used = wal_pad(w->open->used + bytes);
+        uint64_t used = rb_disk_pad(w->open->used + bytes);
         if (used <= w->options.batch_bytes && used <= room_in_file(w)) {
             return take_memory(w, used);
         }

@@ -441,7 +441,7 @@ static void erase_in(struct store_block *block, uint32_t offset)
         return;
     }
     uint32_t begin = at / RB_DISK_ALIGN * RB_DISK_ALIGN;
-    uint32_t end = (at + record.bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
+    uint32_t end = (uint32_t)rb_disk_pad(at + record.bytes);
     end = end > block->written ? block->written : end;
     store->redo_count += block->redo_end == 0;
     segment->rewrites++;

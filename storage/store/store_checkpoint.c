@@ -132,7 +132,7 @@ static enum rb_err build_table(struct rb_msgstore *store, struct store_writing *
     w->lent = blob.len > RB_MSGSTORE_BLOB_COPIED ? blob : rb_slice_of(NULL, 0);
     w->table_len = (size_t)bytes - w->lent.len;
     w->table = w->table_len == 0 ? NULL : rb_alloc(store->home->budget, w->table_len);
-    w->piece_cap = bytes < TABLE_WRITE_BYTES ? rb_store_pad(bytes) : TABLE_WRITE_BYTES;
+    w->piece_cap = bytes < TABLE_WRITE_BYTES ? rb_disk_pad(bytes) : TABLE_WRITE_BYTES;
     w->piece = bytes == 0 ? NULL : rb_store_take_aligned(store->home, w->piece_cap);
     w->listed = rb_alloc(store->home->budget, w->header.segment_count * sizeof(*w->listed));
     if ((w->table == NULL && w->table_len > 0) || (w->piece == NULL && bytes > 0) ||

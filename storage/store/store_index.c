@@ -46,7 +46,7 @@ static bool read_copy(struct rb_msgstore *store, int slot, uint32_t page, uint8_
 {
     const struct checkpoint_page *expected = &store->slots[store->newest].pages[page];
     uint8_t *room = store->home->page_room;
-    uint32_t len = (expected->len + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
+    uint32_t len = (uint32_t)rb_disk_pad(expected->len);
     char name[STORE_NAME_BYTES];
     rb_store_file_name(store, name, rb_store_slot_names[slot]);
     store->stalls++;

@@ -14,8 +14,8 @@ bool rb_msgstage_cover(struct rb_msgstage_window *window, const struct rb_msgsta
 {
     rb_assert(place->subject_bytes <= RB_MSGSTORE_SUBJECT_MAX &&
               place->payload_bytes <= RB_MSGSTORE_BYTES_MAX);
-    uint64_t end = rb_store_pad((uint64_t)place->offset +
-                                rb_store_record_bytes(place->subject_bytes, place->payload_bytes));
+    uint64_t end = rb_disk_pad((uint64_t)place->offset +
+                               rb_store_record_bytes(place->subject_bytes, place->payload_bytes));
     if (window->len == 0) {
         window->serial = place->serial;
         window->start = place->offset / RB_DISK_ALIGN * RB_DISK_ALIGN;

@@ -95,7 +95,7 @@ static bool write_run(struct rb_msgstore *store, struct store_writing *w, struct
             (struct checkpoint_page){ len, rb_checkpoint_page_checksum(store->seed, number,
                                                                        rb_slice_of(to, len)) };
         const bool whole = w->wipe_step == WIPE_SLOTS && number + 1 < w->header.page_count;
-        bytes = count * RB_PAGE_BYTES + (whole ? RB_PAGE_BYTES : (uint32_t)rb_store_pad(len));
+        bytes = count * RB_PAGE_BYTES + (whole ? RB_PAGE_BYTES : (uint32_t)rb_disk_pad(len));
         count++;
     }
     if (bytes > 0) {
@@ -146,7 +146,7 @@ static uint64_t table_offset(const struct store_slot *slot, uint32_t page_count)
         return CHECKPOINT_PAGES_AT;
     }
     return CHECKPOINT_PAGES_AT + (uint64_t)(page_count - 1) * RB_PAGE_BYTES +
-           rb_store_pad(slot->pages[page_count - 1].len);
+           rb_disk_pad(slot->pages[page_count - 1].len);
 }
 
 void rb_store_complete_table(struct rb_msgstore *store, struct store_writing *w)
@@ -166,7 +166,7 @@ void rb_store_complete_table(struct rb_msgstore *store, struct store_writing *w)
     h->table_offset = table_offset(slot, h->page_count);
     h->before_index = store->newest >= 0 ? store->slots[store->newest].index : 0;
     rb_checkpoint_sum_begin(w->sum);
-    uint64_t end = h->table_offset + rb_store_pad((size_t)h->table_bytes);
+    uint64_t end = h->table_offset + rb_disk_pad((size_t)h->table_bytes);
     if (end > slot->file_bytes) {
         store->home->disk_bytes += end - slot->file_bytes;
         slot->file_bytes = end;
@@ -184,7 +184,7 @@ static void fill_piece(struct store_writing *w, size_t len)
     if (len > own) {
         memcpy(w->piece + own, w->lent.ptr + (at + own - w->table_len), len - own);
     }
-    memset(w->piece + len, 0, rb_store_pad(len) - len);
+    memset(w->piece + len, 0, rb_disk_pad(len) - len);
 }
 
 enum rb_err rb_store_write_table(struct rb_msgstore *store, struct store_writing *w)
@@ -201,7 +201,7 @@ enum rb_err rb_store_write_table(struct rb_msgstore *store, struct store_writing
     fill_piece(w, len);
     enum rb_err err =
         rb_disk_write(store->home->disk, &store->op, w->file, h->table_offset + w->table_at,
-                      w->piece, (uint32_t)rb_store_pad(len));
+                      w->piece, (uint32_t)rb_disk_pad(len));
     if (err == RB_OK) {
         rb_checkpoint_sum_add(w->sum, rb_slice_of(w->piece, len));
     }
@@ -211,7 +211,7 @@ enum rb_err rb_store_write_table(struct rb_msgstore *store, struct store_writing
 enum rb_err rb_store_cut_slot(struct rb_msgstore *store, struct store_writing *w)
 {
     struct store_slot *const slot = &store->slots[w->slot];
-    const uint64_t end = w->header.table_offset + rb_store_pad((size_t)w->header.table_bytes);
+    const uint64_t end = w->header.table_offset + rb_disk_pad((size_t)w->header.table_bytes);
     if (w->wipe_step != WIPE_SLOTS &&
         (w->viewing || slot->file_bytes < end + end / 8 + 2 * RB_DISK_ALIGN)) {
         return RB_ERR_MISSING;

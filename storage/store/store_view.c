@@ -83,7 +83,7 @@ static enum rb_err list_files(struct store_view *view, const struct checkpoint_h
         return RB_ERR_MEMORY;
     }
     view->file_count = count;
-    view->files[0].bytes = header->table_offset + rb_store_pad((size_t)header->table_bytes);
+    view->files[0].bytes = header->table_offset + rb_disk_pad((size_t)header->table_bytes);
     for (uint32_t i = 1; i < count; i++) {
         struct store_segment *segment = listed[i - 1];
         segment->viewed = true;

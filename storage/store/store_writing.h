@@ -60,11 +60,6 @@ struct store_writing {
     struct rb_disk_file *file;
 };
 
-static inline size_t rb_store_pad(size_t bytes)
-{
-    return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
-}
-
 /* store_checkpoint.c */
 void rb_store_writing_fail(struct rb_msgstore *store, struct store_writing *w, enum rb_err err);
 
