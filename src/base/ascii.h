@@ -2,6 +2,7 @@
 #pragma once
 
 #include <stdbool.h>
+#include <stdint.h>
 
 static inline bool rb_is_digit(int c)
 {
@@ -25,4 +26,19 @@ static inline int rb_hex_value(int c)
 {
     int lower = c | 0x20;
     return rb_is_digit(c) ? c - '0' : lower >= 'a' && lower <= 'f' ? lower - 'a' + 10 : -1;
+}
+
+/** Reads 16 digits as "%016x" writes them. It stops at any other byte, so a C string may be shorter. */
+static inline bool rb_hex_u64(const char *text, uint64_t *ret_value)
+{
+    uint64_t value = 0;
+    for (int i = 0; i < 16; i++) {
+        const char c = text[i];
+        if (!rb_is_digit(c) && (c < 'a' || c > 'f')) {
+            return false;
+        }
+        value = value << 4 | (uint64_t)(c <= '9' ? c - '0' : c - 'a' + 10);
+    }
+    *ret_value = value;
+    return true;
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "base/utf8.h"
 
 void rb_doc_skip_string(struct rb_doc_read *r)
@@ -163,8 +164,7 @@ static uint32_t hex4(const uint8_t *at)
 {
     uint32_t code = 0;
     for (int i = 0; i < 4; i++) {
-        uint8_t c = at[i];
-        code = code << 4 | (uint32_t)(c <= '9' ? c - '0' : (c | 0x20) - 'a' + 10);
+        code = code << 4 | (uint32_t)rb_hex_value(at[i]);
     }
     return code;
 }

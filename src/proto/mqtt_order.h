@@ -5,6 +5,7 @@
 #pragma once
 
 #include "ringbus/slice.h"
+#include "base/ascii.h"
 
 #define RB_MQTT_STREAM_PREFIX "$MQTT_"
 #define RB_MQTT_INBOX "$MQTT.JSA." /* the reply subjects of sessions begin with it */
@@ -35,15 +36,8 @@ static inline void rb_mqtt_put_digits(uint8_t out[RB_MQTT_DIGITS], uint64_t numb
 /** 0: `text` is no such number. */
 static inline uint64_t rb_mqtt_read_digits(struct rb_slice text)
 {
-    uint64_t number = 0;
-    for (size_t at = 0; at < text.len; at++) {
-        const uint32_t digit = text.ptr[at] - (uint32_t)'0', letter = text.ptr[at] - (uint32_t)'a';
-        if (digit > 9 && letter > 5) {
-            return 0;
-        }
-        number = number << 4 | (digit > 9 ? letter + 10 : digit);
-    }
-    return text.len == RB_MQTT_DIGITS ? number : 0;
+    uint64_t number;
+    return text.len == RB_MQTT_DIGITS && rb_hex_u64((const char *)text.ptr, &number) ? number : 0;
 }
 
 static inline void rb_mqtt_put_order(uint8_t out[RB_MQTT_ORDER_LEN], struct rb_mqtt_order order)

@@ -25,6 +25,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
+#include "base/ascii.h"
 #include "base/number.h"
 #include "storage/log/recover_inside.h"
 
@@ -42,20 +43,11 @@ void rb_recover_fail(struct wal *w, enum rb_err err)
 /* Reads the serial "0123456789abcdef" and the suffix; false: not a file of the log. */
 static bool parse_name(const char *name, uint64_t *ret_serial, const char **ret_suffix)
 {
-    uint64_t serial = 0;
-    for (int i = 0; i < 16; i++) {
-        char c = name[i];
-        if (c >= '0' && c <= '9') {
-            serial = serial << 4 | (uint64_t)(c - '0');
-        } else if (c >= 'a' && c <= 'f') {
-            serial = serial << 4 | (uint64_t)(c - 'a' + 10);
-        } else {
-            return false;
-        }
+    if (!rb_hex_u64(name, ret_serial)) {
+        return false;
     }
-    *ret_serial = serial;
     *ret_suffix = name + 16;
-    return serial < UINT64_MAX / 2;
+    return *ret_serial < UINT64_MAX / 2;
 }
 
 static void count_serial(struct wal *w, uint64_t serial)

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "ringbus/msgstage.h"
+#include "base/ascii.h"
 #include "storage/store/store_opening.h"
 
 const char *const rb_store_slot_names[3] = { "0.ckpt", "1.ckpt", "view.ckpt" };
@@ -17,16 +18,7 @@ const char *const rb_store_slot_names[3] = { "0.ckpt", "1.ckpt", "view.ckpt" };
 /* Reads the serial in "%016x.seg"; false: a different name. */
 static bool serial_of(const char *name, uint64_t *ret_serial)
 {
-    uint64_t serial = 0;
-    for (int i = 0; i < 16; i++) {
-        char c = name[i];
-        if (!((c >= '0' && c <= '9') || (c >= 'a' && c <= 'f'))) {
-            return false;
-        }
-        serial = serial << 4 | (uint64_t)(c <= '9' ? c - '0' : c - 'a' + 10);
-    }
-    *ret_serial = serial;
-    return strcmp(name + 16, ".seg") == 0 && serial > 0;
+    return rb_hex_u64(name, ret_serial) && strcmp(name + 16, ".seg") == 0 && *ret_serial > 0;
 }
 
 static bool has_name(const struct store_opening *o, const char *name)

@@ -8,6 +8,7 @@
  */
 #include "core/deliver/latency.h"
 
+#include "base/ascii.h"
 #include "base/nuid.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
@@ -36,10 +37,7 @@ static bool hex_odd(struct rb_slice text)
     if (text.len == 0 || text.len > 2) {
         return false;
     }
-    uint8_t c = text.ptr[text.len - 1];
-    int digit = c >= '0' && c <= '9'
-                    ? c - '0'
-                    : ((c | 32) >= 'a' && (c | 32) <= 'f' ? (c | 32) - 'a' + 10 : -1);
+    const int digit = rb_hex_value(text.ptr[text.len - 1]);
     return digit >= 0 && (digit & 1) == 1;
 }
 

@@ -8,6 +8,7 @@
 #include <xxhash.h>
 
 #include "ringbus/errors.h"
+#include "base/ascii.h"
 #include "test.h"
 
 TEST(slices_compare)
@@ -230,4 +231,13 @@ TEST(every_error_has_a_text)
         }
     }
     assert_non_null(rb_err_text((enum rb_err)1000));
+}
+
+TEST(a_hex_number_has_16_small_digits)
+{
+    uint64_t value = 0;
+    assert_true(rb_hex_u64("0123456789abcdef.seg", &value));
+    assert_false(rb_hex_u64("0123456789abcdeF", &value));
+    assert_false(rb_hex_u64("12", &value));
+    assert_int_equal(value, UINT64_C(0x0123456789abcdef));
 }
