@@ -45,6 +45,24 @@ static inline bool rb_slice_starts(struct rb_slice s, struct rb_slice prefix)
     return s.len >= prefix.len && (prefix.len == 0 || memcmp(s.ptr, prefix.ptr, prefix.len) == 0);
 }
 
+static inline bool rb_slice_ends(struct rb_slice s, struct rb_slice suffix)
+{
+    return s.len >= suffix.len &&
+           (suffix.len == 0 || memcmp(s.ptr + s.len - suffix.len, suffix.ptr, suffix.len) == 0);
+}
+
+/** Without the bytes at both ends for which `drops` is true. */
+static inline struct rb_slice rb_slice_trim(struct rb_slice s, bool (*drops)(int byte))
+{
+    while (s.len > 0 && drops(s.ptr[0])) {
+        s = rb_slice_of(s.ptr + 1, s.len - 1);
+    }
+    while (s.len > 0 && drops(s.ptr[s.len - 1])) {
+        s.len--;
+    }
+    return s;
+}
+
 /** Turns an ASCII capital into its small letter, in any locale. */
 static inline uint8_t rb_byte_fold(uint8_t byte)
 {
@@ -53,6 +71,8 @@ static inline uint8_t rb_byte_fold(uint8_t byte)
 
 /** ASCII case-insensitive equality. */
 bool rb_slice_equal_fold(struct rb_slice a, struct rb_slice b);
+/** The same for any part of `text`. `word` is not empty. */
+bool rb_slice_contains_fold(struct rb_slice text, struct rb_slice word);
 
 /**
  * 1 to `digits_max` (at most 18) decimal digits and nothing else: no sign, no blanks. False, and

@@ -14,8 +14,7 @@ static struct rb_slice trimmed(struct rb_slice line)
 
 static bool is_rule(struct rb_slice line)
 {
-    return line.len >= 6 && rb_slice_starts(line, RB_S("---")) &&
-           rb_slice_equal(rb_slice_of(line.ptr + line.len - 3, 3), RB_S("---"));
+    return line.len >= 6 && rb_slice_starts(line, RB_S("---")) && rb_slice_ends(line, RB_S("---"));
 }
 
 /* Takes the next line of one word between two rules off `text`; empty: there is none. */

@@ -9,6 +9,11 @@ static inline bool rb_is_digit(int c)
     return c >= '0' && c <= '9';
 }
 
+static inline bool rb_is_blank(int c)
+{
+    return c == ' ' || c == '\t';
+}
+
 /** Blank, tab, CR or LF: what JSON skips. */
 static inline bool rb_is_space(int c)
 {

@@ -27,6 +27,17 @@ bool rb_slice_equal_fold(struct rb_slice a, struct rb_slice b)
     return true;
 }
 
+bool rb_slice_contains_fold(struct rb_slice text, struct rb_slice word)
+{
+    for (size_t at = 0; at + word.len <= text.len; at++) {
+        if (rb_byte_fold(text.ptr[at]) == rb_byte_fold(word.ptr[0]) &&
+            rb_slice_equal_fold(rb_slice_of(text.ptr + at, word.len), word)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool rb_slice_decimal(struct rb_slice s, size_t digits_max, uint64_t *ret_value)
 {
     uint64_t value = 0;

@@ -54,13 +54,7 @@ bool rb_http_is_authority(struct rb_slice text)
 
 struct rb_slice rb_http_cut_blanks(struct rb_slice s)
 {
-    while (s.len > 0 && (s.ptr[0] == ' ' || s.ptr[0] == '\t')) {
-        s = rb_slice_of(s.ptr + 1, s.len - 1);
-    }
-    while (s.len > 0 && (s.ptr[s.len - 1] == ' ' || s.ptr[s.len - 1] == '\t')) {
-        s.len--;
-    }
-    return s;
+    return rb_slice_trim(s, rb_is_blank);
 }
 
 /* ---------------------------------------------------------------- escapes */

@@ -10,16 +10,6 @@
 
 #define MARK RB_S("[REDACTED]")
 
-static bool contains_fold(struct rb_slice text, struct rb_slice part)
-{
-    for (size_t i = 0; i + part.len <= text.len; i++) {
-        if (rb_slice_equal_fold(rb_slice_of(text.ptr + i, part.len), part)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static bool is_secret(struct rb_slice key)
 {
     static const char *const names[] = { "sig", "proxy_sig", "nkey", "jwt" };
@@ -34,7 +24,8 @@ static bool is_secret(struct rb_slice key)
             return true;
         }
     }
-    return contains_fold(key, RB_S("pass")) || contains_fold(key, RB_S("auth_token"));
+    return rb_slice_contains_fold(key, RB_S("pass")) ||
+           rb_slice_contains_fold(key, RB_S("auth_token"));
 }
 
 static bool is_word(uint8_t c)

@@ -25,6 +25,5 @@ bool rb_reserved_js_api(struct rb_slice subject);
 /** True for the reply subject of a message in a fast batch, whose last tokens describe the message. */
 static inline bool rb_is_batch_reply(struct rb_slice reply)
 {
-    return reply.len > RB_BATCH_SUFFIX.len && memcmp(reply.ptr + reply.len - RB_BATCH_SUFFIX.len,
-                                                     RB_BATCH_SUFFIX.ptr, RB_BATCH_SUFFIX.len) == 0;
+    return reply.len > RB_BATCH_SUFFIX.len && rb_slice_ends(reply, RB_BATCH_SUFFIX);
 }

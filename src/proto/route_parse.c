@@ -14,6 +14,7 @@
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
 
+#include "base/ascii.h"
 #include "proto/line.h"
 
 #define ROUTE_ARGS_MAX (RB_ROUTE_QUEUES_MAX + 8)
@@ -317,17 +318,11 @@ static bool is_long(const struct rb_route_parser *parser, const uint8_t *at, con
 /* The rest of a line, without blanks around it and, for an error, without its quotes. */
 static struct rb_slice rest_of(const uint8_t *at, const uint8_t *end, bool quoted)
 {
-    while (at < end && (is_blank(*at) || *at == '\n')) {
-        at++;
+    const struct rb_slice rest = rb_slice_trim(rb_slice_of(at, (size_t)(end - at)), rb_is_space);
+    if (quoted && rest.len >= 2 && rest.ptr[0] == '\'' && rest.ptr[rest.len - 1] == '\'') {
+        return rb_slice_of(rest.ptr + 1, rest.len - 2);
     }
-    while (at < end && (is_blank(end[-1]) || end[-1] == '\n')) {
-        end--;
-    }
-    if (quoted && end - at >= 2 && *at == '\'' && end[-1] == '\'') {
-        at++;
-        end--;
-    }
-    return rb_slice_of(at, (size_t)(end - at));
+    return rest;
 }
 
 /* More arguments than the parser has room for. */

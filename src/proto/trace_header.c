@@ -71,17 +71,6 @@ bool rb_trace_mentioned(struct rb_slice header)
     return (any[0] | any[1]) != 0 && line_mentions(lines);
 }
 
-static struct rb_slice trimmed(const uint8_t *begin, const uint8_t *end)
-{
-    while (begin < end && (*begin == ' ' || *begin == '\t')) {
-        begin++;
-    }
-    while (end > begin && (end[-1] == ' ' || end[-1] == '\t')) {
-        end--;
-    }
-    return rb_slice_of(begin, (size_t)(end - begin));
-}
-
 static const uint8_t *find_crlf(const uint8_t *at, const uint8_t *end)
 {
     while ((at = memchr(at, '\r', (size_t)(end - at))) != NULL) {
@@ -105,7 +94,8 @@ static bool next_field(struct rb_slice *rest, struct rb_trace_field *ret_field)
             break;
         }
         ret_field->key = rb_slice_of(rest->ptr, (size_t)(colon - rest->ptr));
-        ret_field->value = trimmed(colon + 1, line_end);
+        ret_field->value =
+            rb_slice_trim(rb_slice_of(colon + 1, (size_t)(line_end - colon - 1)), rb_is_blank);
         *rest = rb_slice_of(line_end + 2, (size_t)(end - line_end - 2));
         if (ret_field->key.len > 0 && ret_field->value.len > 0) {
             return true;

@@ -67,7 +67,7 @@ static enum rb_err fail_range(char *error, struct rb_slice token, int64_t index)
     return RB_ERR_INVALID;
 }
 
-static bool is_space(uint8_t c)
+static bool is_space(int c)
 {
     return c == ' ' || (c >= '\t' && c <= '\r' && c != '\v');
 }
@@ -86,15 +86,6 @@ static struct rb_slice trim_left(struct rb_slice s)
 {
     while (s.len > 0 && is_space(s.ptr[0])) {
         s = rb_slice_of(s.ptr + 1, s.len - 1);
-    }
-    return s;
-}
-
-static struct rb_slice trim(struct rb_slice s)
-{
-    s = trim_left(s);
-    while (s.len > 0 && is_space(s.ptr[s.len - 1])) {
-        s.len--;
     }
     return s;
 }
@@ -124,7 +115,8 @@ static bool parse_number(struct rb_slice s, int64_t *ret_value)
 static bool parse_number32(struct rb_slice s, int32_t *ret_value)
 {
     int64_t value;
-    if (!parse_number(trim(s), &value) || value < INT32_MIN || value > INT32_MAX) {
+    if (!parse_number(rb_slice_trim(s, is_space), &value) || value < INT32_MIN ||
+        value > INT32_MAX) {
         return false;
     }
     *ret_value = (int32_t)value;
@@ -133,8 +125,7 @@ static bool parse_number32(struct rb_slice s, int32_t *ret_value)
 
 static bool is_function(struct rb_slice token)
 {
-    return token.len > 4 && memcmp(token.ptr, "{{", 2) == 0 &&
-           memcmp(token.ptr + token.len - 2, "}}", 2) == 0;
+    return token.len > 4 && rb_slice_starts(token, RB_S("{{")) && rb_slice_ends(token, RB_S("}}"));
 }
 
 /* At the start of a word (a capital in `name`) either case will do. */
@@ -251,7 +242,7 @@ static enum rb_err parse_arguments(struct function *function, char *error)
         rest = function->arguments;
         (void)rb_slice_next_part(&rest, ',', &more);
         while (rb_slice_next_part(&rest, ',', &more)) {
-            if (!parse_number(trim(more), &index)) {
+            if (!parse_number(rb_slice_trim(more, is_space), &index)) {
                 return fail_token(error, BAD_ARGUMENT, function->token);
             }
         }
@@ -262,7 +253,7 @@ static enum rb_err parse_arguments(struct function *function, char *error)
         }
         break;
     }
-    if (!parse_number(trim(first), &function->index)) {
+    if (!parse_number(rb_slice_trim(first, is_space), &function->index)) {
         return fail_token(error, BAD_ARGUMENT, function->token);
     }
     if (function->kind == RB_STEP_SPLIT) {
@@ -331,8 +322,7 @@ static enum rb_err check_mapping(struct rb_slice destination, char *error)
 
 static bool has_tail(struct rb_slice subject)
 {
-    return rb_token_is_tail(subject) ||
-           (subject.len > 1 && memcmp(subject.ptr + subject.len - 2, ".>", 2) == 0);
+    return rb_token_is_tail(subject) || rb_slice_ends(subject, RB_S(".>"));
 }
 
 /* Both are subjects, within bounds, and agree about '>'; the destination has no '*'. */
@@ -419,7 +409,8 @@ static enum rb_err compile_partition(struct compiler *compiler, const struct fun
     while (rb_slice_next_part(&rest, ',', &argument)) {
         int64_t index = 0;
         uint16_t place;
-        (void)parse_number(trim(argument), &index); /* parse_arguments has seen it */
+        (void)parse_number(rb_slice_trim(argument, is_space),
+                           &index); /* parse_arguments has seen it */
         enum rb_err err = place_of(compiler, function->token, index, &place);
         if (err != RB_OK) {
             return err;
@@ -553,7 +544,7 @@ enum rb_err rb_transform_expand(uint8_t *subject, size_t *len,
         struct rb_slice hash = function == ACCOUNT_OWN        ? accounts->own
                                : function == ACCOUNT_IMPORTED ? accounts->imported
                                                               : accounts->remote;
-        if (function != ACCOUNT_NONE && trim(arguments).len > 0) {
+        if (function != ACCOUNT_NONE && rb_slice_trim(arguments, is_space).len > 0) {
             return fail_token(error, TOO_MANY, token);
         }
         if (function != ACCOUNT_NONE && hash.len == 0) {

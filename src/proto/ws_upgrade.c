@@ -166,22 +166,15 @@ static bool key_valid(struct rb_slice key)
     return true;
 }
 
-static bool path_ends(const struct rb_http_request *request, struct rb_slice suffix)
-{
-    struct rb_slice path = request->path;
-    return path.len >= suffix.len &&
-           memcmp(path.ptr + path.len - suffix.len, suffix.ptr, suffix.len) == 0;
-}
-
 /* 101, or the refusal's status and its reason (invariant 1). */
 static int judge(const struct rb_http_request *request, const struct rb_ws_options *options,
                  bool bytes_follow, const char **ret_error)
 {
-    if (path_ends(request, RB_S(MQTT_PATH)) && !options->mqtt) {
+    if (rb_slice_ends(request->path, RB_S(MQTT_PATH)) && !options->mqtt) {
         *ret_error = "mqtt websocket endpoint not enabled";
         return 404;
     }
-    if (path_ends(request, RB_S(LEAF_PATH)) && !options->leafs) {
+    if (rb_slice_ends(request->path, RB_S(LEAF_PATH)) && !options->leafs) {
         *ret_error = "leafnode websocket endpoint not enabled";
         return 404;
     }
@@ -357,8 +350,8 @@ size_t rb_ws_upgrade(const struct rb_http_request *request, const struct rb_ws_o
     accept.safari = accept.browser && contains(agent, "Version/") && contains(agent, "Safari/");
     accept.deflate = options->compression && offers_deflate(request);
     accept.no_masking = rb_slice_equal(rb_http_find(request, "Nats-No-Masking"), RB_S("true"));
-    accept.leaf = path_ends(request, RB_S(LEAF_PATH));
-    accept.mqtt = path_ends(request, RB_S(MQTT_PATH));
+    accept.leaf = rb_slice_ends(request->path, RB_S(LEAF_PATH));
+    accept.mqtt = rb_slice_ends(request->path, RB_S(MQTT_PATH));
     accept.forwarded = forwarded_for(request);
     *ret_accept = accept;
     return write_accept(options, &accept, key, out, cap);

@@ -153,9 +153,7 @@ static bool pem_is_cert(const struct pem *pem)
 
 static bool pem_is_key(const struct pem *pem)
 {
-    static const char suffix[] = "PRIVATE KEY";
-    size_t len = strlen(pem->name), suffix_len = sizeof(suffix) - 1;
-    return len >= suffix_len && strcmp(pem->name + len - suffix_len, suffix) == 0;
+    return rb_slice_ends(rb_slice_text(pem->name), RB_S("PRIVATE KEY"));
 }
 
 static bool pem_is_encrypted(const struct pem *pem)

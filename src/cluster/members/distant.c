@@ -50,14 +50,8 @@ size_t rb_members_roster(struct rb_members *members, uint32_t homes, struct rb_s
 
 static struct rb_slice next_word(struct rb_slice *rest)
 {
-    size_t len = 0;
-    while (len < rest->len && rest->ptr[len] != ' ') {
-        len++;
-    }
-    struct rb_slice word = rb_slice_of(rest->ptr, len);
-    len += len < rest->len;
-    *rest = rb_slice_of(rest->ptr + len, rest->len - len);
-    return word;
+    struct rb_slice word;
+    return rb_slice_next_part(rest, ' ', &word) ? word : RB_S("");
 }
 
 static bool read_one(struct rb_slice text, struct rb_member *ret_member)

@@ -26,11 +26,6 @@ static bool proxy_trusted(const struct rb_policy *policy, struct rb_slice key)
     return key.len == 0;
 }
 
-static bool same_text(struct rb_slice a, struct rb_slice b)
-{
-    return rb_slice_equal(a, b);
-}
-
 /* Finds the user that `conn` logged in as in the new policy. */
 static enum standing find_again(const struct rb_conn *conn, const struct rb_policy *before,
                                 const struct rb_policy *policy,
@@ -42,10 +37,10 @@ static enum standing find_again(const struct rb_conn *conn, const struct rb_poli
                                            : rb_policy_user_by_name(policy, was->name);
     *ret_user = now;
     if (now == NULL ||
-        !same_text(before->accounts[was->account].name, policy->accounts[now->account].name)) {
+        !rb_slice_equal(before->accounts[was->account].name, policy->accounts[now->account].name)) {
         return GONE;
     }
-    return same_text(was->pass, now->pass) ? STANDS : CHANGED;
+    return rb_slice_equal(was->pass, now->pass) ? STANDS : CHANGED;
 }
 
 /* Handles a login by `authorization { user, password }`: the same, or a user of "$G" with the same
@@ -58,9 +53,10 @@ static enum standing single_user(const struct rb_policy *policy, const struct rb
     const struct rb_policy_user *user = rb_policy_user_by_name(policy, was->user);
     if (user != NULL && user->account == 0) {
         *ret_user = user;
-        return same_text(was->pass, user->pass) ? STANDS : CHANGED;
+        return rb_slice_equal(was->pass, user->pass) ? STANDS : CHANGED;
     }
-    return same_text(was->user, now->user) && same_text(was->pass, now->pass) ? STANDS : GONE;
+    return rb_slice_equal(was->user, now->user) && rb_slice_equal(was->pass, now->pass) ? STANDS
+                                                                                        : GONE;
 }
 
 static enum standing stand(const struct rb_conn *conn, const struct rb_policy *before,
@@ -82,8 +78,9 @@ static enum standing stand(const struct rb_conn *conn, const struct rb_policy *b
     case RB_IDENTITY_TOKEN:
         /* Two configurations without a token are no reason to stay: the connection may be older
          * than both. */
-        return !required || (now->token.len > 0 && same_text(was->token, now->token)) ? STANDS
-                                                                                      : CHANGED;
+        return !required || (now->token.len > 0 && rb_slice_equal(was->token, now->token))
+                   ? STANDS
+                   : CHANGED;
     case RB_IDENTITY_JWT:
         return rb_login_is_pinned(policy, conn->claims) &&
                        (!conn->claims->delegated || before->callout_terms == policy->callout_terms)

@@ -225,18 +225,12 @@ static enum rb_archive_next take_state(struct rb_archive_old *old,
 
 /* ---- files ---- */
 
-static bool ends_with(struct rb_slice name, struct rb_slice end)
-{
-    return name.len >= end.len &&
-           rb_slice_equal(rb_slice_of(name.ptr + name.len - end.len, end.len), end);
-}
-
 /* "msgs/N.blk" */
 static bool is_block(struct rb_slice name, uint32_t *ret_number)
 {
     uint64_t number;
     struct rb_slice before = RB_S("msgs/"), behind = RB_S(".blk");
-    if (!rb_slice_starts(name, before) || !ends_with(name, behind) ||
+    if (!rb_slice_starts(name, before) || !rb_slice_ends(name, behind) ||
         !rb_slice_decimal(rb_slice_of(name.ptr + before.len, name.len - before.len - behind.len),
                           10, &number) ||
         number > UINT32_MAX) {
@@ -251,7 +245,7 @@ static bool is_of_consumer(struct rb_slice name, struct rb_slice file)
 {
     struct rb_slice before = RB_S("obs/");
     return name.len > before.len + file.len + 1 && rb_slice_starts(name, before) &&
-           ends_with(name, file) && name.ptr[name.len - file.len - 1] == '/';
+           rb_slice_ends(name, file) && name.ptr[name.len - file.len - 1] == '/';
 }
 
 /* Determines the kind of a file. Unneeded files are skipped, as in nats-server: checksums of
@@ -279,7 +273,7 @@ static enum rb_archive_old_file kind_of(struct rb_slice name, uint32_t *ret_bloc
 static bool is_before_2_10(struct rb_slice name)
 {
     return rb_slice_starts(name, RB_S("msgs/")) &&
-           (ends_with(name, RB_S(".idx")) || ends_with(name, RB_S(".fss")));
+           (rb_slice_ends(name, RB_S(".idx")) || rb_slice_ends(name, RB_S(".fss")));
 }
 
 enum rb_archive_next rb_archive_old_order(struct rb_slice bytes)

@@ -45,14 +45,9 @@ static bool value_of(const struct field *field, struct rb_slice text, uint32_t *
  * `c`. */
 static struct rb_slice before(struct rb_slice text, char c, struct rb_slice *ret_rest)
 {
-    const uint8_t *at = text.len == 0 ? NULL : memchr(text.ptr, c, text.len);
-    if (at == NULL) {
-        *ret_rest = rb_slice_of(NULL, 0);
-        return text;
-    }
-    size_t len = (size_t)(at - text.ptr);
-    *ret_rest = rb_slice_of(at + 1, text.len - len - 1);
-    return rb_slice_of(text.ptr, len);
+    *ret_rest = text;
+    (void)rb_slice_next_part(ret_rest, (uint8_t)c, &text);
+    return text;
 }
 
 /* Adds the values of "*", "5" or "5-10", each with an optional "/step". */

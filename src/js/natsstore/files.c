@@ -166,8 +166,7 @@ bool rb_natsstore_sum_holds(const char *name, struct rb_slice file)
 
 static bool ends_with(const char *name, const char *end)
 {
-    const size_t len = strlen(name), end_len = strlen(end);
-    return len >= end_len && strcmp(name + len - end_len, end) == 0;
+    return rb_slice_ends(rb_slice_text(name), rb_slice_text(end));
 }
 
 /* Blocks grow or shrink with each change of messages. Files that nats-server writes anew at each stop do not count. */

@@ -12,6 +12,7 @@
 #include <ctype.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "cluster/members/options.h"
 #include "proto/http.h"
 #include "server/config/config_load.h"
@@ -23,19 +24,6 @@
 #define NO_PORT "it needs a host and a port, as in nats://host:6222"
 #define BAD_PORT "its port is not between 1 and 65535"
 #define NO_PATH "/, ? and # in a user or password are written as %2F, %3F and %23"
-
-/** A copy without the blanks around it. */
-static char *copy_trimmed(struct rb_arena *arena, struct rb_slice text)
-{
-    size_t begin = 0, end = text.len;
-    while (begin < end && isspace(text.ptr[begin])) {
-        begin++;
-    }
-    while (end > begin && isspace(text.ptr[end - 1])) {
-        end--;
-    }
-    return rb_arena_copy(arena, rb_slice_of(text.ptr + begin, end - begin));
-}
 
 /** Decodes "%40" and the like, in place. */
 static bool decode(char *text)
@@ -117,7 +105,7 @@ static const char *parse_route_url(struct rb_arena *arena, struct rb_slice text,
                                    int64_t default_port, struct rb_route_url *ret_url)
 {
     struct rb_route_url url = { 0 };
-    char *all = copy_trimmed(arena, text);
+    char *all = rb_arena_copy(arena, rb_slice_trim(text, rb_is_white));
     if (all == NULL) {
         return NO_MEMORY;
     }
@@ -219,7 +207,7 @@ const char *rb_leaf_url_read(struct rb_arena *arena, struct rb_slice text,
 const char *rb_route_url_show(struct rb_arena *arena, struct rb_slice text)
 {
     static const char hidden[] = "[REDACTED]";
-    char *all = copy_trimmed(arena, text);
+    char *all = rb_arena_copy(arena, rb_slice_trim(text, rb_is_white));
     if (all == NULL) {
         return NULL;
     }

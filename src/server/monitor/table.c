@@ -78,17 +78,6 @@ void rb_row_write(const struct rb_monitor_view *view, rb_row_fill *fill, union r
 
 /* The search */
 
-static bool contains(struct rb_slice text, struct rb_slice word)
-{
-    for (size_t at = 0; at + word.len <= text.len; at++) {
-        if (rb_byte_fold(text.ptr[at]) == rb_byte_fold(word.ptr[0]) &&
-            rb_slice_equal_fold(rb_slice_of(text.ptr + at, word.len), word)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Each word of the search must be in some text of the row. */
 static bool matches(const struct rb_row *row, const char *search)
 {
@@ -98,7 +87,7 @@ static bool matches(const struct rb_row *row, const char *search)
         search += word.len;
         found = false;
         for (uint32_t i = 0; i < row->count && !found; i++) {
-            found = contains(row->cells[i].text, word);
+            found = rb_slice_contains_fold(row->cells[i].text, word);
         }
     }
     return found;

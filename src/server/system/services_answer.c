@@ -99,9 +99,7 @@ static bool write_doc(struct answer *a, const struct rb_monitor_view *view,
 
 static bool nothing_listed(const struct rb_out *text)
 {
-    static const char empty[] = "\"account_statz\":[]}";
-    size_t len = sizeof(empty) - 1;
-    return text->len >= len && memcmp(text->bytes + text->len - len, empty, len) == 0;
+    return rb_slice_ends(rb_out_slice(text), RB_S("\"account_statz\":[]}"));
 }
 
 static bool build(struct answer *a, struct rb_monitor_view *view,

@@ -241,3 +241,14 @@ TEST(a_hex_number_has_16_small_digits)
     assert_false(rb_hex_u64("12", &value));
     assert_int_equal(value, UINT64_C(0x0123456789abcdef));
 }
+
+TEST(ends_trims_and_searches)
+{
+    const struct rb_slice none = rb_slice_of(NULL, 0);
+    assert_true(rb_slice_ends(RB_S("a.b"), RB_S(".b")) && rb_slice_ends(none, none));
+    assert_false(rb_slice_ends(RB_S("b"), RB_S(".b")) || rb_slice_ends(RB_S("ab"), RB_S("a")));
+    assert_true(rb_slice_equal(rb_slice_trim(RB_S("\t a b\n "), rb_is_blank), RB_S("a b\n")));
+    assert_int_equal(rb_slice_trim(RB_S("  "), rb_is_blank).len, 0);
+    assert_true(rb_slice_contains_fold(RB_S("br, GZip"), RB_S("gzip")));
+    assert_false(rb_slice_contains_fold(RB_S("br, gzi"), RB_S("gzip")));
+}
