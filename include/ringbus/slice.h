@@ -32,6 +32,16 @@ static inline bool rb_slice_equal(struct rb_slice a, struct rb_slice b)
     return a.len == b.len && (a.len == 0 || memcmp(a.ptr, b.ptr, a.len) == 0);
 }
 
+static inline bool rb_slices_have(const struct rb_slice *list, size_t count, struct rb_slice s)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (rb_slice_equal(list[i], s)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /** As memcmp; a prefix comes before what is longer. */
 static inline int rb_slice_order(struct rb_slice a, struct rb_slice b)
 {
@@ -73,6 +83,10 @@ static inline uint8_t rb_byte_fold(uint8_t byte)
 bool rb_slice_equal_fold(struct rb_slice a, struct rb_slice b);
 /** The same for any part of `text`. `word` is not empty. */
 bool rb_slice_contains_fold(struct rb_slice text, struct rb_slice word);
+
+/** True if `s` equals one of the C strings. */
+bool rb_texts_have(const char *const *list, size_t count, struct rb_slice s);
+bool rb_texts_have_fold(const char *const *list, size_t count, struct rb_slice s);
 
 /**
  * 1 to `digits_max` (at most 18) decimal digits and nothing else: no sign, no blanks. False, and

@@ -38,6 +38,26 @@ bool rb_slice_contains_fold(struct rb_slice text, struct rb_slice word)
     return false;
 }
 
+bool rb_texts_have(const char *const *list, size_t count, struct rb_slice s)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (rb_slice_equal(rb_slice_text(list[i]), s)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool rb_texts_have_fold(const char *const *list, size_t count, struct rb_slice s)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (rb_slice_equal_fold(rb_slice_text(list[i]), s)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool rb_slice_decimal(struct rb_slice s, size_t digits_max, uint64_t *ret_value)
 {
     uint64_t value = 0;

@@ -131,12 +131,7 @@ struct rb_jwt_texts rb_jwt_texts(struct rb_jwt_reader *reader, json_t *object, c
 
 bool rb_jwt_texts_have(const struct rb_jwt_texts *texts, struct rb_slice text)
 {
-    for (uint32_t i = 0; i < texts->count; i++) {
-        if (rb_slice_equal(texts->items[i], text)) {
-            return true;
-        }
-    }
-    return false;
+    return rb_slices_have(texts->items, texts->count, text);
 }
 
 int64_t rb_jwt_int(struct rb_jwt_reader *reader, json_t *object, const char *key, int64_t absent)

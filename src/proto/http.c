@@ -242,12 +242,7 @@ static bool concerns_upgrade(struct rb_slice name)
     if (name.len > 4 && rb_slice_equal_fold(rb_slice_of(name.ptr, 4), RB_S("Sec-"))) {
         return true;
     }
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        if (rb_slice_equal_fold(name, rb_slice_text(names[i]))) {
-            return true;
-        }
-    }
-    return false;
+    return rb_texts_have_fold(names, sizeof(names) / sizeof(names[0]), name);
 }
 
 static enum rb_http_result parse_header(struct rb_slice line, enum head_kind kind,

@@ -19,12 +19,8 @@ static bool is_secret(struct rb_slice key)
     if (memchr(key.ptr, '\\', key.len) != NULL) {
         return true; /* an escape may spell any of the names */
     }
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        if (rb_slice_equal_fold(key, rb_slice_text(names[i]))) {
-            return true;
-        }
-    }
-    return rb_slice_contains_fold(key, RB_S("pass")) ||
+    return rb_texts_have_fold(names, sizeof(names) / sizeof(names[0]), key) ||
+           rb_slice_contains_fold(key, RB_S("pass")) ||
            rb_slice_contains_fold(key, RB_S("auth_token"));
 }
 

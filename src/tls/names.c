@@ -11,6 +11,8 @@
 
 #include <openssl/evp.h>
 
+#include "ringbus/slice.h"
+
 #define OPENSSL_3_5 0x30500000UL
 
 enum suite_kind {
@@ -122,16 +124,6 @@ const char *rb_tls_suite_name(uint16_t id)
     return NULL;
 }
 
-static bool named(const char *name, const char *const *names, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (strcmp(names[i], name) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Appends to a list with colons. The tables are shorter than RB_TLS_LIST_CAP. */
 static void append_name(char list[RB_TLS_LIST_CAP], const char *name)
 {
@@ -156,7 +148,8 @@ enum rb_err rb_tls_suites(const char *const *names, uint32_t count,
     *ret_lists = (struct rb_tls_suite_lists){ 0 };
     for (size_t i = 0; i < SUITE_COUNT; i++) {
         const struct suite *suite = &suites[i];
-        bool wanted = count == 0 ? suite->kind == SUITE_DEFAULT : named(suite->go, names, count);
+        bool wanted = count == 0 ? suite->kind == SUITE_DEFAULT
+                                 : rb_texts_have(names, count, rb_slice_text(suite->go));
         if (wanted && suite->kind != SUITE_NEWEST) {
             append_name(ret_lists->older, suite->openssl);
         }
@@ -197,7 +190,8 @@ enum rb_err rb_tls_curves(const char *const *names, uint32_t count, char ret_lis
     const struct curve *last = NULL;
     size_t len = 0;
     for (const struct curve *curve = curves; curve < curves + CURVE_COUNT; curve++) {
-        if ((count == 0 || named(curve->go, names, count)) && is_available(curve)) {
+        if ((count == 0 || rb_texts_have(names, count, rb_slice_text(curve->go))) &&
+            is_available(curve)) {
             const bool boundary = curve->hybrid != (last != NULL && last->hybrid);
             const char *const separator = last == NULL ? "" : boundary ? "/" : ":";
             len += (size_t)snprintf(ret_list + len, RB_TLS_LIST_CAP - len, "%s%s%s", separator,

@@ -361,18 +361,9 @@ static enum rb_tls_result judge_first_record(struct rb_tls *tls, const struct rb
 
 static bool pinned(const struct rb_tls *tls)
 {
-    const struct rb_tls_context *context = tls->context;
     char hex[65];
     X509 *leaf = SSL_get0_peer_certificate(tls->ssl);
-    if (leaf == NULL || !rb_tls_spki_sha256(leaf, hex)) {
-        return false;
-    }
-    for (uint32_t i = 0; i < context->pinned_count; i++) {
-        if (strcmp(context->pinned[i], hex) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return leaf != NULL && rb_tls_spki_sha256(leaf, hex) && rb_tls_context_pins(tls->context, hex);
 }
 
 /*

@@ -18,12 +18,7 @@ enum standing { STANDS, GONE, CHANGED };
 
 static bool proxy_trusted(const struct rb_policy *policy, struct rb_slice key)
 {
-    for (uint32_t i = 0; i < policy->proxy_count; i++) {
-        if (rb_slice_equal(policy->proxies[i], key)) {
-            return true;
-        }
-    }
-    return key.len == 0;
+    return key.len == 0 || rb_slices_have(policy->proxies, policy->proxy_count, key);
 }
 
 /* Finds the user that `conn` logged in as in the new policy. */

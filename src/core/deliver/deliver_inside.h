@@ -132,24 +132,13 @@ static inline void note_local(struct rb_delivery *d, const struct rb_match_group
 
 enum { DEST_NONE = UINT32_MAX };
 
-static inline bool is_named(const struct rb_slice *queues, uint32_t queue_count,
-                            struct rb_slice queue)
-{
-    for (uint32_t i = 0; i < queue_count; i++) {
-        if (rb_slice_equal(queues[i], queue)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* `way` may be NULL. Only a hub knows a new leader's group on the source of a mapping (cluster/leaf/leads.c). */
 static inline bool is_for_group(const struct rb_way *way, struct rb_slice queue)
 {
     return way == NULL ||
            (way->unmapped.len > 0 && rb_queue_is_lead(queue) ? way->from != RB_FROM_HUB
                                                              : way->all_groups) ||
-           is_named(way->queues, way->queue_count, queue);
+           rb_slices_have(way->queues, way->queue_count, queue);
 }
 
 static inline void begin_served(struct rb_served *served, const struct rb_match *match)

@@ -259,12 +259,8 @@ static bool is_reserved(const char *name, bool top)
 {
     static const char *const names[] = { ".homes",    ".takeover",  "lost+found",
                                          ".snapshot", ".snapshots", ".zfs" };
-    for (size_t i = 0; top && i < sizeof(names) / sizeof(names[0]); i++) {
-        if (strcmp(name, names[i]) == 0) {
-            return true;
-        }
-    }
-    return top ? strstr(name, ".retired-") == name
+    return top ? rb_texts_have(names, sizeof(names) / sizeof(names[0]), rb_slice_text(name)) ||
+                     strstr(name, ".retired-") == name
                : strcmp(name, "streams") == 0 || strcmp(name, "_js_") == 0;
 }
 

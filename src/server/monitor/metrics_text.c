@@ -71,16 +71,6 @@ struct flat {
     uint32_t seen_count;
 };
 
-static bool in_list(const char *text, const char *const *list, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (strcmp(text, list[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static bool is_skipped(const char *name)
 {
     static const char *const skipped[] = {
@@ -94,7 +84,7 @@ static bool is_skipped(const char *name)
         "gateway_tls_timeout",
         "gateway_connect_retries",
     };
-    return in_list(name, skipped, COUNT(skipped));
+    return rb_texts_have(skipped, COUNT(skipped), rb_slice_text(name));
 }
 
 static bool is_shown_string(const char *key)
@@ -103,7 +93,7 @@ static bool is_shown_string(const char *key)
         "server_id", "server_name", "version", "domain",
         "leader",    "name",        "start",   "config_load_time"
     };
-    return in_list(key, shown, COUNT(shown));
+    return rb_texts_have(shown, COUNT(shown), rb_slice_text(key));
 }
 
 /* Joins with "_", "/" becoming "_", without doubled or outer "_". False: no name for a metric. */

@@ -510,12 +510,7 @@ static enum rb_err listen_both(struct rb_monitor *monitor)
 static bool is_loopback_name(const char *host)
 {
     static const char *const names[] = { "", "127.0.0.1", "::1", "[::1]", "localhost" };
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        if (strcmp(host, names[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return rb_texts_have(names, sizeof(names) / sizeof(names[0]), rb_slice_text(host));
 }
 
 static void say_where(struct rb_monitor *monitor)

@@ -17,6 +17,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "ringbus/slice.h"
+
 #define PIDS_MAX 1024
 #define PID_DIGITS_MAX 10
 
@@ -100,12 +102,7 @@ static bool read_line(const char *path, char *out, size_t cap)
 static bool is_name(const char *name, size_t len)
 {
     static const char *const names[] = { "ringbus", "nats-server" };
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        if (strlen(names[i]) == len && memcmp(names[i], name, len) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return rb_texts_have(names, sizeof(names) / sizeof(names[0]), rb_slice_of(name, len));
 }
 
 /** Invariant 1. */

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "json/syntax.h"
 
@@ -155,20 +154,10 @@ static bool fits(const char *wanted, const char *is, bool exact)
     return wanted[0] == '\0' || (exact ? strcmp(wanted, is) == 0 : strstr(is, wanted) != NULL);
 }
 
-static bool has_tag(const struct rb_filter_facts *facts, const char *tag)
-{
-    for (uint32_t i = 0; i < facts->tag_count; i++) {
-        if (strcasecmp(facts->tags[i], tag) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool rb_filter_meant(const struct rb_filter *filter, const struct rb_filter_facts *facts)
 {
     for (uint32_t i = 0; i < filter->tag_count; i++) {
-        if (!has_tag(facts, filter->tags[i])) {
+        if (!rb_texts_have_fold(facts->tags, facts->tag_count, rb_slice_text(filter->tags[i]))) {
             return false;
         }
     }

@@ -252,3 +252,15 @@ TEST(ends_trims_and_searches)
     assert_true(rb_slice_contains_fold(RB_S("br, GZip"), RB_S("gzip")));
     assert_false(rb_slice_contains_fold(RB_S("br, gzi"), RB_S("gzip")));
 }
+
+TEST(lists_have_whole_items)
+{
+    const char *const texts[] = { "Host", "Origin" };
+    const struct rb_slice slices[] = { RB_S("a"), RB_S("bc") };
+    assert_true(rb_texts_have(texts, 2, RB_S("Origin")));
+    assert_false(rb_texts_have(texts, 2, RB_S("origin")));
+    assert_true(rb_texts_have_fold(texts, 2, RB_S("origin")));
+    assert_false(rb_texts_have_fold(texts, 2, RB_S("orig")));
+    assert_true(rb_slices_have(slices, 2, RB_S("bc")));
+    assert_false(rb_slices_have(slices, 1, RB_S("bc")));
+}
