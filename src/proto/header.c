@@ -14,36 +14,18 @@
 
 static const uint8_t crlf[2] = { '\r', '\n' };
 
-/* Length of the line that begins at `at`, without CRLF; `size` when no CRLF comes. */
-static size_t line_len(const uint8_t *at, size_t size)
-{
-    size_t i = 0;
-    while (i + 1 < size) {
-        const uint8_t *cr = memchr(at + i, '\r', size - i - 1);
-        if (cr == NULL) {
-            return size;
-        }
-        i = (size_t)(cr - at);
-        if (at[i + 1] == '\n') {
-            return i;
-        }
-        i++;
-    }
-    return size;
-}
-
 /* The whole of the first line that begins with `key` and ':', without its CRLF. */
 static struct rb_slice find_line(struct rb_slice block, struct rb_slice key)
 {
     struct rb_slice none = { NULL, 0 };
-    size_t at = line_len(block.ptr, block.len);
+    size_t at = rb_header_line_len(block.ptr, block.len);
     if (key.len == 0) {
         return none;
     }
     while (at + 2 < block.len) {
         at += 2;
         size_t left = block.len - at;
-        size_t len = line_len(block.ptr + at, left);
+        size_t len = rb_header_line_len(block.ptr + at, left);
         if (len > key.len && block.ptr[at + key.len] == ':' &&
             memcmp(block.ptr + at, key.ptr, key.len) == 0) {
             return rb_slice_of(block.ptr + at, len);
@@ -71,7 +53,7 @@ bool rb_header_valid(struct rb_slice block)
     if (!rb_slice_starts(block, STATUS_WORD)) {
         return false;
     }
-    size_t at = line_len(block.ptr, block.len);
+    size_t at = rb_header_line_len(block.ptr, block.len);
     if (at > STATUS_WORD.len && block.ptr[STATUS_WORD.len] != ' ' &&
         block.ptr[STATUS_WORD.len] != '\t') {
         return false;
@@ -79,7 +61,7 @@ bool rb_header_valid(struct rb_slice block)
     while (at + 2 < block.len) {
         at += 2;
         size_t left = block.len - at;
-        size_t len = line_len(block.ptr + at, left);
+        size_t len = rb_header_line_len(block.ptr + at, left);
         if (len == left) {
             return false; /* the last line has no end */
         }
@@ -99,7 +81,7 @@ uint32_t rb_header_status(struct rb_slice block)
     if (!rb_slice_starts(block, STATUS_WORD)) {
         return 0;
     }
-    size_t end = line_len(block.ptr, block.len);
+    size_t end = rb_header_line_len(block.ptr, block.len);
     size_t at = STATUS_WORD.len;
     while (at < end && (block.ptr[at] == ' ' || block.ptr[at] == '\t')) {
         at++;

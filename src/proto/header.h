@@ -10,6 +10,24 @@
 
 #define RB_HEADER_STORED_MAX 65535u /* bytes of the block of a message in a stream */
 
+/** Length of the line that begins at `at`, without CRLF; `size` when no CRLF comes. */
+static inline size_t rb_header_line_len(const uint8_t *at, size_t size)
+{
+    size_t i = 0;
+    while (i + 1 < size) {
+        const uint8_t *cr = memchr(at + i, '\r', size - i - 1);
+        if (cr == NULL) {
+            return size;
+        }
+        i = (size_t)(cr - at);
+        if (at[i + 1] == '\n') {
+            return i;
+        }
+        i++;
+    }
+    return size;
+}
+
 /**
  * Value of the first line after the status line that begins with exactly `key` and ':', leading
  * blanks trimmed; .ptr is NULL when there is none, and not NULL for an empty value.

@@ -14,6 +14,7 @@
 #include "base/ascii.h"
 #include "json/write.h"
 #include "ringbus/check.h"
+#include "proto/header.h"
 
 enum {
     FIRST = 10,    /* "NATS/1.0\r\n" */
@@ -73,13 +74,8 @@ bool rb_trace_mentioned(struct rb_slice header)
 
 static const uint8_t *find_crlf(const uint8_t *at, const uint8_t *end)
 {
-    while ((at = memchr(at, '\r', (size_t)(end - at))) != NULL) {
-        if (end - at > 1 && at[1] == '\n') {
-            return at;
-        }
-        at++;
-    }
-    return NULL;
+    at += rb_header_line_len(at, (size_t)(end - at));
+    return at == end ? NULL : at;
 }
 
 /* The next "key:value\r\n" with neither empty; false at the end. A key is all text before the

@@ -24,14 +24,9 @@ struct transform_run {
     struct rb_slice tokens[RB_SUBJECT_TOKENS_MAX];
 };
 
-static bool is_char(struct rb_slice token, char c)
-{
-    return token.len == 1 && token.ptr[0] == (uint8_t)c;
-}
-
 static bool is_wildcard(struct rb_slice token)
 {
-    return is_char(token, '*') || is_char(token, '>');
+    return rb_token_is_star(token) || rb_token_is_tail(token);
 }
 
 /* Writes one token, or the rest of a subject, as it is. */
@@ -203,7 +198,7 @@ static void step_once(struct transform_run *run, const struct rb_transform_step 
         put(run, step->text);
         return;
     case RB_STEP_TOKEN:
-        run->failed = run->pattern && is_char(run->tokens[step->token], '>');
+        run->failed = run->pattern && rb_token_is_tail(run->tokens[step->token]);
         put(run, run->tokens[step->token]);
         return;
     case RB_STEP_REST:
@@ -231,14 +226,14 @@ static void step_once(struct transform_run *run, const struct rb_transform_step 
 /* A token of a pattern may be narrower than the source's, never wider. */
 static bool token_fits(const struct transform_run *run, uint32_t at, struct rb_slice token)
 {
-    if (token.len == 0 || (run->pattern && is_char(token, '>'))) {
+    if (token.len == 0 || (run->pattern && rb_token_is_tail(token))) {
         return false;
     }
     if (rb_transform_is_star(run->transform, at)) {
         return true;
     }
     return rb_slice_equal(run->transform->tokens[at], token) &&
-           !(run->pattern && is_char(token, '*'));
+           !(run->pattern && rb_token_is_star(token));
 }
 
 static bool split_subject(struct transform_run *run)

@@ -9,6 +9,7 @@
 
 #include "core/sublist/interest_probe.h"
 #include "core/sublist/sublist_inside.h"
+#include "proto/subject.h"
 
 /* A key, and where its nodes are. */
 struct interest_position {
@@ -233,7 +234,8 @@ static size_t count_levels(struct rb_interest_table *table, const struct interes
         }
         offset += token.len + 1;
         const struct rb_slice next = token_at(place->key->subject, offset);
-        const uint64_t one = is_star(next) || is_full(next) ? LEVEL_WILD : LEVEL_LITERAL;
+        const uint64_t one =
+            rb_token_is_star(next) || rb_token_is_tail(next) ? LEVEL_WILD : LEVEL_LITERAL;
         if (in) {
             atomic_fetch_add(&level->word, one);
         } else if (atomic_fetch_sub(&level->word, one) == one) {

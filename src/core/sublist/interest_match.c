@@ -9,10 +9,13 @@
 
 #include "core/sublist/interest_probe.h"
 #include "core/sublist/sublist_inside.h"
+#include "proto/subject.h"
 
 uint64_t rb_interest_hash_on(uint64_t hash, struct rb_slice token)
 {
-    const uint64_t own = is_star(token) ? 1 : is_full(token) ? 2 : rb_slice_hash(token);
+    const uint64_t own = rb_token_is_star(token)   ? 1
+                         : rb_token_is_tail(token) ? 2
+                                                   : rb_slice_hash(token);
     return ((hash << 23 | hash >> 41) + own) * UINT64_C(0x9e3779b97f4a7c15);
 }
 
@@ -46,7 +49,7 @@ void rb_interest_stamp(struct rb_interest_common *common, const struct rb_intere
     uint64_t leading = ROOT_HASH;
     for (size_t count = 0, offset = 0; wildcard && count < 2; count++) {
         const struct rb_slice token = token_at(subject, offset);
-        if (is_star(token) || is_full(token)) {
+        if (rb_token_is_star(token) || rb_token_is_tail(token)) {
             break;
         }
         leading = rb_interest_hash_on(leading, token);
@@ -101,7 +104,7 @@ void rb_interest_search(const struct interest_search *search)
             depth += follow(search, rb_interest_hash_on(at.hash, RB_S("*")), next,
                             &search->stack[depth]);
         }
-        if (at.counts % LEVEL_WILD != 0 && !is_star(token) && !is_full(token)) {
+        if (at.counts % LEVEL_WILD != 0 && !rb_token_is_star(token) && !rb_token_is_tail(token)) {
             depth +=
                 follow(search, rb_interest_hash_on(at.hash, token), next, &search->stack[depth]);
         }

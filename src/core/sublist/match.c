@@ -2,6 +2,7 @@
 #include "core/sublist/sublist_inside.h"
 
 #include "proto/line.h"
+#include "proto/subject.h"
 
 /* ---- the cache: validity (invariant 4) ---- */
 
@@ -29,9 +30,9 @@ void rb_sublist_bump_stamps(struct cache *cache, struct rb_slice subject)
         return;
     }
     cache->epoch++;
-    if (is_star(first) || is_full(first)) {
+    if (rb_token_is_star(first) || rb_token_is_tail(first)) {
         cache->all++;
-    } else if (is_star(second) || is_full(second)) {
+    } else if (rb_token_is_star(second) || rb_token_is_tail(second)) {
         cache->first[stamp_index(cache, subject, 1)]++;
     } else {
         cache->second[stamp_index(cache, subject, 2)]++;

@@ -4,6 +4,8 @@
 
 #include <stdlib.h>
 
+#include "proto/subject.h"
+
 /* ---- texts, keys and hashes ---- */
 
 static uint64_t hash_pair(uint64_t a, uint64_t b)
@@ -256,7 +258,7 @@ static struct level *make_child(struct rb_sublist *sublist, struct level *parent
     }
     *level = (struct level){ .parent = parent, .token_len = (uint32_t)token.len };
     memcpy(level->token, token.ptr, token.len);
-    if (is_star(token)) {
+    if (rb_token_is_star(token)) {
         parent->star = level;
     } else if (rb_map_insert(&sublist->trie->edges, rb_sublist_edge_hash(parent->id, token),
                              level) == RB_OK) {
@@ -300,11 +302,11 @@ static struct rb_sub_node **find_place(struct rb_sublist *sublist, struct rb_sli
     struct level *level = &sublist->trie->root;
     for (size_t offset = 0; offset < subject.len;) {
         struct rb_slice token = token_at(subject, offset);
-        if (is_full(token) && offset + 1 == subject.len) {
+        if (rb_token_is_tail(token) && offset + 1 == subject.len) {
             *ret_level = level;
             return &level->full;
         }
-        struct level *child = is_star(token)
+        struct level *child = rb_token_is_star(token)
                                   ? level->star
                                   : rb_sublist_find_child(sublist, level, token,
                                                           rb_sublist_edge_hash(level->id, token));

@@ -219,16 +219,6 @@ static inline struct rb_slice token_at(struct rb_slice subject, size_t offset)
     return rb_slice_of(begin, dot == NULL ? subject.len - offset : (size_t)(dot - begin));
 }
 
-static inline bool is_star(struct rb_slice token)
-{
-    return token.len == 1 && token.ptr[0] == '*';
-}
-
-static inline bool is_full(struct rb_slice token)
-{
-    return token.len == 1 && token.ptr[0] == '>';
-}
-
 static inline struct rb_sub_ref **refs_array(const struct refs *refs)
 {
     return refs->cap == 0 ? (struct rb_sub_ref **)&refs->one : refs->many;

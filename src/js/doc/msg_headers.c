@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/duration.h"
+#include "proto/header.h"
 
 static const struct {
     const char *name; /* the part after "Nats-" */
@@ -60,16 +61,9 @@ static bool next_line(const uint8_t **at, const uint8_t *end, struct rb_slice *r
     if (*at >= end) {
         return false;
     }
-    const uint8_t *begin = *at, *stop = begin;
-    for (;;) {
-        stop = memchr(stop, '\r', (size_t)(end - stop));
-        if (stop == NULL || (stop + 1 < end && stop[1] == '\n')) {
-            break;
-        }
-        stop++;
-    }
-    *ret_line = rb_slice_of(begin, (size_t)((stop == NULL ? end : stop) - begin));
-    *at = stop == NULL ? end : stop + 2;
+    const size_t left = (size_t)(end - *at), len = rb_header_line_len(*at, left);
+    *ret_line = rb_slice_of(*at, len);
+    *at = len == left ? end : *at + len + 2;
     return true;
 }
 
