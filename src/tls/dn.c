@@ -1,59 +1,25 @@
 /* dn.c - subject names as Go's pkix.Name prints them: the attributes that it has a field for are
  * gathered by kind (all OUs together, the last CN only), in a fixed order; all others follow as
  * OID=#DER. */
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include <openssl/objects.h>
 #include <openssl/x509.h>
 
+#include "base/out.h"
 #include "tls/inside.h"
 #include "tls/status.h"
 
-struct dn_text {
-    char *ptr;
-    size_t len, cap;
-    bool failed; /* no memory; later calls do nothing */
-};
-
-static void add_bytes(struct dn_text *text, const char *bytes, size_t len)
-{
-    if (text->failed) {
-        return;
-    }
-    if (text->len + len + 1 > text->cap) {
-        size_t cap = (text->len + len + 1) * 2;
-        char *grown = realloc(text->ptr, cap);
-        if (grown == NULL) {
-            text->failed = true;
-            return;
-        }
-        text->ptr = grown;
-        text->cap = cap;
-    }
-    if (len > 0) {
-        memcpy(text->ptr + text->len, bytes, len);
-    }
-    text->len += len;
-    text->ptr[text->len] = '\0';
-}
-
-static void add_text(struct dn_text *text, const char *words)
-{
-    add_bytes(text, words, strlen(words));
-}
-
-static void add_escaped(struct dn_text *text, const unsigned char *value, size_t len)
+static void add_escaped(struct rb_out *text, const unsigned char *value, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
         char c = (char)value[i];
         bool edge = i == 0 || i == len - 1;
         if ((c != '\0' && strchr(",+\"\\<>;", c) != NULL) || (c == ' ' && edge) ||
             (c == '#' && i == 0)) {
-            add_bytes(text, "\\", 1);
+            rb_out_add(text, "\\", 1);
         }
-        add_bytes(text, &c, 1);
+        rb_out_add(text, &c, 1);
     }
 }
 
@@ -95,7 +61,7 @@ static int entry_value(const X509_NAME_ENTRY *entry, unsigned char **ret_value)
     return ASN1_STRING_to_UTF8(ret_value, X509_NAME_ENTRY_get_data(entry));
 }
 
-static void add_value(struct dn_text *text, const X509_NAME_ENTRY *entry)
+static void add_value(struct rb_out *text, const X509_NAME_ENTRY *entry)
 {
     unsigned char *value = NULL;
     int len = entry_value(entry, &value);
@@ -106,7 +72,7 @@ static void add_value(struct dn_text *text, const X509_NAME_ENTRY *entry)
 }
 
 /* All values of one kind as "OU=a+OU=b". */
-static void add_kind(struct dn_text *text, const X509_NAME *name, size_t kind)
+static void add_kind(struct rb_out *text, const X509_NAME *name, size_t kind)
 {
     bool last_only = kinds[kind].nid == NID_commonName || kinds[kind].nid == NID_serialNumber;
     const X509_NAME_ENTRY *last = NULL;
@@ -118,17 +84,17 @@ static void add_kind(struct dn_text *text, const X509_NAME *name, size_t kind)
         }
         last = entry;
         if (!last_only) {
-            add_text(text, !first ? "+" : text->len > 0 ? "," : "");
-            add_text(text, kinds[kind].name);
-            add_text(text, "=");
+            rb_out_puts(text, !first ? "+" : text->len > 0 ? "," : "");
+            rb_out_puts(text, kinds[kind].name);
+            rb_out_puts(text, "=");
             add_value(text, entry);
             first = false;
         }
     }
     if (last_only && last != NULL && ASN1_STRING_length(X509_NAME_ENTRY_get_data(last)) > 0) {
-        add_text(text, text->len > 0 ? "," : "");
-        add_text(text, kinds[kind].name);
-        add_text(text, "=");
+        rb_out_puts(text, text->len > 0 ? "," : "");
+        rb_out_puts(text, kinds[kind].name);
+        rb_out_puts(text, "=");
         add_value(text, last);
     }
 }
@@ -146,7 +112,7 @@ static bool go_printable(const unsigned char *value, size_t len)
 }
 
 /* Go encodes a text again, as the simplest type that fits, whatever the certificate's was. */
-static void add_der(struct dn_text *text, const X509_NAME_ENTRY *entry)
+static void add_der(struct rb_out *text, const X509_NAME_ENTRY *entry)
 {
     unsigned char *value = NULL, *der = NULL;
     int len = entry_value(entry, &value), der_len = -1;
@@ -165,35 +131,38 @@ static void add_der(struct dn_text *text, const X509_NAME_ENTRY *entry)
         text->failed = text->failed || der_len < 0;
     }
     for (int i = 0; i < der_len; i++) {
-        char hex[3];
-        snprintf(hex, sizeof(hex), "%02x", der[i]);
-        add_bytes(text, hex, 2);
+        rb_out_printf(text, "%02x", der[i]);
     }
     OPENSSL_free(der);
 }
 
-static void add_fields(struct dn_text *text, const X509_NAME *name)
+static void add_fields(struct rb_out *text, const X509_NAME *name)
 {
-    add_bytes(text, "", 0); /* there is a NUL, also in an empty one */
     for (size_t kind = 0; kind < KIND_COUNT; kind++) {
         add_kind(text, name, kind);
     }
 }
 
+/* Gives the text, with a NUL, for the caller to free(). NULL: no memory. */
+static char *give_text(struct rb_out *text)
+{
+    (void)rb_out_text(text);
+    if (text->failed) {
+        rb_out_deinit(text);
+    }
+    return (char *)text->bytes;
+}
+
 char *rb_tls_dn_sequence(const X509_NAME *name)
 {
-    struct dn_text text = { 0 };
+    struct rb_out text = { 0 };
     add_fields(&text, name);
-    if (text.failed) {
-        free(text.ptr);
-        return NULL;
-    }
-    return text.ptr;
+    return give_text(&text);
 }
 
 bool rb_tls_dn_go(const X509_NAME *name, char **ret_text, size_t *ret_len)
 {
-    struct dn_text text = { 0 };
+    struct rb_out text = { 0 };
     add_fields(&text, name);
     for (int i = X509_NAME_entry_count(name) - 1; i >= 0; i--) {
         const X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, i);
@@ -202,16 +171,16 @@ bool rb_tls_dn_go(const X509_NAME *name, char **ret_text, size_t *ret_len)
         }
         char oid[128];
         OBJ_obj2txt(oid, sizeof(oid), X509_NAME_ENTRY_get_object(entry), 1);
-        add_text(&text, text.len > 0 ? "," : "");
-        add_text(&text, oid);
-        add_text(&text, "=#");
+        rb_out_puts(&text, text.len > 0 ? "," : "");
+        rb_out_puts(&text, oid);
+        rb_out_puts(&text, "=#");
         add_der(&text, entry);
     }
-    if (text.failed) {
-        free(text.ptr);
+    char *const whole = give_text(&text);
+    if (whole == NULL) {
         return false;
     }
-    *ret_text = text.ptr;
+    *ret_text = whole;
     *ret_len = text.len;
     return true;
 }

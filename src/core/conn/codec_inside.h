@@ -1,6 +1,7 @@
 /* codec_inside.h - shared by codec.c (input) and codec_out.c (output). */
 #pragma once
 
+#include "base/out.h"
 #include "core/conn/codec.h"
 #include "proto/ws.h"
 #include "tls/tls.h"
@@ -25,8 +26,8 @@ struct rb_handshake {
     struct rb_tls *tls;
     struct rb_tls_peer *peer;
     enum rb_tls_result result;
-    uint8_t *out;
-    size_t out_len, out_cap, in_len, in_used;
+    struct rb_out out;
+    size_t in_len, in_used;
     uint8_t in[];
 };
 

@@ -49,21 +49,8 @@ void rb_codec_begin_handshake(struct rb_conn *conn)
 static bool collect(void *ctx, const uint8_t *bytes, size_t len)
 {
     struct rb_handshake *step = ctx;
-    if (step->out_len + len > step->out_cap) {
-        size_t cap = step->out_cap == 0 ? 8192 : step->out_cap * 2;
-        while (cap < step->out_len + len) {
-            cap *= 2;
-        }
-        uint8_t *out = realloc(step->out, cap);
-        if (out == NULL) {
-            return false;
-        }
-        step->out = out;
-        step->out_cap = cap;
-    }
-    memcpy(step->out + step->out_len, bytes, len);
-    step->out_len += len;
-    return true;
+    rb_out_add(&step->out, bytes, len);
+    return !step->out.failed;
 }
 
 static void run_step(struct rb_job *job)
@@ -79,7 +66,7 @@ static void run_step(struct rb_job *job)
 
 static void free_step(struct rb_handshake *step)
 {
-    free(step->out);
+    rb_out_deinit(&step->out);
     free(step);
 }
 
@@ -183,7 +170,7 @@ static void finish_step(struct rb_job *job)
         rb_transport_credit(conn->core->transport, conn->id, conn->credit);
     }
     if (rb_conn_open(conn)) {
-        if (step->out_len > 0 && !rb_codec_put_wire(conn, rb_slice_of(step->out, step->out_len))) {
+        if (step->out.len > 0 && !rb_codec_put_wire(conn, rb_out_slice(&step->out))) {
             rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         }
         if (step->in_used < step->in_len) { /* bytes after the handshake come first again */
