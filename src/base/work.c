@@ -22,8 +22,8 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "base/duration.h"
 #include "ringbus/check.h"
+#include "base/cond.h"
 #include "base/thread.h"
 
 struct job_list {
@@ -91,11 +91,7 @@ static bool wait_for_job(struct rb_work *work)
     if (work->options.idle_ns == 0) {
         return pthread_cond_wait(&work->filled, &work->lock) == 0;
     }
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    const uint64_t ns = (uint64_t)until.tv_nsec + work->options.idle_ns;
-    until.tv_sec += (time_t)(ns / RB_SECOND_NS);
-    until.tv_nsec = (long)(ns % RB_SECOND_NS);
+    const struct timespec until = rb_cond_deadline((int64_t)work->options.idle_ns);
     return pthread_cond_timedwait(&work->filled, &work->lock, &until) == 0;
 }
 
@@ -168,11 +164,7 @@ enum rb_err rb_work_create(const struct rb_work_options *options, struct rb_work
         return RB_ERR_MEMORY;
     }
     pthread_mutex_init(&work->lock, NULL); /* default attributes: these do not fail on Linux */
-    pthread_condattr_t attributes;
-    pthread_condattr_init(&attributes);
-    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    pthread_cond_init(&work->filled, &attributes);
-    pthread_condattr_destroy(&attributes);
+    rb_cond_init(&work->filled);
     for (uint32_t i = 0; i < options->home_count; i++) {
         pthread_mutex_init(&work->homes[i].lock, NULL);
     }

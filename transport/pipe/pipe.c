@@ -10,7 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/duration.h"
+#include "base/cond.h"
 #include "ringbus/check.h"
 #include "transport/pipe/inside.h"
 
@@ -227,19 +227,6 @@ void rb_pipe_close(struct rb_pipe *pipe)
 
 /* ---- waiting ---- */
 
-static struct timespec deadline_of(int64_t timeout_ns)
-{
-    struct timespec at;
-    clock_gettime(CLOCK_MONOTONIC, &at);
-    at.tv_sec += timeout_ns / RB_SECOND_NS;
-    at.tv_nsec += timeout_ns % RB_SECOND_NS;
-    if (at.tv_nsec >= RB_SECOND_NS) {
-        at.tv_sec++;
-        at.tv_nsec -= RB_SECOND_NS;
-    }
-    return at;
-}
-
 /* Until `changed` is not `seen` any more (inside.h, invariant 3); false when the time is over. */
 static bool wait_change(struct rb_pipe *pipe, uint32_t seen, const struct timespec *deadline)
 {
@@ -265,7 +252,7 @@ static bool wait_again(struct rb_pipe *pipe, uint32_t seen, struct patience *pat
         return false;
     }
     if (patience->timeout_ns > 0 && !patience->timed) {
-        patience->deadline = deadline_of(patience->timeout_ns);
+        patience->deadline = rb_cond_deadline(patience->timeout_ns);
         patience->timed = true;
     }
     patience->last = !wait_change(pipe, seen, patience->timed ? &patience->deadline : NULL);

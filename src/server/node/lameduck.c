@@ -11,6 +11,7 @@
 #include <signal.h>
 #include <time.h>
 
+#include "base/cond.h"
 #include "base/duration.h"
 #include "base/thread.h"
 #include "server/node/node_inside.h"
@@ -55,11 +56,7 @@ static void ask_shard(struct rb_node *node, uint32_t shard, rb_ask question)
 /* Pauses. False: the end must not wait any longer. */
 static bool pause_for(struct rb_node *node, int64_t wait_ns)
 {
-    struct timespec until;
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    int64_t ns = until.tv_nsec + wait_ns % RB_SECOND_NS;
-    until.tv_sec += wait_ns / RB_SECOND_NS + ns / RB_SECOND_NS;
-    until.tv_nsec = ns % RB_SECOND_NS;
+    const struct timespec until = rb_cond_deadline(wait_ns);
     int wait = 0;
     pthread_mutex_lock(&node->lock);
     while (!node->hurry && wait != ETIMEDOUT) {
