@@ -14,13 +14,8 @@
 
 static struct rb_slice copy_text(struct rb_arena *arena, const char *text)
 {
-    size_t len = strlen(text);
-    char *copy = rb_arena_take(arena, len + 1);
-    if (copy == NULL) {
-        return RB_S("");
-    }
-    memcpy(copy, text, len + 1);
-    return rb_slice_of(copy, len);
+    const char *const copy = rb_arena_copy(arena, rb_slice_text(text));
+    return copy == NULL ? RB_S("") : rb_slice_text(copy);
 }
 
 struct rb_slice rb_advertise_split(struct rb_arena *arena, const char *text, uint32_t *ret_port)

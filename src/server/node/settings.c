@@ -15,22 +15,10 @@
 
 #define ARENA_BYTES 8192
 
-static struct rb_slice keep(struct rb_arena *arena, struct rb_slice text)
-{
-    if (text.len == 0) {
-        return (struct rb_slice){ NULL, 0 };
-    }
-    uint8_t *copy = rb_arena_take(arena, text.len);
-    if (copy == NULL) {
-        return (struct rb_slice){ NULL, 0 };
-    }
-    memcpy(copy, text.ptr, text.len);
-    return rb_slice_of(copy, text.len);
-}
-
 static struct rb_slice keep_text(struct rb_arena *arena, const char *text)
 {
-    return keep(arena, rb_slice_text(text));
+    const struct rb_slice given = rb_slice_text(text);
+    return rb_slice_text(given.len == 0 ? NULL : rb_arena_copy(arena, given));
 }
 
 static enum rb_err make_tls(const struct rb_tls_config *config, struct rb_tls_context **ret_context,

@@ -57,12 +57,6 @@ static void add_url(struct rb_out *text, const struct rb_port *port, const struc
     rb_json_string(text, rb_slice_text(url));
 }
 
-static bool is_any(const struct rb_addr *addr)
-{
-    static const uint8_t zero[16];
-    return memcmp(addr->ip, zero, addr->family == 6 ? 16 : 4) == 0 && addr->family != 0;
-}
-
 /**
  * Takes the address of an interface with the listener's port; false when the listener does not
  * accept there.
@@ -95,7 +89,7 @@ static bool take_interface(const struct rb_port *port, const struct ifaddrs *int
 static void add_port(struct rb_out *text, const struct rb_port *port, const struct ifaddrs *all)
 {
     struct rb_addr addr;
-    if (!is_any(&port->addr)) {
+    if (!rb_addr_is_any(&port->addr)) {
         add_url(text, port, &port->addr);
         return;
     }
@@ -148,7 +142,7 @@ enum rb_err rb_ports_file_write(const char *dir, const char *program, const stru
     }
     bool any = false;
     for (size_t i = 0; i < port_count; i++) {
-        any |= is_any(&ports[i].addr);
+        any |= rb_addr_is_any(&ports[i].addr);
     }
     if (ok && any && getifaddrs(&all) != 0) {
         snprintf(error, error_cap, RB_NO_INTERFACES_TEXT, strerror(errno));
