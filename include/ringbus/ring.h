@@ -11,13 +11,12 @@ struct io_uring_cqe;
 struct rb_ring;
 
 struct rb_ring_options {
-    uint32_t entries;    /* submission queue; the completion queue is 4 times that */
-    uint32_t cpu_plus_1; /* 0: not pinned; used for the worker affinity */
+    uint32_t entries; /* submission queue; the completion queue is 4 times that */
 };
 
 /** Features of the running kernel beyond liburing 2.3, found by trying them at creation. */
 struct rb_ring_features {
-    bool defer_taskrun, msg_ring, recv_multishot, accept_multishot, buf_ring, send_zc, recv_bundle;
+    bool msg_ring, recv_multishot, accept_multishot, buf_ring;
 };
 
 /**

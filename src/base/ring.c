@@ -21,7 +21,6 @@
 
 #include <errno.h>
 #include <liburing.h>
-#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,9 +33,6 @@
 #define DATA_MASK ((UINT64_C(1) << KIND_SHIFT) - 1)
 #define TASK_WORK_MAX 20
 #define PUSH_TRIES_MAX 1000
-
-/* Newer than liburing 2.3; Linux 6.10. */
-#define FEAT_RECVSEND_BUNDLE (1U << 14)
 
 struct handler {
     rb_ring_handler call;
@@ -127,29 +123,16 @@ static bool try_buf_ring(struct rb_ring *ring)
 
 /* Multishot accept (5.19) and receive (6.0) have no operation code of their own to ask for. They
  * are assumed to exist when features of the same release do: buffer rings, and zero-copy send. */
-static void probe(struct rb_ring *ring, const struct io_uring_params *params)
+static void probe(struct rb_ring *ring)
 {
     struct rb_ring_features *features = &ring->features;
-    features->defer_taskrun = (params->flags & IORING_SETUP_DEFER_TASKRUN) != 0;
-    features->recv_bundle = (params->features & FEAT_RECVSEND_BUNDLE) != 0;
     features->buf_ring = try_buf_ring(ring);
     features->accept_multishot = features->buf_ring;
     struct io_uring_probe *offered = io_uring_get_probe_ring(&ring->raw);
     if (offered != NULL) {
         features->msg_ring = io_uring_opcode_supported(offered, IORING_OP_MSG_RING) != 0;
-        features->send_zc = io_uring_opcode_supported(offered, IORING_OP_SEND_ZC) != 0;
-        features->recv_multishot = features->send_zc;
+        features->recv_multishot = io_uring_opcode_supported(offered, IORING_OP_SEND_ZC) != 0;
         io_uring_free_probe(offered);
-    }
-}
-
-static void set_affinity(struct rb_ring *ring, uint32_t cpu)
-{
-    cpu_set_t set;
-    if (cpu < CPU_SETSIZE) {
-        CPU_ZERO(&set);
-        CPU_SET(cpu, &set);
-        (void)io_uring_register_iowq_aff(&ring->raw, sizeof(set), &set);
     }
 }
 
@@ -176,12 +159,9 @@ enum rb_err rb_ring_create(const struct rb_ring_options *options, struct rb_ring
         return RB_ERR_UNSUPPORTED;
     }
     ring->taskrun_flag = (params.flags & IORING_SETUP_TASKRUN_FLAG) != 0;
-    probe(ring, &params);
+    probe(ring);
     /* A registered descriptor spares every enter the reference count of the file. Optional. */
     (void)io_uring_register_ring_fd(&ring->raw);
-    if (options->cpu_plus_1 > 0) {
-        set_affinity(ring, options->cpu_plus_1 - 1);
-    }
     *ret_ring = ring;
     return RB_OK;
 }
