@@ -348,14 +348,11 @@ struct rb_msgstore_subjects {
     uint32_t last_len;
     bool begun, paused; /* paused: it goes on at `last`, else behind it */
 };
-bool rb_msgstore_next_subject(const struct rb_msgstore *store, struct rb_slice filter,
-                              struct rb_msgstore_subjects *at,
-                              struct rb_msgstore_subject *ret_subject);
 enum rb_msgstore_walk { RB_MSGSTORE_END, RB_MSGSTORE_FOUND, RB_MSGSTORE_PAUSED };
 /**
- * The same in slices: a filter may match few of a million subjects. Looks at no more than *steps
+ * Works in slices, since a filter may match few of a million subjects. Looks at no more than *steps
  * places of the tree, and takes off what it looked at. PAUSED: *steps is 0, and the next call goes
- * on from there.
+ * on from there. `steps` NULL: no limit.
  */
 enum rb_msgstore_walk rb_msgstore_walk_subjects(const struct rb_msgstore *store,
                                                 struct rb_slice filter,

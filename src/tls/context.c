@@ -644,8 +644,3 @@ bool rb_tls_context_pins(const struct rb_tls_context *context, const char *spki_
     }
     return found;
 }
-
-bool rb_tls_context_verifies(const struct rb_tls_context *context)
-{
-    return context->verifies;
-}

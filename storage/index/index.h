@@ -176,9 +176,6 @@ enum rb_msgstore_walk rb_index_list_subjects(const struct rb_index *index, struc
                                              struct rb_msgstore_subjects *at, uint32_t *steps,
                                              struct rb_msgstore_subject *ret_subjects, uint32_t max,
                                              uint32_t *ret_count);
-bool rb_index_next_subject(const struct rb_index *index, struct rb_slice filter,
-                           struct rb_msgstore_subjects *at,
-                           struct rb_msgstore_subject *ret_subject);
 uint64_t rb_index_count(const struct rb_index *index, const struct rb_slice *filters,
                         uint32_t count, uint64_t from);
 uint64_t rb_index_subject_count(const struct rb_index *index, struct rb_slice filter);

@@ -213,12 +213,6 @@ enum rb_msgstore_walk rb_index_walk_subjects(const struct rb_index *index, struc
     return found;
 }
 
-bool rb_index_next_subject(const struct rb_index *index, struct rb_slice filter,
-                           struct rb_msgstore_subjects *at, struct rb_msgstore_subject *ret_subject)
-{
-    return rb_index_walk_subjects(index, filter, at, NULL, ret_subject) == RB_MSGSTORE_FOUND;
-}
-
 uint64_t rb_index_subject_count(const struct rb_index *index, struct rb_slice filter)
 {
     RB_PAGES_ENTER(&index->pages, 0)

@@ -404,13 +404,6 @@ bool rb_msgstore_subject(const struct rb_msgstore *store, struct rb_slice subjec
     return rb_index_subject(store->index, subject, ret_subject);
 }
 
-bool rb_msgstore_next_subject(const struct rb_msgstore *store, struct rb_slice filter,
-                              struct rb_msgstore_subjects *at,
-                              struct rb_msgstore_subject *ret_subject)
-{
-    return rb_index_next_subject(store->index, filter, at, ret_subject);
-}
-
 enum rb_msgstore_walk rb_msgstore_walk_subjects(const struct rb_msgstore *store,
                                                 struct rb_slice filter,
                                                 struct rb_msgstore_subjects *at, uint32_t *steps,

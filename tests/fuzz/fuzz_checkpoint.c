@@ -116,7 +116,9 @@ static void look(struct store_rig *rig, struct rb_msgstore *store)
         rb_assert(err == RB_OK || err == RB_ERR_CORRUPT);
     }
     looked = 0;
-    while (rb_msgstore_next_subject(store, RB_S(">"), &subjects, &subject) && looked++ < 200) {
+    while (rb_msgstore_walk_subjects(store, RB_S(">"), &subjects, NULL, &subject) ==
+               RB_MSGSTORE_FOUND &&
+           looked++ < 200) {
     }
     if (state.last_seq < UINT64_MAX - 10 && state.last_seq < UINT64_C(1) << 40) {
         enum rb_err err = append(store, state.last_seq + 1);

@@ -245,31 +245,18 @@ enum rb_err rb_config_load_closed(struct rb_config *config, const char *path, st
     return read_text(config, &reading, path, text, error);
 }
 
-static enum rb_err read_file(struct rb_config *config, const struct config_reading *reading,
-                             char error[RB_CONFIG_ERROR_MAX])
+enum rb_err rb_config_read_file(struct rb_config *config, const char *path,
+                                char error[RB_CONFIG_ERROR_MAX])
 {
+    const struct config_reading reading = { .file = path };
     struct rb_conf conf;
     error[0] = 0;
-    if (strlen(reading->file) >= sizeof(config->config_file)) {
+    if (strlen(path) >= sizeof(config->config_file)) {
         snprintf(error, RB_CONFIG_ERROR_MAX,
                  "path of the configuration file is longer than %zu bytes",
                  sizeof(config->config_file) - 1);
         return RB_ERR_INVALID;
     }
-    enum rb_err err = rb_conf_parse_file(reading->file, &conf, error, RB_CONFIG_ERROR_MAX);
-    return err != RB_OK ? err : apply(config, reading, &conf, error);
-}
-
-enum rb_err rb_config_load_file(struct rb_config *config, const char *path,
-                                char error[RB_CONFIG_ERROR_MAX])
-{
-    const struct config_reading reading = { .file = path, .seal = true };
-    return read_file(config, &reading, error);
-}
-
-enum rb_err rb_config_read_file(struct rb_config *config, const char *path,
-                                char error[RB_CONFIG_ERROR_MAX])
-{
-    const struct config_reading reading = { .file = path };
-    return read_file(config, &reading, error);
+    enum rb_err err = rb_conf_parse_file(path, &conf, error, RB_CONFIG_ERROR_MAX);
+    return err != RB_OK ? err : apply(config, &reading, &conf, error);
 }

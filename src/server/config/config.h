@@ -319,12 +319,6 @@ RB_MUST_CHECK enum rb_err rb_config_load_text(struct rb_config *config, const ch
 RB_MUST_CHECK enum rb_err rb_config_load_closed(struct rb_config *config, const char *path,
                                                 struct rb_slice text,
                                                 char error[RB_CONFIG_ERROR_MAX]);
-/**
- * The same for a file, which also becomes `config_file`; the error for a missing one is "open FILE:
- * no such file or directory".
- */
-RB_MUST_CHECK enum rb_err rb_config_load_file(struct rb_config *config, const char *path,
-                                              char error[RB_CONFIG_ERROR_MAX]);
 struct rb_tls_options;
 /** Makes the options of a TLS context (src/tls); borrows from `tls`. */
 void rb_config_tls_options(const struct rb_tls_config *tls, struct rb_tls_options *ret_options);

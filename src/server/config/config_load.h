@@ -281,12 +281,16 @@ struct rb_config_lists *rb_config_own_lists(struct rb_config *config);
 /** Makes the policy and lists when there are none. False: no memory. */
 bool rb_config_begin(struct rb_config *config);
 /**
- * rb_config_load_text and rb_config_load_file without the seal, so that other options can override
+ * rb_config_load_text without the seal, so that other options can override
  * the text. `gets_cert`: those have the certificate for clients, which the tls block may then lack.
  */
 RB_MUST_CHECK enum rb_err rb_config_read_text(struct rb_config *config, const char *path,
                                               struct rb_slice text, bool gets_cert,
                                               char error[RB_CONFIG_ERROR_MAX]);
+/**
+ * The same for a file, which also becomes `config_file`; the error for a missing one is "open FILE:
+ * no such file or directory".
+ */
 RB_MUST_CHECK enum rb_err rb_config_read_file(struct rb_config *config, const char *path,
                                               char error[RB_CONFIG_ERROR_MAX]);
 /** Copies `text` into the policy's arena; NULL: no memory. */

@@ -123,8 +123,6 @@ bool rb_node_lame_duck(struct rb_node *node);
 bool rb_node_in_lame_duck(struct rb_node *node);
 /** True if clients can connect: after rb_node_open has done its work, and before lame duck mode. */
 bool rb_node_accepting(struct rb_node *node);
-/** True if the node has ended by itself; only rb_node_stop is left to do. */
-bool rb_node_ended(struct rb_node *node);
 /**
  * Waits until the node has ended (RB_OK) or for `timeout_ns` (-1: for ever). RB_ERR_TIMEOUT.
  * Thread: any but the node's.

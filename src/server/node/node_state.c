@@ -87,14 +87,6 @@ bool rb_node_accepting(struct rb_node *node)
     return accepting;
 }
 
-bool rb_node_ended(struct rb_node *node)
-{
-    pthread_mutex_lock(&node->lock);
-    bool ended = node->state == NODE_ENDED;
-    pthread_mutex_unlock(&node->lock);
-    return ended;
-}
-
 enum rb_err rb_node_wait(struct rb_node *node, int64_t timeout_ns)
 {
     struct timespec until = rb_cond_deadline(timeout_ns < 0 ? 0 : timeout_ns);

@@ -140,13 +140,6 @@ enum rb_err rb_sdnotify_stopping(const char *socket_name, struct rb_slice status
     return notify(socket_name, RB_S("STOPPING=1\n"), status);
 }
 
-enum rb_err rb_sdnotify_status(const char *socket_name, struct rb_slice status)
-{
-    /* an empty status removes the last one */
-    return status.len == 0 ? notify(socket_name, RB_S("STATUS=\n"), status)
-                           : notify(socket_name, rb_slice_of(NULL, 0), status);
-}
-
 enum rb_err rb_sdnotify_watchdog(const char *socket_name)
 {
     return notify(socket_name, RB_S("WATCHDOG=1\n"), rb_slice_of(NULL, 0));

@@ -34,10 +34,8 @@ RB_MUST_CHECK enum rb_err rb_sdnotify_ready(const char *socket_name, struct rb_s
  * CLOCK_MONOTONIC.
  */
 RB_MUST_CHECK enum rb_err rb_sdnotify_reloading(const char *socket_name, uint64_t monotonic_usec);
-/** Reports that the end begins. */
+/** Reports that the end begins. Each status is one line: control bytes become blanks. */
 RB_MUST_CHECK enum rb_err rb_sdnotify_stopping(const char *socket_name, struct rb_slice status);
-/** Reports the current activity as one line: control bytes become blanks. */
-RB_MUST_CHECK enum rb_err rb_sdnotify_status(const char *socket_name, struct rb_slice status);
 /** Sends a sign of life; due within each watchdog interval. */
 RB_MUST_CHECK enum rb_err rb_sdnotify_watchdog(const char *socket_name);
 

@@ -222,7 +222,6 @@ TEST(contexts_tell_their_end)
     struct rb_tls_context *context = create_context(&options);
     int64_t later = rb_tls_context_not_after(context);
     assert_true(later > INT64_C(1700000000));
-    assert_false(rb_tls_context_verifies(context));
     rb_tls_context_release(context);
     options.certs[0].cert_file = cert_file("client-expired.pem");
     options.certs[0].key_file = cert_file("client-expired-key.pem");

@@ -5,6 +5,7 @@
 #include "ringbus/bounds.h"
 #include "config_rig.h"
 #include "server/config/config.h"
+#include "server/config/config_load.h"
 #include "test.h"
 
 TEST_FIXTURE(NULL, give_back);
@@ -528,6 +529,6 @@ TEST(the_file_and_its_digest_are_kept)
                         "sha256:797533ebd0dfba7d34a0f9337ecf147e442871f48ddfd07ed751575a5737267e");
     assert_string_equal(config.config_file, "");
     char error[RB_CONFIG_ERROR_MAX];
-    assert_int_equal(rb_config_load_file(&config, "no/such.conf", error), RB_ERR_INVALID);
+    assert_int_equal(rb_config_read_file(&config, "no/such.conf", error), RB_ERR_INVALID);
     assert_string_equal(error, "open no/such.conf: no such file or directory");
 }

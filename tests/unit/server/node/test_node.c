@@ -195,7 +195,6 @@ TEST(ended)
     assert_int_equal(rb_node_wait(f->node, 0), RB_ERR_TIMEOUT);
     assert_true(rb_node_lame_duck(f->node)); /* nobody is there: it ends at once */
     assert_int_equal(rb_node_wait(f->node, LIMIT_NS), RB_OK);
-    assert_true(rb_node_ended(f->node));
     assert_false(rb_node_accepting(f->node));
     assert_int_equal(rb_node_ask(f->node, 1, count, &calls, NULL, LIMIT_NS), RB_ERR_CANCELED);
     assert_int_equal(rb_node_connect(f->node, &pipe), RB_ERR_CANCELED);

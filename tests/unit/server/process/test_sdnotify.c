@@ -86,15 +86,11 @@ TEST(each_message_is_one_datagram)
     assert_int_equal(rb_sdnotify_ready(f->path, RB_S("serving on [::]:4222")), RB_OK);
     assert_int_equal(rb_sdnotify_reloading(f->path, UINT64_MAX), RB_OK);
     assert_int_equal(rb_sdnotify_stopping(f->path, RB_S("lame duck")), RB_OK);
-    assert_int_equal(rb_sdnotify_status(f->path, RB_S("3 connections")), RB_OK);
-    assert_int_equal(rb_sdnotify_status(f->path, NONE), RB_OK);
     assert_int_equal(rb_sdnotify_watchdog(f->path), RB_OK);
     assert_got(f->fd, "READY=1\n");
     assert_got(f->fd, "READY=1\nSTATUS=serving on [::]:4222\n");
     assert_got(f->fd, "RELOADING=1\nMONOTONIC_USEC=18446744073709551615\n");
     assert_got(f->fd, "STOPPING=1\nSTATUS=lame duck\n");
-    assert_got(f->fd, "STATUS=3 connections\n");
-    assert_got(f->fd, "STATUS=\n");
     assert_got(f->fd, "WATCHDOG=1\n");
     assert_silent(f->fd);
 }
@@ -118,7 +114,6 @@ TEST(nobody_to_tell)
     assert_int_equal(rb_sdnotify_ready(NULL, NONE), RB_OK);
     assert_int_equal(rb_sdnotify_reloading("", 1), RB_OK);
     assert_int_equal(rb_sdnotify_stopping(NULL, RB_S("x")), RB_OK);
-    assert_int_equal(rb_sdnotify_status("", RB_S("x")), RB_OK);
     assert_int_equal(rb_sdnotify_watchdog(NULL), RB_OK);
     assert_silent(f->fd);
 }
@@ -163,8 +158,8 @@ TEST(bad_names)
 TEST(a_status_is_one_line)
 {
     struct fixture *f = *state;
-    assert_int_equal(rb_sdnotify_status(f->path, RB_S("a\nMAINPID=1\r\tb\x7f\0c")), RB_OK);
-    assert_got(f->fd, "STATUS=a MAINPID=1  b  c\n");
+    assert_int_equal(rb_sdnotify_ready(f->path, RB_S("a\nMAINPID=1\r\tb\x7f\0c")), RB_OK);
+    assert_got(f->fd, "READY=1\nSTATUS=a MAINPID=1  b  c\n");
 }
 
 TEST(a_status_is_cut)

@@ -214,10 +214,12 @@ static void compare_subjects(struct index_rig *r)
     struct rb_msgstore_subjects *at = calloc(1, sizeof(*at));
     struct rb_msgstore_subject got;
     for (uint32_t i = 0; i < want; i++) {
-        assert_true(rb_index_next_subject(r->index, rb_slice_text(filter), at, &got));
+        assert_int_equal(rb_index_walk_subjects(r->index, rb_slice_text(filter), at, NULL, &got),
+                         RB_MSGSTORE_FOUND);
         assert_true(rb_slice_equal(got.subject, rb_slice_text(names[i])));
     }
-    assert_false(rb_index_next_subject(r->index, rb_slice_text(filter), at, &got));
+    assert_int_equal(rb_index_walk_subjects(r->index, rb_slice_text(filter), at, NULL, &got),
+                     RB_MSGSTORE_END);
     memset(at, 0, sizeof(*at));
     for (uint32_t i = 0; i <= want; i++) { /* the same in slices */
         enum rb_msgstore_walk walk;

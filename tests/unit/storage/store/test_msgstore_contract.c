@@ -61,13 +61,16 @@ TEST(questions_are_answered)
     assert_int_equal(rb_msgstore_at_time(f.store, 2001), 5);
     struct rb_msgstore_subjects at = { 0 };
     struct rb_msgstore_subject subject;
-    assert_true(rb_msgstore_next_subject(f.store, filters[0], &at, &subject));
+    assert_int_equal(rb_msgstore_walk_subjects(f.store, filters[0], &at, NULL, &subject),
+                     RB_MSGSTORE_FOUND);
     assert_true(rb_slice_equal(subject.subject, RB_S("a.x")));
     assert_int_equal(subject.count, 2);
     assert_int_equal(subject.last_seq, 6);
-    assert_true(rb_msgstore_next_subject(f.store, filters[0], &at, &subject));
+    assert_int_equal(rb_msgstore_walk_subjects(f.store, filters[0], &at, NULL, &subject),
+                     RB_MSGSTORE_FOUND);
     assert_true(rb_slice_equal(subject.subject, RB_S("a.y")));
-    assert_false(rb_msgstore_next_subject(f.store, filters[0], &at, &subject));
+    assert_int_equal(rb_msgstore_walk_subjects(f.store, filters[0], &at, NULL, &subject),
+                     RB_MSGSTORE_END);
     assert_int_equal(rb_msgstore_purge(f.store, RB_S("a.x"), 0, 1), 1);
     assert_false(rb_msgstore_remove(f.store, 1, false));
     assert_int_equal(rb_msgstore_purge_below(f.store, 9), 3);

@@ -121,7 +121,8 @@ TEST(pages_leave_and_come_back)
     struct rb_msgstore_subjects at = { 0 };
     struct rb_msgstore_subject subject;
     uint32_t seen = 0;
-    while (rb_msgstore_next_subject(f->store, RB_S(">"), &at, &subject)) {
+    while (rb_msgstore_walk_subjects(f->store, RB_S(">"), &at, NULL, &subject) ==
+           RB_MSGSTORE_FOUND) {
         seen++;
     }
     assert_int_equal(seen, COUNT);
