@@ -143,7 +143,7 @@ struct rb_wal_stats {
     uint64_t batches, records, bytes; /* written since open, bytes with padding */
     uint64_t torn_batches;            /* cut from the tail when it was opened: never acknowledged */
     uint64_t damages;                 /* damaged places found since open */
-    uint64_t recovered_records, scanned_bytes;
+    uint64_t scanned_bytes;
     uint64_t log_bytes; /* to be scanned, once that is known; changes until the log is open */
     uint64_t carried;   /* states written again so that their file could be reused */
     uint64_t recycled, created; /* files */
@@ -158,7 +158,7 @@ struct rb_wal_stats {
     uint64_t file_bytes;     /* of all files that are used or ready */
     uint64_t older_bytes;    /* of those in use, without the one that is written to */
     uint64_t file_bytes_max; /* of one file, unless a record needs more */
-    uint32_t file_count, files_max, damaged_files;
+    uint32_t file_count, files_max;
     uint32_t body_max;   /* longest body for which this log needs no extra memory */
     enum rb_err failure; /* of an operation that is being repeated; RB_OK: none */
     bool stopped, full;

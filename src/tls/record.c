@@ -63,7 +63,7 @@ struct rb_tls_records {
     uint8_t message[KEY_UPDATE_BYTES];
     enum rb_tls_result ending; /* MORE: not yet */
     uint8_t *partial;          /* a record without its header, while it is coming */
-    uint32_t partial_len, partial_cap;
+    uint32_t partial_len;
     uint8_t *rest; /* opened and not yet read */
     uint32_t rest_at, rest_len;
 };
@@ -117,7 +117,7 @@ static void drop_partial(struct rb_tls_records *records)
 {
     free(records->partial);
     records->partial = NULL;
-    records->partial_len = records->partial_cap = 0;
+    records->partial_len = 0;
     records->header_len = 0;
 }
 
@@ -458,7 +458,6 @@ static enum rb_tls_result take_body(struct rb_tls_records *records, struct rb_sl
         if (records->partial == NULL) {
             return fail_text(records, "out of memory", flow);
         }
-        records->partial_cap = (uint32_t)len;
     }
     size_t missing = len - records->partial_len;
     size_t taken = in->len < missing ? in->len : missing;

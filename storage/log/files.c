@@ -484,7 +484,6 @@ void rb_wal_files_complete(struct wal *w)
         return;
     } else if (step == FILES_MARK_DAMAGED) {
         w->files[w->files_slot].marked = true;
-        w->kept_damaged++;
         return;
     } else {
         return; /* FILES_DROP_FAILED */

@@ -97,9 +97,6 @@ static bool next_name(struct wal *w, struct found *ret_found)
         }
         count_serial(w, serial);
         bool marked = strcmp(suffix, ".wal.damaged") == 0;
-        if (marked || strcmp(suffix, ".wal.aside") == 0) {
-            w->kept_damaged++;
-        }
         if (marked || strcmp(suffix, ".wal") == 0) {
             *ret_found = (struct found){ .serial = serial, .marked = marked, .damaged = marked };
             snprintf(r->name, sizeof(r->name), "%s/%s", w->options.directory, name);
@@ -419,7 +416,6 @@ static bool step_names(struct wal *w)
             }
             rb_wal_name(w, r->name_to, f->serial, ".wal.damaged");
             w->files[f->slot].marked = true;
-            w->kept_damaged++;
             err = rb_disk_rename(w->options.disk, &r->op, r->name, r->name_to);
         } else if (f->use == FOUND_LOST) {
             rb_disk_close(w->options.disk, handle);
@@ -430,12 +426,10 @@ static bool step_names(struct wal *w)
                 continue;
             }
             rb_wal_name(w, r->name_to, f->serial, ".wal.damaged");
-            w->kept_damaged++;
             err = rb_disk_rename(w->options.disk, &r->op, r->name, r->name_to);
         } else if (f->use == FOUND_DESTROYED || marked) {
             rb_disk_close(w->options.disk, handle);
             rb_wal_name(w, r->name_to, f->serial, ".wal.aside");
-            w->kept_damaged += f->marked ? 0 : 1;
             err = rb_disk_rename(w->options.disk, &r->op, r->name, r->name_to);
         } else if (rb_wal_may_spare(w, f->size) && w->spare_count < SPARES_MAX) {
             uint16_t slot = rb_wal_slot_take(w);

@@ -101,7 +101,6 @@ static enum rb_err apply_record(struct wal *w, struct found *f, const struct wal
         }
     }
     rb_wal_index_apply(w, record, wal_place_of(f->slot, offset, record->body.len));
-    w->stats.recovered_records++;
     f->record_count++;
     return RB_OK;
 }

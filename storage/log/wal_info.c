@@ -130,7 +130,6 @@ void rb_wal_info_stats(struct rb_wal *log, struct rb_wal_stats *ret_stats)
     for (uint32_t i = 0; i < w->spare_count; i++) {
         ret_stats->file_bytes += w->files[w->spares[i]].size;
     }
-    ret_stats->damaged_files = w->kept_damaged;
     uint32_t body_max = w->options.batch_bytes - WAL_HEADER_BYTES - WAL_RECORD_BYTES;
     ret_stats->body_max = body_max < RB_WAL_BODY_MAX ? body_max : RB_WAL_BODY_MAX;
     ret_stats->stopped = w->stopped;

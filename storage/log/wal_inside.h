@@ -222,7 +222,6 @@ struct wal {
     uint64_t files_again_ns;   /* when files_op is repeated; 0: never */
     enum rb_err files_failure; /* of the last operation, if it is repeated */
     char files_from[NAME_BYTES], files_to[NAME_BYTES];
-    uint32_t kept_damaged; /* files with the suffix .damaged or .aside */
 
     struct wal_sizes sizes;
 

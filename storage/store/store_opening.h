@@ -55,7 +55,7 @@ struct store_recovery {
     uint64_t below; /* rb_msgstore_scan_until(), plus 1; 0: not told */
     uint64_t seed;  /* seed of the store; known: read from a header */
     bool known;
-    uint32_t tries, damaged_files;
+    uint32_t tries;
     struct rb_disk_file *file;
     uint64_t size, read;
     uint64_t holes; /* bytes of holes in the data read, after unpacking */

@@ -107,7 +107,6 @@ static void take_header(struct store_recovery *r, struct store_opening *o, struc
         o->err = err;
     }
     if (err != RB_OK || header.serial != file->serial) {
-        r->damaged_files++;
         return;
     }
     file->headed = true;
@@ -386,7 +385,6 @@ static void after_read(struct store_recovery *r, const struct rb_disk_op *op)
     }
     if (op->err != RB_OK) {
         memset(op->bytes, 0, op->len);
-        r->damaged_files++;
     }
     r->read += op->err == RB_OK ? op->size : op->len;
     r->read = op->err == RB_OK && op->size < op->len ? r->size : r->read;
@@ -404,7 +402,6 @@ void rb_store_recover_done(struct rb_msgstore *store, struct rb_disk_op *op)
     } else if (rb_store_is_shortage(op->err)) {
         store->opening->err = op->err;
     } else {
-        r->damaged_files++;
         next_file(store);
     }
 }

@@ -475,7 +475,6 @@ static void estimate_rtt(struct rb_conn *conn)
     if (conn->rtt_ns == 0) {
         uint64_t wall_ns = env->wall_ns(env->ctx);
         conn->rtt_ns = wall_ns > conn->start_wall_ns ? wall_ns - conn->start_wall_ns : 1;
-        conn->rtt_estimated = true;
     }
 }
 

@@ -21,7 +21,6 @@
 /* Invariant 1 */
 
 struct cached_perms {
-    struct rb_list link;
     const struct rb_permissions *source; /* in the policy */
     struct rb_perms *perms;
 };

@@ -174,7 +174,6 @@ struct rb_conn {
     bool spoke;           /* its first byte came while CONNECT was required */
     bool implies_connect; /* it sent none, and waits for a callout as no_auth_user */
     bool told_ldm;        /* an INFO has said that the server is in lame duck mode */
-    bool rtt_estimated;   /* no PING measured it yet */
     bool quiet;           /* a repeated attempt to connect: the log has the first one */
     int8_t protocol;      /* of CONNECT; -1: neither 0 nor 1 */
     uint8_t pings_out;

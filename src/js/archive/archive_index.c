@@ -18,7 +18,6 @@
 
 #define SET_MAGIC 22u
 #define SUBJECT_MAX (1u << 20)
-#define HEAD_MAX (2 + 7 * RB_VARINT_MAX)
 #define SUM_BYTES 8u
 
 void rb_archive_index_init(struct rb_archive_index *index, struct rb_budget *budget)

@@ -390,7 +390,6 @@ static enum rb_err create(struct rb_shard *shard, struct rb_node_shared *shared,
     if (events == NULL) {
         return RB_ERR_MEMORY;
     }
-    events->shard = shard;
     events->core = rb_shard_core(shard);
     events->shared = shared;
     events->core->on_timer[RB_TIMER_SYSTEM] = on_timer;

@@ -28,7 +28,6 @@ struct rb_far_conns;
 #define RB_SYSTEM_SERVICES_MAX 64
 
 struct rb_events {
-    struct rb_shard *shard;
     struct rb_core *core;
     struct rb_node_shared *shared;
     struct rb_timer statsz_timer, accounts_timer;
