@@ -405,16 +405,10 @@ void rb_store_erase(struct store_segment *segment, uint32_t offset)
         return;
     }
     rb_store_wipe_want(store);
-    if (segment->erase_count == segment->erase_cap) {
-        uint32_t cap = segment->erase_cap == 0 ? 4 : segment->erase_cap * 2;
-        uint32_t *grown = rb_realloc(store->home->budget, segment->erases,
-                                     segment->erase_cap * sizeof(*grown), cap * sizeof(*grown));
-        if (grown == NULL) {
-            expose(segment);
-            return;
-        }
-        segment->erases = grown;
-        segment->erase_cap = cap;
+    if (segment->erase_count == segment->erase_cap &&
+        !RB_GROW(store->home->budget, segment->erases, segment->erase_cap, 4)) {
+        expose(segment);
+        return;
     }
     segment->erases[segment->erase_count++] = offset;
     store->erase_count++;

@@ -306,16 +306,8 @@ enum end_step { END_LIST, END_REMOVE, END_SYNC, END_DIRECTORY, END_PARENT, END_D
 /* Makes room for the names; false: no memory, and the files stay. */
 static bool names_room(struct rb_msgstore *store)
 {
-    uint32_t cap = store->names_cap == 0 ? NAMES_BYTES : store->names_cap * 2;
-    char *grown = cap > NAMES_BYTES_MAX
-                      ? NULL
-                      : rb_realloc(store->home->budget, store->names, store->names_cap, cap);
-    if (grown == NULL) {
-        return false;
-    }
-    store->names = grown;
-    store->names_cap = cap;
-    return true;
+    return store->names_cap < NAMES_BYTES_MAX &&
+           RB_GROW(store->home->budget, store->names, store->names_cap, NAMES_BYTES);
 }
 
 static enum rb_err start_end(struct rb_msgstore *store)

@@ -53,16 +53,9 @@ void rb_store_mark_damaged(struct rb_msgstore *store, uint64_t seq, const char *
     if (rb_store_is_damaged(store, seq)) {
         return;
     }
-    if (store->damaged_count == store->damaged_cap) {
-        uint32_t cap = store->damaged_cap == 0 ? 16 : store->damaged_cap * 2;
-        struct store_damaged *grown =
-            rb_realloc(store->home->budget, store->damaged, store->damaged_cap * sizeof(*grown),
-                       cap * sizeof(*grown));
-        if (grown == NULL) {
-            return; /* the next read finds the damage again */
-        }
-        store->damaged = grown;
-        store->damaged_cap = cap;
+    if (store->damaged_count == store->damaged_cap &&
+        !RB_GROW(store->home->budget, store->damaged, store->damaged_cap, 16)) {
+        return; /* the next read finds the damage again */
     }
     uint32_t at = damaged_place(store, seq);
     memmove(&store->damaged[at + 1], &store->damaged[at],

@@ -574,10 +574,8 @@ static void after_opening_list(struct rb_msgstore *store, const struct rb_disk_o
 {
     struct store_opening *o = store->opening;
     if (op->err == RB_ERR_FULL && o->names_cap < NAMES_BYTES_MAX) {
-        char *grown = rb_realloc(store->home->budget, o->names, o->names_cap, o->names_cap * 2);
-        o->err = grown == NULL ? RB_ERR_MEMORY : RB_OK;
-        o->names = grown == NULL ? o->names : grown;
-        o->names_cap *= grown == NULL ? 1 : 2;
+        const bool grown = RB_GROW(store->home->budget, o->names, o->names_cap, NAMES_BYTES);
+        o->err = grown ? RB_OK : RB_ERR_MEMORY;
         return;
     }
     o->err = op->err;

@@ -220,16 +220,8 @@ enum rb_err rb_store_segment_reserve(struct rb_msgstore *store)
     if (store->segment_count < store->segment_cap) {
         return RB_OK;
     }
-    uint32_t cap = store->segment_cap == 0 ? 4 : store->segment_cap * 2;
-    struct store_segment **grown =
-        rb_realloc(store->home->budget, store->segments, store->segment_cap * sizeof(*grown),
-                   cap * sizeof(*grown));
-    if (grown == NULL) {
-        return RB_ERR_MEMORY;
-    }
-    store->segments = grown;
-    store->segment_cap = cap;
-    return RB_OK;
+    const bool grown = RB_GROW(store->home->budget, store->segments, store->segment_cap, 4);
+    return grown ? RB_OK : RB_ERR_MEMORY;
 }
 
 enum rb_err rb_store_segment_insert(struct rb_msgstore *store, uint32_t at,
