@@ -1,21 +1,21 @@
 /* consumer_inside.h - declarations shared by the files of a consumer.
  *
- *   consumer_config.c   document and rules         consumer_create.c    requests, checks, proposals
- *   consumer.c          creation, timer, end       consumer_apply.c     commands, stream's calls
- *   consumer_info.c     info, why nothing is sent  consumer_state.c     bytes in checkpoints
- *   consumer_starts.c   list of first deliveries   consumer_spent.c     max_deliver reached
- *   consumer_pending.c  unacked messages           consumer_ack.c       acks and their commands
- *   consumer_deliver.c  run: choose, send          consumer_pull.c      pull requests
- *   consumer_push.c     interest, flow control     consumer_priority.c  priority groups, pins
- *   consumer_log.c      DELIVERED and ACKED        consumer_filters.c   filters: compared, added
- *   consumer_applied.c  effects of DELIVERED       consumer_settle.c    effects of ACKED
- *   consumer_stored.c   stored, removed messages   consumer_outbox.c    deliveries before their commit
- *   consumer_order.c    next message by key        consumer_held.c      held messages in the log
- *   consumer_keys.c     keys and held messages     consumer_dead.c      dead letters that wait
- *   consumer_dead_send.c  their way to the target
- *   consumer_set.c      those of one stream         consumer_removals.c  who is told of a message
- *   consumer_interest.c  messages that none needs   consumer_meta_copy.c  copies in the meta group
- *   consumer_again.c    refused, overdue messages  consumer_times.c     their due times in the log
+ *   config.c   document and rules         create.c    requests, checks, proposals
+ *   life.c          creation, timer, end       apply.c     commands, stream's calls
+ *   info.c     info, why nothing is sent  saved.c     bytes in checkpoints
+ *   starts.c   list of first deliveries   spent.c     max_deliver reached
+ *   unacked.c  unacked messages           ack.c       acks and their commands
+ *   deliver.c  run: choose, send          pull.c      pull requests
+ *   push.c     interest, flow control     priority.c  priority groups, pins
+ *   propose.c      DELIVERED and ACKED        filters.c   filters: compared, added
+ *   delivered.c  effects of DELIVERED       settle.c    effects of ACKED
+ *   sweep.c   stored, removed messages   outbox.c    deliveries before their commit
+ *   order.c    next message by key        held.c      held messages in the log
+ *   keys.c     keys and held messages     letters.c      dead letters that wait
+ *   dead_letters.c  their way to the target
+ *   set.c      those of one stream         removals.c  who is told of a message
+ *   retention.c  messages that none needs   meta_copy.c  copies in the meta group
+ *   redeliver.c    refused, overdue messages  times.c     their due times in the log
  *
  * 1. A leader's view runs ahead of the commands: a delivery counts when it was sent, and its
  *    DELIVERED follows in the same turn. `applied` is the state that commands made, equal on each
@@ -34,10 +34,10 @@
 #include "base/steps.h"
 #include "base/subject_set.h"
 #include "js/consumer/consumer.h"
-#include "js/consumer/consumer_dead.h"
-#include "js/consumer/consumer_order.h"
-#include "js/consumer/consumer_pending.h"
-#include "js/consumer/consumer_starts.h"
+#include "js/consumer/letters.h"
+#include "js/consumer/order.h"
+#include "js/consumer/unacked.h"
+#include "js/consumer/starts.h"
 #include "js/stream/metadata.h"
 
 /** Wait before a command that the log refused is proposed again. */
@@ -79,7 +79,7 @@ struct rb_js_flow {
     uint64_t window, sent; /* bytes; `sent`: not confirmed yet */
     uint64_t asked; /* bytes that the outstanding request will confirm; 0: none is outstanding */
     char token[4];
-    bool compares; /* see consumer_push.c */
+    bool compares; /* see push.c */
 };
 
 /** The pinned client; allocated with the first pin. */
@@ -102,7 +102,7 @@ struct rb_js_record {
     uint8_t run_op;
 };
 enum rb_js_record_op { RB_JS_RECORD_ONE, RB_JS_RECORD_ALL, RB_JS_RECORD_SPENT, RB_JS_RECORD_AGAIN };
-/** In deliveries, which have no SPENT: passed and held back (consumer_order.h). */
+/** In deliveries, which have no SPENT: passed and held back (order.h). */
 #define RB_JS_RECORD_HELD RB_JS_RECORD_SPENT
 
 /** Acks of one turn. Exists until its command is durable if clients wait for that. */
@@ -151,7 +151,7 @@ struct rb_js_consumer_inside {
     struct rb_js_alarm alarm;
     struct rb_internal_sub next; /* MSG.NEXT */
     struct rb_internal_sub *next_domain;
-    struct rb_list overheard; /* consumer_overhear.c */
+    struct rb_list overheard; /* listen.c */
     uint32_t overheard_count;
     struct rb_js_consumer_config *config; /* the consumer's configuration, writable */
     struct rb_js_filter *filters;         /* one per subject of `subjects` */
@@ -246,7 +246,7 @@ static inline bool rb_js_consumer_logs(const struct rb_js_consumer *consumer)
             consumer->stream->config->retention != RB_JS_LIMITS);
 }
 
-/* consumer_filters.c */
+/* filters.c */
 
 /** More filters than these are compared only when their command is applied, in slices. */
 #define RB_JS_FILTERS_MANY 512u
@@ -266,7 +266,7 @@ struct rb_js_filters {
     /* the consumer that has them, if consumers of mirrors and sources may share messages; else NULL */
     const struct rb_js_consumer_config *sharer;
     struct rb_js_filter *added;
-    /* private to consumer_filters.c: progress of each part */
+    /* private to filters.c: progress of each part */
     struct rb_subject_set set;
     uint32_t in_set, compared, added_count, other_at;
     struct rb_list *other;
@@ -300,7 +300,7 @@ struct rb_js_coming {
 /** Sets stream->coming from `json`. False: that is no configuration. */
 bool rb_js_coming_begin(struct rb_js_stream *stream, struct rb_slice json);
 
-/* consumer.c */
+/* life.c */
 
 /** Arms the timer to fire at `due_ns` (monotonic) or before. */
 void rb_js_consumer_want(struct rb_js_consumer *consumer, uint64_t due_ns);
@@ -337,7 +337,7 @@ void rb_js_consumer_advise(struct rb_js_consumer *consumer, const char *kind, co
 /** A command for this consumer, with its id and epoch. */
 struct rb_command rb_js_consumer_command(const struct rb_js_consumer *consumer, uint8_t type);
 
-/* consumer_create.c */
+/* create.c */
 /**
  * Decides at apply whether a CONSUMER command is allowed; uses nothing that may differ between
  * restarts. `server_max`: consumers per stream that the server allowed when the command was
@@ -351,7 +351,7 @@ bool rb_js_consumer_may_create(struct rb_js_stream *stream,
                                enum rb_js_consumer_action action, uint64_t server_max,
                                struct rb_js_error *error);
 
-/* consumer_state.c */
+/* saved.c */
 /** Writes the leader's view, as rb_js_consumer_take_state() reads it. */
 void rb_js_consumer_put_own(const struct rb_js_consumer *consumer, struct rb_out *out);
 /** Gives a new consumer the state that rb_js_consumer_put_state() wrote. */
@@ -360,7 +360,7 @@ bool rb_js_consumer_take_state(struct rb_js_consumer *consumer, struct rb_slice 
 RB_MUST_CHECK enum rb_err rb_js_consumer_learn_state(struct rb_js_consumer *consumer,
                                                      struct rb_reader *reader);
 
-/* consumer_config.c */
+/* config.c */
 /** Sets the end of a pause (RB_DOC_NO_TIME: no pause), also in the metadata. */
 void rb_js_consumer_set_pause(struct rb_js_consumer_config *config, int64_t until_ns);
 bool rb_js_consumer_may_become(const struct rb_js_consumer_config *was,
@@ -371,7 +371,7 @@ bool rb_js_group_name_valid(struct rb_slice name);
 bool rb_js_same_filters(const struct rb_js_consumer_config *a,
                         const struct rb_js_consumer_config *b);
 
-/* consumer_log.c */
+/* propose.c */
 void rb_js_record_deinit(struct rb_js_record *record, struct rb_budget *budget);
 /** Adds a sequence to the record. False: memory refused, nothing was added. */
 bool rb_js_record_add(struct rb_js_record *record, struct rb_budget *budget,
@@ -419,7 +419,7 @@ void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
                                     const struct rb_command *command);
 void rb_js_consumer_apply_acked(struct rb_js_consumer *consumer, const struct rb_command *command);
 
-/* consumer_times.c */
+/* times.c */
 /** Zeroes before the times in their command. */
 #define RB_JS_TIMES_HEAD_NUMBERS 3u
 /** Writes that the entry is to get this `logged_ns`. */
@@ -436,7 +436,7 @@ uint64_t rb_js_times_start(const struct rb_js_consumer *consumer,
 /** Gives a new leader's entries their times. */
 void rb_js_times_open(struct rb_js_consumer *consumer);
 
-/* consumer_applied.c */
+/* delivered.c */
 /** Applies the body of a DELIVERED command: runs of deliveries. */
 void rb_js_applied_runs(struct rb_js_consumer *consumer, struct rb_reader *reader);
 /** The same of a consumer with order per key. */
@@ -452,7 +452,7 @@ void rb_js_applied_start(struct rb_js_consumer *consumer, uint64_t next_seq);
 /** Makes the leader's view what applied commands say. */
 void rb_js_consumer_follow(struct rb_js_consumer *consumer);
 
-/* consumer_apply.c */
+/* apply.c */
 /** Abandons the making of `starts`. */
 void rb_js_consumer_end_listing(struct rb_js_consumer *consumer);
 /**
@@ -461,7 +461,7 @@ void rb_js_consumer_end_listing(struct rb_js_consumer *consumer);
  */
 void rb_js_consumer_give_up(struct rb_js_consumer *consumer);
 
-/* consumer_ack.c */
+/* ack.c */
 /** Proposes the acks of this turn; false: the log refused, and they are kept. */
 bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer);
 /** Records that the consumer is done with a message: acked, terminated, gone. */
@@ -505,7 +505,7 @@ static inline uint64_t rb_js_consumer_unacked(const struct rb_js_consumer *consu
     return consumer->inside->acks.live - consumer->inside->acks.acking;
 }
 
-/* consumer_again.c */
+/* redeliver.c */
 /** Queues a message for redelivery, or ends it if it is removed or has used up max_deliver. */
 void rb_js_consumer_queue_again(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
 /** Gives up the first queued message if a lowered max_deliver forbids its delivery. False: it does not. */
@@ -522,7 +522,7 @@ void rb_js_consumer_expire_all(struct rb_js_consumer *consumer);
  */
 uint64_t rb_js_consumer_overdue(struct rb_js_consumer *consumer);
 
-/* consumer_pull.c */
+/* pull.c */
 /** Takes a pull request; its messages go to `reply`. */
 void rb_js_consumer_request(struct rb_js_consumer *consumer, struct rb_slice reply,
                             struct rb_slice body);
@@ -570,7 +570,7 @@ static inline struct rb_slice rb_js_request_pin(const struct rb_js_pull *request
     return rb_slice_of(request->text + request->reply_len, request->pin_len);
 }
 
-/* consumer_priority.c */
+/* priority.c */
 /** Fields of a pull request that concern its priority group. */
 struct rb_js_request_group {
     struct rb_slice group, id;
@@ -592,7 +592,7 @@ uint64_t rb_js_consumer_pin_due(struct rb_js_consumer *consumer);
 /** Id of the pinned client; empty: none. */
 struct rb_slice rb_js_consumer_pinned(const struct rb_js_consumer *consumer);
 
-/* consumer_push.c */
+/* push.c */
 /** True if a client listens to the deliver subject of such a consumer. */
 bool rb_js_consumer_heard(const struct rb_js_stream *stream,
                           const struct rb_js_consumer_config *config);
@@ -614,7 +614,7 @@ void rb_js_consumer_await_last(struct rb_js_consumer *consumer);
 /** Sends the heartbeat of a push consumer if due. Returns when to check again. */
 uint64_t rb_js_consumer_beat_due(struct rb_js_consumer *consumer);
 
-/* consumer_outbox.c */
+/* outbox.c */
 
 struct rb_js_outgoing {
     struct rb_slice to, subject, reply, payload;
@@ -638,7 +638,7 @@ void rb_js_outbox_flush(struct rb_js_consumer *consumer, uint64_t through);
 /** Sends what is committed and drops the rest; pull requests that lose their end get `line`. */
 void rb_js_outbox_end(struct rb_js_consumer *consumer, struct rb_slice line);
 
-/* consumer_deliver.c */
+/* deliver.c */
 #define RB_JS_SCOPE_MAX (RB_JS_NAME_MAX + 16)
 /** Writes "<domain>.<account hash>." if subjects of acks and flow control have it; returns the length. */
 size_t rb_js_consumer_scope(const struct rb_js_consumer *consumer, uint8_t out[RB_JS_SCOPE_MAX]);
@@ -660,11 +660,11 @@ static inline void rb_js_consumer_retry(struct rb_js_consumer *consumer, uint64_
     rb_js_consumer_want(consumer, consumer->inside->retry_ns);
 }
 
-/* consumer_set.c */
+/* set.c */
 
 void rb_js_consumers_link(struct rb_js_stream *stream, struct rb_js_consumer *consumer);
 
-/* consumer_interest.c */
+/* retention.c */
 
 static inline struct rb_js_filter *rb_js_filter_of(struct rb_sub_ref *ref)
 {
@@ -686,7 +686,7 @@ void rb_js_consumer_released(struct rb_js_consumer *consumer);
  */
 void rb_js_consumer_refiltered(struct rb_js_consumer *consumer);
 
-/* consumer_stored.c */
+/* sweep.c */
 
 /** Call when a message that the consumer's filters match was stored. */
 void rb_js_consumer_stored(struct rb_js_consumer *consumer, uint64_t seq);
@@ -706,7 +706,7 @@ void rb_js_order_removed(struct rb_js_consumer *consumer, uint64_t seq, struct r
  */
 bool rb_js_consumer_purged(struct rb_js_consumer *consumer, bool moves, uint32_t *steps);
 
-/* consumer_meta_copy.c */
+/* meta_copy.c */
 
 /** Call when a command creates, changes or deletes the consumer. */
 void rb_js_meta_copy_changed(const struct rb_js_consumer *consumer);

@@ -2,8 +2,8 @@
  * subject. */
 #include <stdlib.h>
 
-#include "js/consumer/consumer_spent.h"
-#include "js/consumer/consumer_starts.h"
+#include "js/consumer/spent.h"
+#include "js/consumer/starts.h"
 #include "test.h"
 
 #define RANGE 3000u

@@ -1,0 +1,568 @@
+/* ack.c - acks, NAKs and other replies of clients to messages, and their effects.
+ *
+ *   ack --> batch of this turn --ACKED--> group --durable--> rb_js_consumer_settle() --> replies
+ *
+ * 1. All acks of a turn are one command, which follows that of the deliveries. A client that asked
+ *    for a confirmation gets it when the command is durable.
+ * 2. Acks of a volatile consumer take effect at once.
+ * 3. Delays and prolongations are logged before the acks of their turn, and confirmed with them. A NAK without a
+ *    delay is logged only if it ends one; else the ack wait decides after a restart.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/number.h"
+#include "js/consumer/consumer_inside.h"
+#include "base/duration.h"
+#include "ringbus/check.h"
+
+/* size of a command; a larger one is proposed within the turn */
+#define BATCH_BYTES_MAX (64 * 1024)
+#define REPLIES_MAX (4u << 20)
+#define REASON_MAX 256
+#define NAK_DELAY_MIN_NS 10000000
+
+static struct rb_slice trim(struct rb_slice s)
+{
+    while (s.len > 0 && (s.ptr[0] == ' ' || (s.ptr[0] >= '\t' && s.ptr[0] <= '\r'))) {
+        s = rb_slice_of(s.ptr + 1, s.len - 1);
+    }
+    while (s.len > 0 &&
+           (s.ptr[s.len - 1] == ' ' || (s.ptr[s.len - 1] >= '\t' && s.ptr[s.len - 1] <= '\r'))) {
+        s.len--;
+    }
+    return s;
+}
+
+static void confirm_ack(struct rb_js_account *account, struct rb_slice reply)
+{
+    if (reply.len > 0) {
+        (void)rb_js_send(account, reply, RB_S(""), RB_S(""), 0, RB_S(""));
+    }
+}
+
+/* The batch */
+
+static struct rb_js_acks *need_batch(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js *js = rb_js_consumer_js(consumer);
+    if (in->batch == NULL) {
+        in->batch = rb_alloc(js->budget, sizeof(*in->batch));
+        if (in->batch != NULL) {
+            in->batch->account = consumer->stream->account;
+            rb_out_init(&in->batch->times, js->budget);
+        }
+    }
+    return in->batch;
+}
+
+void rb_js_acks_free(struct rb_js_acks *acks)
+{
+    struct rb_budget *budget = acks->account->js->budget;
+    rb_js_record_deinit(&acks->record, budget);
+    rb_out_deinit(&acks->times);
+    rb_free(budget, acks->replies, acks->replies_cap);
+    rb_free(budget, acks, sizeof(*acks));
+}
+
+static void answer_all(struct rb_js_acks *acks)
+{
+    struct rb_reader reader = rb_reader_over(rb_slice_of(acks->replies, acks->replies_len));
+    while (reader.at < reader.end) {
+        confirm_ack(acks->account, rb_read_slice(&reader, rb_read_u16(&reader)));
+    }
+}
+
+void rb_js_acks_refuse(const struct rb_js_acks *acks)
+{
+    struct rb_reader reader = rb_reader_over(rb_slice_of(acks->replies, acks->replies_len));
+    while (reader.at < reader.end) {
+        rb_js_send_status(acks->account, rb_read_slice(&reader, rb_read_u16(&reader)), RB_S(""),
+                          RB_S("503"), RB_S(""));
+    }
+}
+
+static void acks_done(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome)
+{
+    struct rb_js_acks *acks = RB_CONTAINER(waiter, struct rb_js_acks, waiter);
+    if (err == RB_OK) {
+        answer_all(acks);
+    } else if (err == RB_ERR_LEADER) {
+        rb_js_acks_refuse(acks);
+    }
+    rb_js_acks_free(acks);
+}
+
+static bool keep_reply(struct rb_js_consumer *consumer, struct rb_slice reply)
+{
+    struct rb_js_acks *acks = need_batch(consumer);
+    if (reply.len == 0) {
+        return true;
+    }
+    if (acks == NULL || reply.len > UINT16_MAX || acks->replies_len > REPLIES_MAX) {
+        return false;
+    }
+    uint32_t need = acks->replies_len + 2 + (uint32_t)reply.len;
+    while (need > acks->replies_cap) {
+        if (!RB_GROW(rb_js_consumer_js(consumer)->budget, acks->replies, acks->replies_cap, 256)) {
+            return false;
+        }
+    }
+    acks->replies[acks->replies_len] = (uint8_t)reply.len;
+    acks->replies[acks->replies_len + 1] = (uint8_t)(reply.len >> 8);
+    memcpy(acks->replies + acks->replies_len + 2, reply.ptr, reply.len);
+    acks->replies_len = need;
+    return true;
+}
+
+/* Drops the batch, because the log has stopped: its entries wait for their ack again. */
+static void forget_batch(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    for (struct rb_js_pending_entry *entry = rb_js_pending_first(&in->acks); entry != NULL;
+         entry = rb_js_pending_after(&in->acks, entry)) {
+        if ((entry->flags & RB_JS_PENDING_ACKING) != 0) {
+            entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_ACKING);
+            in->acks.acking--;
+        }
+    }
+    in->acked_through = 0;
+    rb_js_acks_free(in->batch);
+    in->batch = NULL;
+}
+
+/* Applies acks of a volatile consumer that arrived during its run. */
+static void settle_now(struct rb_js_consumer *consumer, struct rb_js_acks *acks)
+{
+    struct rb_js *js = rb_js_consumer_js(consumer);
+    struct rb_js_record_reader at;
+    struct rb_js_record_run run;
+    uint32_t steps = UINT32_MAX; /* for a stream with limits retention, which removes nothing */
+    if (rb_js_record_end(&acks->record, js->budget)) {
+        rb_js_record_read(&at, rb_slice_of(acks->record.bytes, acks->record.len));
+        while (rb_js_record_next(&at, &run)) {
+            (void)rb_js_consumer_settle(consumer, &run, js->wall_ns, false, &steps);
+        }
+        answer_all(acks);
+    }
+    rb_js_acks_free(acks);
+}
+
+static bool flush_times(struct rb_js_consumer *consumer, struct rb_out *times)
+{
+    if (!rb_js_consumer_log_deliveries(consumer) ||
+        !rb_js_consumer_log_times(consumer, rb_out_slice(times))) {
+        return false;
+    }
+    rb_out_deinit(times);
+    return true;
+}
+
+bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_acks *acks = in->batch;
+    if (acks != NULL && acks->times.len > 0 && !flush_times(consumer, &acks->times)) {
+        return false;
+    }
+    if (acks == NULL || (rb_js_record_empty(&acks->record) && acks->replies_len == 0)) {
+        return true;
+    }
+    if (!rb_js_consumer_log_deliveries(consumer)) {
+        return false; /* the log has each delivery before its ack */
+    }
+    in->batch = NULL; /* done() may be called at once */
+    if (rb_js_consumer_is_volatile(consumer)) {
+        settle_now(consumer, acks);
+        return true;
+    }
+    acks->waiter.done = acks_done;
+    enum rb_err err = rb_js_consumer_log_acks(consumer, &acks->record,
+                                              acks->replies_len > 0 ? &acks->waiter : NULL);
+    if (err == RB_ERR_FULL || err == RB_ERR_SPACE || err == RB_ERR_MEMORY) {
+        in->batch = acks;
+        return false;
+    }
+    if (err == RB_ERR_LEADER) {
+        rb_js_acks_refuse(acks);
+    }
+    if (err != RB_OK) {
+        in->batch = acks;
+        forget_batch(consumer);
+    } else if (acks->replies_len == 0) {
+        rb_js_record_clear(&acks->record, rb_js_consumer_js(consumer)->budget);
+        in->batch = acks;
+    }
+    return true;
+}
+
+/* Adds an ack to the batch. False: refused; the client will have to repeat the ack. */
+static bool record_ack(struct rb_js_consumer *consumer, enum rb_js_record_op op, uint64_t seq,
+                       uint64_t count, struct rb_slice reply)
+{
+    struct rb_js *js = rb_js_consumer_js(consumer);
+    if (rb_js_consumer_is_volatile(consumer) && !consumer->inside->running) {
+        struct rb_js_record_run run = { op, seq, 1, count };
+        uint32_t steps = UINT32_MAX;
+        (void)rb_js_consumer_settle(consumer, &run, js->wall_ns, false, &steps);
+        confirm_ack(consumer->stream->account, reply);
+        return true;
+    }
+    if (consumer->inside->silent && rb_js_consumer_logs(consumer)) {
+        return false; /* the log has to have the deliveries first, which it refused */
+    }
+    struct rb_js_acks *acks = need_batch(consumer);
+    if (acks == NULL || !keep_reply(consumer, reply) ||
+        !rb_js_record_add(&acks->record, js->budget, op, seq, count)) {
+        return false;
+    }
+    rb_js_consumer_ready(consumer);
+    if (acks->record.len >= BATCH_BYTES_MAX && !consumer->inside->running) {
+        (void)rb_js_consumer_flush_acks(consumer);
+    }
+    return true;
+}
+
+/* Invariant 3. If this is refused, the client gets no confirmation. */
+static void note_time(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry,
+                      uint64_t logged_ns, struct rb_slice reply)
+{
+    if (!rb_js_consumer_logs(consumer)) {
+        confirm_ack(consumer->stream->account, reply);
+        return;
+    }
+    struct rb_js_acks *acks = consumer->inside->silent ? NULL : need_batch(consumer);
+    if (acks == NULL || acks->times.len >= 2 * BATCH_BYTES_MAX) {
+        return;
+    }
+    rb_js_times_put(&acks->times, entry, logged_ns);
+    if (!acks->times.failed) {
+        (void)keep_reply(consumer, reply);
+    }
+    acks->times.failed = false;
+    rb_js_consumer_ready(consumer);
+    if (acks->times.len >= BATCH_BYTES_MAX && !consumer->inside->running) {
+        (void)rb_js_consumer_flush_acks(consumer);
+    }
+}
+
+static void mark_acking(struct rb_js_consumer *consumer, uint64_t seq)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
+    if (entry != NULL && (entry->flags & RB_JS_PENDING_ACKING) == 0) {
+        entry->flags |= RB_JS_PENDING_ACKING;
+        in->acks.acking++;
+    }
+}
+
+void rb_js_consumer_done_with(struct rb_js_consumer *consumer, uint64_t seq)
+{
+    struct rb_js_pending_entry *entry;
+    if (record_ack(consumer, RB_JS_RECORD_ONE, seq, 1, RB_S(""))) {
+        mark_acking(consumer, seq);
+    } else if ((entry = rb_js_pending_find(&consumer->inside->acks, seq)) != NULL) {
+        rb_js_pending_touch(&consumer->inside->acks, entry, consumer->config,
+                            rb_js_consumer_js(consumer)->wall_ns);
+    }
+}
+
+/* Verbs */
+
+/* `consumer_seq`: of the delivery that is acknowledged. */
+static void sample(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry,
+                   uint64_t consumer_seq)
+{
+    struct rb_js *js = rb_js_consumer_js(consumer);
+    int32_t percent = consumer->config->sample_freq.len == 0
+                          ? 0
+                          : rb_js_sample_percent(consumer->config->sample_freq);
+    if (percent <= 0 || (percent < 100 && (int32_t)rb_env_below(js->env, 100) >= percent)) {
+        return;
+    }
+    uint64_t since_ns = entry->time_ns < js->wall_ns ? js->wall_ns - entry->time_ns : 0;
+    rb_js_consumer_advise(
+        consumer, "METRIC.CONSUMER.ACK", "io.nats.jetstream.metric.v1.consumer_ack",
+        &(struct rb_js_advisory_facts){ .numbers = { { "consumer_seq", consumer_seq },
+                                                     { "stream_seq", entry->seq },
+                                                     { "ack_time", since_ns },
+                                                     { "deliveries", entry->count } } });
+}
+
+static void ack_one(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
+                    struct rb_slice reply, bool sampled)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
+    if (entry == NULL && seq != in->sending && !rb_js_spent_has(&in->acks.spent, seq)) {
+        confirm_ack(consumer->stream->account, reply); /* the message is acked already */
+        return;
+    }
+    if (entry != NULL && (entry->flags & RB_JS_PENDING_DEAD) != 0) {
+        rb_js_dead_await(consumer, seq, reply);
+        return;
+    }
+    if (entry != NULL && (entry->flags & RB_JS_PENDING_ACKING) == 0) {
+        rb_counter_add(&rb_js_consumer_js(consumer)->stats.consumer_acks, 1);
+        if (sampled && consumer->config->ack_policy == RB_JS_ACK_EXPLICIT) {
+            sample(consumer, entry, consumer_seq);
+        }
+    } else if (entry != NULL && reply.len == 0) {
+        return; /* repeated */
+    }
+    if (record_ack(consumer, RB_JS_RECORD_ONE, seq, 1, reply)) {
+        mark_acking(consumer, seq);
+    }
+}
+
+void rb_js_consumer_ack_through(struct rb_js_consumer *consumer, uint64_t seq,
+                                struct rb_slice reply)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    const struct rb_js_pending_entry *first = rb_js_pending_first(&in->acks);
+    if (seq != in->sending && (first == NULL || first->seq > seq)) {
+        confirm_ack(consumer->stream->account, reply);
+        return;
+    }
+    rb_counter_add(&rb_js_consumer_js(consumer)->stats.consumer_acks, 1);
+    if (!record_ack(consumer, RB_JS_RECORD_ALL, seq, 1, reply)) {
+        return;
+    }
+    /* Messages up to the previous such ack are marked already. */
+    for (struct rb_js_pending_entry *entry = rb_js_pending_from(&in->acks, in->acked_through + 1);
+         entry != NULL && entry->seq <= seq; entry = rb_js_pending_after(&in->acks, entry)) {
+        if ((entry->flags & RB_JS_PENDING_ACKING) == 0) {
+            entry->flags |= RB_JS_PENDING_ACKING;
+            in->acks.acking++;
+        }
+    }
+    in->acked_through = seq > in->acked_through ? seq : in->acked_through;
+}
+
+static void ack(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
+                struct rb_slice reply, bool sampled)
+{
+    if (consumer->config->ack_policy == RB_JS_ACK_EXPLICIT) {
+        ack_one(consumer, seq, consumer_seq, reply, sampled);
+    } else {
+        rb_js_consumer_ack_through(consumer, seq, reply);
+    }
+}
+
+bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry)
+{
+    uint64_t seq = entry->seq;
+    if (!record_ack(consumer, RB_JS_RECORD_SPENT, seq, entry->count, RB_S(""))) {
+        return false;
+    }
+    mark_acking(consumer, seq);
+    return true;
+}
+
+struct nak {
+    int64_t delay;
+};
+static const struct rb_doc_field nak_fields[] = { { "delay", RB_DOC_DURATION, 0,
+                                                    offsetof(struct nak, delay) } };
+static const struct rb_doc_type nak_type = { "ConsumerNakOptions", sizeof(struct nak), nak_fields,
+                                             1 };
+
+static bool read_delay(struct rb_slice text, int64_t *ret_delay_ns)
+{
+    if (text.len == 0 || text.ptr[0] != '{') {
+        return text.len > 0 && rb_duration_parse(text, ret_delay_ns);
+    }
+    struct rb_arena *arena;
+    struct nak options = { 0 };
+    char error[RB_DOC_ERROR_MAX];
+    if (rb_arena_create(256, &arena) != RB_OK) {
+        return false;
+    }
+    bool ok = rb_doc_read(arena, &nak_type, text, false, &options, error);
+    *ret_delay_ns = options.delay;
+    rb_arena_destroy(arena);
+    return ok;
+}
+
+/* Reads the delay after -NAK; 0: redeliver at once, also if it cannot be read. With any delay,
+ * however short, other messages go first. */
+static int64_t nak_delay(struct rb_slice text)
+{
+    int64_t delay_ns;
+    if (!read_delay(trim(text), &delay_ns)) {
+        return 0;
+    }
+    return delay_ns < NAK_DELAY_MIN_NS ? NAK_DELAY_MIN_NS : delay_ns;
+}
+
+static struct rb_js_pending_entry *unacked(struct rb_js_consumer *consumer, uint64_t seq)
+{
+    struct rb_js_pending_entry *entry = rb_js_pending_find(&consumer->inside->acks, seq);
+    return entry == NULL || (entry->flags & (RB_JS_PENDING_ACKING | RB_JS_PENDING_DEAD)) != 0
+               ? NULL
+               : entry;
+}
+
+/* The entry for a NAK or +WPI. With order per key, a worker has no say once a later one has the message. */
+static struct rb_js_pending_entry *in_work(struct rb_js_consumer *consumer, uint64_t seq,
+                                           uint64_t deliveries)
+{
+    struct rb_js_pending_entry *entry = unacked(consumer, seq);
+    return entry != NULL && consumer->inside->order != NULL && deliveries < entry->count ? NULL
+                                                                                         : entry;
+}
+
+static void on_nak(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+                   uint64_t consumer_seq, uint64_t deliveries, struct rb_slice text,
+                   struct rb_slice reply)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js *js = rb_js_consumer_js(consumer);
+    const uint64_t seq = entry->seq;
+    const bool was_delayed = (entry->flags & RB_JS_PENDING_DELAYED) != 0;
+    rb_js_consumer_advise(
+        consumer, "ADVISORY.CONSUMER.MSG_NAKED", "io.nats.jetstream.advisory.v1.nak",
+        &(struct rb_js_advisory_facts){ .numbers = { { "consumer_seq", consumer_seq },
+                                                     { "stream_seq", seq },
+                                                     { "deliveries", deliveries } } });
+    int64_t delay_ns = rb_js_pending_removed(entry) ? 0 : nak_delay(text);
+    if (delay_ns > 0) {
+        uint64_t wait_ns = rb_js_pending_wait_ns(consumer->config, entry->count);
+        rb_js_pending_touch(&in->acks, entry, consumer->config,
+                            js->wall_ns - wait_ns + (uint64_t)delay_ns);
+        entry->flags |= RB_JS_PENDING_DELAYED;
+        rb_js_consumer_want(consumer, js->now_ns + (uint64_t)delay_ns);
+    } else if ((entry->flags & RB_JS_PENDING_QUEUED) == 0) {
+        rb_js_consumer_queue_again(consumer, entry);
+    }
+    entry = unacked(consumer, seq); /* it may have been given up */
+    if (entry != NULL && (delay_ns > 0 || was_delayed)) {
+        note_time(consumer, entry, rb_js_due_at(js->wall_ns + (uint64_t)delay_ns), reply);
+    } else {
+        confirm_ack(consumer->stream->account, reply);
+    }
+}
+
+static void prolong(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+                    struct rb_slice reply)
+{
+    const struct rb_js *js = rb_js_consumer_js(consumer);
+    rb_js_pending_touch(&consumer->inside->acks, entry, consumer->config, js->wall_ns);
+    entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_DELAYED);
+    rb_js_consumer_want(consumer,
+                        js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
+    note_time(consumer, entry, js->wall_ns, reply);
+}
+
+static void advise_terminated(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
+                              uint64_t deliveries, struct rb_slice reason)
+{
+    rb_js_consumer_advise(consumer, "ADVISORY.CONSUMER.MSG_TERMINATED",
+                          "io.nats.jetstream.advisory.v1.terminated",
+                          &(struct rb_js_advisory_facts){
+                              .numbers = { { "consumer_seq", consumer_seq },
+                                           { "stream_seq", seq },
+                                           { "deliveries", deliveries } },
+                              .reason = rb_slice_of(reason.ptr, rb_min(reason.len, REASON_MAX)) });
+}
+
+static void terminate(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
+                      uint64_t deliveries, struct rb_slice reason, struct rb_slice reply)
+{
+    if (rb_js_pending_find(&consumer->inside->acks, seq) == NULL) {
+        confirm_ack(consumer->stream->account, reply);
+        return;
+    }
+    struct rb_js_pending_entry *entry = unacked(consumer, seq);
+    if (entry != NULL) { /* else an earlier ack is not committed yet */
+        const bool wants_letter = consumer->inside->dead_letter_stream.len > 0;
+        if (wants_letter && rb_js_pending_removed(entry)) {
+            rb_js_dead_missed(consumer, seq);
+        } else if (wants_letter && !rb_js_dead_propose(consumer, entry, true, trim(reason))) {
+            return; /* the client will have to repeat it */
+        }
+        advise_terminated(consumer, seq, consumer_seq, deliveries, trim(reason));
+    }
+    ack(consumer, seq, consumer_seq, reply, false);
+}
+
+static bool starts(struct rb_slice payload, struct rb_slice verb, struct rb_slice *ret_rest)
+{
+    if (!rb_slice_starts(payload, verb)) {
+        return false;
+    }
+    *ret_rest = rb_slice_of(payload.ptr + verb.len, payload.len - verb.len);
+    return true;
+}
+
+/* A crash may have lost a delivery. Its ack gets no confirmation, since the message will come again. */
+static bool is_delivered(const struct rb_js_consumer *consumer, uint64_t seq)
+{
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    bool held = in->order != NULL && rb_js_pending_find(&in->acks, seq) == NULL &&
+                rb_js_held_has(consumer, seq);
+    return seq == in->sending || (seq <= consumer->delivered.stream_seq && !held);
+}
+
+void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, uint64_t consumer_seq,
+                        uint64_t delivery_count, struct rb_slice reply, struct rb_slice payload)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_slice rest;
+    if (!rb_js_consumer_hears_acks(consumer) || !in->opened || in->doomed) {
+        if (reply.len > 0) { /* a new leader opens its consumers in slices */
+            rb_js_send_status(consumer->stream->account, reply, RB_S(""), RB_S("503"), RB_S(""));
+        }
+        return;
+    }
+    in->active_ns = rb_js_consumer_js(consumer)->now_ns;
+    if (consumer->config->inactive_threshold > 0) { /* the timer may wait for this ack */
+        rb_js_consumer_want(consumer,
+                            in->active_ns + (uint64_t)consumer->config->inactive_threshold);
+    }
+    bool delivered = is_delivered(consumer, stream_seq);
+    if (payload.len == 0 || rb_slice_equal(payload, RB_S("+ACK")) ||
+        rb_slice_equal(payload, RB_S("+OK"))) {
+        if (delivered) {
+            ack(consumer, stream_seq, consumer_seq, reply, true);
+        }
+    } else if (starts(payload, RB_S("+NXT"), &rest)) {
+        if (delivered) {
+            ack(consumer, stream_seq, consumer_seq, RB_S(""), true);
+        }
+        if (reply.len > 0 && !rb_js_consumer_is_push(consumer)) {
+            rb_js_consumer_request(consumer, reply, trim(rest));
+        }
+    } else if (starts(payload, RB_S("+TERM"), &rest)) {
+        if (delivered) {
+            terminate(consumer, stream_seq, consumer_seq, delivery_count, rest, reply);
+        }
+    } else {
+        struct rb_js_pending_entry *entry = in_work(consumer, stream_seq, delivery_count);
+        if (entry != NULL && starts(payload, RB_S("-NAK"), &rest)) {
+            on_nak(consumer, entry, consumer_seq, delivery_count, rest, reply);
+        } else if (entry != NULL && rb_slice_equal(payload, RB_S("+WPI"))) {
+            prolong(consumer, entry, reply);
+        } else {
+            confirm_ack(consumer->stream->account, reply);
+        }
+    }
+}
+
+/* Called at apply, so it has the same effect on every replay. A replay sends no advisories. */
+void rb_js_consumer_lost(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_msgstore_state state;
+    uint64_t seq = entry->seq, consumer_seq = rb_js_order_first_delivery(consumer, entry);
+    uint32_t count = entry->count;
+    rb_js_consumer_drop(consumer, entry);
+    if (in->opened) {
+        rb_msgstore_state(consumer->stream->store, &state);
+        advise_terminated(consumer, seq, consumer_seq, count,
+                          seq < state.first_seq ? RB_S("Message deleted by stream limits")
+                                                : RB_S("Unacknowledged message was deleted"));
+        rb_js_consumer_ready(consumer);
+    }
+}

@@ -1,0 +1,483 @@
+/* create.c - checks and proposes requests to create, change or delete consumers; apply
+ * decides (apply.c).
+ *
+ * Several requests may arrive in one turn, so each is checked against the stream as it will be
+ * after all proposed commands. Limits of account and server are checked when a consumer is
+ * proposed, and the command carries the server's limit, because a restart with other limits must
+ * restore the same consumers. Conditions that depend on the stream alone (names, work queues, its
+ * own limit) are checked once more by apply, which knows all earlier commands. Only apply compares
+ * long lists of filters, in slices.
+ */
+#include <string.h>
+
+#include "js/consumer/consumer_inside.h"
+#include "js/stream/tiers.h"
+#include "proto/mqtt_order.h"
+#include "ringbus/check.h"
+
+#define NAME_RANDOM 8
+
+static void change_done(struct rb_js_waiter *waiter, enum rb_err err, const void *given)
+{
+    struct rb_js_change *change = RB_CONTAINER(waiter, struct rb_js_change, waiter);
+    if (err == RB_OK) {
+        change->done(change, change->stream, given);
+        return;
+    }
+    struct rb_js_outcome outcome = { 0 };
+    rb_js_stream_error(&outcome.error, err);
+    change->done(change, err == RB_ERR_CANCELED ? NULL : change->stream, &outcome);
+}
+
+static void propose_change(struct rb_js_stream *stream, const struct rb_command *command,
+                           struct rb_js_change *change)
+{
+    change->stream = stream;
+    change->waiter.done = change_done;
+    enum rb_err err = rb_js_stream_propose(stream, command, &change->waiter);
+    if (err != RB_OK) {
+        change_done(&change->waiter, err, NULL);
+    }
+}
+
+/* True if `count` consumers, less those of mirrors and sources, leave no room for another. */
+static bool reaches_limit(const struct rb_js_stream *stream, int64_t count, int64_t max)
+{
+    if (count >= max) {
+        RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+            count -= consumer->config->sourcing && !consumer->config->direct;
+        }
+    }
+    return count >= max;
+}
+
+/* True if another consumer of a work queue may get the same messages. */
+static bool overlaps_others(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
+                            const struct rb_js_consumer *existing)
+{
+    struct rb_js_filters filters;
+    uint32_t steps = UINT32_MAX;
+    rb_js_filters_begin(&filters, stream, config);
+    filters.sharer = config;
+    (void)rb_js_filters_compare_others(&filters, existing, &steps);
+    rb_js_filters_end(&filters);
+    return filters.shared;
+}
+
+static bool has_filter(const struct rb_js_consumer_config *config)
+{
+    return config->filter_subject.len > 0 || config->filter_subjects.count > 0;
+}
+
+static bool queue_rules(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
+                        const struct rb_js_filters *filters, const struct rb_js_consumer *existing,
+                        struct rb_js_error *error)
+{
+    uint16_t code = 0;
+    if (existing == NULL && config->ack_policy != RB_JS_ACK_EXPLICIT &&
+        config->ack_policy != RB_JS_ACK_FLOW_CONTROL) {
+        code = RB_JS_E_WORKQUEUE_ACK;
+    } else if (existing == NULL && config->deliver_policy != RB_JS_DELIVER_ALL) {
+        code = RB_JS_E_WORKQUEUE_DELIVER_ALL;
+    } else if (filters != NULL ? filters->shared : overlaps_others(stream, config, existing)) {
+        code = has_filter(config) ? RB_JS_E_WORKQUEUE_OVERLAP : RB_JS_E_WORKQUEUE_UNFILTERED;
+    }
+    if (code != 0) {
+        rb_js_error_set(error, code, NULL);
+    }
+    return code == 0;
+}
+
+/* Whether a consumer may get another deliver subject. `heard`: somebody listens to the present one, which does not
+ * count against a session's later owner: the earlier one may stand still. */
+static bool may_move(const struct rb_js_stream *stream, struct rb_slice from, struct rb_slice to,
+                     bool heard)
+{
+    const uint64_t number = stream->traits.mqtt ? rb_mqtt_deliver_number(to) : 0;
+    return number == 0 ? !heard : number > rb_mqtt_deliver_number(from);
+}
+
+/* The number of replicas whose tier has the limit of a consumer. */
+static int64_t replicas_of(const struct rb_js_stream *stream,
+                           const struct rb_js_consumer_config *config)
+{
+    return config->num_replicas > 0 && rb_js_has_limits(stream->account, config->num_replicas)
+               ? config->num_replicas
+               : stream->next_config->num_replicas;
+}
+
+/* Consumers that the server's settings allow a stream if neither it nor its account has a limit. */
+static uint64_t server_consumers_max(const struct rb_js_stream *stream,
+                                     const struct rb_js_consumer_config *config)
+{
+    int64_t max = stream->account->js->settings->default_max_consumers;
+    if (rb_js_limits_of(stream->account, replicas_of(stream, config))->max_consumers > 0) {
+        return INT64_MAX;
+    }
+    if (max == 0 && stream->traits.mqtt_messages) {
+        return INT64_MAX; /* it has one for each subscription of an MQTT client */
+    }
+    return max == 0 ? RB_JS_CONSUMERS_MAX : max < 0 ? INT64_MAX : (uint64_t)max;
+}
+
+bool rb_js_consumer_may_create(struct rb_js_stream *stream,
+                               const struct rb_js_consumer_config *config,
+                               const struct rb_js_filters *filters,
+                               const struct rb_js_consumer *existing,
+                               enum rb_js_consumer_action action, uint64_t server_max,
+                               struct rb_js_error *error)
+{
+    if (existing != NULL && action == RB_JS_CONSUMER_CREATE) {
+        if (rb_doc_equal(&rb_js_consumer_config_type, existing->config, config)) {
+            return true;
+        }
+        return rb_js_error_set(error, RB_JS_E_CONSUMER_EXISTS, NULL);
+    }
+    if (existing == NULL && action == RB_JS_CONSUMER_UPDATE) {
+        return rb_js_error_set(error, RB_JS_E_CONSUMER_MISSING, NULL);
+    }
+    uint64_t max = stream->config->max_consumers > 0 ? (uint64_t)stream->config->max_consumers
+                   : server_max > 0                  ? server_max
+                                                     : server_consumers_max(stream, config);
+    if (existing == NULL && !config->direct && stream->consumer_count >= max &&
+        ((filters != NULL && filters->sharer == NULL) ||
+         (!config->sourcing && reaches_limit(stream, stream->consumer_count, (int64_t)max)))) {
+        return rb_js_error_set(error, RB_JS_E_MAX_CONSUMERS, NULL);
+    }
+    if (stream->config->retention == RB_JS_WORKQUEUE && !config->direct &&
+        !queue_rules(stream, config, filters, existing, error)) {
+        return false;
+    }
+    return existing == NULL || rb_js_consumer_may_become(existing->config, config, error);
+}
+
+static void random_name(struct rb_env *env, uint8_t out[NAME_RANDOM])
+{
+    static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+    uint64_t bits;
+    env->entropy(env->ctx, &bits, sizeof(bits));
+    for (uint32_t i = 0; i < NAME_RANDOM; i++, bits /= 62) {
+        out[i] = (uint8_t)digits[bits % 62];
+    }
+}
+
+/* A request about a consumer; allocated in its own arena until its command is applied. */
+struct plan {
+    struct rb_list link; /* in stream->consumers_coming once it is proposed */
+    struct rb_js_waiter waiter;
+    struct rb_js_change *change;
+    struct rb_js_stream *stream;
+    struct rb_arena *arena;
+    struct rb_slice name;
+    struct rb_js_consumer_config config;
+    uint8_t random[NAME_RANDOM];
+    enum rb_js_consumer_action action;
+    bool ends;      /* the consumer is deleted */
+    int32_t counts; /* change of the stream's consumer count */
+    struct rb_js_outcome outcome;
+};
+
+/* NULL: memory was refused, and `change` has ended. */
+static struct plan *make_plan(struct rb_js_stream *stream, struct rb_js_change *change)
+{
+    struct rb_arena *arena;
+    struct plan *plan = NULL;
+    if (rb_arena_create(1024, &arena) == RB_OK) {
+        plan = rb_arena_take(arena, sizeof(*plan));
+        if (plan == NULL) {
+            rb_arena_destroy(arena);
+        }
+    }
+    if (plan == NULL) {
+        struct rb_js_outcome outcome = { 0 };
+        rb_js_error_set(&outcome.error, RB_JS_E_RESOURCES, NULL);
+        change->done(change, stream, &outcome);
+        return NULL;
+    }
+    *plan = (struct plan){ .change = change, .stream = stream, .arena = arena };
+    rb_list_init(&plan->link);
+    return plan;
+}
+
+/* The latest plan for a consumer that is proposed and not applied yet. */
+static const struct plan *find_plan(const struct rb_js_stream *stream, struct rb_slice name)
+{
+    for (const struct rb_list *at = stream->consumers_coming.prev; at != &stream->consumers_coming;
+         at = at->prev) {
+        const struct plan *plan = RB_CONTAINER(at, struct plan, link);
+        if (rb_slice_equal(plan->name, name)) {
+            return plan;
+        }
+    }
+    return NULL;
+}
+
+const struct rb_js_consumer_config *rb_js_consumer_config_to_come(struct rb_js_stream *stream,
+                                                                  struct rb_slice name)
+{
+    const struct plan *plan = find_plan(stream, name);
+    const struct rb_js_consumer *consumer = rb_js_consumer_find(stream, name);
+    if (plan != NULL) {
+        return plan->ends ? NULL : &plan->config;
+    }
+    return consumer == NULL || consumer->inside->doomed ? NULL : consumer->config;
+}
+
+const struct rb_js_consumer_config *rb_js_consumer_next_coming(struct rb_js_stream *stream,
+                                                               struct rb_list **at)
+{
+    *at = *at == NULL ? stream->consumers_coming.next : (*at)->next;
+    for (; *at != &stream->consumers_coming; *at = (*at)->next) {
+        const struct plan *plan = RB_CONTAINER(*at, const struct plan, link);
+        if (!plan->ends && rb_js_consumer_find(stream, plan->name) == NULL &&
+            find_plan(stream, plan->name) == plan) {
+            return &plan->config;
+        }
+    }
+    return NULL;
+}
+
+static void plan_done(struct rb_js_waiter *waiter, enum rb_err err, const void *given)
+{
+    struct plan *plan = RB_CONTAINER(waiter, struct plan, waiter);
+    struct rb_js_change *change = plan->change;
+    rb_list_remove(&plan->link);
+    rb_arena_destroy(plan->arena);
+    change_done(&change->waiter, err, given);
+}
+
+static void propose_plan(struct plan *plan, const struct rb_command *command)
+{
+    plan->change->stream = plan->stream;
+    plan->waiter.done = plan_done;
+    rb_list_append(&plan->stream->consumers_coming, &plan->link);
+    enum rb_err err = rb_js_stream_propose(plan->stream, command, &plan->waiter);
+    if (err != RB_OK) {
+        plan_done(&plan->waiter, err, NULL);
+    }
+}
+
+/* Ends a plan whose outcome is known without a command. */
+static void end_plan(struct plan *plan)
+{
+    struct rb_js_outcome outcome = plan->outcome;
+    struct rb_js_change *change = plan->change;
+    struct rb_js_stream *stream = plan->stream;
+    rb_arena_destroy(plan->arena);
+    change->done(change, stream, &outcome);
+}
+
+static bool refuse_plan(struct plan *plan, uint16_t code, const char *detail)
+{
+    return rb_js_error_set(&plan->outcome.error, code, detail);
+}
+
+/* Checks the limits for consumers. As in nats-server, the account's limit applies to each of its
+ * streams. Proposed consumers count. */
+static bool admits_consumer(struct plan *plan)
+{
+    const struct rb_js_stream *stream = plan->stream;
+    const struct rb_js_account *account = stream->account;
+    const int64_t replicas = replicas_of(stream, &plan->config);
+    const int64_t max = rb_js_limits_of(account, replicas)->max_consumers;
+    const uint32_t tier = rb_js_tier(replicas);
+    int64_t count =
+        account->tiers == NULL ? stream->consumer_count : rb_js_stream_consumers_in(stream, tier);
+    if (plan->counts <= 0 || max <= 0) {
+        return true;
+    }
+    RB_LIST_EACH (const struct plan, coming, &stream->consumers_coming, link) {
+        if (rb_js_tiers_share(account, tier, rb_js_tier(replicas_of(stream, &coming->config)))) {
+            count += coming->counts;
+        }
+    }
+    return plan->config.sourcing || !reaches_limit(stream, count, max) ||
+           refuse_plan(plan, RB_JS_E_MAX_CONSUMERS, NULL);
+}
+
+/* Checks a request. True: propose it. False: the outcome is known. */
+static bool prepare(struct plan *plan, bool pedantic)
+{
+    struct rb_js_stream *stream = plan->stream;
+    struct rb_js_consumer_config *config = &plan->config;
+    struct rb_slice name = config->durable_name.len > 0 ? config->durable_name : config->name;
+    if (name.len > RB_JS_NAME_MAX) {
+        return refuse_plan(plan, RB_JS_E_CONSUMER_NAME_LONG, "255");
+    }
+    const struct rb_js_consumer_config *was =
+        name.len == 0 ? NULL : rb_js_consumer_config_to_come(stream, name);
+    if (!rb_js_consumer_config_check(stream, config, plan->arena, pedantic, was,
+                                     was != NULL && plan->action != RB_JS_CONSUMER_CREATE,
+                                     &plan->outcome.error)) {
+        return false;
+    }
+    if (config->name.len == 0) {
+        random_name(stream->account->js->env, plan->random);
+        config->name = rb_slice_of(plan->random, NAME_RANDOM);
+    }
+    plan->name = config->name;
+    plan->counts = was == NULL && !config->direct;
+    struct rb_js_consumer *existing =
+        was == NULL ? NULL : rb_js_consumer_find(stream, config->name);
+    /* otherwise apply decides alone */
+    bool settled = rb_list_empty(&stream->consumers_coming) && !rb_js_filters_are_many(config);
+    if ((settled &&
+         !rb_js_consumer_may_create(stream, config, NULL, existing, plan->action,
+                                    server_consumers_max(stream, config), &plan->outcome.error)) ||
+        !admits_consumer(plan)) {
+        return false;
+    }
+    if (was == NULL) {
+        return true;
+    }
+    if (!rb_slice_equal(was->deliver_subject, config->deliver_subject) &&
+        !may_move(stream, was->deliver_subject, config->deliver_subject,
+                  rb_js_consumer_heard(stream, was))) {
+        return refuse_plan(plan, RB_JS_E_CONSUMER_NAME_IN_USE, NULL);
+    }
+    if (find_plan(stream, config->name) == NULL &&
+        rb_doc_equal(&rb_js_consumer_config_type, was, config)) {
+        plan->outcome.consumer = existing;
+        return false;
+    }
+    if (existing != NULL) {
+        existing->inside->may_move = true;
+    }
+    return true;
+}
+
+static void plan_create(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
+                        enum rb_js_consumer_action action, bool pedantic, struct rb_slice state,
+                        struct rb_js_change *change)
+{
+    struct rb_js *js = stream->account->js;
+    struct plan *plan = make_plan(stream, change);
+    if (plan == NULL) {
+        return;
+    }
+    plan->action = action;
+    if (!rb_doc_copy(plan->arena, &rb_js_consumer_config_type, config, &plan->config)) {
+        (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);
+        end_plan(plan);
+        return;
+    }
+    if (!prepare(plan, pedantic)) {
+        end_plan(plan);
+        return;
+    }
+    struct rb_out json;
+    rb_out_init(&json, js->budget);
+    rb_doc_write(&json, &rb_js_consumer_config_type, &plan->config);
+    const struct rb_command command = {
+        .type = RB_COMMAND_CONSUMER,
+        .consumer = { .created_ns = js->wall_ns,
+                      .name = plan->name,
+                      .json = rb_out_slice(&json),
+                      .state = state,
+                      .consumers_max = server_consumers_max(stream, &plan->config),
+                      .action = (uint8_t)action,
+                      .many_filters = rb_js_filters_are_many(&plan->config),
+                      .shares = true },
+    };
+    if (json.failed) {
+        (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);
+        end_plan(plan);
+    } else {
+        propose_plan(plan, &command);
+    }
+    rb_out_deinit(&json);
+}
+
+void rb_js_consumer_create(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
+                           enum rb_js_consumer_action action, bool pedantic,
+                           struct rb_js_change *change)
+{
+    plan_create(stream, config, action, pedantic, RB_S(""), change);
+}
+
+void rb_js_consumer_restore(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
+                            struct rb_slice state, struct rb_js_change *change)
+{
+    plan_create(stream, config, RB_JS_CONSUMER_CREATE, false, state, change);
+}
+
+void rb_js_consumer_delete(struct rb_js_consumer *consumer, struct rb_js_change *change)
+{
+    struct plan *plan = make_plan(consumer->stream, change);
+    if (plan == NULL) {
+        return;
+    }
+    struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_CONSUMER_DELETE);
+    uint8_t *name = rb_arena_take(plan->arena, consumer->name.len);
+    if (name == NULL) {
+        (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);
+        end_plan(plan);
+        return;
+    }
+    memcpy(name, consumer->name.ptr, consumer->name.len);
+    plan->name = rb_slice_of(name, consumer->name.len);
+    plan->ends = true;
+    plan->config.num_replicas = consumer->config->num_replicas;
+    plan->counts = rb_js_consumer_config_to_come(consumer->stream, consumer->name) != NULL &&
+                           !consumer->config->direct
+                       ? -1
+                       : 0;
+    propose_plan(plan, &command);
+}
+
+void rb_js_consumer_pause(struct rb_js_consumer *consumer, int64_t until_ns,
+                          struct rb_js_change *change)
+{
+    struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_PAUSE);
+    command.to_consumer.pause_until_ns =
+        until_ns == RB_DOC_NO_TIME || until_ns < 0 ? 0 : (uint64_t)until_ns;
+    propose_change(consumer->stream, &command, change);
+}
+
+static bool may_reset(struct rb_js_consumer *consumer, uint64_t seq, struct rb_js_error *error)
+{
+    const struct rb_js_consumer_config *config = consumer->config;
+    const char *why = NULL;
+    struct rb_msgstore_entry entry;
+    uint64_t at = seq == 0 ? 0 : rb_msgstore_next(consumer->stream->store, seq);
+    if (seq == 0) {
+        return true;
+    }
+    switch (config->deliver_policy) {
+    case RB_JS_DELIVER_ALL:
+        break;
+    case RB_JS_DELIVER_BY_START_SEQUENCE:
+        why = seq < config->opt_start_seq ? "below start seq" : NULL;
+        break;
+    case RB_JS_DELIVER_BY_START_TIME:
+        if (at != 0 && rb_msgstore_find(consumer->stream->store, at, &entry) &&
+            (int64_t)entry.time_ns < config->opt_start_time) {
+            why = "below start time";
+        }
+        break;
+    default:
+        why = "not allowed";
+        break;
+    }
+    if (why != NULL) {
+        rb_js_error_set(error, RB_JS_E_RESET, why);
+    }
+    return why == NULL;
+}
+
+void rb_js_consumer_reset(struct rb_js_consumer *consumer, uint64_t seq,
+                          struct rb_js_change *change)
+{
+    struct rb_js_outcome outcome = { 0 };
+    if (!may_reset(consumer, seq, &outcome.error)) {
+        change->done(change, consumer->stream, &outcome);
+        return;
+    }
+    struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_RESET);
+    command.to_consumer.reset_seq = seq;
+    if (seq == 0 && consumer->inside->order != NULL) { /* the log's ack floor may be behind */
+        rb_js_order_begin(consumer);
+        command.to_consumer.reset_seq = consumer->ack_floor.stream_seq + 1;
+    }
+    propose_change(consumer->stream, &command, change);
+}

@@ -1,0 +1,215 @@
+/* delivered.c - what DELIVERED commands make of a consumer: the same on each replica.
+ *
+ * 1. A delivery counts once: consumer sequences that are known already are skipped. A checkpoint of
+ *    release 0.1.0 has deliveries that its log has only behind it.
+ * 2. On the leader, the table of unacked messages has the delivery since it was sent, so applying
+ *    it needs no memory. If it is not there, the message was removed meanwhile.
+ */
+#include "js/consumer/consumer_inside.h"
+#include "base/varint.h"
+
+void rb_js_consumer_follow(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    consumer->delivered = in->applied.delivered;
+    consumer->ack_floor = in->applied.ack_floor;
+    in->next_seq = in->deliveries_from = in->applied.next_seq;
+}
+
+void rb_js_applied_start(struct rb_js_consumer *consumer, uint64_t next_seq)
+{
+    consumer->inside->next_seq = consumer->inside->applied.next_seq = next_seq;
+}
+
+/* Moves the delivery position past `seq`. */
+static void pass_applied(struct rb_js_consumer_inside *in, uint64_t seq)
+{
+    if (in->starts.logged_left > 0) {
+        rb_js_starts_log(&in->starts, seq);
+    }
+    in->applied.next_seq = seq >= in->applied.next_seq ? seq + 1 : in->applied.next_seq;
+}
+
+/* Only the leader has such an entry: the message was removed before its delivery was applied. */
+static bool is_only_own(const struct rb_js_pending_entry *entry)
+{
+    return rb_js_pending_removed(entry) && rb_js_pending_logged(entry) == 0;
+}
+
+/* Lets a message wait for its ack. `known`: a leader has it in the table since it was sent. False:
+ * it is gone. */
+static bool pend(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
+                 uint64_t time_ns, bool known)
+{
+    struct rb_js_pending *acks = &consumer->inside->acks;
+    struct rb_js_pending_entry *entry = rb_js_pending_find(acks, seq);
+    if (entry == NULL) {
+        if (known && consumer->inside->opened) {
+            return false;
+        }
+        bool above = acks->begin == acks->end || acks->entries[acks->end - 1].seq < seq;
+        if ((!above && consumer->inside->order == NULL) ||
+            !rb_msgstore_has(consumer->stream->store, seq)) {
+            return false;
+        }
+        if (!rb_js_pending_reserve(acks)) {
+            rb_js_consumer_give_up(consumer); /* the message would never be delivered again */
+            return false;
+        }
+        entry = rb_js_pending_add(acks, seq, consumer_seq, time_ns, 1);
+    } else if (is_only_own(entry)) {
+        return false;
+    }
+    rb_js_pending_log(acks, entry, 1, time_ns);
+    return true;
+}
+
+/* A crash may remove deliveries from the end of the log that the newest checkpoint still has. If
+ * the log is then applied to an older checkpoint, consumer sequences are missing, or acks refer to
+ * undelivered messages. The messages in between were delivered, so they wait for their acks. */
+void rb_js_applied_adopt(struct rb_js_consumer *consumer, uint64_t below, uint64_t time_ns)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_applied *applied = &in->applied;
+    for (;;) {
+        uint32_t at = 0;
+        uint64_t between = rb_js_starts_each_logged(&in->starts, &at);
+        between = between != 0 ? between : rb_msgstore_cursor_next(in->cursor, applied->next_seq);
+        if (between == 0 || between >= below) {
+            return;
+        }
+        (void)pend(consumer, between, applied->delivered.consumer_seq + 1, time_ns, false);
+        pass_applied(in, between);
+        applied->delivered.stream_seq = between;
+    }
+}
+
+/* Without acks the ack floor is the delivery position; it has no time, since there was no ack. */
+static void floor_follows(struct rb_js_consumer_applied *applied)
+{
+    applied->ack_floor.consumer_seq = applied->delivered.consumer_seq;
+    applied->ack_floor.stream_seq = applied->delivered.stream_seq;
+}
+
+static void apply_new(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
+                      uint64_t time_ns)
+{
+    struct rb_js_consumer_applied *applied = &consumer->inside->applied;
+    bool acks = consumer->config->ack_policy != RB_JS_ACK_NONE;
+    if (acks && consumer_seq > applied->delivered.consumer_seq + 1) {
+        rb_js_applied_adopt(consumer, seq, time_ns);
+    }
+    uint64_t highest = seq;
+    if (consumer->inside->order != NULL) {
+        rb_js_held_delivered(consumer, seq);
+        highest = seq > applied->delivered.stream_seq ? seq : applied->delivered.stream_seq;
+    }
+    applied->delivered = (struct rb_js_consumer_place){ consumer_seq, highest, (int64_t)time_ns };
+    pass_applied(consumer->inside, seq);
+    if (!acks) {
+        floor_follows(applied);
+    } else if (!pend(consumer, seq, consumer_seq, time_ns, true)) {
+        rb_js_consumer_move_floor(consumer, consumer_seq, true);
+    }
+}
+
+static void apply_again(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
+                        uint64_t time_ns, uint32_t count)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    if (seq > in->applied.delivered.stream_seq) {
+        rb_js_applied_adopt(consumer, seq + 1, time_ns);
+    }
+    in->applied.delivered.consumer_seq = consumer_seq;
+    in->applied.delivered.last_ns = (int64_t)time_ns;
+    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
+    if (entry != NULL && !is_only_own(entry)) {
+        rb_js_pending_log(&in->acks, entry, count, time_ns);
+    }
+}
+
+void rb_js_applied_runs(struct rb_js_consumer *consumer, struct rb_reader *reader)
+{
+    struct rb_js_stream *stream = consumer->stream;
+    struct rb_js_consumer_applied *applied = &consumer->inside->applied;
+    uint64_t consumer_seq = rb_read_varint(reader), time_ns = rb_read_varint(reader);
+    bool releases =
+        consumer->config->ack_policy == RB_JS_ACK_NONE && stream->config->retention != RB_JS_LIMITS;
+    struct rb_js_record_reader at;
+    struct rb_js_record_run run;
+    rb_js_record_read(&at, rb_slice_of(reader->at, (size_t)(reader->end - reader->at)));
+    while (rb_js_record_next(&at, &run)) {
+        if (run.op == RB_JS_RECORD_HELD && consumer->inside->order != NULL) {
+            rb_js_held_add(consumer, run.seq, run.len);
+            continue;
+        }
+        if (!releases && consumer_seq + run.len - 1 <= applied->delivered.consumer_seq) {
+            consumer_seq += run.len; /* invariant 1 */
+            continue;
+        }
+        for (uint64_t i = 0; i < run.len; i++, consumer_seq++) {
+            if (consumer_seq > applied->delivered.consumer_seq) {
+                if (run.op == RB_JS_RECORD_ONE) {
+                    apply_new(consumer, run.seq + i, consumer_seq, time_ns);
+                } else {
+                    apply_again(consumer, run.seq + i, consumer_seq, time_ns, (uint32_t)run.count);
+                }
+            }
+            if (releases) {
+                rb_js_stream_acked(stream, consumer, run.seq + i);
+            }
+        }
+    }
+}
+
+void rb_js_applied_by_key(struct rb_js_consumer *consumer, struct rb_reader *reader)
+{
+    struct rb_js_consumer_applied *applied = &consumer->inside->applied;
+    uint64_t from = rb_read_varint(reader), floor = rb_read_varint(reader);
+    if (from > applied->next_seq) { /* a purge was faster, or a damaged log has lost a command */
+        rb_js_applied_adopt(consumer, from, consumer->stream->clock_ns);
+    }
+    rb_js_applied_runs(consumer, reader);
+    if (floor > applied->ack_floor.stream_seq) {
+        applied->ack_floor.stream_seq = floor;
+    }
+}
+
+/* The log does not have all deliveries up to here, so a stream that keeps only messages with
+ * interest has not released all of them. */
+static void release_interest(struct rb_js_consumer *consumer)
+{
+    if (consumer->stream->config->retention == RB_JS_INTEREST) {
+        rb_js_consumer_refiltered(consumer);
+    }
+}
+
+void rb_js_applied_place(struct rb_js_consumer *consumer, struct rb_reader *reader)
+{
+    struct rb_js_consumer_applied *applied = &consumer->inside->applied;
+    struct rb_js_consumer_place place;
+    place.consumer_seq = rb_read_varint(reader);
+    place.stream_seq = rb_read_varint(reader);
+    place.last_ns = (int64_t)rb_read_varint(reader);
+    if (rb_reader_ok(reader) && place.consumer_seq > applied->delivered.consumer_seq) {
+        applied->delivered = place;
+        floor_follows(applied);
+        pass_applied(consumer->inside, place.stream_seq);
+        release_interest(consumer);
+    }
+}
+
+void rb_js_applied_state(struct rb_js_consumer *consumer, struct rb_reader *reader)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    if (!in->opened) {
+        rb_js_dead_clear(consumer);
+        rb_js_pending_clear(&in->acks);
+    }
+    enum rb_err err = rb_js_consumer_learn_state(consumer, reader);
+    if (err == RB_ERR_MEMORY) {
+        rb_js_consumer_give_up(consumer);
+    } else if (err == RB_OK) {
+        release_interest(consumer);
+    }
+}

@@ -1,0 +1,175 @@
+/* priority.c - priority groups of pull consumers: overflow, pinned, prioritized.
+ *
+ * A pin is lost on restart: then the first request without an id is pinned anew.
+ */
+#include <string.h>
+
+#include "base/nuid.h"
+#include "js/consumer/consumer_inside.h"
+#include "ringbus/check.h"
+
+static bool has_group(const struct rb_js_consumer *consumer, struct rb_slice group)
+{
+    const struct rb_doc_strings *groups = &consumer->config->priority_groups;
+    for (uint32_t i = 0; i < groups->count; i++) {
+        if (rb_slice_equal(groups->items[i], group)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct rb_slice rb_js_consumer_pinned(const struct rb_js_consumer *consumer)
+{
+    const struct rb_js_pin *pin = consumer->inside->pin;
+    return pin == NULL || pin->id[0] == '\0' ? RB_S("") : rb_slice_of(pin->id, RB_NUID_LEN);
+}
+
+static void extend_pin(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    in->pin->due_ns =
+        rb_js_consumer_js(consumer)->now_ns + (uint64_t)consumer->config->priority_timeout;
+    rb_js_consumer_want(consumer, in->pin->due_ns);
+}
+
+bool rb_js_consumer_check_group(struct rb_js_consumer *consumer, struct rb_slice reply,
+                                const struct rb_js_request_group *group)
+{
+    uint8_t policy = consumer->config->priority_policy;
+    struct rb_slice pinned = rb_js_consumer_pinned(consumer);
+    if (policy != RB_JS_PRIORITY_OVERFLOW &&
+        (group->min_pending > 0 || group->min_ack_pending > 0)) {
+        return rb_js_status(consumer, reply,
+                            RB_S("400 Bad Request - Not a Overflow Priority consumer"));
+    }
+    if (policy != RB_JS_PRIORITY_PINNED && group->id.len > 0) {
+        return rb_js_status(consumer, reply,
+                            RB_S("400 Bad Request - Not a Pinned Client Priority consumer"));
+    }
+    if (group->priority < 0 || group->priority > 9) {
+        return rb_js_status(consumer, reply,
+                            RB_S("400 Bad Request - Priority must be between 0 and 9"));
+    }
+    if (policy == RB_JS_PRIORITY_NONE) {
+        return true;
+    }
+    if (group->group.len == 0) {
+        return rb_js_status(consumer, reply, RB_S("400 Bad Request - Priority Group missing"));
+    }
+    if (!has_group(consumer, group->group)) {
+        return rb_js_status(consumer, reply, RB_S("400 Bad Request - Invalid Priority Group"));
+    }
+    if (policy == RB_JS_PRIORITY_PINNED && group->id.len > 0) {
+        if (pinned.len > 0 && !rb_slice_equal(group->id, pinned)) {
+            return rb_js_status(consumer, reply, RB_S("423 Nats-Pin-Id mismatch"));
+        }
+        if (pinned.len > 0) {
+            extend_pin(consumer);
+        }
+    }
+    return true;
+}
+
+enum rb_js_eligible rb_js_consumer_eligible(struct rb_js_consumer *consumer,
+                                            struct rb_js_pull *request)
+{
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    if (consumer->config->priority_policy == RB_JS_PRIORITY_OVERFLOW) {
+        bool any = request->min_pending == 0 && request->min_ack_pending == 0;
+        bool pending = request->min_pending > 0 && in->pending >= request->min_pending;
+        bool unacked = request->min_ack_pending > 0 &&
+                       rb_js_consumer_unacked(consumer) >= request->min_ack_pending;
+        return any || pending || unacked ? RB_JS_ELIGIBLE : RB_JS_WAITS;
+    }
+    if (consumer->config->priority_policy != RB_JS_PRIORITY_PINNED) {
+        return RB_JS_ELIGIBLE;
+    }
+    struct rb_slice pinned = rb_js_consumer_pinned(consumer), id = rb_js_request_pin(request);
+    if (id.len == 0) {
+        return pinned.len == 0 ? RB_JS_ELIGIBLE : RB_JS_WAITS;
+    }
+    return rb_slice_equal(id, pinned) ? RB_JS_ELIGIBLE : RB_JS_WRONG_PIN;
+}
+
+static struct rb_slice first_group(const struct rb_js_consumer *consumer)
+{
+    const struct rb_doc_strings *groups = &consumer->config->priority_groups;
+    return groups->count > 0 ? groups->items[0] : RB_S("");
+}
+
+static void advise_pin(struct rb_js_consumer *consumer, bool pinned, const char *text)
+{
+    rb_js_consumer_advise(
+        consumer, pinned ? "ADVISORY.CONSUMER.PINNED" : "ADVISORY.CONSUMER.UNPINNED",
+        pinned ? "io.nats.jetstream.advisory.v1.consumer_group_pinned"
+               : "io.nats.jetstream.advisory.v1.consumer_group_unpinned",
+        &(struct rb_js_advisory_facts){ .account = consumer->stream->account->ledger->name,
+                                        .group = first_group(consumer),
+                                        .pinned_id = rb_slice_of(text, pinned ? RB_NUID_LEN : 0),
+                                        .reason = rb_slice_text(pinned ? "" : text) });
+}
+
+struct rb_slice rb_js_consumer_next_pin(struct rb_js_consumer *consumer, char out[RB_NUID_LEN])
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js *js = rb_js_consumer_js(consumer);
+    if (rb_js_consumer_pinned(consumer).len > 0) {
+        return rb_js_consumer_pinned(consumer); /* the request has it, or it would not be served */
+    }
+    if (in->pin == NULL && (in->pin = rb_alloc(js->budget, sizeof(*in->pin))) == NULL) {
+        return RB_S("");
+    }
+    rb_nuid(js->env, out);
+    return rb_slice_of(out, RB_NUID_LEN);
+}
+
+void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_pull *request,
+                           struct rb_slice id)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js *js = rb_js_consumer_js(consumer);
+    if (rb_js_consumer_pinned(consumer).len > 0) {
+        return;
+    }
+    memcpy(in->pin->id, id.ptr, RB_NUID_LEN);
+    in->pin->since_ns = (int64_t)js->wall_ns;
+    extend_pin(consumer);
+    memcpy(request->text + request->reply_len, in->pin->id, RB_NUID_LEN);
+    request->pin_len = RB_NUID_LEN;
+    advise_pin(consumer, true, in->pin->id);
+}
+
+static void end_pin(struct rb_js_consumer *consumer, const char *reason)
+{
+    if (consumer->inside->pin != NULL) {
+        consumer->inside->pin->id[0] = '\0';
+    }
+    advise_pin(consumer, false, reason);
+    rb_js_consumer_ready(consumer);
+}
+
+uint64_t rb_js_consumer_pin_due(struct rb_js_consumer *consumer)
+{
+    if (rb_js_consumer_pinned(consumer).len == 0) {
+        return UINT64_MAX;
+    }
+    if (rb_js_consumer_js(consumer)->now_ns < consumer->inside->pin->due_ns) {
+        return consumer->inside->pin->due_ns;
+    }
+    end_pin(consumer, "timeout");
+    return UINT64_MAX;
+}
+
+bool rb_js_consumer_unpin(struct rb_js_consumer *consumer, struct rb_slice group,
+                          struct rb_js_error *error)
+{
+    if (!rb_js_group_name_valid(group)) {
+        return rb_js_error_set(error, RB_JS_E_GROUP_NAME, NULL);
+    }
+    if (consumer->config->priority_policy != RB_JS_PRIORITY_PINNED || !has_group(consumer, group)) {
+        return rb_js_error_set(error, RB_JS_E_NO_PRIORITY_GROUP, NULL);
+    }
+    end_pin(consumer, "admin");
+    return true;
+}

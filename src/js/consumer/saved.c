@@ -1,0 +1,546 @@
+/* saved.c - the state of a consumer as bytes, in checkpoints and archives, and as JSON.
+ *
+ * Numbers are varints (base/varint.h).
+ *
+ * Checkpoint u32 bytes that follow; u8 1; u8 length, name; u32 id, epoch; u64 created; u32 length,
+ * configuration as JSON;
+ *   numbers: delivered (consumer, stream, time), floor (the same), next, replay_until;
+ *   unacked: count, then for each: seq - previous, consumer seq (signed difference),
+ *            time (signed difference; times.c), deliveries
+ *   spent:   count, then for each: seq - previous, deliveries
+ *   starts:  count of those left, then for each: seq - previous
+ *   only in version 2, which a consumer with settings in its metadata has (stream/metadata.h):
+ *   held:    count of keys, then for each: hash, from, messages
+ *   letters: number of the last one; count of those that wait, then for each: seq, number, flags and length of
+ *            the text of its DEAD, that text
+ */
+#include <inttypes.h>
+
+#include "base/steps.h"
+#include "js/consumer/consumer_inside.h"
+#include "base/varint.h"
+#include "ringbus/check.h"
+
+#define VERSION 1
+#define VERSION_WITH_SETTINGS 2
+
+static void put_number(struct rb_out *out, uint64_t value)
+{
+    uint8_t bytes[RB_VARINT_MAX];
+    uint8_t *end = rb_varint_put(bytes, value);
+    rb_out_put(out, rb_slice_of(bytes, (size_t)(end - bytes)));
+}
+
+static void put_fixed(struct rb_out *out, uint64_t value, uint32_t bytes)
+{
+    uint8_t text[8];
+    for (uint32_t i = 0; i < bytes; i++) {
+        text[i] = (uint8_t)(value >> 8 * i);
+    }
+    rb_out_put(out, rb_slice_of(text, bytes));
+}
+
+static void put_place(struct rb_out *out, const struct rb_js_consumer_place *place)
+{
+    put_number(out, place->consumer_seq);
+    put_number(out, place->stream_seq);
+    put_number(out, (uint64_t)place->last_ns);
+}
+
+/* Writes unacked messages, those of the log or (`own`) of the leader without those whose ack is on
+ * its way to the log. There may be a million, so their text is built in parts. */
+static void put_pending(struct rb_out *out, const struct rb_js_consumer *consumer, bool own)
+{
+    const struct rb_js_pending *acks = &consumer->inside->acks;
+    uint64_t seq = 0, consumer_seq = 0, time_ns = 0;
+    uint8_t part[1024], *at = part;
+    uint32_t count = own ? acks->live - acks->acking : acks->logged;
+    const struct rb_js_pending_entry *entry = rb_js_pending_first(acks);
+    put_number(out, count);
+    for (; count > 0; entry = rb_js_pending_after(acks, entry)) {
+        uint64_t entry_ns = own ? entry->time_ns : entry->logged_ns;
+        if (own ? (entry->flags & RB_JS_PENDING_ACKING) != 0 : rb_js_pending_logged(entry) == 0) {
+            continue;
+        }
+        if (own && (entry->flags & RB_JS_PENDING_DELAYED) != 0) {
+            entry_ns =
+                rb_js_due_at(entry_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
+        }
+        count--;
+        if (part + sizeof(part) - at < 4 * RB_VARINT_MAX) {
+            rb_out_put(out, rb_slice_of(part, (size_t)(at - part)));
+            at = part;
+        }
+        at = rb_varint_put(at, entry->seq - seq);
+        at = rb_varint_put(at, rb_zigzag(entry->consumer_seq - consumer_seq));
+        at = rb_varint_put(at, rb_zigzag(entry_ns - time_ns));
+        at = rb_varint_put(at, own ? entry->count : rb_js_pending_logged(entry));
+        seq = entry->seq;
+        consumer_seq = entry->consumer_seq;
+        time_ns = entry_ns;
+    }
+    rb_out_put(out, rb_slice_of(part, (size_t)(at - part)));
+    seq = 0;
+    put_number(out, acks->spent.count);
+    for (const struct rb_js_spent *spent; (spent = rb_js_spent_from(&acks->spent, seq + 1)) != NULL;
+         seq = spent->seq) {
+        put_number(out, spent->seq - seq);
+        put_number(out, spent->count);
+    }
+}
+
+static void put_starts(struct rb_out *out, const struct rb_js_starts *starts, bool own)
+{
+    uint64_t (*each)(const struct rb_js_starts *starts, uint32_t *at) =
+        own ? rb_js_starts_each : rb_js_starts_each_logged;
+    uint64_t seq = 0, before = 0;
+    uint32_t at = 0;
+    put_number(out, own ? starts->left : starts->logged_left);
+    while ((seq = each(starts, &at)) != 0) {
+        put_number(out, seq - before);
+        before = seq;
+    }
+}
+
+static void put_held(struct rb_out *out, const struct rb_js_order *order)
+{
+    put_number(out, order == NULL ? 0 : order->logged.map.count);
+    if (order != NULL) {
+        RB_LIST_EACH (const struct rb_js_key, key, &order->logged.all, link) {
+            put_number(out, key->hash);
+            put_number(out, key->from);
+            put_number(out, key->held);
+        }
+    }
+}
+
+static void put_letters(struct rb_out *out, const struct rb_js_letters *letters)
+{
+    put_number(out, letters == NULL ? 0 : letters->last_number);
+    put_number(out, letters == NULL ? 0 : rb_list_count(&letters->waiting));
+    if (letters != NULL) {
+        RB_LIST_EACH (const struct rb_js_letter, letter, &letters->waiting, link) {
+            put_number(out, letter->seq);
+            put_number(out, letter->number);
+            put_number(out, letter->terminated);
+            put_number(out, letter->reason_len);
+            rb_out_put(out, rb_slice_of(letter->reason, letter->reason_len));
+        }
+    }
+}
+
+bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer)
+{
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    return in->order != NULL || in->dead_letter_stream.len > 0 ||
+           (in->letters != NULL && in->letters->last_number != 0);
+}
+
+void rb_js_consumer_put_own(const struct rb_js_consumer *consumer, struct rb_out *out)
+{
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    put_place(out, &consumer->delivered);
+    put_place(out, &consumer->ack_floor);
+    put_number(out, in->next_seq);
+    put_number(out, in->replay_until);
+    put_pending(out, consumer, true);
+    put_starts(out, &in->starts, true);
+}
+
+void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *out)
+{
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    size_t begin = out->len;
+    put_fixed(out, 0, 4);
+    put_fixed(out, rb_js_consumer_has_settings(consumer) ? VERSION_WITH_SETTINGS : VERSION, 1);
+    put_fixed(out, consumer->name.len, 1);
+    rb_out_put(out, consumer->name);
+    put_fixed(out, consumer->id, 4);
+    put_fixed(out, in->epoch, 4);
+    put_fixed(out, consumer->created_ns, 8);
+    size_t config_at = out->len;
+    put_fixed(out, 0, 4);
+    rb_doc_write(out, &rb_js_consumer_config_type, consumer->config);
+    size_t config_end = out->len;
+    put_place(out, &in->applied.delivered);
+    put_place(out, &in->applied.ack_floor);
+    put_number(out, in->applied.next_seq);
+    put_number(out, in->replay_until);
+    put_pending(out, consumer, false);
+    put_starts(out, &in->starts, false);
+    if (rb_js_consumer_has_settings(consumer)) {
+        put_held(out, in->order);
+        put_letters(out, in->letters);
+    }
+    if (out->failed) {
+        return;
+    }
+    struct rb_writer writer = rb_writer_over(out->bytes + begin, 4);
+    rb_write_u32(&writer, (uint32_t)(out->len - begin - 4));
+    writer = rb_writer_over(out->bytes + config_at, 4);
+    rb_write_u32(&writer, (uint32_t)(config_end - config_at - 4));
+}
+
+static struct rb_js_consumer_place get_place(struct rb_reader *reader)
+{
+    struct rb_js_consumer_place place;
+    place.consumer_seq = rb_read_varint(reader);
+    place.stream_seq = rb_read_varint(reader);
+    place.last_ns = (int64_t)rb_read_varint(reader);
+    return place;
+}
+
+/* Reads the length of a list; it cannot have more items than there are bytes left. */
+static uint64_t get_count(struct rb_reader *reader)
+{
+    uint64_t count = rb_read_varint(reader);
+    if (count > (uint64_t)(reader->end - reader->at)) {
+        reader->ok = false;
+    }
+    return reader->ok ? count : 0;
+}
+
+static bool is_there(const struct rb_js_consumer *consumer, uint64_t seq)
+{
+    return rb_msgstore_has(consumer->stream->store, seq);
+}
+
+/* On the leader, a message that is not in the table any more was acked or removed meanwhile. */
+static bool is_expected(const struct rb_js_consumer *consumer, uint64_t seq)
+{
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    return in->opened ? rb_js_pending_find(&in->acks, seq) != NULL : is_there(consumer, seq);
+}
+
+/* Adds an unacked message, or takes note that the log has what the leader knows. False: memory
+ * refused. */
+static bool take_unacked(struct rb_js_pending *acks, uint64_t seq, uint64_t consumer_seq,
+                         uint64_t time_ns, uint32_t deliveries)
+{
+    struct rb_js_pending_entry *entry = rb_js_pending_find(acks, seq);
+    if (entry == NULL) {
+        if (!rb_js_pending_reserve(acks)) {
+            return false;
+        }
+        entry = rb_js_pending_add(acks, seq, consumer_seq, time_ns, deliveries);
+    }
+    rb_js_pending_log(acks, entry, entry->count < deliveries ? entry->count : deliveries, time_ns);
+    return true;
+}
+
+/* `used`: the consumer has been used since the text was written, so messages may be gone. */
+static enum rb_err get_pending(struct rb_reader *reader, struct rb_js_consumer *consumer, bool used)
+{
+    struct rb_js_pending *acks = &consumer->inside->acks;
+    uint64_t seq = 0, consumer_seq = 0, time_ns = 0, count = get_count(reader);
+    for (uint64_t i = 0; i < count; i++) {
+        uint64_t step = rb_read_varint(reader);
+        seq += step;
+        consumer_seq += rb_unzigzag(rb_read_varint(reader));
+        time_ns += rb_unzigzag(rb_read_varint(reader));
+        uint64_t deliveries = rb_read_varint(reader);
+        if (!rb_reader_ok(reader) || step == 0 || step > seq || deliveries == 0 ||
+            deliveries > UINT32_MAX) {
+            return RB_ERR_CORRUPT;
+        }
+        if ((!used || is_expected(consumer, seq)) &&
+            !take_unacked(acks, seq, consumer_seq, time_ns, (uint32_t)deliveries)) {
+            return RB_ERR_MEMORY;
+        }
+    }
+    seq = 0;
+    count = get_count(reader);
+    for (uint64_t i = 0; i < count; i++) {
+        uint64_t step = rb_read_varint(reader), deliveries = rb_read_varint(reader);
+        seq += step;
+        if (!rb_reader_ok(reader) || step == 0 || step > seq || deliveries > UINT32_MAX) {
+            return RB_ERR_CORRUPT;
+        }
+        if ((!used || is_there(consumer, seq)) &&
+            !rb_js_spent_put(&acks->spent, seq, (uint32_t)deliveries)) {
+            return RB_ERR_MEMORY;
+        }
+    }
+    rb_js_pending_reorder(acks);
+    return RB_OK;
+}
+
+static enum rb_err get_starts(struct rb_reader *reader, struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    uint64_t seq = 0, count = get_count(reader);
+    if (count == 0 || count > UINT32_MAX) {
+        return rb_reader_ok(reader) && count == 0 ? RB_OK : RB_ERR_CORRUPT;
+    }
+    for (uint64_t i = 0; i < count; i++) {
+        uint64_t step = rb_read_varint(reader);
+        seq += step;
+        if (step == 0 || step > seq) {
+            return RB_ERR_CORRUPT;
+        }
+        if (!rb_js_starts_add(&in->starts, seq)) {
+            return RB_ERR_MEMORY;
+        }
+    }
+    return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
+}
+
+static enum rb_err get_held(struct rb_reader *reader, struct rb_js_order *order)
+{
+    for (uint64_t count = get_count(reader); count > 0; count--) {
+        uint64_t hash = rb_read_varint(reader), from = rb_read_varint(reader);
+        uint64_t held = rb_read_varint(reader);
+        if (!rb_reader_ok(reader) || order == NULL || from == 0 || held == 0) {
+            return RB_ERR_CORRUPT;
+        }
+        struct rb_js_key *key = rb_js_keys_need(&order->logged, hash);
+        if (key == NULL) {
+            return RB_ERR_MEMORY;
+        }
+        key->from = from;
+        rb_js_keys_set_held(&order->logged, key, held);
+    }
+    return RB_OK;
+}
+
+static enum rb_err get_letters(struct rb_reader *reader, struct rb_js_consumer *consumer)
+{
+    uint64_t last_number = rb_read_varint(reader);
+    for (uint64_t count = get_count(reader); count > 0; count--) {
+        struct rb_js_pending_entry *entry =
+            rb_js_pending_find(&consumer->inside->acks, rb_read_varint(reader));
+        uint64_t number = rb_read_varint(reader);
+        struct rb_command_dead dead = { .terminated = (rb_read_varint(reader) & 1) != 0 };
+        dead.reason = rb_read_slice(reader, get_count(reader));
+        if (!rb_reader_ok(reader) || entry == NULL || number == 0 || number > last_number) {
+            return RB_ERR_CORRUPT;
+        }
+        if (!rb_js_dead_add(consumer, entry, &dead, number)) {
+            return RB_ERR_MEMORY;
+        }
+    }
+    if (last_number != 0) {
+        if (rb_js_dead_need(consumer) == NULL) {
+            return RB_ERR_MEMORY;
+        }
+        consumer->inside->letters->last_number = last_number;
+    }
+    return RB_OK;
+}
+
+static void get_places(struct rb_reader *reader, struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    in->applied.delivered = get_place(reader);
+    in->applied.ack_floor = get_place(reader);
+    in->applied.next_seq = rb_read_varint(reader);
+    in->replay_until = rb_read_varint(reader);
+}
+
+enum rb_err rb_js_consumer_learn_state(struct rb_js_consumer *consumer, struct rb_reader *reader)
+{
+    get_places(reader, consumer);
+    enum rb_err err = get_pending(reader, consumer, true);
+    uint64_t left = get_count(reader), first = left == 0 ? 0 : rb_read_varint(reader);
+    if (err == RB_OK && rb_reader_ok(reader)) { /* the list is there, as of the creation */
+        rb_js_starts_log(&consumer->inside->starts, first == 0 ? INT64_MAX : first - 1);
+    }
+    return err;
+}
+
+static enum rb_err get_state(struct rb_reader *reader, struct rb_js_consumer *consumer)
+{
+    get_places(reader, consumer);
+    rb_js_consumer_follow(consumer);
+    enum rb_err err = get_pending(reader, consumer, false);
+    if (err == RB_OK) {
+        err = get_starts(reader, consumer);
+    }
+    if (err == RB_OK && reader->at != reader->end) {
+        err = get_held(reader, consumer->inside->order);
+    }
+    if (err == RB_OK && reader->at != reader->end) {
+        err = get_letters(reader, consumer);
+    }
+    if (err == RB_OK && (!rb_reader_ok(reader) || reader->at != reader->end)) {
+        return RB_ERR_CORRUPT;
+    }
+    return err;
+}
+
+bool rb_js_consumer_take_state(struct rb_js_consumer *consumer, struct rb_slice state)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_reader reader = rb_reader_over(state);
+    rb_js_starts_clear(&in->starts);
+    enum rb_err err = get_state(&reader, consumer);
+    if (err == RB_ERR_MEMORY) {
+        rb_js_consumer_give_up(consumer);
+    }
+    return err == RB_OK;
+}
+
+void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_state *state)
+{
+    const struct rb_js_unacked *items = state->unacked;
+    struct rb_js_unacked before = { 0 };
+    put_place(out, &state->delivered);
+    put_place(out, &state->floor);
+    put_number(out, state->delivered.stream_seq + 1);
+    put_number(out, 0);
+    put_number(out, state->unacked_count);
+    for (uint32_t i = 0; i < state->unacked_count; i++) {
+        put_number(out, items[i].seq - before.seq);
+        put_number(out, rb_zigzag(items[i].consumer_seq - before.consumer_seq));
+        put_number(out, rb_zigzag(items[i].time_ns - before.time_ns));
+        put_number(out, items[i].count);
+        before = items[i];
+    }
+    put_number(out, state->spent_count);
+    for (uint32_t i = 0; i < state->spent_count; i++) {
+        put_number(out, state->spent[i].seq - (i == 0 ? 0 : state->spent[i - 1].seq));
+        put_number(out, state->spent[i].count);
+    }
+    put_number(out, 0);
+    if (state->held_count > 0) {
+        put_number(out, state->held_count);
+        for (uint32_t i = 0; i < state->held_count; i++) {
+            put_number(out, state->held[i].seq);
+            put_number(out, state->held[i].consumer_seq);
+            put_number(out, 1); /* they are counted when the consumer is made */
+        }
+    }
+}
+
+static void write_place(struct rb_out *out, const char *name,
+                        const struct rb_js_consumer_place *place, uint64_t last_seq)
+{
+    rb_json_set_object(out, name);
+    rb_json_set_uint(out, "consumer_seq", place->consumer_seq);
+    rb_json_set_uint(out, "stream_seq",
+                     place->stream_seq < last_seq ? place->stream_seq : last_seq);
+    rb_json_object_end(out);
+}
+
+/* Leaves the object open. */
+static void write_members(struct rb_out *out, const struct rb_js_consumer *consumer,
+                          uint64_t last_seq)
+{
+    const struct rb_js_pending *acks = &consumer->inside->acks;
+    uint32_t written = 0;
+    rb_json_object(out);
+    write_place(out, "delivered", &consumer->delivered, last_seq);
+    write_place(out, "ack_floor", &consumer->ack_floor, last_seq);
+    for (const struct rb_js_pending_entry *entry = rb_js_pending_first(acks);
+         entry != NULL && entry->seq <= last_seq; entry = rb_js_pending_after(acks, entry)) {
+        rb_steps_take(1);
+        if (rb_js_pending_removed(entry)) {
+            continue;
+        }
+        const uint64_t time_ns =
+            consumer->inside->opened ? entry->time_ns : rb_js_times_start(consumer, entry);
+        if (written++ == 0) {
+            rb_json_set_object(out, "pending");
+        }
+        rb_json_key_uint(out, entry->seq);
+        rb_json_object(out);
+        rb_json_set_uint(out, "Sequence", entry->consumer_seq);
+        rb_json_set_int(out, "Timestamp", (int64_t)time_ns);
+        rb_json_object_end(out);
+    }
+    rb_out_puts(out, written > 0 ? "}" : "");
+    written = 0;
+    for (const struct rb_js_pending_entry *entry = rb_js_pending_first(acks);
+         entry != NULL && entry->seq <= last_seq; entry = rb_js_pending_after(acks, entry)) {
+        if (entry->count > 1 && !rb_js_pending_removed(entry)) {
+            if (written++ == 0) {
+                rb_json_set_object(out, "redelivered");
+            }
+            rb_json_key_uint(out, entry->seq);
+            rb_json_uint(out, entry->count - 1);
+        }
+    }
+    rb_out_puts(out, written > 0 ? "}" : "");
+}
+
+/* Writes the whole state of a consumer with order per key. Returns the sequence up to which it holds no message. */
+static uint64_t write_by_key(struct rb_out *out, const struct rb_js_consumer *consumer,
+                             uint64_t last_seq)
+{
+    const struct rb_js_order *order = consumer->inside->order;
+
+    rb_json_key(out, "state_by_key");
+    write_members(out, consumer, last_seq);
+    rb_json_set_object(out, "held");
+    RB_LIST_EACH (const struct rb_js_key, key, order->open ? &order->own.all : &order->logged.all,
+                  link) {
+        uint64_t first = rb_js_key_first(key);
+        if (key->held > 0) {
+            rb_json_key_uint(out, key->hash);
+            rb_json_uint(out, first);
+            last_seq = first <= last_seq ? first - 1 : last_seq;
+        }
+    }
+    rb_json_object_end(out);
+    rb_json_object_end(out);
+    return last_seq;
+}
+
+void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer *consumer,
+                                uint64_t last_seq)
+{
+    if (consumer->inside->order != NULL) {
+        last_seq = write_by_key(out, consumer, last_seq);
+    }
+    rb_json_key(out, "state");
+    write_members(out, consumer, last_seq);
+    rb_json_object_end(out);
+}
+
+enum rb_err rb_js_consumer_load(struct rb_js_stream *stream, struct rb_reader *reader)
+{
+    struct rb_reader inner = rb_reader_over(rb_read_slice(reader, rb_read_u32(reader)));
+    uint8_t version = rb_read_u8(&inner);
+    struct rb_slice name = rb_read_slice(&inner, rb_read_u8(&inner));
+    uint32_t id = rb_read_u32(&inner), epoch = rb_read_u32(&inner);
+    uint64_t created_ns = rb_read_u64(&inner);
+    struct rb_slice json = rb_read_slice(&inner, rb_read_u32(&inner));
+    if (!rb_reader_ok(reader) || !rb_reader_ok(&inner) || version < VERSION ||
+        version > VERSION_WITH_SETTINGS || name.len == 0 ||
+        rb_js_consumer_find(stream, name) != NULL) {
+        return RB_ERR_CORRUPT;
+    }
+    struct rb_arena *arena;
+    if (rb_arena_create(1024, &arena) != RB_OK) {
+        return RB_ERR_MEMORY;
+    }
+    struct rb_js_consumer_config *config = rb_arena_take(arena, sizeof(*config));
+    char error[RB_DOC_ERROR_MAX];
+    if (config == NULL ||
+        !rb_doc_read(arena, &rb_js_consumer_config_type, json, true, config, error)) {
+        rb_arena_destroy(arena);
+        return config == NULL ? RB_ERR_MEMORY : RB_ERR_CORRUPT;
+    }
+    struct rb_js_coming coming = { .arena = arena, .config = config };
+    uint32_t steps = UINT32_MAX;
+    rb_js_filters_begin(&coming.filters, stream, config);
+    (void)rb_js_filters_add(&coming.filters, &steps);
+    struct rb_js_consumer *consumer = rb_js_consumer_make(stream, name, &coming);
+    rb_js_filters_end(&coming.filters);
+    if (consumer == NULL) {
+        rb_arena_destroy(coming.arena);
+        return RB_ERR_MEMORY;
+    }
+    consumer->id = id;
+    consumer->created_ns = created_ns;
+    consumer->inside->epoch = epoch;
+    consumer->inside->restored = true;
+    if (id > stream->next_consumer_id) {
+        stream->next_consumer_id = id;
+    }
+    enum rb_err err = get_state(&inner, consumer);
+    if (err != RB_OK) {
+        rb_js_consumer_free(consumer);
+    }
+    return err;
+}

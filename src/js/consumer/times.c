@@ -1,0 +1,86 @@
+/* times.c - the log's view of when an unacked message is delivered again.
+ *
+ * An entry's `logged_ns` is one of these:
+ *   a time                  its ack wait began then, with a delivery or a +WPI
+ *   RB_JS_DUE_AT | a time   a NAK has put it off until then
+ *   RB_JS_DUE_AT            it went to a deliver subject that the consumer has no more
+ *
+ * 1. A leader limits the first kind to its own clock, since another server's may be ahead. Releases up to 0.3.0 do that
+ *    to all three, so they read this state and only lose the delays.
+ * 2. A leader does not deliver while a new deliver subject is proposed. So the deliveries that stand before that
+ *    command in the log are exactly those to the former subject.
+ */
+#include "js/consumer/consumer_inside.h"
+#include "base/varint.h"
+
+void rb_js_times_put(struct rb_out *times, const struct rb_js_pending_entry *entry,
+                     uint64_t logged_ns)
+{
+    uint8_t bytes[3 * RB_VARINT_MAX], *at = bytes;
+    at = rb_varint_put(at, entry->seq);
+    at = rb_varint_put(at, entry->count);
+    at = rb_varint_put(at, logged_ns);
+    rb_out_put(times, rb_slice_of(bytes, (size_t)(at - bytes)));
+}
+
+void rb_js_times_apply(struct rb_js_consumer *consumer, struct rb_reader *reader)
+{
+    (void)rb_read_slice(reader, RB_JS_TIMES_HEAD_NUMBERS);
+    while (rb_reader_ok(reader) && reader->at != reader->end) {
+        const uint64_t seq = rb_read_varint(reader), count = rb_read_varint(reader);
+        const uint64_t logged_ns = rb_read_varint(reader);
+        struct rb_js_pending_entry *entry = rb_js_pending_find(&consumer->inside->acks, seq);
+        if (rb_reader_ok(reader) && entry != NULL && rb_js_pending_logged(entry) == count) {
+            entry->logged_ns = logged_ns;
+        }
+    }
+}
+
+void rb_js_times_moved(struct rb_js_consumer *consumer)
+{
+    const struct rb_js_pending *acks = &consumer->inside->acks;
+    for (struct rb_js_pending_entry *entry = rb_js_pending_first(acks); entry != NULL;
+         entry = rb_js_pending_after(acks, entry)) {
+        entry->logged_ns = RB_JS_DUE_AT;
+    }
+}
+
+bool rb_js_times_await_move(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    const struct rb_js_consumer_config *config =
+        rb_js_consumer_config_to_come(consumer->stream, consumer->name);
+    in->may_move = config != NULL &&
+                   !rb_slice_equal(config->deliver_subject, consumer->config->deliver_subject);
+    if (in->may_move) { /* the command may be refused */
+        rb_js_consumer_retry(consumer, RB_JS_RETRY_NS);
+    }
+    return in->may_move;
+}
+
+uint64_t rb_js_times_start(const struct rb_js_consumer *consumer,
+                           const struct rb_js_pending_entry *entry)
+{
+    const uint64_t wall_ns = rb_js_consumer_js(consumer)->wall_ns;
+    const uint64_t time_ns = entry->logged_ns & ~RB_JS_DUE_AT;
+    if ((entry->logged_ns & RB_JS_DUE_AT) == 0) {
+        return time_ns < wall_ns ? time_ns : wall_ns; /* invariant 1 */
+    }
+    return (time_ns > wall_ns && !rb_js_pending_removed(entry) ? time_ns : wall_ns) -
+           rb_js_pending_wait_ns(consumer->config, entry->count);
+}
+
+void rb_js_times_open(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    for (struct rb_js_pending_entry *entry = rb_js_pending_first(&in->acks); entry != NULL;
+         entry = rb_js_pending_after(&in->acks, entry)) {
+        entry->time_ns = rb_js_times_start(consumer, entry);
+        if (entry->logged_ns == RB_JS_DUE_AT && in->again_from == 0) {
+            in->again_from = entry->seq; /* an earlier leader has repeated those before it */
+        } else if (entry->logged_ns > RB_JS_DUE_AT) {
+            entry->flags |= RB_JS_PENDING_DELAYED;
+        }
+    }
+    rb_js_pending_reorder(&in->acks);
+}
