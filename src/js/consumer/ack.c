@@ -60,7 +60,7 @@ static struct rb_js_acks *need_batch(struct rb_js_consumer *consumer)
 void rb_js_acks_free(struct rb_js_acks *acks)
 {
     struct rb_budget *budget = acks->account->js->budget;
-    rb_js_record_deinit(&acks->record, budget);
+    rb_js_ranges_deinit(&acks->ranges, budget);
     rb_out_deinit(&acks->times);
     rb_free(budget, acks->replies, acks->replies_cap);
     rb_free(budget, acks, sizeof(*acks));
@@ -120,11 +120,11 @@ static bool keep_reply(struct rb_js_consumer *consumer, struct rb_slice reply)
 static void forget_batch(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    for (struct rb_js_pending_entry *entry = rb_js_pending_first(&in->acks); entry != NULL;
-         entry = rb_js_pending_after(&in->acks, entry)) {
-        if ((entry->flags & RB_JS_PENDING_ACKING) != 0) {
-            entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_ACKING);
-            in->acks.acking--;
+    for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(&in->unacked); entry != NULL;
+         entry = rb_js_unacked_after(&in->unacked, entry)) {
+        if ((entry->flags & RB_JS_UNACKED_ACKING) != 0) {
+            entry->flags = (uint8_t)(entry->flags & ~RB_JS_UNACKED_ACKING);
+            in->unacked.acking--;
         }
     }
     in->acked_through = 0;
@@ -136,13 +136,13 @@ static void forget_batch(struct rb_js_consumer *consumer)
 static void settle_now(struct rb_js_consumer *consumer, struct rb_js_acks *acks)
 {
     struct rb_js *js = rb_js_consumer_js(consumer);
-    struct rb_js_record_reader at;
-    struct rb_js_record_run run;
+    struct rb_js_ranges_reader at;
+    struct rb_js_range range;
     uint32_t steps = UINT32_MAX; /* for a stream with limits retention, which removes nothing */
-    if (rb_js_record_end(&acks->record, js->budget)) {
-        rb_js_record_read(&at, rb_slice_of(acks->record.bytes, acks->record.len));
-        while (rb_js_record_next(&at, &run)) {
-            (void)rb_js_consumer_settle(consumer, &run, js->wall_ns, false, &steps);
+    if (rb_js_ranges_end(&acks->ranges, js->budget)) {
+        rb_js_ranges_read(&at, rb_slice_of(acks->ranges.bytes, acks->ranges.len));
+        while (rb_js_ranges_next(&at, &range)) {
+            (void)rb_js_consumer_settle(consumer, &range, js->wall_ns, false, &steps);
         }
         answer_all(acks);
     }
@@ -166,7 +166,7 @@ bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer)
     if (acks != NULL && acks->times.len > 0 && !flush_times(consumer, &acks->times)) {
         return false;
     }
-    if (acks == NULL || (rb_js_record_empty(&acks->record) && acks->replies_len == 0)) {
+    if (acks == NULL || (rb_js_ranges_empty(&acks->ranges) && acks->replies_len == 0)) {
         return true;
     }
     if (!rb_js_consumer_log_deliveries(consumer)) {
@@ -178,7 +178,7 @@ bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer)
         return true;
     }
     acks->waiter.done = acks_done;
-    enum rb_err err = rb_js_consumer_log_acks(consumer, &acks->record,
+    enum rb_err err = rb_js_consumer_log_acks(consumer, &acks->ranges,
                                               acks->replies_len > 0 ? &acks->waiter : NULL);
     if (err == RB_ERR_FULL || err == RB_ERR_SPACE || err == RB_ERR_MEMORY) {
         in->batch = acks;
@@ -191,21 +191,21 @@ bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer)
         in->batch = acks;
         forget_batch(consumer);
     } else if (acks->replies_len == 0) {
-        rb_js_record_clear(&acks->record, rb_js_consumer_js(consumer)->budget);
+        rb_js_ranges_clear(&acks->ranges, rb_js_consumer_js(consumer)->budget);
         in->batch = acks;
     }
     return true;
 }
 
 /* Adds an ack to the batch. False: refused; the client will have to repeat the ack. */
-static bool record_ack(struct rb_js_consumer *consumer, enum rb_js_record_op op, uint64_t seq,
+static bool record_ack(struct rb_js_consumer *consumer, enum rb_js_range_op op, uint64_t seq,
                        uint64_t count, struct rb_slice reply)
 {
     struct rb_js *js = rb_js_consumer_js(consumer);
     if (rb_js_consumer_is_volatile(consumer) && !consumer->inside->running) {
-        struct rb_js_record_run run = { op, seq, 1, count };
+        struct rb_js_range range = { op, seq, 1, count };
         uint32_t steps = UINT32_MAX;
-        (void)rb_js_consumer_settle(consumer, &run, js->wall_ns, false, &steps);
+        (void)rb_js_consumer_settle(consumer, &range, js->wall_ns, false, &steps);
         confirm_ack(consumer->stream->account, reply);
         return true;
     }
@@ -214,19 +214,19 @@ static bool record_ack(struct rb_js_consumer *consumer, enum rb_js_record_op op,
     }
     struct rb_js_acks *acks = need_batch(consumer);
     if (acks == NULL || !keep_reply(consumer, reply) ||
-        !rb_js_record_add(&acks->record, js->budget, op, seq, count)) {
+        !rb_js_ranges_add(&acks->ranges, js->budget, op, seq, count)) {
         return false;
     }
     rb_js_consumer_ready(consumer);
-    if (acks->record.len >= BATCH_BYTES_MAX && !consumer->inside->running) {
+    if (acks->ranges.len >= BATCH_BYTES_MAX && !consumer->inside->running) {
         (void)rb_js_consumer_flush_acks(consumer);
     }
     return true;
 }
 
 /* Invariant 3. If this is refused, the client gets no confirmation. */
-static void note_time(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry,
-                      uint64_t logged_ns, struct rb_slice reply)
+static void record_time(struct rb_js_consumer *consumer, const struct rb_js_unacked_entry *entry,
+                        uint64_t logged_ns, struct rb_slice reply)
 {
     if (!rb_js_consumer_logs(consumer)) {
         confirm_ack(consumer->stream->account, reply);
@@ -250,20 +250,20 @@ static void note_time(struct rb_js_consumer *consumer, const struct rb_js_pendin
 static void mark_acking(struct rb_js_consumer *consumer, uint64_t seq)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
-    if (entry != NULL && (entry->flags & RB_JS_PENDING_ACKING) == 0) {
-        entry->flags |= RB_JS_PENDING_ACKING;
-        in->acks.acking++;
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, seq);
+    if (entry != NULL && (entry->flags & RB_JS_UNACKED_ACKING) == 0) {
+        entry->flags |= RB_JS_UNACKED_ACKING;
+        in->unacked.acking++;
     }
 }
 
 void rb_js_consumer_done_with(struct rb_js_consumer *consumer, uint64_t seq)
 {
-    struct rb_js_pending_entry *entry;
-    if (record_ack(consumer, RB_JS_RECORD_ONE, seq, 1, RB_S(""))) {
+    struct rb_js_unacked_entry *entry;
+    if (record_ack(consumer, RB_JS_RANGE_ONE, seq, 1, RB_S(""))) {
         mark_acking(consumer, seq);
-    } else if ((entry = rb_js_pending_find(&consumer->inside->acks, seq)) != NULL) {
-        rb_js_pending_touch(&consumer->inside->acks, entry, consumer->config,
+    } else if ((entry = rb_js_unacked_find(&consumer->inside->unacked, seq)) != NULL) {
+        rb_js_unacked_touch(&consumer->inside->unacked, entry, consumer->config,
                             rb_js_consumer_js(consumer)->wall_ns);
     }
 }
@@ -271,7 +271,7 @@ void rb_js_consumer_done_with(struct rb_js_consumer *consumer, uint64_t seq)
 /* Verbs */
 
 /* `consumer_seq`: of the delivery that is acknowledged. */
-static void sample(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry,
+static void sample(struct rb_js_consumer *consumer, const struct rb_js_unacked_entry *entry,
                    uint64_t consumer_seq)
 {
     struct rb_js *js = rb_js_consumer_js(consumer);
@@ -294,16 +294,16 @@ static void ack_one(struct rb_js_consumer *consumer, uint64_t seq, uint64_t cons
                     struct rb_slice reply, bool sampled)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
-    if (entry == NULL && seq != in->sending && !rb_js_spent_has(&in->acks.spent, seq)) {
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, seq);
+    if (entry == NULL && seq != in->sending && !rb_js_spent_has(&in->unacked.spent, seq)) {
         confirm_ack(consumer->stream->account, reply); /* the message is acked already */
         return;
     }
-    if (entry != NULL && (entry->flags & RB_JS_PENDING_DEAD) != 0) {
+    if (entry != NULL && (entry->flags & RB_JS_UNACKED_DEAD) != 0) {
         rb_js_dead_await(consumer, seq, reply);
         return;
     }
-    if (entry != NULL && (entry->flags & RB_JS_PENDING_ACKING) == 0) {
+    if (entry != NULL && (entry->flags & RB_JS_UNACKED_ACKING) == 0) {
         rb_counter_add(&rb_js_consumer_js(consumer)->stats.consumer_acks, 1);
         if (sampled && consumer->config->ack_policy == RB_JS_ACK_EXPLICIT) {
             sample(consumer, entry, consumer_seq);
@@ -311,7 +311,7 @@ static void ack_one(struct rb_js_consumer *consumer, uint64_t seq, uint64_t cons
     } else if (entry != NULL && reply.len == 0) {
         return; /* repeated */
     }
-    if (record_ack(consumer, RB_JS_RECORD_ONE, seq, 1, reply)) {
+    if (record_ack(consumer, RB_JS_RANGE_ONE, seq, 1, reply)) {
         mark_acking(consumer, seq);
     }
 }
@@ -320,21 +320,22 @@ void rb_js_consumer_ack_through(struct rb_js_consumer *consumer, uint64_t seq,
                                 struct rb_slice reply)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    const struct rb_js_pending_entry *first = rb_js_pending_first(&in->acks);
+    const struct rb_js_unacked_entry *first = rb_js_unacked_first(&in->unacked);
     if (seq != in->sending && (first == NULL || first->seq > seq)) {
         confirm_ack(consumer->stream->account, reply);
         return;
     }
     rb_counter_add(&rb_js_consumer_js(consumer)->stats.consumer_acks, 1);
-    if (!record_ack(consumer, RB_JS_RECORD_ALL, seq, 1, reply)) {
+    if (!record_ack(consumer, RB_JS_RANGE_ALL, seq, 1, reply)) {
         return;
     }
     /* Messages up to the previous such ack are marked already. */
-    for (struct rb_js_pending_entry *entry = rb_js_pending_from(&in->acks, in->acked_through + 1);
-         entry != NULL && entry->seq <= seq; entry = rb_js_pending_after(&in->acks, entry)) {
-        if ((entry->flags & RB_JS_PENDING_ACKING) == 0) {
-            entry->flags |= RB_JS_PENDING_ACKING;
-            in->acks.acking++;
+    for (struct rb_js_unacked_entry *entry =
+             rb_js_unacked_from(&in->unacked, in->acked_through + 1);
+         entry != NULL && entry->seq <= seq; entry = rb_js_unacked_after(&in->unacked, entry)) {
+        if ((entry->flags & RB_JS_UNACKED_ACKING) == 0) {
+            entry->flags |= RB_JS_UNACKED_ACKING;
+            in->unacked.acking++;
         }
     }
     in->acked_through = seq > in->acked_through ? seq : in->acked_through;
@@ -350,10 +351,10 @@ static void ack(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer
     }
 }
 
-bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry)
+bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_unacked_entry *entry)
 {
     uint64_t seq = entry->seq;
-    if (!record_ack(consumer, RB_JS_RECORD_SPENT, seq, entry->count, RB_S(""))) {
+    if (!record_ack(consumer, RB_JS_RANGE_SPENT, seq, entry->count, RB_S(""))) {
         return false;
     }
     mark_acking(consumer, seq);
@@ -396,63 +397,63 @@ static int64_t nak_delay(struct rb_slice text)
     return delay_ns < NAK_DELAY_MIN_NS ? NAK_DELAY_MIN_NS : delay_ns;
 }
 
-static struct rb_js_pending_entry *unacked(struct rb_js_consumer *consumer, uint64_t seq)
+static struct rb_js_unacked_entry *unacked(struct rb_js_consumer *consumer, uint64_t seq)
 {
-    struct rb_js_pending_entry *entry = rb_js_pending_find(&consumer->inside->acks, seq);
-    return entry == NULL || (entry->flags & (RB_JS_PENDING_ACKING | RB_JS_PENDING_DEAD)) != 0
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->inside->unacked, seq);
+    return entry == NULL || (entry->flags & (RB_JS_UNACKED_ACKING | RB_JS_UNACKED_DEAD)) != 0
                ? NULL
                : entry;
 }
 
 /* The entry for a NAK or +WPI. With order per key, a worker has no say once a later one has the message. */
-static struct rb_js_pending_entry *in_work(struct rb_js_consumer *consumer, uint64_t seq,
+static struct rb_js_unacked_entry *in_work(struct rb_js_consumer *consumer, uint64_t seq,
                                            uint64_t deliveries)
 {
-    struct rb_js_pending_entry *entry = unacked(consumer, seq);
+    struct rb_js_unacked_entry *entry = unacked(consumer, seq);
     return entry != NULL && consumer->inside->order != NULL && deliveries < entry->count ? NULL
                                                                                          : entry;
 }
 
-static void on_nak(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+static void on_nak(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
                    uint64_t consumer_seq, uint64_t deliveries, struct rb_slice text,
                    struct rb_slice reply)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
     const uint64_t seq = entry->seq;
-    const bool was_delayed = (entry->flags & RB_JS_PENDING_DELAYED) != 0;
+    const bool was_delayed = (entry->flags & RB_JS_UNACKED_DELAYED) != 0;
     rb_js_consumer_advise(
         consumer, "ADVISORY.CONSUMER.MSG_NAKED", "io.nats.jetstream.advisory.v1.nak",
         &(struct rb_js_advisory_facts){ .numbers = { { "consumer_seq", consumer_seq },
                                                      { "stream_seq", seq },
                                                      { "deliveries", deliveries } } });
-    int64_t delay_ns = rb_js_pending_removed(entry) ? 0 : nak_delay(text);
+    int64_t delay_ns = rb_js_unacked_removed(entry) ? 0 : nak_delay(text);
     if (delay_ns > 0) {
         uint64_t wait_ns = rb_js_pending_wait_ns(consumer->config, entry->count);
-        rb_js_pending_touch(&in->acks, entry, consumer->config,
+        rb_js_unacked_touch(&in->unacked, entry, consumer->config,
                             js->wall_ns - wait_ns + (uint64_t)delay_ns);
-        entry->flags |= RB_JS_PENDING_DELAYED;
-        rb_js_consumer_want(consumer, js->now_ns + (uint64_t)delay_ns);
-    } else if ((entry->flags & RB_JS_PENDING_QUEUED) == 0) {
+        entry->flags |= RB_JS_UNACKED_DELAYED;
+        rb_js_consumer_arm(consumer, js->now_ns + (uint64_t)delay_ns);
+    } else if ((entry->flags & RB_JS_UNACKED_QUEUED) == 0) {
         rb_js_consumer_queue_again(consumer, entry);
     }
     entry = unacked(consumer, seq); /* it may have been given up */
     if (entry != NULL && (delay_ns > 0 || was_delayed)) {
-        note_time(consumer, entry, rb_js_due_at(js->wall_ns + (uint64_t)delay_ns), reply);
+        record_time(consumer, entry, rb_js_due_at(js->wall_ns + (uint64_t)delay_ns), reply);
     } else {
         confirm_ack(consumer->stream->account, reply);
     }
 }
 
-static void prolong(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
-                    struct rb_slice reply)
+static void on_progress(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
+                        struct rb_slice reply)
 {
     const struct rb_js *js = rb_js_consumer_js(consumer);
-    rb_js_pending_touch(&consumer->inside->acks, entry, consumer->config, js->wall_ns);
-    entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_DELAYED);
-    rb_js_consumer_want(consumer,
-                        js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
-    note_time(consumer, entry, js->wall_ns, reply);
+    rb_js_unacked_touch(&consumer->inside->unacked, entry, consumer->config, js->wall_ns);
+    entry->flags = (uint8_t)(entry->flags & ~RB_JS_UNACKED_DELAYED);
+    rb_js_consumer_arm(consumer,
+                       js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
+    record_time(consumer, entry, js->wall_ns, reply);
 }
 
 static void advise_terminated(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
@@ -467,17 +468,17 @@ static void advise_terminated(struct rb_js_consumer *consumer, uint64_t seq, uin
                               .reason = rb_slice_of(reason.ptr, rb_min(reason.len, REASON_MAX)) });
 }
 
-static void terminate(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
-                      uint64_t deliveries, struct rb_slice reason, struct rb_slice reply)
+static void on_term(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
+                    uint64_t deliveries, struct rb_slice reason, struct rb_slice reply)
 {
-    if (rb_js_pending_find(&consumer->inside->acks, seq) == NULL) {
+    if (rb_js_unacked_find(&consumer->inside->unacked, seq) == NULL) {
         confirm_ack(consumer->stream->account, reply);
         return;
     }
-    struct rb_js_pending_entry *entry = unacked(consumer, seq);
+    struct rb_js_unacked_entry *entry = unacked(consumer, seq);
     if (entry != NULL) { /* else an earlier ack is not committed yet */
         const bool wants_letter = consumer->inside->dead_letter_stream.len > 0;
-        if (wants_letter && rb_js_pending_removed(entry)) {
+        if (wants_letter && rb_js_unacked_removed(entry)) {
             rb_js_dead_missed(consumer, seq);
         } else if (wants_letter && !rb_js_dead_propose(consumer, entry, true, trim(reason))) {
             return; /* the client will have to repeat it */
@@ -500,7 +501,7 @@ static bool starts(struct rb_slice payload, struct rb_slice verb, struct rb_slic
 static bool is_delivered(const struct rb_js_consumer *consumer, uint64_t seq)
 {
     const struct rb_js_consumer_inside *in = consumer->inside;
-    bool held = in->order != NULL && rb_js_pending_find(&in->acks, seq) == NULL &&
+    bool held = in->order != NULL && rb_js_unacked_find(&in->unacked, seq) == NULL &&
                 rb_js_held_has(consumer, seq);
     return seq == in->sending || (seq <= consumer->delivered.stream_seq && !held);
 }
@@ -518,8 +519,8 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
     }
     in->active_ns = rb_js_consumer_js(consumer)->now_ns;
     if (consumer->config->inactive_threshold > 0) { /* the timer may wait for this ack */
-        rb_js_consumer_want(consumer,
-                            in->active_ns + (uint64_t)consumer->config->inactive_threshold);
+        rb_js_consumer_arm(consumer,
+                           in->active_ns + (uint64_t)consumer->config->inactive_threshold);
     }
     bool delivered = is_delivered(consumer, stream_seq);
     if (payload.len == 0 || rb_slice_equal(payload, RB_S("+ACK")) ||
@@ -532,18 +533,18 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
             ack(consumer, stream_seq, consumer_seq, RB_S(""), true);
         }
         if (reply.len > 0 && !rb_js_consumer_is_push(consumer)) {
-            rb_js_consumer_request(consumer, reply, trim(rest));
+            rb_js_pull_on_request(consumer, reply, trim(rest));
         }
     } else if (starts(payload, RB_S("+TERM"), &rest)) {
         if (delivered) {
-            terminate(consumer, stream_seq, consumer_seq, delivery_count, rest, reply);
+            on_term(consumer, stream_seq, consumer_seq, delivery_count, rest, reply);
         }
     } else {
-        struct rb_js_pending_entry *entry = in_work(consumer, stream_seq, delivery_count);
+        struct rb_js_unacked_entry *entry = in_work(consumer, stream_seq, delivery_count);
         if (entry != NULL && starts(payload, RB_S("-NAK"), &rest)) {
             on_nak(consumer, entry, consumer_seq, delivery_count, rest, reply);
         } else if (entry != NULL && rb_slice_equal(payload, RB_S("+WPI"))) {
-            prolong(consumer, entry, reply);
+            on_progress(consumer, entry, reply);
         } else {
             confirm_ack(consumer->stream->account, reply);
         }
@@ -551,7 +552,7 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
 }
 
 /* Called at apply, so it has the same effect on every replay. A replay sends no advisories. */
-void rb_js_consumer_lost(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
+void rb_js_consumer_lost(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_msgstore_state state;

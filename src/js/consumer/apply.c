@@ -10,7 +10,7 @@
 #include "js/consumer/consumer_inside.h"
 #include "ringbus/check.h"
 
-void rb_js_consumer_give_up(struct rb_js_consumer *consumer)
+void rb_js_consumer_go_offline(struct rb_js_consumer *consumer)
 {
     char why[160];
     struct rb_slice name = consumer->name;
@@ -98,7 +98,7 @@ static bool listed(struct rb_js_consumer *consumer, uint32_t steps, bool *ret_fa
     rb_js_applied_start(consumer, state.last_seq + 1);
     *ret_failed = sorted == RB_JS_STARTS_MEMORY;
     if (*ret_failed) {
-        rb_js_consumer_give_up(consumer);
+        rb_js_consumer_go_offline(consumer);
     }
     return true;
 }
@@ -244,14 +244,14 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
     bool moved = rb_js_consumer_is_push(consumer) &&
                  !rb_slice_equal(consumer->config->deliver_subject, config->deliver_subject);
     if (!rb_js_consumer_configure(consumer, coming)) {
-        rb_js_consumer_give_up(consumer);
+        rb_js_consumer_go_offline(consumer);
         return false;
     }
     if (filters_changed) {
         rb_js_consumer_recount(consumer);
         rb_js_consumer_refiltered(consumer);
     }
-    rb_js_pending_reorder(&in->acks);
+    rb_js_unacked_reorder(&in->unacked);
     rb_js_meta_copy_changed(consumer);
     in->full_ns = 0;
     if (moved) {
@@ -261,8 +261,8 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
         if (moved) {
             rb_js_consumer_expire_all(consumer);
         }
-        rb_js_consumer_take_config(consumer);
-        rb_js_consumer_want(consumer, rb_js_consumer_js(consumer)->now_ns);
+        rb_js_consumer_use_config(consumer);
+        rb_js_consumer_arm(consumer, rb_js_consumer_js(consumer)->now_ns);
         rb_js_consumer_ready(consumer);
     }
     return true;
@@ -280,7 +280,7 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command_con
     if (command->state.len > 0) {
         consumer->inside->seeks = false;
     }
-    if (command->state.len > 0 && !rb_js_consumer_take_state(consumer, command->state)) {
+    if (command->state.len > 0 && !rb_js_consumer_import_state(consumer, command->state)) {
         rb_js_consumer_free(consumer);
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
@@ -443,7 +443,7 @@ static void apply_pause(struct rb_js_consumer *consumer, uint64_t until_ns)
     if (was != in->config->pause_until) {
         rb_js_consumer_tell_pause(consumer);
     }
-    rb_js_consumer_want(consumer, js->now_ns);
+    rb_js_consumer_arm(consumer, js->now_ns);
     rb_js_consumer_ready(consumer);
 }
 
@@ -486,21 +486,21 @@ static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command
     rb_js_outbox_flush(consumer, UINT64_MAX); /* their DELIVERED would be ignored */
     in->epoch++;
     rb_js_dead_clear(consumer);
-    rb_js_pending_clear(&in->acks);
+    rb_js_unacked_clear(&in->unacked);
     if (in->order != NULL) {
         rb_js_order_clear(consumer);
     }
-    rb_js_record_clear(&in->deliveries, js->budget);
+    rb_js_ranges_clear(&in->deliveries, js->budget);
     if (in->batch != NULL) {
         rb_js_acks_free(in->batch);
         in->batch = NULL;
     }
     in->applied.delivered = in->applied.ack_floor =
-        (struct rb_js_consumer_place){ .consumer_seq = 0, .stream_seq = seq - 1 };
+        (struct rb_js_consumer_position){ .consumer_seq = 0, .stream_seq = seq - 1 };
     in->applied.next_seq = seq;
     rb_js_consumer_follow(consumer);
     in->silent = false;
-    in->hold_ns = in->acked_through = in->again_from = 0;
+    in->resume_ns = in->acked_through = in->again_from = 0;
     in->replay_time_ns = 0;
     if (starts_with_lasts(consumer)) {
         begin_listing(consumer, command, seq, reset_listed);

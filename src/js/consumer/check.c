@@ -8,7 +8,7 @@
 static void check_shut(const struct rb_js_consumer *consumer)
 {
     const struct rb_js_consumer_inside *const in = consumer->inside;
-    rb_assert(rb_list_empty(&in->requests) && in->outbox.count == 0);
+    rb_assert(rb_list_empty(&in->pulls) && in->outbox.count == 0);
     rb_assert(!rb_timer_armed(&in->alarm.timer));
     rb_assert(in->batch == NULL && in->flow == NULL && in->pin == NULL && in->watch == NULL);
     rb_assert(!in->running && !in->doomed && !in->uncounted);
@@ -23,8 +23,8 @@ void rb_js_check_consumer(const struct rb_js_consumer *consumer)
     rb_assert(in->order == NULL || consumer->stream->ordered_count > 0);
     rb_assert(consumer->ack_floor.consumer_seq <= consumer->delivered.consumer_seq);
     rb_assert(in->applied.ack_floor.consumer_seq <= in->applied.delivered.consumer_seq);
-    rb_assert(in->acks.acking <= in->acks.live && in->acks.logged <= in->acks.live);
-    rb_assert((in->waiting == 0) == rb_list_empty(&in->requests));
+    rb_assert(in->unacked.acking <= in->unacked.live && in->unacked.logged <= in->unacked.live);
+    rb_assert((in->waiting == 0) == rb_list_empty(&in->pulls));
     rb_assert(in->outbox.again_count <= in->outbox.count);
     if (!in->opened) {
         check_shut(consumer);

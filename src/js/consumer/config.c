@@ -101,7 +101,7 @@ static bool refuse_config(struct consumer_check *c, uint16_t code, const char *d
 }
 
 /* Replaces another value of the request by `value`; for pedantic requests that is an error. */
-static bool settle(struct consumer_check *c, int64_t *field, int64_t value, const char *text)
+static bool override(struct consumer_check *c, int64_t *field, int64_t value, const char *text)
 {
     if (c->pedantic) {
         return refuse_config(c, RB_JS_E_PEDANTIC, text);
@@ -111,7 +111,7 @@ static bool settle(struct consumer_check *c, int64_t *field, int64_t value, cons
 }
 
 /* Raises fields to their minimum. */
-static bool settle_low(struct consumer_check *c)
+static bool override_low(struct consumer_check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     const struct {
@@ -130,7 +130,7 @@ static bool settle_low(struct consumer_check *c)
     };
     for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++) {
         if (*rules[i].field < rules[i].least &&
-            !settle(c, rules[i].field, rules[i].least, rules[i].text)) {
+            !override(c, rules[i].field, rules[i].least, rules[i].text)) {
             return false;
         }
     }
@@ -152,13 +152,13 @@ static bool fill_acks(struct consumer_check *c)
         config->ack_wait = ACK_WAIT_DEFAULT;
     }
     if (config->backoff.count > 0 && config->backoff.items[0] != config->ack_wait &&
-        !settle(c, &config->ack_wait, config->backoff.items[0],
-                "first backoff value has to equal batch AckWait")) {
+        !override(c, &config->ack_wait, config->backoff.items[0],
+                  "first backoff value has to equal batch AckWait")) {
         return false;
     }
     if (config->max_ack_pending == 0 && limits->max_ack_pending != 0 &&
-        !settle(c, &config->max_ack_pending, limits->max_ack_pending,
-                "max_ack_pending must be set if it's configured in stream limits")) {
+        !override(c, &config->max_ack_pending, limits->max_ack_pending,
+                  "max_ack_pending must be set if it's configured in stream limits")) {
         return false;
     }
     if (config->max_ack_pending == 0 && config->ack_policy != RB_JS_ACK_NONE) {
@@ -175,7 +175,7 @@ static bool fill_in(struct consumer_check *c)
     const struct rb_js_consumer_limits *limits = &c->stream->next_config->consumer_limits;
     int64_t max_batch = c->stream->account->js->settings->max_request_batch;
     bool pull = config->deliver_subject.len == 0;
-    if (!settle_low(c)) {
+    if (!override_low(c)) {
         return false;
     }
     if (config->max_deliver == 0) {
@@ -196,16 +196,16 @@ static bool fill_in(struct consumer_check *c)
         config->max_waiting = WAITING_DEFAULT;
     }
     if (config->inactive_threshold == 0 && limits->inactive_threshold > 0 &&
-        !settle(c, &config->inactive_threshold, limits->inactive_threshold,
-                "inactive_threshold must be set if it's configured in stream limits")) {
+        !override(c, &config->inactive_threshold, limits->inactive_threshold,
+                  "inactive_threshold must be set if it's configured in stream limits")) {
         return false;
     }
     if (config->inactive_threshold == 0 && config->durable_name.len == 0 && !c->stays) {
         config->inactive_threshold = INACTIVE_DEFAULT;
     }
     if (pull && config->max_batch == 0 && max_batch > 0 &&
-        !settle(c, &config->max_batch, max_batch,
-                "max_request_batch must be set if it's JetStream limits are set")) {
+        !override(c, &config->max_batch, max_batch,
+                  "max_request_batch must be set if it's JetStream limits are set")) {
         return false;
     }
     if (config->priority_policy == RB_JS_PRIORITY_PINNED && config->priority_timeout == 0) {

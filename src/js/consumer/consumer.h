@@ -14,7 +14,7 @@
 
 #include "js/stream/stream.h"
 
-struct rb_js_consumer_place {
+struct rb_js_consumer_position {
     uint64_t consumer_seq, stream_seq;
     int64_t last_ns; /* wall; 0: never */
 };
@@ -28,7 +28,7 @@ struct rb_js_consumer {
     uint64_t created_ns;
     struct rb_arena *config_arena;
     const struct rb_js_consumer_config *config;
-    struct rb_js_consumer_place delivered, ack_floor;
+    struct rb_js_consumer_position delivered, ack_floor;
     struct rb_js_consumer_inside *inside; /* consumer_inside.h */
 };
 
@@ -85,7 +85,7 @@ struct rb_js_unacked {
 };
 /** The state of a consumer in an archive. The lists ascend. */
 struct rb_js_consumer_state {
-    struct rb_js_consumer_place delivered, floor;
+    struct rb_js_consumer_position delivered, floor;
     const struct rb_js_unacked *unacked, *spent; /* spent: they have used up max_deliver */
     uint32_t unacked_count, spent_count;
     /* With order per key: `seq` is the hash of a key, whose messages are held from `consumer_seq` on. */
@@ -162,13 +162,13 @@ static inline bool rb_js_consumer_hears_acks(const struct rb_js_consumer *consum
            consumer->config->ack_policy == RB_JS_ACK_ALL;
 }
 /**
- * Takes an ack that arrived at $JS.ACK.<stream>.<consumer>...; the stream's leader has parsed the
+ * Handles an ack that arrived at $JS.ACK.<stream>.<consumer>...; the stream's leader has parsed the
  * subject.
  */
 void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, uint64_t consumer_seq,
                         uint64_t delivery_count, struct rb_slice reply, struct rb_slice payload);
 /**
- * Takes the answer to a flow control request. `token` is the last one of its subject; `payload` has
+ * Handles the answer to a flow control request. `token` is the last one of its subject; `payload` has
  * headers and body as they came.
  */
 void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
@@ -232,7 +232,7 @@ void rb_js_stream_close_consumers(struct rb_js_stream *stream, struct rb_slice l
 /** Proposes what consumers have kept to themselves as long as the stream was alone. */
 void rb_js_consumers_log_more(struct rb_js_stream *stream);
 /**
- * Logs what the log gets only now and then: places of consumers without acks. Call before a planned
+ * Logs what the log gets only now and then: positions of consumers without acks. Call before a planned
  * change of the leader, and before the server closes.
  */
 void rb_js_stream_log_all(struct rb_js_stream *stream);

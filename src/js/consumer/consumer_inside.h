@@ -27,7 +27,7 @@
  * 3. A DELIVERED or ACKED of another consumer of the same name, or from before a reset, is ignored:
  *    commands carry id and epoch.
  * 4. rb_js_send may call back into the consumer (an ack, a request, a change of interest). During a
- *    run such calls only note what is to be done: nothing is freed, and another run is requested.
+ *    run such calls only record what is to be done: nothing is freed, and another run is requested.
  */
 #pragma once
 
@@ -91,25 +91,25 @@ struct rb_js_pin {
 
 /**
  * Body of a command under construction: DELIVERED or ACKED of this turn. Successive sequences are
- * joined into runs.
+ * joined into ranges.
  */
-struct rb_js_record {
+struct rb_js_ranges {
     uint8_t *bytes;
     uint32_t len, cap;
-    uint64_t previous;         /* last sequence written */
-    uint64_t run_seq, run_len; /* the open run, not written yet */
-    uint64_t run_count;
-    uint8_t run_op;
+    uint64_t previous;           /* last sequence written */
+    uint64_t open_seq, open_len; /* the open range, not written yet */
+    uint64_t open_count;
+    uint8_t open_op;
 };
-enum rb_js_record_op { RB_JS_RECORD_ONE, RB_JS_RECORD_ALL, RB_JS_RECORD_SPENT, RB_JS_RECORD_AGAIN };
+enum rb_js_range_op { RB_JS_RANGE_ONE, RB_JS_RANGE_ALL, RB_JS_RANGE_SPENT, RB_JS_RANGE_AGAIN };
 /** In deliveries, which have no SPENT: passed and held back (order.h). */
-#define RB_JS_RECORD_HELD RB_JS_RECORD_SPENT
+#define RB_JS_RANGE_HELD RB_JS_RANGE_SPENT
 
 /** Acks of one turn. Exists until its command is durable if clients wait for that. */
 struct rb_js_acks {
     struct rb_js_waiter waiter;
     struct rb_js_account *account;
-    struct rb_js_record record;
+    struct rb_js_ranges ranges;
     struct rb_out times; /* of NAKs and prolongations */
     uint8_t *replies;    /* each: u16 length, subject */
     uint32_t replies_len, replies_cap;
@@ -137,10 +137,10 @@ struct rb_js_sweep {
 };
 
 /**
- * What applied commands say of the consumer, together with the logged view of `acks` and `starts`.
+ * What applied commands say of the consumer, together with the logged view of `unacked` and `starts`.
  */
 struct rb_js_consumer_applied {
-    struct rb_js_consumer_place delivered, ack_floor;
+    struct rb_js_consumer_position delivered, ack_floor;
     uint64_t next_seq; /* lowest sequence that was not delivered, after `starts` */
 };
 
@@ -171,9 +171,9 @@ struct rb_js_consumer_inside {
     struct rb_js_starts starts;    /* last_per_subject: the messages delivered first */
     struct rb_js_last_listing
         *listing; /* set while `starts` is made; no deliveries before; else NULL */
-    /* with replay policy original: last message replayed at its original pace */
+    /* with replay policy original: last message replayed at its original speed */
     uint64_t replay_until;
-    struct rb_js_pending acks;
+    struct rb_js_unacked_table unacked;
     struct rb_js_order *order;          /* NULL: no order per key */
     struct rb_slice dead_letter_stream; /* in `config`; empty: none */
     struct rb_js_letters *letters;      /* NULL: it has had no dead letter */
@@ -185,11 +185,11 @@ struct rb_js_consumer_inside {
     uint64_t again_from;
     struct rb_js_acks *batch;
     struct rb_js_outbox outbox;
-    struct rb_js_record deliveries;
+    struct rb_js_ranges deliveries;
     uint64_t deliveries_first,
         deliveries_ns;        /* consumer sequence and time of the first in `deliveries` */
     uint64_t deliveries_from; /* next_seq when the previous ones were proposed */
-    struct rb_list requests;
+    struct rb_list pulls;
     uint32_t waiting;
     uint64_t pruned_ns;
     struct rb_js_flow *flow;
@@ -200,15 +200,15 @@ struct rb_js_consumer_inside {
     uint64_t sending;
     uint64_t active_ns; /* last activity of a client, monotonic */
     uint64_t sent_ns;   /* last message or heartbeat of a push consumer */
-    uint64_t hold_ns;   /* rate limit, replay or new leader: no delivery before this; 0: no wait */
-    uint64_t replay_at_ns;   /* monotonic time of the last delivery */
-    uint64_t replay_time_ns; /* stored time of the last message */
-    uint64_t full_ns;        /* rate limit: when the bucket will be full again */
-    uint64_t place_due_ns;   /* when the position is to be logged; 0: it is logged */
-    uint64_t retry_ns;       /* when to propose again after the log refused; 0: not needed */
+    uint64_t resume_ns; /* rate limit, replay or new leader: no delivery before this; 0: no wait */
+    uint64_t replay_at_ns;    /* monotonic time of the last delivery */
+    uint64_t replay_time_ns;  /* stored time of the last message */
+    uint64_t full_ns;         /* rate limit: when the bucket will be full again */
+    uint64_t position_due_ns; /* when the position is to be logged; 0: it is logged */
+    uint64_t retry_ns;        /* when to propose again after the log refused; 0: not needed */
     /* Of this leader: all redeliveries; the message that it has last delivered for a third time or more. */
     uint64_t redelivery_count, repeated_seq;
-    bool opened, running, again;
+    bool opened, running, run_again;
     bool silent; /* there were deliveries or acks that the log has not got */
     bool active; /* push: a client listens to the deliver subject */
     bool look;   /* interest changed: check whether a client listens */
@@ -303,7 +303,7 @@ bool rb_js_coming_begin(struct rb_js_stream *stream, struct rb_slice json);
 /* life.c */
 
 /** Arms the timer to fire at `due_ns` (monotonic) or before. */
-void rb_js_consumer_want(struct rb_js_consumer *consumer, uint64_t due_ns);
+void rb_js_consumer_arm(struct rb_js_consumer *consumer, uint64_t due_ns);
 /**
  * Gives the consumer a new configuration, whose filters are added already. False: memory refused,
  * nothing changed.
@@ -317,7 +317,7 @@ struct rb_js_consumer *rb_js_consumer_make(struct rb_js_stream *stream, struct r
                                            struct rb_js_coming *coming);
 void rb_js_consumer_free(struct rb_js_consumer *consumer);
 /** Call after an open consumer got a new configuration: updates derived values. */
-void rb_js_consumer_take_config(struct rb_js_consumer *consumer);
+void rb_js_consumer_use_config(struct rb_js_consumer *consumer);
 /** Makes `pending` be counted anew before the command that is being applied ends. */
 void rb_js_consumer_recount(struct rb_js_consumer *consumer);
 /** Sends the advisory of a pause that began or ended. */
@@ -352,10 +352,10 @@ bool rb_js_consumer_may_create(struct rb_js_stream *stream,
                                struct rb_js_error *error);
 
 /* saved.c */
-/** Writes the leader's view, as rb_js_consumer_take_state() reads it. */
+/** Writes the leader's view, as rb_js_consumer_import_state() reads it. */
 void rb_js_consumer_put_own(const struct rb_js_consumer *consumer, struct rb_out *out);
 /** Gives a new consumer the state that rb_js_consumer_put_state() wrote. */
-bool rb_js_consumer_take_state(struct rb_js_consumer *consumer, struct rb_slice state);
+bool rb_js_consumer_import_state(struct rb_js_consumer *consumer, struct rb_slice state);
 /** The same for a consumer that is used, from which messages were removed since it was written. */
 RB_MUST_CHECK enum rb_err rb_js_consumer_learn_state(struct rb_js_consumer *consumer,
                                                      struct rb_reader *reader);
@@ -372,49 +372,49 @@ bool rb_js_same_filters(const struct rb_js_consumer_config *a,
                         const struct rb_js_consumer_config *b);
 
 /* propose.c */
-void rb_js_record_deinit(struct rb_js_record *record, struct rb_budget *budget);
-/** Adds a sequence to the record. False: memory refused, nothing was added. */
-bool rb_js_record_add(struct rb_js_record *record, struct rb_budget *budget,
-                      enum rb_js_record_op op, uint64_t seq, uint64_t count);
-/** Writes the open run; the record is then complete in bytes[0..len). False: memory refused. */
-bool rb_js_record_end(struct rb_js_record *record, struct rb_budget *budget);
+void rb_js_ranges_deinit(struct rb_js_ranges *ranges, struct rb_budget *budget);
+/** Adds a sequence to the list. False: memory refused, nothing was added. */
+bool rb_js_ranges_add(struct rb_js_ranges *ranges, struct rb_budget *budget, enum rb_js_range_op op,
+                      uint64_t seq, uint64_t count);
+/** Writes the open range; the list is then complete in bytes[0..len). False: memory refused. */
+bool rb_js_ranges_end(struct rb_js_ranges *ranges, struct rb_budget *budget);
 /** True if nothing was added. */
-static inline bool rb_js_record_empty(const struct rb_js_record *record)
+static inline bool rb_js_ranges_empty(const struct rb_js_ranges *ranges)
 {
-    return record->len == 0 && record->run_len == 0;
+    return ranges->len == 0 && ranges->open_len == 0;
 }
-/** Empties the record; keeps its memory unless that is large. */
-void rb_js_record_clear(struct rb_js_record *record, struct rb_budget *budget);
-/** Walks the runs of a record; rb_js_record_next gives them. */
-struct rb_js_record_reader {
+/** Empties the list; keeps its memory unless that is large. */
+void rb_js_ranges_clear(struct rb_js_ranges *ranges, struct rb_budget *budget);
+/** Walks encoded ranges; rb_js_ranges_next gives them. */
+struct rb_js_ranges_reader {
     struct rb_reader reader;
     uint64_t previous;
     bool ok;
 };
-struct rb_js_record_run {
-    enum rb_js_record_op op;
+struct rb_js_range {
+    enum rb_js_range_op op;
     uint64_t seq, len, count;
 };
-void rb_js_record_read(struct rb_js_record_reader *at, struct rb_slice text);
-bool rb_js_record_next(struct rb_js_record_reader *at, struct rb_js_record_run *ret_run);
+void rb_js_ranges_read(struct rb_js_ranges_reader *at, struct rb_slice text);
+bool rb_js_ranges_next(struct rb_js_ranges_reader *at, struct rb_js_range *ret_range);
 /** Proposes the deliveries since the last call; false: the log refused, and they are kept. */
 bool rb_js_consumer_log_deliveries(struct rb_js_consumer *consumer);
 /** Proposes only the consumer's position. */
-bool rb_js_consumer_log_place(struct rb_js_consumer *consumer);
+bool rb_js_consumer_log_position(struct rb_js_consumer *consumer);
 /** Proposes the leader's whole view, if the log does not have all of it. */
 bool rb_js_consumer_log_state(struct rb_js_consumer *consumer);
-/** Reserves memory for rb_js_consumer_note_delivery(). */
-bool rb_js_consumer_may_note(struct rb_js_consumer *consumer);
-/** Proposes `record` as ACKED. */
+/** Reserves memory for rb_js_deliveries_record(). */
+bool rb_js_deliveries_reserve(struct rb_js_consumer *consumer);
+/** Proposes `ranges` as ACKED. */
 RB_MUST_CHECK enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer,
-                                                  struct rb_js_record *record,
+                                                  struct rb_js_ranges *ranges,
                                                   struct rb_js_waiter *waiter);
 /** Proposes what rb_js_times_put() has written. False: the log refused. */
 bool rb_js_consumer_log_times(struct rb_js_consumer *consumer, struct rb_slice times);
-/** Notes a delivery for the log, after rb_js_consumer_may_note(). */
-void rb_js_consumer_note_delivery(struct rb_js_consumer *consumer, uint64_t seq, uint64_t count);
+/** Records a delivery for the log, after rb_js_deliveries_reserve(). */
+void rb_js_deliveries_record(struct rb_js_consumer *consumer, uint64_t seq, uint64_t count);
 /** The same for a message that is held back. */
-void rb_js_consumer_note_held(struct rb_js_consumer *consumer, uint64_t seq);
+void rb_js_deliveries_record_held(struct rb_js_consumer *consumer, uint64_t seq);
 void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
                                     const struct rb_command *command);
 void rb_js_consumer_apply_acked(struct rb_js_consumer *consumer, const struct rb_command *command);
@@ -423,7 +423,7 @@ void rb_js_consumer_apply_acked(struct rb_js_consumer *consumer, const struct rb
 /** Zeroes before the times in their command. */
 #define RB_JS_TIMES_HEAD_NUMBERS 3u
 /** Writes that the entry is to get this `logged_ns`. */
-void rb_js_times_put(struct rb_out *times, const struct rb_js_pending_entry *entry,
+void rb_js_times_put(struct rb_out *times, const struct rb_js_unacked_entry *entry,
                      uint64_t logged_ns);
 void rb_js_times_apply(struct rb_js_consumer *consumer, struct rb_reader *reader);
 /** Applies a new deliver subject: all unacked messages are due. */
@@ -432,17 +432,17 @@ void rb_js_times_moved(struct rb_js_consumer *consumer);
 bool rb_js_times_await_move(struct rb_js_consumer *consumer);
 /** The entry's `time_ns`, as the log gives it. */
 uint64_t rb_js_times_start(const struct rb_js_consumer *consumer,
-                           const struct rb_js_pending_entry *entry);
+                           const struct rb_js_unacked_entry *entry);
 /** Gives a new leader's entries their times. */
 void rb_js_times_open(struct rb_js_consumer *consumer);
 
 /* delivered.c */
-/** Applies the body of a DELIVERED command: runs of deliveries. */
-void rb_js_applied_runs(struct rb_js_consumer *consumer, struct rb_reader *reader);
+/** Applies the body of a DELIVERED command: ranges of deliveries. */
+void rb_js_applied_ranges(struct rb_js_consumer *consumer, struct rb_reader *reader);
 /** The same of a consumer with order per key. */
 void rb_js_applied_by_key(struct rb_js_consumer *consumer, struct rb_reader *reader);
 /** The same with only the consumer's position. */
-void rb_js_applied_place(struct rb_js_consumer *consumer, struct rb_reader *reader);
+void rb_js_applied_position(struct rb_js_consumer *consumer, struct rb_reader *reader);
 /** The same with all that a leader knew. */
 void rb_js_applied_state(struct rb_js_consumer *consumer, struct rb_reader *reader);
 /** Counts everything below `below` as delivered, though no command says so. */
@@ -459,7 +459,7 @@ void rb_js_consumer_end_listing(struct rb_js_consumer *consumer);
  * Takes the stream offline, because memory was refused while a command was applied: the command is
  * half done, and a replay would do all of it.
  */
-void rb_js_consumer_give_up(struct rb_js_consumer *consumer);
+void rb_js_consumer_go_offline(struct rb_js_consumer *consumer);
 
 /* ack.c */
 /** Proposes the acks of this turn; false: the log refused, and they are kept. */
@@ -467,50 +467,50 @@ bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer);
 /** Records that the consumer is done with a message: acked, terminated, gone. */
 void rb_js_consumer_done_with(struct rb_js_consumer *consumer, uint64_t seq);
 /** Records that it has given a message up, which stays in the stream. False: memory refused. */
-bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry);
+bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_unacked_entry *entry);
 /**
- * Applies one run of a record. `logged`: of a command; otherwise of a volatile consumer. False: an
+ * Applies one range of acks. `logged`: of a command; otherwise of a volatile consumer. False: an
  * ack of everything up to a message covers more messages than `steps` allows; call again with the
  * next slice.
  */
-bool rb_js_consumer_settle(struct rb_js_consumer *consumer, const struct rb_js_record_run *run,
+bool rb_js_consumer_settle(struct rb_js_consumer *consumer, const struct rb_js_range *range,
                            uint64_t time_ns, bool logged, uint32_t *steps);
 /**
  * Call when the message with this consumer sequence left the table: moves the ack floor if
  * possible. 0: check in any case. `logged`: also that of the log, which had the message.
  */
 void rb_js_consumer_move_floor(struct rb_js_consumer *consumer, uint64_t consumer_seq, bool logged);
-/** Takes an ack of everything up to `seq` (policies all and flow_control). */
+/** Handles an ack of everything up to `seq` (policies all and flow_control). */
 void rb_js_consumer_ack_through(struct rb_js_consumer *consumer, uint64_t seq,
                                 struct rb_slice reply);
 /** Call when unacked messages were removed: counts as an ack at the command's time. */
 static inline void rb_js_consumer_floor_touched(struct rb_js_consumer *consumer, bool logged)
 {
     int64_t time_ns = (int64_t)consumer->stream->clock_ns;
-    struct rb_js_consumer_place *floors[] = { &consumer->ack_floor,
-                                              &consumer->inside->applied.ack_floor };
+    struct rb_js_consumer_position *floors[] = { &consumer->ack_floor,
+                                                 &consumer->inside->applied.ack_floor };
     for (int i = 0; i <= (int)logged; i++) {
         floors[i]->last_ns = time_ns > floors[i]->last_ns ? time_ns : floors[i]->last_ns;
     }
 }
 /** Drops an unacked message that was removed from the stream, unless its key waits for the worker. */
-void rb_js_consumer_drop(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
+void rb_js_consumer_drop(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry);
 /** The same, and tells those who watch. */
-void rb_js_consumer_lost(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
+void rb_js_consumer_lost(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry);
 void rb_js_acks_free(struct rb_js_acks *acks);
 /** Answers with status 503: the acks are not stored, since another replica leads. */
 void rb_js_acks_refuse(const struct rb_js_acks *acks);
 static inline uint64_t rb_js_consumer_unacked(const struct rb_js_consumer *consumer)
 {
-    return consumer->inside->acks.live - consumer->inside->acks.acking;
+    return consumer->inside->unacked.live - consumer->inside->unacked.acking;
 }
 
 /* redeliver.c */
 /** Queues a message for redelivery, or ends it if it is removed or has used up max_deliver. */
-void rb_js_consumer_queue_again(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
+void rb_js_consumer_queue_again(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry);
 /** Gives up the first queued message if a lowered max_deliver forbids its delivery. False: it does not. */
 bool rb_js_consumer_give_up_queued(struct rb_js_consumer *consumer,
-                                   struct rb_js_pending_entry *first);
+                                   struct rb_js_unacked_entry *first);
 /**
  * Makes all unacked messages be redelivered in order, because no client listened where they were
  * sent.
@@ -523,9 +523,9 @@ void rb_js_consumer_expire_all(struct rb_js_consumer *consumer);
 uint64_t rb_js_consumer_overdue(struct rb_js_consumer *consumer);
 
 /* pull.c */
-/** Takes a pull request; its messages go to `reply`. */
-void rb_js_consumer_request(struct rb_js_consumer *consumer, struct rb_slice reply,
-                            struct rb_slice body);
+/** Handles a pull request; its messages go to `reply`. */
+void rb_js_pull_on_request(struct rb_js_consumer *consumer, struct rb_slice reply,
+                           struct rb_slice body);
 /** Lets a consumer that is not open listen for pull requests or not, as its stream's role demands. */
 void rb_js_consumer_overhear(struct rb_js_consumer *consumer);
 /** Keeps the reply subject of a request that the leader may hold for `wait_ns`. */
@@ -534,58 +534,56 @@ void rb_js_consumer_overheard(struct rb_js_consumer *consumer, struct rb_slice r
 /** Forgets them; `tell`: with a status for each that may be open. */
 void rb_js_consumer_end_overheard(struct rb_js_consumer *consumer, bool tell);
 /** Function of the subscription to MSG.NEXT. */
-bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+bool rb_js_pull_on_message(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 /** Subscribes `internal` to a subject of pull requests; `domain` may be empty. An error clears its `take`. */
 enum rb_err rb_js_listen_for_pulls(struct rb_js_account *account, struct rb_slice domain,
                                    struct rb_slice stream, struct rb_slice consumer,
                                    struct rb_internal_sub *internal);
 /** The request to serve next; NULL: none can be served now. */
-struct rb_js_pull *rb_js_consumer_next_request(struct rb_js_consumer *consumer);
+struct rb_js_pull *rb_js_pulls_next(struct rb_js_consumer *consumer);
 /** Number of messages that the requests ask for, `max` at most. */
-uint32_t rb_js_consumer_asked(const struct rb_js_consumer *consumer, uint32_t max);
+uint32_t rb_js_pulls_asked(const struct rb_js_consumer *consumer, uint32_t max);
 /** Counts a message of `bytes` that was sent for the request. */
-void rb_js_consumer_served(struct rb_js_consumer *consumer, struct rb_js_pull *request,
-                           uint64_t bytes);
+void rb_js_pull_served(struct rb_js_consumer *consumer, struct rb_js_pull *pull, uint64_t bytes);
 /**
  * Ends a request if no client listens for its messages any longer through an import. True: it
  * ended.
  */
-bool rb_js_consumer_end_unheard(struct rb_js_consumer *consumer, struct rb_js_pull *request);
+bool rb_js_pull_end_unheard(struct rb_js_consumer *consumer, struct rb_js_pull *pull);
 /** Ends a request with a status (empty: without), `fields` as its headers. */
-void rb_js_consumer_end_request(struct rb_js_consumer *consumer, struct rb_js_pull *request,
-                                struct rb_slice line, bool with_rest);
+void rb_js_pull_end(struct rb_js_consumer *consumer, struct rb_js_pull *pull, struct rb_slice line,
+                    bool with_rest);
 /** Call when there is nothing to deliver: ends requests that do not wait. */
-void rb_js_consumer_nothing_left(struct rb_js_consumer *consumer);
+void rb_js_pulls_nothing_left(struct rb_js_consumer *consumer);
 /** Ends expired requests and sends heartbeats. Returns when to check again. */
-uint64_t rb_js_consumer_requests_due(struct rb_js_consumer *consumer);
+uint64_t rb_js_pulls_due(struct rb_js_consumer *consumer);
 /** Drops requests whose client no longer listens. */
-void rb_js_consumer_prune(struct rb_js_consumer *consumer);
-void rb_js_consumer_end_requests(struct rb_js_consumer *consumer, struct rb_slice line);
-static inline struct rb_slice rb_js_request_reply(const struct rb_js_pull *request)
+void rb_js_pulls_prune(struct rb_js_consumer *consumer);
+void rb_js_pulls_end(struct rb_js_consumer *consumer, struct rb_slice line);
+static inline struct rb_slice rb_js_pull_reply(const struct rb_js_pull *pull)
 {
-    return rb_slice_of(request->text, request->reply_len);
+    return rb_slice_of(pull->text, pull->reply_len);
 }
-static inline struct rb_slice rb_js_request_pin(const struct rb_js_pull *request)
+static inline struct rb_slice rb_js_pull_pin(const struct rb_js_pull *pull)
 {
-    return rb_slice_of(request->text + request->reply_len, request->pin_len);
+    return rb_slice_of(pull->text + pull->reply_len, pull->pin_len);
 }
 
 /* priority.c */
 /** Fields of a pull request that concern its priority group. */
-struct rb_js_request_group {
+struct rb_js_pull_group {
     struct rb_slice group, id;
     int64_t min_pending, min_ack_pending, priority;
 };
 /** False: the request was refused, with a status. */
-bool rb_js_consumer_check_group(struct rb_js_consumer *consumer, struct rb_slice reply,
-                                const struct rb_js_request_group *group);
+bool rb_js_pull_check_group(struct rb_js_consumer *consumer, struct rb_slice reply,
+                            const struct rb_js_pull_group *group);
 enum rb_js_eligible { RB_JS_ELIGIBLE, RB_JS_WAITS, RB_JS_WRONG_PIN };
-enum rb_js_eligible rb_js_consumer_eligible(struct rb_js_consumer *consumer,
-                                            struct rb_js_pull *request);
+enum rb_js_eligible rb_js_pull_eligible(struct rb_js_consumer *consumer, struct rb_js_pull *pull);
 /** The pin's id for the next message: the present one, or a new one in `out`. Empty: memory was refused. */
 struct rb_slice rb_js_consumer_next_pin(struct rb_js_consumer *consumer, char out[RB_NUID_LEN]);
 /** Call when the request has got that message: pins its client if none is pinned. */
-void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_pull *request,
+void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_pull *pull,
                            struct rb_slice id);
 /** Ends a pin that has expired. Returns when the pin will expire; UINT64_MAX: never. */
 uint64_t rb_js_consumer_pin_due(struct rb_js_consumer *consumer);
@@ -646,8 +644,8 @@ size_t rb_js_consumer_scope(const struct rb_js_consumer *consumer, uint8_t out[R
 bool rb_js_consumer_could_run(const struct rb_js_consumer *consumer);
 
 /** Answers a pull request with a status. Returns false, for a check to pass on. */
-static inline bool rb_js_status(struct rb_js_consumer *consumer, struct rb_slice reply,
-                                struct rb_slice line)
+static inline bool rb_js_pull_refuse(struct rb_js_consumer *consumer, struct rb_slice reply,
+                                     struct rb_slice line)
 {
     rb_js_send_status(consumer->stream->account, reply, RB_S(""), line, RB_S(""));
     return false;
@@ -657,7 +655,7 @@ static inline bool rb_js_status(struct rb_js_consumer *consumer, struct rb_slice
 static inline void rb_js_consumer_retry(struct rb_js_consumer *consumer, uint64_t wait_ns)
 {
     consumer->inside->retry_ns = rb_js_consumer_js(consumer)->now_ns + wait_ns;
-    rb_js_consumer_want(consumer, consumer->inside->retry_ns);
+    rb_js_consumer_arm(consumer, consumer->inside->retry_ns);
 }
 
 /* set.c */
@@ -701,7 +699,7 @@ void rb_js_order_removed(struct rb_js_consumer *consumer, uint64_t seq, struct r
 /**
  * Call after many messages were removed at once: has the effect of rb_js_consumer_removed() for
  * each of them, and counts pending messages anew. `moves`: for a purge, which also moves the
- * consumer's places to the stream's beginning. False: `steps` were not enough; call again with the
+ * consumer's positions to the stream's beginning. False: `steps` were not enough; call again with the
  * next slice, and apply no other command in between.
  */
 bool rb_js_consumer_purged(struct rb_js_consumer *consumer, bool moves, uint32_t *steps);

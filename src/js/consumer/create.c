@@ -40,7 +40,7 @@ static void propose_change(struct rb_js_stream *stream, const struct rb_command 
     }
 }
 
-/* True if `count` consumers, less those of mirrors and sources, leave no room for another. */
+/* True if `count` consumers, less those of mirrors and sources, leave no space for another. */
 static bool reaches_limit(const struct rb_js_stream *stream, int64_t count, int64_t max)
 {
     if (count >= max) {

@@ -1,7 +1,7 @@
 /* dead_letters.c - the leader sends dead letters to their stream, as requests of the API (letters.h).
  *
  * 1. Letters go in the order of their numbers, many at a time. After a failure only the first goes, until it is stored.
- * 2. A letter whose entry has RB_JS_PENDING_ACKING is stored or unfit, and its ACKED is on the way.
+ * 2. A letter whose entry has RB_JS_UNACKED_ACKING is stored or unfit, and its ACKED is on the way.
  */
 #include <stdio.h>
 #include <string.h>
@@ -20,7 +20,7 @@
 static void wait_for(struct rb_js_consumer *consumer, uint64_t wait_ns)
 {
     consumer->inside->letters->due_ns = rb_js_consumer_js(consumer)->now_ns + wait_ns;
-    rb_js_consumer_want(consumer, consumer->inside->letters->due_ns);
+    rb_js_consumer_arm(consumer, consumer->inside->letters->due_ns);
 }
 
 static void unsend(struct rb_js_letters *letters)
@@ -120,7 +120,7 @@ static bool is_final(uint64_t code)
 }
 
 /* The tag is the sequence of the letter's message. */
-static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
+static bool on_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 {
     struct rb_js_consumer *consumer = ctx;
 
@@ -130,9 +130,9 @@ static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg
     struct letter_answer answer;
     uint64_t seq = 0;
     (void)rb_slice_decimal(tag, 19, &seq);
-    const struct rb_js_pending_entry *entry = rb_js_pending_find(&consumer->inside->acks, seq);
+    const struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->inside->unacked, seq);
     if (entry == NULL || !rb_js_stream_leads(consumer->stream) ||
-        (entry->flags & (RB_JS_PENDING_DEAD | RB_JS_PENDING_ACKING)) != RB_JS_PENDING_DEAD ||
+        (entry->flags & (RB_JS_UNACKED_DEAD | RB_JS_UNACKED_ACKING)) != RB_JS_UNACKED_DEAD ||
         rb_arena_create(256, &arena) != RB_OK) {
         return true;
     }
@@ -158,7 +158,7 @@ static bool listen_for_answers(struct rb_js_consumer *consumer)
     rb_nuid(rb_js_consumer_js(consumer)->env, id);
     char name[RB_INBOX_NAME_MAX];
     (void)snprintf(name, sizeof(name), "_INBOX.JS.%.*s.*", RB_NUID_LEN, id);
-    return rb_js_inbox_open(inbox, consumer->stream->account, take_answer, consumer, name);
+    return rb_js_inbox_open(inbox, consumer->stream->account, on_answer, consumer, name);
 }
 
 void rb_js_dead_stop(struct rb_js_consumer *consumer)
@@ -176,8 +176,8 @@ void rb_js_dead_stop(struct rb_js_consumer *consumer)
 static void put_headers(struct rb_out *out, const struct rb_js_consumer *consumer,
                         const struct rb_js_letter *letter, const struct rb_message *message)
 {
-    const struct rb_js_pending_entry *entry =
-        rb_js_pending_find(&consumer->inside->acks, letter->seq);
+    const struct rb_js_unacked_entry *entry =
+        rb_js_unacked_find(&consumer->inside->unacked, letter->seq);
     rb_out_printf(out,
                   "NATS/1.0\r\n" HEADER_PREFIX "Stream: %.*s\r\n" HEADER_PREFIX
                   "Consumer: %.*s\r\n" HEADER_PREFIX "Subject: ",
@@ -279,7 +279,7 @@ static bool send_letter(struct rb_js_consumer *consumer, struct rb_js_letter *le
 
 /* The setting was removed: the message ends as it would have without it. */
 static void end_without_letter(struct rb_js_consumer *consumer, const struct rb_js_letter *letter,
-                               const struct rb_js_pending_entry *entry)
+                               const struct rb_js_unacked_entry *entry)
 {
     if (letter->terminated) {
         rb_js_consumer_done_with(consumer, letter->seq);
@@ -295,11 +295,11 @@ void rb_js_dead_send(struct rb_js_consumer *consumer)
     uint32_t left = letters->trouble[0] == '\0' ? WINDOW_COUNT : 1;
     uint64_t before = 0, bytes = 0;
     RB_LIST_EACH (struct rb_js_letter, letter, &letters->waiting, link) {
-        const struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, letter->seq);
+        const struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, letter->seq);
         if (letters->pauses || left-- == 0 || bytes >= WINDOW_BYTES) {
             break;
         }
-        const bool acking = (entry->flags & RB_JS_PENDING_ACKING) != 0;
+        const bool acking = (entry->flags & RB_JS_UNACKED_ACKING) != 0;
         if (letter->unfit) {
             if (!acking && !rb_js_consumer_spend(consumer, entry)) {
                 rb_js_consumer_retry(consumer, RB_JS_RETRY_NS);

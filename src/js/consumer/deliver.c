@@ -47,7 +47,7 @@ enum delivery_step {
 /* The message to deliver. `entry` NULL: for the first time. */
 struct next_delivery {
     uint64_t seq;
-    struct rb_js_pending_entry *entry;
+    struct rb_js_unacked_entry *entry;
 };
 
 static uint8_t *put(uint8_t *at, struct rb_slice text)
@@ -106,7 +106,7 @@ static struct rb_slice ack_subject(struct delivery_run *run, uint64_t count, uin
 
 /* Which */
 
-static bool pending_full(const struct rb_js_consumer *consumer)
+static bool unacked_full(const struct rb_js_consumer *consumer)
 {
     int64_t max = consumer->config->max_ack_pending;
     return max > 0 && consumer->config->ack_policy != RB_JS_ACK_NONE &&
@@ -125,7 +125,8 @@ static uint64_t next_new(struct rb_js_consumer *consumer)
     }
     uint32_t steps = RB_CHORE_SLICE_STEPS;
     if (!rb_msgstore_cursor_find(in->cursor, in->next_seq, &steps, &seq)) {
-        in->again = true; /* few of many subjects match: the search continues in the next turn */
+        in->run_again =
+            true; /* few of many subjects match: the search continues in the next turn */
         return 0;
     }
     if (seq == 0) {
@@ -137,10 +138,10 @@ static uint64_t next_new(struct rb_js_consumer *consumer)
 
 static struct next_delivery choose(struct rb_js_consumer *consumer)
 {
-    struct next_delivery choice = { .entry = rb_js_pending_queue_peek(&consumer->inside->acks) };
+    struct next_delivery choice = { .entry = rb_js_unacked_queue_peek(&consumer->inside->unacked) };
     if (choice.entry != NULL) {
         choice.seq = choice.entry->seq;
-    } else if (!pending_full(consumer) && consumer->inside->again_from == 0) {
+    } else if (!unacked_full(consumer) && consumer->inside->again_from == 0) {
         choice.seq = next_new(consumer);
     }
     return choice;
@@ -163,7 +164,7 @@ static void skip(struct rb_js_consumer *consumer, const struct next_delivery *ch
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     if (choice->entry != NULL) {
-        rb_js_pending_queue_pop(&in->acks);
+        rb_js_unacked_queue_pop(&in->unacked);
         rb_js_consumer_done_with(consumer, choice->seq);
         return;
     }
@@ -217,8 +218,8 @@ static bool must_wait(struct delivery_run *run, const struct rb_message *message
         due_ns = rate_wait(run, bytes);
     }
     if (due_ns != 0) {
-        consumer->inside->hold_ns = due_ns;
-        rb_js_consumer_want(consumer, due_ns);
+        consumer->inside->resume_ns = due_ns;
+        rb_js_consumer_arm(consumer, due_ns);
     }
     return due_ns != 0;
 }
@@ -306,25 +307,25 @@ static void count_new(struct delivery_run *run, uint64_t seq)
         return;
     }
     /* otherwise the timer is armed for an earlier entry */
-    bool first = rb_js_pending_walked(&in->acks);
-    struct rb_js_pending_entry *entry =
-        rb_js_pending_add(&in->acks, seq, consumer->delivered.consumer_seq, run->js->wall_ns, 1);
+    bool first = rb_js_unacked_walked(&in->unacked);
+    struct rb_js_unacked_entry *entry =
+        rb_js_unacked_add(&in->unacked, seq, consumer->delivered.consumer_seq, run->js->wall_ns, 1);
     if (in->order != NULL) { /* the table is not in the order of time */
-        rb_js_pending_touch(&in->acks, entry, consumer->config, run->js->wall_ns);
+        rb_js_unacked_touch(&in->unacked, entry, consumer->config, run->js->wall_ns);
     }
     if ((first || in->order != NULL) && consumer->config->ack_wait > 0) {
-        rb_js_consumer_want(consumer, run->js->now_ns + rb_js_pending_wait_ns(consumer->config, 1));
+        rb_js_consumer_arm(consumer, run->js->now_ns + rb_js_pending_wait_ns(consumer->config, 1));
     }
 }
 
-static void count_again(struct delivery_run *run, struct rb_js_pending_entry *entry)
+static void count_again(struct delivery_run *run, struct rb_js_unacked_entry *entry)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
-    rb_js_pending_redelivered(&in->acks, entry, entry->count + 1);
-    rb_js_pending_touch(&in->acks, entry, consumer->config, run->js->wall_ns);
-    rb_js_consumer_want(consumer,
-                        run->js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
+    rb_js_unacked_redelivered(&in->unacked, entry, entry->count + 1);
+    rb_js_unacked_touch(&in->unacked, entry, consumer->config, run->js->wall_ns);
+    rb_js_consumer_arm(consumer,
+                       run->js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
     rb_counter_add(&run->js->stats.redelivered, 1);
     in->redelivery_count++;
     in->repeated_seq = entry->count > 2 ? entry->seq : in->repeated_seq;
@@ -345,18 +346,18 @@ static void count_delivery(struct delivery_run *run, const struct next_delivery 
     } else {
         /* The message is still at the head of the queue, and only apply acks it. */
         count = (uint64_t)choice->entry->count + 1;
-        rb_js_pending_queue_pop(&in->acks);
+        rb_js_unacked_queue_pop(&in->unacked);
         count_again(run, choice->entry);
     }
     rb_counter_add(&run->js->stats.delivered, 1);
     if (rb_js_consumer_logs(consumer)) {
-        rb_js_consumer_note_delivery(consumer, choice->seq, count);
+        rb_js_deliveries_record(consumer, choice->seq, count);
         return;
     }
     in->silent = true;
-    if (!rb_js_consumer_is_volatile(consumer) && in->place_due_ns == 0) {
-        in->place_due_ns = run->js->now_ns + RB_SECOND_NS;
-        rb_js_consumer_want(consumer, in->place_due_ns);
+    if (!rb_js_consumer_is_volatile(consumer) && in->position_due_ns == 0) {
+        in->position_due_ns = run->js->now_ns + RB_SECOND_NS;
+        rb_js_consumer_arm(consumer, in->position_due_ns);
     }
 }
 
@@ -371,7 +372,7 @@ static void read_ahead(struct delivery_run *run, uint64_t seq)
     struct rb_msgstore *store = consumer->stream->store;
     uint64_t seqs[RB_MSGSTORE_AHEAD_MAX];
     uint32_t max =
-        run->push ? RB_MSGSTORE_AHEAD_MAX : rb_js_consumer_asked(consumer, RB_MSGSTORE_AHEAD_MAX);
+        run->push ? RB_MSGSTORE_AHEAD_MAX : rb_js_pulls_asked(consumer, RB_MSGSTORE_AHEAD_MAX);
     uint32_t count = 0, at = 0;
     while (count < max && (seqs[count] = rb_js_starts_each(&in->starts, &at)) != 0) {
         count++;
@@ -430,31 +431,31 @@ static bool load(struct delivery_run *run, const struct next_delivery *choice,
 static bool reserve(struct delivery_run *run, const struct next_delivery *choice)
 {
     struct rb_js_consumer *consumer = run->consumer;
-    if (rb_js_consumer_may_note(consumer) &&
+    if (rb_js_deliveries_reserve(consumer) &&
         (choice->entry != NULL || consumer->config->ack_policy == RB_JS_ACK_NONE ||
-         rb_js_pending_reserve(&consumer->inside->acks))) {
+         rb_js_unacked_reserve(&consumer->inside->unacked))) {
         return true;
     }
     rb_js_consumer_retry(consumer, RB_SECOND_NS);
     return false;
 }
 
-/* Invariant 1. `request` NULL: of a push consumer. */
+/* Invariant 1. `pull` NULL: of a push consumer. */
 static enum delivery_step send_one(struct delivery_run *run, const struct next_delivery *choice,
-                                   struct rb_js_pull *request, const struct rb_message *message,
+                                   struct rb_js_pull *pull, const struct rb_message *message,
                                    struct rb_slice reply)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
     const struct rb_js_outgoing outgoing = {
-        .to = request == NULL ? consumer->config->deliver_subject : rb_js_request_reply(request),
+        .to = pull == NULL ? consumer->config->deliver_subject : rb_js_pull_reply(pull),
         .subject = message->subject,
         .reply = reply,
         .payload = message->payload,
         .header_len = message->header_len,
         .consumer_seq = run->commits_first ? consumer->delivered.consumer_seq + 1 : 0,
         .again = choice->entry != NULL,
-        .ends = request != NULL && request->batch == 1 && !request->sized,
+        .ends = pull != NULL && pull->batch == 1 && !pull->sized,
     };
     in->sending = choice->seq;
     enum rb_err err = rb_js_outbox_deliver(consumer, &outgoing);
@@ -466,8 +467,8 @@ static enum delivery_step send_one(struct delivery_run *run, const struct next_d
         rb_js_consumer_retry(consumer, RB_SECOND_NS);
         return STEP_STOP;
     }
-    if (request != NULL) {
-        rb_js_consumer_end_request(consumer, request, RB_S(""), false);
+    if (pull != NULL) {
+        rb_js_pull_end(consumer, pull, RB_S(""), false);
         return STEP_AGAIN;
     }
     rb_js_consumer_look_for_interest(consumer);
@@ -479,26 +480,26 @@ static enum delivery_step deliver_one(struct delivery_run *run)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_pull *request = NULL;
+    struct rb_js_pull *pull = NULL;
     struct next_delivery choice = choose(consumer);
     if (choice.seq == 0 || rb_js_outbox_full(&in->outbox)) {
         return STEP_STOP;
     }
     if (choice.entry != NULL && rb_js_consumer_give_up_queued(consumer, choice.entry)) {
-        in->again = true;
+        in->run_again = true;
         return STEP_STOP;
     }
     if (run->push && !rb_js_consumer_push_open(consumer)) {
         return STEP_STOP;
     }
-    if (!run->push && (request = rb_js_consumer_next_request(consumer)) == NULL) {
+    if (!run->push && (pull = rb_js_pulls_next(consumer)) == NULL) {
         return STEP_NOBODY;
     }
     if (!reserve(run, &choice)) {
         return STEP_STOP;
     }
     if (choice.entry != NULL) { /* reserve() and status messages may have moved the entry */
-        choice.entry = rb_js_pending_find(&in->acks, choice.seq);
+        choice.entry = rb_js_unacked_find(&in->unacked, choice.seq);
         if (choice.entry == NULL) {
             return STEP_AGAIN;
         }
@@ -511,7 +512,7 @@ static enum delivery_step deliver_one(struct delivery_run *run)
     uint64_t stored_ns = message.time_ns;
     char new_pin[RB_NUID_LEN];
     struct rb_slice pin = RB_S("");
-    if (request != NULL && consumer->config->priority_policy == RB_JS_PRIORITY_PINNED &&
+    if (pull != NULL && consumer->config->priority_policy == RB_JS_PRIORITY_PINNED &&
         (pin = rb_js_consumer_next_pin(consumer, new_pin)).len == 0) {
         return STEP_STOP; /* memory was refused */
     }
@@ -524,24 +525,23 @@ static enum delivery_step deliver_one(struct delivery_run *run)
     struct rb_slice reply = ack_subject(run, count, choice.seq,
                                         consumer->delivered.consumer_seq + 1, stored_ns, pending);
     uint64_t bytes = message.subject.len + reply.len + message.payload.len - unpaid;
-    if (request != NULL && request->sized && bytes > request->bytes) {
-        rb_js_consumer_end_request(consumer, request, RB_S("409 Message Size Exceeds MaxBytes"),
-                                   true);
+    if (pull != NULL && pull->sized && bytes > pull->bytes) {
+        rb_js_pull_end(consumer, pull, RB_S("409 Message Size Exceeds MaxBytes"), true);
         return STEP_AGAIN;
     }
     if (must_wait(run, &message, bytes, choice.entry != NULL)) {
         return STEP_STOP;
     }
-    step = send_one(run, &choice, request, &message, reply);
+    step = send_one(run, &choice, pull, &message, reply);
     if (step != STEP_SENT) {
         return step;
     }
     count_delivery(run, &choice, stored_ns);
     if (pin.len > 0) {
-        rb_js_consumer_pin_to(consumer, request, pin);
+        rb_js_consumer_pin_to(consumer, pull, pin);
     }
-    if (request != NULL) {
-        rb_js_consumer_served(consumer, request, bytes);
+    if (pull != NULL) {
+        rb_js_pull_served(consumer, pull, bytes);
     } else {
         rb_js_consumer_pushed(consumer, bytes);
     }
@@ -562,7 +562,7 @@ static bool nothing_left(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     return (in->pending == 0 || (in->order != NULL && rb_js_order_blocked(consumer))) &&
-           !pending_full(consumer) && rb_js_pending_queue_peek(&in->acks) == NULL;
+           !unacked_full(consumer) && rb_js_unacked_queue_peek(&in->unacked) == NULL;
 }
 
 static bool log_turn(struct rb_js_consumer *consumer)
@@ -582,8 +582,8 @@ void rb_js_consumer_log_all(struct rb_js_consumer *consumer)
     struct rb_js_consumer_inside *in = consumer->inside;
     if (in->opened && !in->doomed) {
         (void)log_turn(consumer);
-        if (in->place_due_ns != 0 && rb_js_consumer_log_place(consumer)) {
-            in->place_due_ns = 0;
+        if (in->position_due_ns != 0 && rb_js_consumer_log_position(consumer)) {
+            in->position_due_ns = 0;
         }
     }
 }
@@ -605,7 +605,7 @@ static uint32_t deliver(struct rb_js_consumer *consumer, uint32_t max, enum deli
     uint32_t sent = 0;
     *ret_last = STEP_SENT;
     begin(&run, consumer);
-    in->hold_ns = 0;
+    in->resume_ns = 0;
     while (sent < max) {
         enum delivery_step step = deliver_one(&run);
         *ret_last = step;
@@ -626,7 +626,7 @@ bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max)
         return false;
     }
     in->running = true;
-    in->again = false;
+    in->run_again = false;
     bool more = false;
     bool unsent = rb_js_outbox_send(consumer, max);
     if (in->look) {
@@ -639,12 +639,12 @@ bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max)
         rb_js_dead_send(consumer);
     }
     if (log_turn(consumer) && rb_js_consumer_could_run(consumer) && !in->wait.waiting &&
-        in->hold_ns <= js->now_ns && !(in->may_move && rb_js_times_await_move(consumer))) {
+        in->resume_ns <= js->now_ns && !(in->may_move && rb_js_times_await_move(consumer))) {
         enum delivery_step last;
         more = deliver(consumer, max, &last) == max;
         if (!more && !rb_js_consumer_is_push(consumer) &&
             (last == STEP_NOBODY || nothing_left(consumer))) {
-            rb_js_consumer_nothing_left(consumer);
+            rb_js_pulls_nothing_left(consumer);
         }
         if (!more && rb_js_consumer_is_push(consumer)) {
             rb_js_consumer_flow_idle(consumer);
@@ -652,8 +652,8 @@ bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max)
         (void)log_turn(consumer);
     }
     if (in->paused && !rb_js_consumer_is_push(consumer)) {
-        rb_js_consumer_nothing_left(consumer);
+        rb_js_pulls_nothing_left(consumer);
     }
     in->running = false;
-    return more || unsent || in->again;
+    return more || unsent || in->run_again;
 }

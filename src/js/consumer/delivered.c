@@ -31,9 +31,9 @@ static void pass_applied(struct rb_js_consumer_inside *in, uint64_t seq)
 }
 
 /* Only the leader has such an entry: the message was removed before its delivery was applied. */
-static bool is_only_own(const struct rb_js_pending_entry *entry)
+static bool is_only_own(const struct rb_js_unacked_entry *entry)
 {
-    return rb_js_pending_removed(entry) && rb_js_pending_logged(entry) == 0;
+    return rb_js_unacked_removed(entry) && rb_js_unacked_logged(entry) == 0;
 }
 
 /* Lets a message wait for its ack. `known`: a leader has it in the table since it was sent. False:
@@ -41,26 +41,26 @@ static bool is_only_own(const struct rb_js_pending_entry *entry)
 static bool pend(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
                  uint64_t time_ns, bool known)
 {
-    struct rb_js_pending *acks = &consumer->inside->acks;
-    struct rb_js_pending_entry *entry = rb_js_pending_find(acks, seq);
+    struct rb_js_unacked_table *table = &consumer->inside->unacked;
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(table, seq);
     if (entry == NULL) {
         if (known && consumer->inside->opened) {
             return false;
         }
-        bool above = acks->begin == acks->end || acks->entries[acks->end - 1].seq < seq;
+        bool above = table->begin == table->end || table->entries[table->end - 1].seq < seq;
         if ((!above && consumer->inside->order == NULL) ||
             !rb_msgstore_has(consumer->stream->store, seq)) {
             return false;
         }
-        if (!rb_js_pending_reserve(acks)) {
-            rb_js_consumer_give_up(consumer); /* the message would never be delivered again */
+        if (!rb_js_unacked_reserve(table)) {
+            rb_js_consumer_go_offline(consumer); /* the message would never be delivered again */
             return false;
         }
-        entry = rb_js_pending_add(acks, seq, consumer_seq, time_ns, 1);
+        entry = rb_js_unacked_add(table, seq, consumer_seq, time_ns, 1);
     } else if (is_only_own(entry)) {
         return false;
     }
-    rb_js_pending_log(acks, entry, 1, time_ns);
+    rb_js_unacked_log(table, entry, 1, time_ns);
     return true;
 }
 
@@ -95,8 +95,8 @@ static void apply_new(struct rb_js_consumer *consumer, uint64_t seq, uint64_t co
                       uint64_t time_ns)
 {
     struct rb_js_consumer_applied *applied = &consumer->inside->applied;
-    bool acks = consumer->config->ack_policy != RB_JS_ACK_NONE;
-    if (acks && consumer_seq > applied->delivered.consumer_seq + 1) {
+    bool takes_acks = consumer->config->ack_policy != RB_JS_ACK_NONE;
+    if (takes_acks && consumer_seq > applied->delivered.consumer_seq + 1) {
         rb_js_applied_adopt(consumer, seq, time_ns);
     }
     uint64_t highest = seq;
@@ -104,9 +104,10 @@ static void apply_new(struct rb_js_consumer *consumer, uint64_t seq, uint64_t co
         rb_js_held_delivered(consumer, seq);
         highest = seq > applied->delivered.stream_seq ? seq : applied->delivered.stream_seq;
     }
-    applied->delivered = (struct rb_js_consumer_place){ consumer_seq, highest, (int64_t)time_ns };
+    applied->delivered =
+        (struct rb_js_consumer_position){ consumer_seq, highest, (int64_t)time_ns };
     pass_applied(consumer->inside, seq);
-    if (!acks) {
+    if (!takes_acks) {
         floor_follows(applied);
     } else if (!pend(consumer, seq, consumer_seq, time_ns, true)) {
         rb_js_consumer_move_floor(consumer, consumer_seq, true);
@@ -122,41 +123,42 @@ static void apply_again(struct rb_js_consumer *consumer, uint64_t seq, uint64_t 
     }
     in->applied.delivered.consumer_seq = consumer_seq;
     in->applied.delivered.last_ns = (int64_t)time_ns;
-    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, seq);
     if (entry != NULL && !is_only_own(entry)) {
-        rb_js_pending_log(&in->acks, entry, count, time_ns);
+        rb_js_unacked_log(&in->unacked, entry, count, time_ns);
     }
 }
 
-void rb_js_applied_runs(struct rb_js_consumer *consumer, struct rb_reader *reader)
+void rb_js_applied_ranges(struct rb_js_consumer *consumer, struct rb_reader *reader)
 {
     struct rb_js_stream *stream = consumer->stream;
     struct rb_js_consumer_applied *applied = &consumer->inside->applied;
     uint64_t consumer_seq = rb_read_varint(reader), time_ns = rb_read_varint(reader);
     bool releases =
         consumer->config->ack_policy == RB_JS_ACK_NONE && stream->config->retention != RB_JS_LIMITS;
-    struct rb_js_record_reader at;
-    struct rb_js_record_run run;
-    rb_js_record_read(&at, rb_slice_of(reader->at, (size_t)(reader->end - reader->at)));
-    while (rb_js_record_next(&at, &run)) {
-        if (run.op == RB_JS_RECORD_HELD && consumer->inside->order != NULL) {
-            rb_js_held_add(consumer, run.seq, run.len);
+    struct rb_js_ranges_reader at;
+    struct rb_js_range range;
+    rb_js_ranges_read(&at, rb_slice_of(reader->at, (size_t)(reader->end - reader->at)));
+    while (rb_js_ranges_next(&at, &range)) {
+        if (range.op == RB_JS_RANGE_HELD && consumer->inside->order != NULL) {
+            rb_js_held_add(consumer, range.seq, range.len);
             continue;
         }
-        if (!releases && consumer_seq + run.len - 1 <= applied->delivered.consumer_seq) {
-            consumer_seq += run.len; /* invariant 1 */
+        if (!releases && consumer_seq + range.len - 1 <= applied->delivered.consumer_seq) {
+            consumer_seq += range.len; /* invariant 1 */
             continue;
         }
-        for (uint64_t i = 0; i < run.len; i++, consumer_seq++) {
+        for (uint64_t i = 0; i < range.len; i++, consumer_seq++) {
             if (consumer_seq > applied->delivered.consumer_seq) {
-                if (run.op == RB_JS_RECORD_ONE) {
-                    apply_new(consumer, run.seq + i, consumer_seq, time_ns);
+                if (range.op == RB_JS_RANGE_ONE) {
+                    apply_new(consumer, range.seq + i, consumer_seq, time_ns);
                 } else {
-                    apply_again(consumer, run.seq + i, consumer_seq, time_ns, (uint32_t)run.count);
+                    apply_again(consumer, range.seq + i, consumer_seq, time_ns,
+                                (uint32_t)range.count);
                 }
             }
             if (releases) {
-                rb_js_stream_acked(stream, consumer, run.seq + i);
+                rb_js_stream_acked(stream, consumer, range.seq + i);
             }
         }
     }
@@ -169,7 +171,7 @@ void rb_js_applied_by_key(struct rb_js_consumer *consumer, struct rb_reader *rea
     if (from > applied->next_seq) { /* a purge was faster, or a damaged log has lost a command */
         rb_js_applied_adopt(consumer, from, consumer->stream->clock_ns);
     }
-    rb_js_applied_runs(consumer, reader);
+    rb_js_applied_ranges(consumer, reader);
     if (floor > applied->ack_floor.stream_seq) {
         applied->ack_floor.stream_seq = floor;
     }
@@ -184,17 +186,17 @@ static void release_interest(struct rb_js_consumer *consumer)
     }
 }
 
-void rb_js_applied_place(struct rb_js_consumer *consumer, struct rb_reader *reader)
+void rb_js_applied_position(struct rb_js_consumer *consumer, struct rb_reader *reader)
 {
     struct rb_js_consumer_applied *applied = &consumer->inside->applied;
-    struct rb_js_consumer_place place;
-    place.consumer_seq = rb_read_varint(reader);
-    place.stream_seq = rb_read_varint(reader);
-    place.last_ns = (int64_t)rb_read_varint(reader);
-    if (rb_reader_ok(reader) && place.consumer_seq > applied->delivered.consumer_seq) {
-        applied->delivered = place;
+    struct rb_js_consumer_position position;
+    position.consumer_seq = rb_read_varint(reader);
+    position.stream_seq = rb_read_varint(reader);
+    position.last_ns = (int64_t)rb_read_varint(reader);
+    if (rb_reader_ok(reader) && position.consumer_seq > applied->delivered.consumer_seq) {
+        applied->delivered = position;
         floor_follows(applied);
-        pass_applied(consumer->inside, place.stream_seq);
+        pass_applied(consumer->inside, position.stream_seq);
         release_interest(consumer);
     }
 }
@@ -204,11 +206,11 @@ void rb_js_applied_state(struct rb_js_consumer *consumer, struct rb_reader *read
     struct rb_js_consumer_inside *in = consumer->inside;
     if (!in->opened) {
         rb_js_dead_clear(consumer);
-        rb_js_pending_clear(&in->acks);
+        rb_js_unacked_clear(&in->unacked);
     }
     enum rb_err err = rb_js_consumer_learn_state(consumer, reader);
     if (err == RB_ERR_MEMORY) {
-        rb_js_consumer_give_up(consumer);
+        rb_js_consumer_go_offline(consumer);
     } else if (err == RB_OK) {
         release_interest(consumer);
     }

@@ -98,7 +98,7 @@ void rb_js_held_add(struct rb_js_consumer *consumer, uint64_t seq, uint64_t coun
         }
         struct rb_js_key *key = rb_js_keys_need(keys, hash);
         if (key == NULL) {
-            rb_js_consumer_give_up(consumer);
+            rb_js_consumer_go_offline(consumer);
             return;
         }
         key->from = key->held == 0 ? seq : key->from;
@@ -137,7 +137,7 @@ void rb_js_order_removed(struct rb_js_consumer *consumer, uint64_t seq, struct r
     if (order->open) {
         rb_js_order_forget(consumer, seq, hash);
     }
-    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, seq);
     if (entry != NULL) {
         entry->consumer_seq = RB_JS_REMOVED_KEY | hash;
     }

@@ -9,7 +9,7 @@ void rb_js_consumer_info(struct rb_js_consumer *consumer, struct rb_js_consumer_
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
     int64_t until_ns = consumer->config->pause_until, wall_ns = (int64_t)js->wall_ns;
-    rb_js_consumer_prune(consumer);
+    rb_js_pulls_prune(consumer);
     if (in->order != NULL && in->order->open) {
         rb_js_order_show_floor(consumer);
     }
@@ -17,7 +17,7 @@ void rb_js_consumer_info(struct rb_js_consumer *consumer, struct rb_js_consumer_
         .ack_pending = rb_js_consumer_unacked(consumer),
         .redelivered = consumer->config->max_deliver == 1
                            ? 0
-                           : (uint64_t)in->acks.again + in->acks.spent.count,
+                           : (uint64_t)in->unacked.again + in->unacked.spent.count,
         .waiting = in->waiting,
         .pending = in->pending,
         .push_bound = rb_js_consumer_is_push(consumer) && in->active,
@@ -47,8 +47,8 @@ static const char *why_pull(struct rb_js_consumer *consumer)
     if (in->waiting == 0) {
         return "no pull request is waiting";
     }
-    RB_LIST_EACH (struct rb_js_pull, request, &in->requests, link) {
-        if (rb_js_consumer_eligible(consumer, request) == RB_JS_ELIGIBLE) {
+    RB_LIST_EACH (struct rb_js_pull, pull, &in->pulls, link) {
+        if (rb_js_pull_eligible(consumer, pull) == RB_JS_ELIGIBLE) {
             return NULL;
         }
     }
@@ -70,7 +70,7 @@ static const char *why_now(struct rb_js_consumer *consumer)
     if (consumer->stream->consumers_rest) {
         return "waiting for the next leader";
     }
-    if (in->hold_ns > rb_js_consumer_js(consumer)->now_ns) {
+    if (in->resume_ns > rb_js_consumer_js(consumer)->now_ns) {
         return consumer->config->rate_limit_bps > 0 ? "waiting for the rate limit"
                : consumer->config->replay_policy == RB_JS_REPLAY_ORIGINAL
                    ? "waiting as long as between the messages"
@@ -83,7 +83,7 @@ struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, s
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     int64_t max = consumer->config->max_ack_pending;
-    bool again = rb_js_pending_queue_peek(&in->acks) != NULL;
+    bool again = rb_js_unacked_queue_peek(&in->unacked) != NULL;
     struct rb_slice letters = in->letters == NULL ? RB_S("") : rb_js_dead_why(consumer, out, cap);
     if (letters.len > 0) {
         return letters;
@@ -128,14 +128,14 @@ static uint64_t still_ns(const struct rb_js_consumer *consumer)
     const struct rb_js_consumer_inside *in = consumer->inside;
     const struct rb_js *js = rb_js_consumer_js(consumer);
     /* The sessions of MQTT clients that are away keep their messages by design. */
-    if (in->paused || in->hold_ns > js->now_ns || consumer->stream->traits.mqtt) {
+    if (in->paused || in->resume_ns > js->now_ns || consumer->stream->traits.mqtt) {
         return 0;
     }
     uint64_t moved_ns =
         later(later((uint64_t)consumer->delivered.last_ns, (uint64_t)consumer->ack_floor.last_ns),
               later(consumer->created_ns, consumer->stream->led_since_ns));
     if (!rb_js_consumer_is_push(consumer) && in->waiting == 0 &&
-        in->acks.live == 0) { /* perhaps between two pulls */
+        in->unacked.live == 0) { /* perhaps between two pulls */
         moved_ns = later(moved_ns, rb_js_consumer_used_ns(consumer));
     }
     return js->wall_ns > moved_ns ? js->wall_ns - moved_ns : 0;
@@ -144,11 +144,11 @@ static uint64_t still_ns(const struct rb_js_consumer *consumer)
 struct rb_js_consumer_health rb_js_consumer_health(const struct rb_js_consumer *consumer)
 {
     const struct rb_js_consumer_inside *in = consumer->inside;
-    const struct rb_js_pending_entry *worst = rb_js_pending_find(&in->acks, in->repeated_seq);
+    const struct rb_js_unacked_entry *worst = rb_js_unacked_find(&in->unacked, in->repeated_seq);
     const bool repeats = worst != NULL && worst->count > 2; /* a reset begins the counts anew */
     return (struct rb_js_consumer_health){ .still_ns = still_ns(consumer),
                                            .redelivery_count = in->redelivery_count,
-                                           .repeated_count = in->acks.again,
+                                           .repeated_count = in->unacked.again,
                                            .worst_seq = repeats ? worst->seq : 0,
                                            .worst_deliveries = repeats ? worst->count : 0 };
 }

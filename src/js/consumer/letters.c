@@ -36,7 +36,7 @@ struct rb_js_letters *rb_js_dead_need(struct rb_js_consumer *consumer)
 }
 
 /* Makes a PROPOSED letter. NULL: memory refused. */
-static struct rb_js_letter *make(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+static struct rb_js_letter *make(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
                                  const struct rb_command_dead *command)
 {
     struct rb_budget *budget = rb_js_consumer_js(consumer)->budget;
@@ -58,7 +58,7 @@ static struct rb_js_letter *make(struct rb_js_consumer *consumer, struct rb_js_p
         return NULL;
     }
     rb_list_append(&letters->proposed, &letter->link);
-    entry->flags |= RB_JS_PENDING_DEAD;
+    entry->flags |= RB_JS_UNACKED_DEAD;
     return letter;
 }
 
@@ -71,7 +71,7 @@ static void answer_letter_acks(struct rb_js_consumer *consumer, struct rb_js_let
         if (reply.len > 0 && stored) {
             (void)rb_js_send(consumer->stream->account, reply, RB_S(""), RB_S(""), 0, RB_S(""));
         } else if (reply.len > 0) {
-            (void)rb_js_status(consumer, reply, RB_S("503"));
+            (void)rb_js_pull_refuse(consumer, reply, RB_S("503"));
         }
     }
     rb_out_deinit(&letter->replies);
@@ -80,24 +80,24 @@ static void answer_letter_acks(struct rb_js_consumer *consumer, struct rb_js_let
 static void unmake(struct rb_js_consumer *consumer, struct rb_js_letter *letter, bool stored)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, letter->seq);
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, letter->seq);
     answer_letter_acks(consumer, letter, stored);
-    entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_DEAD);
+    entry->flags = (uint8_t)(entry->flags & ~RB_JS_UNACKED_DEAD);
     (void)rb_map_remove(&in->letters->map, letter_hash(letter), letter);
     rb_list_remove(&letter->link);
     rb_free(rb_js_consumer_js(consumer)->budget, letter, sizeof(*letter) + letter->reason_len);
 }
 
 /* The log may refuse DEAD later; the ack wait finds that. */
-static void look_later(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
+static void look_later(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry)
 {
     const struct rb_js *js = rb_js_consumer_js(consumer);
-    rb_js_pending_touch(&consumer->inside->acks, entry, consumer->config,
+    rb_js_unacked_touch(&consumer->inside->unacked, entry, consumer->config,
                         js->wall_ns + RB_JS_RETRY_NS);
-    rb_js_consumer_want(consumer, js->now_ns + RB_JS_RETRY_NS);
+    rb_js_consumer_arm(consumer, js->now_ns + RB_JS_RETRY_NS);
 }
 
-bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
                         bool terminated, struct rb_slice reason)
 {
     uint8_t line[LETTER_REASON_MAX];
@@ -122,10 +122,10 @@ bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_pending_en
     return true;
 }
 
-bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
                     const struct rb_command_dead *command, uint64_t number)
 {
-    struct rb_js_letter *letter = (entry->flags & RB_JS_PENDING_DEAD) != 0
+    struct rb_js_letter *letter = (entry->flags & RB_JS_UNACKED_DEAD) != 0
                                       ? rb_js_dead_find(consumer, entry->seq)
                                       : make(consumer, entry, command);
     if (letter != NULL && letter->number == 0) {
@@ -140,20 +140,20 @@ void rb_js_dead_apply(struct rb_js_consumer *consumer, const struct rb_command_t
 {
     rb_assert(command->id == consumer->id && command->epoch == consumer->inside->epoch);
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, command->dead.seq);
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, command->dead.seq);
     uint64_t least = (in->letters == NULL ? 0 : in->letters->last_number) + 1;
-    if (entry == NULL || rb_js_pending_logged(entry) == 0 || rb_js_pending_removed(entry)) {
+    if (entry == NULL || rb_js_unacked_logged(entry) == 0 || rb_js_unacked_removed(entry)) {
         return; /* removed meanwhile */
     }
     if (!rb_js_dead_add(consumer, entry, &command->dead,
                         command->time_ns > least ? command->time_ns : least)) {
-        rb_js_consumer_give_up(consumer);
+        rb_js_consumer_go_offline(consumer);
     } else if (in->opened) {
         rb_js_consumer_ready(consumer);
     }
 }
 
-bool rb_js_dead_overdue(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
+bool rb_js_dead_overdue(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry)
 {
     struct rb_js_letter *letter = rb_js_dead_find(consumer, entry->seq);
     if (letter->number != 0) {
@@ -193,13 +193,13 @@ void rb_js_dead_missed(struct rb_js_consumer *consumer, uint64_t seq)
     }
 }
 
-void rb_js_dead_end(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+void rb_js_dead_end(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
                     bool settled)
 {
-    if ((entry->flags & RB_JS_PENDING_DEAD) == 0) {
+    if ((entry->flags & RB_JS_UNACKED_DEAD) == 0) {
         return;
     }
-    bool stored = settled || (entry->flags & RB_JS_PENDING_ACKING) != 0;
+    bool stored = settled || (entry->flags & RB_JS_UNACKED_ACKING) != 0;
     if (!stored && consumer->inside->opened) {
         rb_js_dead_missed(consumer, entry->seq);
     }

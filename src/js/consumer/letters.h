@@ -7,7 +7,7 @@
  *
  * 1. DEAD gives the letter its number, so each leader sends it under the same one, and the target stores it once
  *    (leader/letters.h). Numbers are times, so that a consumer whose state is lost does not use one again.
- * 2. The message's entry has RB_JS_PENDING_DEAD as long as there is a letter. It is not delivered again, and an ack of
+ * 2. The message's entry has RB_JS_UNACKED_DEAD as long as there is a letter. It is not delivered again, and an ack of
  *    it is confirmed when the letter is stored.
  * 3. A letter that can never fit is given up, and its message stays in the stream as a spent one. No later letter goes
  *    until that is applied: its number would make the target tell another leader that this one is stored. */
@@ -50,25 +50,25 @@ struct rb_js_letters {
 /* letters.c */
 
 /** Makes an unacked message a letter. False: refused for now. */
-bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
                         bool terminated, struct rb_slice reason);
 void rb_js_dead_apply(struct rb_js_consumer *consumer,
                       const struct rb_command_to_consumer *command);
 /** Adds the newest WAITING letter, or finds the PROPOSED one. False: memory refused. */
-bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
                     const struct rb_command_dead *command, uint64_t number);
-/** The letter of an entry with RB_JS_PENDING_DEAD. */
+/** The letter of an entry with RB_JS_UNACKED_DEAD. */
 struct rb_js_letter *rb_js_dead_find(const struct rb_js_consumer *consumer, uint64_t seq);
 /** consumer->inside->letters, made if there is none. NULL: memory refused. */
 struct rb_js_letters *rb_js_dead_need(struct rb_js_consumer *consumer);
 /** Call when the ack wait of a letter's message is over. True: the log has lost its DEAD, and it is a letter no more. */
-bool rb_js_dead_overdue(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
+bool rb_js_dead_overdue(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry);
 /** Keeps the reply subject of an ack until the letter is stored. */
 void rb_js_dead_await(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice reply);
 /** Logs that a message was removed, and gets no letter. */
 void rb_js_dead_missed(struct rb_js_consumer *consumer, uint64_t seq);
 /** Call before an entry is dropped. `settled`: by ACKED; otherwise its message was removed. */
-void rb_js_dead_end(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+void rb_js_dead_end(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
                     bool settled);
 /** Forgets what only the leader knew, before the table of unacked messages does. */
 void rb_js_dead_shut(struct rb_js_consumer *consumer);

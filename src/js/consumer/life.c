@@ -33,13 +33,13 @@ struct consumer_block {
 void rb_js_consumer_ready(struct rb_js_consumer *consumer)
 {
     if (consumer->inside->running) {
-        consumer->inside->again = true;
+        consumer->inside->run_again = true;
     } else if (rb_list_empty(&consumer->link)) {
         rb_list_append(&rb_js_consumer_js(consumer)->ready, &consumer->link);
     }
 }
 
-void rb_js_consumer_want(struct rb_js_consumer *consumer, uint64_t due_ns)
+void rb_js_consumer_arm(struct rb_js_consumer *consumer, uint64_t due_ns)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     if (due_ns != UINT64_MAX && in->opened &&
@@ -188,9 +188,9 @@ struct rb_js_consumer *rb_js_consumer_make(struct rb_js_stream *stream, struct r
     in->alarm.owner = consumer;
     rb_timer_init(&in->alarm.timer, RB_JS_TIMER_CONSUMER);
     in->wait = (struct rb_msgstore_wait){ .owner = consumer, .tag = RB_JS_WAIT_CONSUMER };
-    rb_list_init(&in->requests);
+    rb_list_init(&in->pulls);
     rb_js_starts_init(&in->starts, js->budget);
-    rb_js_pending_init(&in->acks, js->budget);
+    rb_js_unacked_init(&in->unacked, js->budget);
     if (!rb_js_consumer_configure(consumer, coming)) {
         free_block(js, consumer);
         return NULL;
@@ -230,7 +230,7 @@ void rb_js_consumer_free(struct rb_js_consumer *consumer)
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_stream *stream = consumer->stream;
     struct rb_js *js = rb_js_consumer_js(consumer);
-    rb_assert(!in->running && rb_list_empty(&in->requests) && in->outbox.count == 0);
+    rb_assert(!in->running && rb_list_empty(&in->pulls) && in->outbox.count == 0);
     rb_js_dead_free(consumer);
     unlisten(consumer);
     rb_js_consumer_end_overheard(consumer, false);
@@ -244,8 +244,8 @@ void rb_js_consumer_free(struct rb_js_consumer *consumer)
     rb_js_filters_drop(stream, in->filters, in->filter_slots, in->filter_slots);
     rb_msgstore_cursor_destroy(in->cursor);
     (void)rb_js_order_configure(consumer, 0);
-    rb_js_pending_deinit(&in->acks);
-    rb_js_record_deinit(&in->deliveries, js->budget);
+    rb_js_unacked_deinit(&in->unacked);
+    rb_js_ranges_deinit(&in->deliveries, js->budget);
     if (in->batch != NULL) {
         rb_js_acks_free(in->batch);
     }
@@ -261,7 +261,7 @@ void rb_js_consumer_free(struct rb_js_consumer *consumer)
 
 void rb_js_consumer_close(struct rb_js_consumer *consumer, struct rb_slice line)
 {
-    rb_js_consumer_end_requests(consumer, line.len > 0 ? line : RB_S("409 Consumer Deleted"));
+    rb_js_pulls_end(consumer, line.len > 0 ? line : RB_S("409 Consumer Deleted"));
     rb_js_consumer_free(consumer);
 }
 
@@ -289,7 +289,7 @@ static enum rb_err listen_next(struct rb_js_consumer *consumer, struct rb_intern
                                struct rb_slice domain)
 {
     const struct rb_js_stream *stream = consumer->stream;
-    internal->take = rb_js_consumer_take_next;
+    internal->take = rb_js_pull_on_message;
     internal->ctx = consumer;
     return rb_js_listen_for_pulls(stream->account, domain, stream->name, consumer->name, internal);
 }
@@ -321,7 +321,7 @@ static void listen_all(struct rb_js_consumer *consumer)
 }
 
 /* If the stream has lost delivered messages, the consumer continues at the stream's end. */
-static void mend(struct rb_js_consumer *consumer)
+static void repair(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_consumer_applied *applied = &in->applied;
@@ -336,13 +336,13 @@ static void mend(struct rb_js_consumer *consumer)
             applied->ack_floor.stream_seq = state.last_seq;
         }
     }
-    struct rb_js_pending_entry *entry = rb_js_pending_first(&in->acks);
+    struct rb_js_unacked_entry *entry = rb_js_unacked_first(&in->unacked);
     while (entry != NULL) {
-        struct rb_js_pending_entry *next = rb_js_pending_after(&in->acks, entry);
-        if (!rb_js_pending_removed(entry) &&
+        struct rb_js_unacked_entry *next = rb_js_unacked_after(&in->unacked, entry);
+        if (!rb_js_unacked_removed(entry) &&
             !rb_msgstore_has(consumer->stream->store, entry->seq)) {
             rb_js_dead_end(consumer, entry, false);
-            rb_js_pending_drop(&in->acks, entry);
+            rb_js_unacked_drop(&in->unacked, entry);
         }
         entry = next;
     }
@@ -357,7 +357,7 @@ static void begin_view(struct rb_js_consumer *consumer)
     struct rb_js_consumer_inside *in = consumer->inside;
     rb_js_consumer_follow(consumer);
     rb_js_starts_follow(&in->starts);
-    rb_js_pending_follow(&in->acks);
+    rb_js_unacked_follow(&in->unacked);
     rb_js_times_open(consumer);
 }
 
@@ -371,7 +371,7 @@ static bool propose_end(struct rb_js_consumer *consumer)
     return err == RB_OK;
 }
 
-void rb_js_consumer_take_config(struct rb_js_consumer *consumer)
+void rb_js_consumer_use_config(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
@@ -423,7 +423,7 @@ void rb_js_consumer_opened(struct rb_js_consumer *consumer)
     in->active_ns = in->sent_ns = js->now_ns;
     bool alone = !consumer->stream->replicated;
     if (in->restored && alone) {
-        mend(consumer);
+        repair(consumer);
     }
     begin_view(consumer);
     if (in->restored && alone && consumer->stream->config->num_replicas <= 1 &&
@@ -435,12 +435,12 @@ void rb_js_consumer_opened(struct rb_js_consumer *consumer)
     listen_all(consumer);
     rb_js_tombstone_remove(consumer->stream->account, consumer->stream->name, consumer->name);
     rb_js_consumer_end_overheard(consumer, true);
-    rb_js_consumer_take_config(consumer);
+    rb_js_consumer_use_config(consumer);
     if (in->flow != NULL) {
         in->flow->compares = rb_js_consumer_feeds_copy(consumer);
         rb_js_consumer_await_last(consumer);
     }
-    rb_js_consumer_want(consumer, js->now_ns);
+    rb_js_consumer_arm(consumer, js->now_ns);
     rb_js_consumer_ready(consumer);
 }
 
@@ -470,12 +470,12 @@ void rb_js_consumer_shut(struct rb_js_consumer *consumer)
         return;
     }
     rb_assert(!in->running);
-    rb_js_consumer_end_requests(consumer, RB_S("409 Leadership Change"));
+    rb_js_pulls_end(consumer, RB_S("409 Leadership Change"));
     rb_js_consumer_unwatch(consumer);
     rb_wheel_disarm(&js->wheel, &in->alarm.timer);
     rb_msgstore_forget(&in->wait);
     rb_list_remove(&consumer->link);
-    rb_js_record_clear(&in->deliveries, js->budget);
+    rb_js_ranges_clear(&in->deliveries, js->budget);
     if (in->batch != NULL) {
         rb_js_acks_refuse(in->batch);
         rb_js_acks_free(in->batch);
@@ -488,7 +488,7 @@ void rb_js_consumer_shut(struct rb_js_consumer *consumer)
     rb_js_dead_shut(consumer);
     rb_js_consumer_follow(consumer);
     rb_js_starts_follow(&in->starts);
-    rb_js_pending_follow(&in->acks);
+    rb_js_unacked_follow(&in->unacked);
     if (in->order != NULL) {
         rb_js_order_shut(consumer);
     }
@@ -498,8 +498,9 @@ void rb_js_consumer_shut(struct rb_js_consumer *consumer)
     }
     in->uncounted = false;
     in->pending = in->again_from = in->acked_through = 0;
-    in->hold_ns = in->full_ns = in->replay_time_ns = in->place_due_ns = in->retry_ns = 0;
-    in->opened = in->again = in->active = in->look = in->paused = in->doomed = in->silent = false;
+    in->resume_ns = in->full_ns = in->replay_time_ns = in->position_due_ns = in->retry_ns = 0;
+    in->opened = in->run_again = in->active = in->look = in->paused = in->doomed = in->silent =
+        false;
 }
 
 /* Time */
@@ -535,12 +536,12 @@ static uint64_t inactive_due(struct rb_js_consumer *consumer)
         return js->now_ns + threshold_ns; /* they would end with it */
     }
     if (in->waiting > 0) {
-        rb_js_consumer_prune(consumer);
+        rb_js_pulls_prune(consumer);
         if (in->waiting > 0) {
             return js->now_ns + threshold_ns;
         }
     }
-    if (in->acks.live > 0 && !rb_js_consumer_is_push(consumer)) {
+    if (in->unacked.live > 0 && !rb_js_consumer_is_push(consumer)) {
         uint64_t age_ns = js->wall_ns - rb_min(js->wall_ns, (uint64_t)consumer->delivered.last_ns);
         uint64_t wait_ns = rb_js_pending_wait_ns(consumer->config, UINT32_MAX);
         uint64_t waited_ns = js->now_ns - rb_min(js->now_ns, age_ns) + wait_ns;
@@ -552,20 +553,20 @@ static uint64_t inactive_due(struct rb_js_consumer *consumer)
     return propose_end(consumer) ? UINT64_MAX : js->now_ns + RB_SECOND_NS;
 }
 
-static uint64_t place_due(struct rb_js_consumer *consumer)
+static uint64_t position_due(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
-    if (in->place_due_ns == 0) {
+    if (in->position_due_ns == 0) {
         return UINT64_MAX;
     }
-    if (js->now_ns >= in->place_due_ns) {
-        in->place_due_ns = rb_js_consumer_log_place(consumer) ? 0 : js->now_ns + RB_SECOND_NS;
+    if (js->now_ns >= in->position_due_ns) {
+        in->position_due_ns = rb_js_consumer_log_position(consumer) ? 0 : js->now_ns + RB_SECOND_NS;
     }
-    return in->place_due_ns == 0 ? UINT64_MAX : in->place_due_ns;
+    return in->position_due_ns == 0 ? UINT64_MAX : in->position_due_ns;
 }
 
-static uint64_t held_due(struct rb_js_consumer *consumer, uint64_t *due_ns)
+static uint64_t wait_due(struct rb_js_consumer *consumer, uint64_t *due_ns)
 {
     if (*due_ns == 0) {
         return UINT64_MAX;
@@ -585,22 +586,21 @@ void rb_js_consumer_timer(struct rb_js_consumer *consumer, struct rb_timer *time
     if (!rb_js_stream_leads(consumer->stream)) {
         return; /* it will be shut */
     }
-    in->running = true; /* sending may call back; such calls only note their effect */
-    in->again = false;
+    in->running = true; /* sending may call back; such calls only record their effect */
+    in->run_again = false;
     uint64_t due_ns = pause_due(consumer);
     due_ns = rb_min(due_ns, rb_js_consumer_overdue(consumer));
     due_ns = rb_min(due_ns, rb_js_consumer_pin_due(consumer));
-    due_ns =
-        rb_min(due_ns, rb_js_consumer_is_push(consumer) ? rb_js_consumer_beat_due(consumer)
-                                                        : rb_js_consumer_requests_due(consumer));
-    due_ns = rb_min(due_ns, held_due(consumer, &in->hold_ns));
-    due_ns = rb_min(due_ns, held_due(consumer, &in->retry_ns));
-    due_ns = rb_min(due_ns, place_due(consumer));
+    due_ns = rb_min(due_ns, rb_js_consumer_is_push(consumer) ? rb_js_consumer_beat_due(consumer)
+                                                             : rb_js_pulls_due(consumer));
+    due_ns = rb_min(due_ns, wait_due(consumer, &in->resume_ns));
+    due_ns = rb_min(due_ns, wait_due(consumer, &in->retry_ns));
+    due_ns = rb_min(due_ns, position_due(consumer));
     due_ns = rb_min(due_ns, in->letters == NULL ? UINT64_MAX : rb_js_dead_due(consumer));
     in->running = false;
-    if (in->again) {
+    if (in->run_again) {
         rb_js_consumer_ready(consumer);
     }
     due_ns = rb_min(due_ns, inactive_due(consumer));
-    rb_js_consumer_want(consumer, due_ns);
+    rb_js_consumer_arm(consumer, due_ns);
 }

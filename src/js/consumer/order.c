@@ -4,7 +4,7 @@
  *                                        ^  `--some are held--> READY
  *                                        `--the first of them is delivered--'
  *
- * 1. A key is READY exactly when it is in `ready`, which has room for all keys. next_seq moves only while no key is
+ * 1. A key is READY exactly when it is in `ready`, which has space for all keys. next_seq moves only while no key is
  *    READY. So the oldest message goes first, and there are hardly more keys than max_ack_pending.
  * 2. A key goes on when the ack is applied, so no leader delivers a message after a later one of its key.
  * 3. A key lists its first held messages. When they are used up, the *search* reads on from `from`, and lists what
@@ -23,10 +23,10 @@
 /* NULL: memory refused. */
 static struct rb_js_key *need_key(struct rb_js_order *order, uint64_t hash)
 {
-    bool room =
+    bool fits =
         order->own.map.count < order->ready.cap ||
         RB_GROW(order->own.pools->budget, order->ready.items, order->ready.cap, READY_FIRST);
-    return room ? rb_js_keys_need(&order->own, hash) : NULL;
+    return fits ? rb_js_keys_need(&order->own, hash) : NULL;
 }
 
 static void make_ready(struct rb_js_order *order, const struct rb_js_key *key)
@@ -48,15 +48,15 @@ static void release_key(struct rb_js_order *order, struct rb_js_key *key)
     }
 }
 
-/* `seq` is the first held message that is not listed. False: there is no room. */
+/* `seq` is the first held message that is not listed. False: there is no space. */
 static bool list(struct rb_js_key *key, uint64_t seq)
 {
-    bool room = key->listed_count < RB_JS_KEY_LISTED_MAX;
-    if (room) {
+    bool fits = key->listed_count < RB_JS_KEY_LISTED_MAX;
+    if (fits) {
         key->listed[key->listed_count++] = seq;
     }
-    key->from = seq + room;
-    return room;
+    key->from = seq + fits;
+    return fits;
 }
 
 /* The message is no longer held. */
@@ -72,11 +72,11 @@ static void unhold(struct rb_js_order *order, struct rb_js_key *key, uint64_t se
 }
 
 /* False: a damaged store has lost the message. */
-static bool hash_of(const struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry,
+static bool hash_of(const struct rb_js_consumer *consumer, const struct rb_js_unacked_entry *entry,
                     uint64_t *ret_hash)
 {
     *ret_hash = entry->consumer_seq & ~RB_JS_REMOVED_KEY;
-    return rb_js_pending_removed(entry) || rb_js_order_hash(consumer, entry->seq, ret_hash);
+    return rb_js_unacked_removed(entry) || rb_js_order_hash(consumer, entry->seq, ret_hash);
 }
 
 /* ---- the view ---- */
@@ -87,8 +87,8 @@ bool rb_js_order_open(struct rb_js_consumer *consumer, uint32_t *steps)
     struct rb_js_order *order = in->order;
     order->copied = order->copied == NULL ? &order->logged.all : order->copied;
     for (; !order->open && *steps > 0; (*steps)--) {
-        const struct rb_js_pending_entry *entry =
-            rb_js_pending_from(&in->acks, order->opened_seq + 1);
+        const struct rb_js_unacked_entry *entry =
+            rb_js_unacked_from(&in->unacked, order->opened_seq + 1);
         const struct rb_js_key *logged = NULL;
         uint64_t hash;
         if (entry != NULL) {
@@ -104,7 +104,7 @@ bool rb_js_order_open(struct rb_js_consumer *consumer, uint32_t *steps)
         }
         struct rb_js_key *key = need_key(order, hash);
         if (key == NULL) {
-            rb_js_consumer_give_up(consumer);
+            rb_js_consumer_go_offline(consumer);
             return true;
         }
         key->unacked += entry != NULL;
@@ -164,7 +164,8 @@ static void search(struct rb_js_consumer *consumer, struct rb_js_key *wanted)
         (void)rb_js_order_hash(consumer, seq, &hash);
         struct rb_js_key *key = rb_js_keys_find(&order->own, hash);
         if (key != NULL && key->listed_count < key->held && seq >= key->from &&
-            follows(order, key) && rb_js_pending_find(&in->acks, seq) == NULL && !list(key, seq)) {
+            follows(order, key) && rb_js_unacked_find(&in->unacked, seq) == NULL &&
+            !list(key, seq)) {
             key->left_search = order->search.number;
         }
     }
@@ -208,7 +209,7 @@ void rb_js_order_begin(struct rb_js_consumer *consumer)
     }
     order->steps = rb_js_consumer_js(consumer)->core->chores.slice_steps;
     (void)first_ready(consumer);
-    const struct rb_js_pending_entry *first = rb_js_pending_first(&in->acks);
+    const struct rb_js_unacked_entry *first = rb_js_unacked_first(&in->unacked);
     uint64_t floor = first != NULL ? first->seq - 1 : consumer->delivered.stream_seq;
     if (order->ready.len > 0 && order->ready.items[0].due_ns <= floor) {
         floor = order->ready.items[0].due_ns - 1;
@@ -220,11 +221,11 @@ void rb_js_order_begin(struct rb_js_consumer *consumer)
 
 void rb_js_order_show_floor(struct rb_js_consumer *consumer)
 {
-    const struct rb_js_pending *acks = &consumer->inside->acks;
+    const struct rb_js_unacked_table *table = &consumer->inside->unacked;
     uint64_t floor = consumer->delivered.consumer_seq;
     rb_js_order_begin(consumer);
-    for (const struct rb_js_pending_entry *entry = rb_js_pending_first(acks); entry != NULL;
-         entry = rb_js_pending_after(acks, entry)) {
+    for (const struct rb_js_unacked_entry *entry = rb_js_unacked_first(table); entry != NULL;
+         entry = rb_js_unacked_after(table, entry)) {
         floor = entry->consumer_seq <= floor ? entry->consumer_seq - 1 : floor;
     }
     consumer->ack_floor.consumer_seq = floor;
@@ -239,7 +240,7 @@ static void hold(struct rb_js_consumer *consumer, struct rb_js_key *key, uint64_
         (void)list(key, seq);
     }
     rb_js_keys_set_held(&order->own, key, key->held + 1);
-    rb_js_consumer_note_held(consumer, seq);
+    rb_js_deliveries_record_held(consumer, seq);
     consumer->inside->next_seq = seq + 1;
 }
 
@@ -253,7 +254,7 @@ static uint64_t pass_busy(struct rb_js_consumer *consumer)
         rb_msgstore_charge(consumer->stream->store, &order->steps);
         if (order->steps == 0 ||
             !rb_msgstore_cursor_find(in->cursor, in->next_seq, &order->steps, &seq)) {
-            in->again = true;
+            in->run_again = true;
             break;
         }
         order->steps -= order->steps > 0;
@@ -262,7 +263,7 @@ static uint64_t pass_busy(struct rb_js_consumer *consumer)
             in->pending = order->own.held;
             break;
         }
-        struct rb_js_key *key = rb_js_consumer_may_note(consumer) ? need_key(order, hash) : NULL;
+        struct rb_js_key *key = rb_js_deliveries_reserve(consumer) ? need_key(order, hash) : NULL;
         if (key == NULL) {
             rb_js_consumer_retry(consumer, RB_SECOND_NS);
             break;
@@ -290,7 +291,7 @@ uint64_t rb_js_order_next(struct rb_js_consumer *consumer)
     if (order->chosen != NULL) {
         return order->chosen->listed[0];
     }
-    consumer->inside->again |= order->ready.len > 0;
+    consumer->inside->run_again |= order->ready.len > 0;
     return order->ready.len > 0 ? 0 : pass_busy(consumer);
 }
 
@@ -310,12 +311,12 @@ bool rb_js_order_blocked(const struct rb_js_consumer *consumer)
 {
     const struct rb_js_order *order = consumer->inside->order;
     return order->ready.len == 0 && (consumer->inside->pending == order->own.held ||
-                                     consumer->inside->acks.live >= RB_JS_KEYS_MAX);
+                                     consumer->inside->unacked.live >= RB_JS_KEYS_MAX);
 }
 
 /* ---- applied commands ---- */
 
-void rb_js_order_settled(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry)
+void rb_js_order_settled(struct rb_js_consumer *consumer, const struct rb_js_unacked_entry *entry)
 {
     struct rb_js_order *order = consumer->inside->order;
     uint64_t hash;
@@ -329,7 +330,7 @@ void rb_js_order_forget(struct rb_js_consumer *consumer, uint64_t seq, uint64_t 
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_key *key = rb_js_keys_find(&in->order->own, hash);
-    const struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
+    const struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, seq);
     if (entry != NULL && key != NULL) {
         key->removed_delivery = entry->consumer_seq;
     } else if (seq < in->next_seq && rb_js_key_holds(key, seq)) {
@@ -339,9 +340,9 @@ void rb_js_order_forget(struct rb_js_consumer *consumer, uint64_t seq, uint64_t 
 }
 
 uint64_t rb_js_order_first_delivery(const struct rb_js_consumer *consumer,
-                                    const struct rb_js_pending_entry *entry)
+                                    const struct rb_js_unacked_entry *entry)
 {
-    if (!rb_js_pending_removed(entry)) {
+    if (!rb_js_unacked_removed(entry)) {
         return entry->consumer_seq;
     }
     const struct rb_js_key *key =

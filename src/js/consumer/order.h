@@ -68,10 +68,10 @@ uint64_t rb_js_order_next(struct rb_js_consumer *consumer);
 /** That message was sent. Call it before next_seq moves. */
 void rb_js_order_delivered(struct rb_js_consumer *consumer, uint64_t seq);
 /** Call before an entry leaves the table of unacked messages: its key goes on. */
-void rb_js_order_settled(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry);
+void rb_js_order_settled(struct rb_js_consumer *consumer, const struct rb_js_unacked_entry *entry);
 /** The consumer sequence of an entry of any consumer, also if its message was just removed. 0: not known. */
 uint64_t rb_js_order_first_delivery(const struct rb_js_consumer *consumer,
-                                    const struct rb_js_pending_entry *entry);
+                                    const struct rb_js_unacked_entry *entry);
 /** The leader's part of rb_js_order_removed(). */
 void rb_js_order_forget(struct rb_js_consumer *consumer, uint64_t seq, uint64_t hash);
 /** True if each message that is left waits for an earlier one of its key. */

@@ -48,7 +48,7 @@ static uint8_t *put_optional(uint8_t *at, struct rb_slice text)
 }
 
 /* NULL: memory was refused. */
-static uint8_t *take_room(struct rb_js_consumer *consumer, uint32_t bytes)
+static uint8_t *alloc_item(struct rb_js_consumer *consumer, uint32_t bytes)
 {
     struct rb_js_outbox *outbox = &consumer->inside->outbox;
     struct rb_js_outbox_block *block = outbox->last;
@@ -79,7 +79,7 @@ static bool add(struct rb_js_consumer *consumer, const struct rb_js_outgoing *me
                                       .payload_len = (uint32_t)message->payload.len,
                                       .again = message->again,
                                       .ends = message->ends };
-    uint8_t *at = take_room(consumer, item_bytes(&item));
+    uint8_t *at = alloc_item(consumer, item_bytes(&item));
     if (at == NULL) {
         return false;
     }
@@ -113,7 +113,7 @@ enum rb_err rb_js_outbox_deliver(struct rb_js_consumer *consumer,
     return add(consumer, message) ? RB_OK : RB_ERR_MEMORY;
 }
 
-/* Without room it overtakes the deliveries: a client can do with that better than without it. */
+/* Without space it overtakes the deliveries: a client can do with that better than without it. */
 void rb_js_outbox_status(struct rb_js_consumer *consumer, struct rb_slice to, struct rb_slice reply,
                          struct rb_slice line, struct rb_slice fields, bool ends)
 {
@@ -185,7 +185,7 @@ void rb_js_outbox_flush(struct rb_js_consumer *consumer, uint64_t through)
     if (!is_due(&in->outbox, through)) {
         return;
     }
-    in->running = true; /* sending may call back; such calls only note their effect */
+    in->running = true; /* sending may call back; such calls only record their effect */
     while (is_due(&in->outbox, through)) {
         send_first(consumer);
     }

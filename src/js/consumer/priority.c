@@ -30,39 +30,39 @@ static void extend_pin(struct rb_js_consumer *consumer)
     struct rb_js_consumer_inside *in = consumer->inside;
     in->pin->due_ns =
         rb_js_consumer_js(consumer)->now_ns + (uint64_t)consumer->config->priority_timeout;
-    rb_js_consumer_want(consumer, in->pin->due_ns);
+    rb_js_consumer_arm(consumer, in->pin->due_ns);
 }
 
-bool rb_js_consumer_check_group(struct rb_js_consumer *consumer, struct rb_slice reply,
-                                const struct rb_js_request_group *group)
+bool rb_js_pull_check_group(struct rb_js_consumer *consumer, struct rb_slice reply,
+                            const struct rb_js_pull_group *group)
 {
     uint8_t policy = consumer->config->priority_policy;
     struct rb_slice pinned = rb_js_consumer_pinned(consumer);
     if (policy != RB_JS_PRIORITY_OVERFLOW &&
         (group->min_pending > 0 || group->min_ack_pending > 0)) {
-        return rb_js_status(consumer, reply,
-                            RB_S("400 Bad Request - Not a Overflow Priority consumer"));
+        return rb_js_pull_refuse(consumer, reply,
+                                 RB_S("400 Bad Request - Not a Overflow Priority consumer"));
     }
     if (policy != RB_JS_PRIORITY_PINNED && group->id.len > 0) {
-        return rb_js_status(consumer, reply,
-                            RB_S("400 Bad Request - Not a Pinned Client Priority consumer"));
+        return rb_js_pull_refuse(consumer, reply,
+                                 RB_S("400 Bad Request - Not a Pinned Client Priority consumer"));
     }
     if (group->priority < 0 || group->priority > 9) {
-        return rb_js_status(consumer, reply,
-                            RB_S("400 Bad Request - Priority must be between 0 and 9"));
+        return rb_js_pull_refuse(consumer, reply,
+                                 RB_S("400 Bad Request - Priority must be between 0 and 9"));
     }
     if (policy == RB_JS_PRIORITY_NONE) {
         return true;
     }
     if (group->group.len == 0) {
-        return rb_js_status(consumer, reply, RB_S("400 Bad Request - Priority Group missing"));
+        return rb_js_pull_refuse(consumer, reply, RB_S("400 Bad Request - Priority Group missing"));
     }
     if (!has_group(consumer, group->group)) {
-        return rb_js_status(consumer, reply, RB_S("400 Bad Request - Invalid Priority Group"));
+        return rb_js_pull_refuse(consumer, reply, RB_S("400 Bad Request - Invalid Priority Group"));
     }
     if (policy == RB_JS_PRIORITY_PINNED && group->id.len > 0) {
         if (pinned.len > 0 && !rb_slice_equal(group->id, pinned)) {
-            return rb_js_status(consumer, reply, RB_S("423 Nats-Pin-Id mismatch"));
+            return rb_js_pull_refuse(consumer, reply, RB_S("423 Nats-Pin-Id mismatch"));
         }
         if (pinned.len > 0) {
             extend_pin(consumer);
@@ -71,21 +71,20 @@ bool rb_js_consumer_check_group(struct rb_js_consumer *consumer, struct rb_slice
     return true;
 }
 
-enum rb_js_eligible rb_js_consumer_eligible(struct rb_js_consumer *consumer,
-                                            struct rb_js_pull *request)
+enum rb_js_eligible rb_js_pull_eligible(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
     const struct rb_js_consumer_inside *in = consumer->inside;
     if (consumer->config->priority_policy == RB_JS_PRIORITY_OVERFLOW) {
-        bool any = request->min_pending == 0 && request->min_ack_pending == 0;
-        bool pending = request->min_pending > 0 && in->pending >= request->min_pending;
-        bool unacked = request->min_ack_pending > 0 &&
-                       rb_js_consumer_unacked(consumer) >= request->min_ack_pending;
+        bool any = pull->min_pending == 0 && pull->min_ack_pending == 0;
+        bool pending = pull->min_pending > 0 && in->pending >= pull->min_pending;
+        bool unacked =
+            pull->min_ack_pending > 0 && rb_js_consumer_unacked(consumer) >= pull->min_ack_pending;
         return any || pending || unacked ? RB_JS_ELIGIBLE : RB_JS_WAITS;
     }
     if (consumer->config->priority_policy != RB_JS_PRIORITY_PINNED) {
         return RB_JS_ELIGIBLE;
     }
-    struct rb_slice pinned = rb_js_consumer_pinned(consumer), id = rb_js_request_pin(request);
+    struct rb_slice pinned = rb_js_consumer_pinned(consumer), id = rb_js_pull_pin(pull);
     if (id.len == 0) {
         return pinned.len == 0 ? RB_JS_ELIGIBLE : RB_JS_WAITS;
     }
@@ -124,7 +123,7 @@ struct rb_slice rb_js_consumer_next_pin(struct rb_js_consumer *consumer, char ou
     return rb_slice_of(out, RB_NUID_LEN);
 }
 
-void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_pull *request,
+void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_pull *pull,
                            struct rb_slice id)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -135,8 +134,8 @@ void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_pull *r
     memcpy(in->pin->id, id.ptr, RB_NUID_LEN);
     in->pin->since_ns = (int64_t)js->wall_ns;
     extend_pin(consumer);
-    memcpy(request->text + request->reply_len, in->pin->id, RB_NUID_LEN);
-    request->pin_len = RB_NUID_LEN;
+    memcpy(pull->text + pull->reply_len, in->pin->id, RB_NUID_LEN);
+    pull->pin_len = RB_NUID_LEN;
     advise_pin(consumer, true, in->pin->id);
 }
 

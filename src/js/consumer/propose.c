@@ -1,20 +1,20 @@
 /* propose.c - the commands DELIVERED and ACKED of a consumer: their text and their proposal.
  *
- * Numbers are varints (base/varint.h). A *record* is a list of runs:
- *   signed  first sequence - (last sequence of the run before + 1), 0 before the first
+ * Numbers are varints (base/varint.h). Each *range* of sequences is:
+ *   signed  first sequence - (last sequence of the range before + 1), 0 before the first
  *   number  length << 2 | op
  *   number  deliveries so far, for ops AGAIN and SPENT
  *
  * DELIVERED  u8 1, u8 kind
- *   kind 0   number: first consumer sequence; number: time, ns; record of ONE (new) and AGAIN
- *   kind 1   the place only: numbers consumer sequence, stream sequence, time
+ *   kind 0   number: first consumer sequence; number: time, ns; ranges of ONE (new) and AGAIN
+ *   kind 1   the position only: numbers consumer sequence, stream sequence, time
  *   kind 2   all that a checkpoint has of a consumer (saved.c), from `delivered` on; a
- *            version that does not know this kind reads the place, which is first
- *   kind 3   three zeroes, which such a version reads as an old place; then for each NAK or +WPI numbers: sequence,
+ *            version that does not know this kind reads the position, which is first
+ *   kind 3   three zeroes, which such a version reads as an old position; then for each NAK or +WPI numbers: sequence,
  *            deliveries so far, time (times.c)
  * DELIVERED_BY_KEY  u8 1; numbers: next_seq before it, stream sequence of the leader's ack floor; then as
- *            kind 0, with HELD in the record
- * ACKED      u8 1, number: time; record of ONE, ALL (everything up to it), SPENT
+ *            kind 0, with HELD among the ranges
+ * ACKED      u8 1, number: time; ranges of ONE, ALL (everything up to it), SPENT
  */
 #include <string.h>
 
@@ -22,113 +22,113 @@
 #include "base/varint.h"
 #include "ringbus/check.h"
 
-#define RECORD_FIRST 64
-#define RECORD_KEPT 4096
+#define RANGES_FIRST 64
+#define RANGES_KEPT 4096
 #define VERSION 1
-#define KIND_RUNS 0
-#define KIND_PLACE 1
+#define KIND_RANGES 0
+#define KIND_POSITION 1
 #define KIND_STATE 2
 #define KIND_TIMES 3
 #define KEYS_AT_ONCE 4096u /* messages whose key is looked up before others have their turn */
 #define SETTLED_AT_ONCE                                                                            \
     1024u /* messages that one ack with policy all settles before others have their turn */
 
-void rb_js_record_deinit(struct rb_js_record *record, struct rb_budget *budget)
+void rb_js_ranges_deinit(struct rb_js_ranges *ranges, struct rb_budget *budget)
 {
-    rb_free(budget, record->bytes, record->cap);
-    *record = (struct rb_js_record){ 0 };
+    rb_free(budget, ranges->bytes, ranges->cap);
+    *ranges = (struct rb_js_ranges){ 0 };
 }
 
-void rb_js_record_clear(struct rb_js_record *record, struct rb_budget *budget)
+void rb_js_ranges_clear(struct rb_js_ranges *ranges, struct rb_budget *budget)
 {
-    if (record->cap > RECORD_KEPT) {
-        rb_js_record_deinit(record, budget);
+    if (ranges->cap > RANGES_KEPT) {
+        rb_js_ranges_deinit(ranges, budget);
         return;
     }
-    record->len = 0;
-    record->previous = record->run_seq = record->run_len = 0;
+    ranges->len = 0;
+    ranges->previous = ranges->open_seq = ranges->open_len = 0;
 }
 
-static bool record_room(struct rb_js_record *record, struct rb_budget *budget, uint32_t bytes)
+static bool reserve_range(struct rb_js_ranges *ranges, struct rb_budget *budget, uint32_t bytes)
 {
-    return record->cap - record->len >= bytes ||
-           RB_GROW(budget, record->bytes, record->cap, RECORD_FIRST);
+    return ranges->cap - ranges->len >= bytes ||
+           RB_GROW(budget, ranges->bytes, ranges->cap, RANGES_FIRST);
 }
 
-static bool has_count(enum rb_js_record_op op)
+static bool has_count(enum rb_js_range_op op)
 {
-    return op == RB_JS_RECORD_SPENT || op == RB_JS_RECORD_AGAIN;
+    return op == RB_JS_RANGE_SPENT || op == RB_JS_RANGE_AGAIN;
 }
 
-bool rb_js_record_end(struct rb_js_record *record, struct rb_budget *budget)
+bool rb_js_ranges_end(struct rb_js_ranges *ranges, struct rb_budget *budget)
 {
-    if (record->run_len == 0) {
+    if (ranges->open_len == 0) {
         return true;
     }
-    if (!record_room(record, budget, 3 * RB_VARINT_MAX)) {
+    if (!reserve_range(ranges, budget, 3 * RB_VARINT_MAX)) {
         return false;
     }
-    uint8_t *at = record->bytes + record->len;
-    at = rb_varint_put(at, rb_zigzag(record->run_seq - (record->previous + 1)));
-    at = rb_varint_put(at, record->run_len << 2 | record->run_op);
-    if (has_count(record->run_op)) {
-        at = rb_varint_put(at, record->run_count);
+    uint8_t *at = ranges->bytes + ranges->len;
+    at = rb_varint_put(at, rb_zigzag(ranges->open_seq - (ranges->previous + 1)));
+    at = rb_varint_put(at, ranges->open_len << 2 | ranges->open_op);
+    if (has_count(ranges->open_op)) {
+        at = rb_varint_put(at, ranges->open_count);
     }
-    record->len = (uint32_t)(at - record->bytes);
-    record->previous = record->run_seq + record->run_len - 1;
-    record->run_len = 0;
+    ranges->len = (uint32_t)(at - ranges->bytes);
+    ranges->previous = ranges->open_seq + ranges->open_len - 1;
+    ranges->open_len = 0;
     return true;
 }
 
-bool rb_js_record_add(struct rb_js_record *record, struct rb_budget *budget,
-                      enum rb_js_record_op op, uint64_t seq, uint64_t count)
+bool rb_js_ranges_add(struct rb_js_ranges *ranges, struct rb_budget *budget, enum rb_js_range_op op,
+                      uint64_t seq, uint64_t count)
 {
-    if (record->run_len > 0 && record->run_op == op && op != RB_JS_RECORD_ALL &&
-        record->run_seq + record->run_len == seq &&
-        (!has_count(op) || record->run_count == count)) {
-        record->run_len++;
+    if (ranges->open_len > 0 && ranges->open_op == op && op != RB_JS_RANGE_ALL &&
+        ranges->open_seq + ranges->open_len == seq &&
+        (!has_count(op) || ranges->open_count == count)) {
+        ranges->open_len++;
         return true;
     }
-    if (op == RB_JS_RECORD_ALL && record->run_len > 0 && record->run_op == op) {
-        record->run_seq = seq > record->run_seq ? seq : record->run_seq;
+    if (op == RB_JS_RANGE_ALL && ranges->open_len > 0 && ranges->open_op == op) {
+        ranges->open_seq = seq > ranges->open_seq ? seq : ranges->open_seq;
         return true; /* the later ack includes the earlier one */
     }
-    if (!rb_js_record_end(record, budget)) {
+    if (!rb_js_ranges_end(ranges, budget)) {
         return false;
     }
-    if (record->len > UINT32_MAX / 4) {
+    if (ranges->len > UINT32_MAX / 4) {
         return false;
     }
-    record->run_op = (uint8_t)op;
-    record->run_seq = seq;
-    record->run_len = 1;
-    record->run_count = count;
+    ranges->open_op = (uint8_t)op;
+    ranges->open_seq = seq;
+    ranges->open_len = 1;
+    ranges->open_count = count;
     return true;
 }
 
-void rb_js_record_read(struct rb_js_record_reader *at, struct rb_slice text)
+void rb_js_ranges_read(struct rb_js_ranges_reader *at, struct rb_slice text)
 {
-    *at = (struct rb_js_record_reader){ .reader = rb_reader_over(text), .ok = true };
+    *at = (struct rb_js_ranges_reader){ .reader = rb_reader_over(text), .ok = true };
 }
 
-bool rb_js_record_next(struct rb_js_record_reader *at, struct rb_js_record_run *ret_run)
+bool rb_js_ranges_next(struct rb_js_ranges_reader *at, struct rb_js_range *ret_range)
 {
     if (!at->ok || at->reader.at == at->reader.end) {
         return false;
     }
-    struct rb_js_record_run run = { 0 };
-    run.seq = at->previous + 1 + rb_unzigzag(rb_read_varint(&at->reader));
+    struct rb_js_range range = { 0 };
+    range.seq = at->previous + 1 + rb_unzigzag(rb_read_varint(&at->reader));
     uint64_t head = rb_read_varint(&at->reader);
-    run.op = (enum rb_js_record_op)(head & 3);
-    run.len = head >> 2;
-    run.count = has_count(run.op) ? rb_read_varint(&at->reader) : 1;
-    if (!rb_reader_ok(&at->reader) || run.seq == 0 || run.len == 0 ||
-        run.len > UINT64_MAX - run.seq || run.count == 0 || run.count > UINT32_MAX) {
+    range.op = (enum rb_js_range_op)(head & 3);
+    range.len = head >> 2;
+    range.count = has_count(range.op) ? rb_read_varint(&at->reader) : 1;
+    if (!rb_reader_ok(&at->reader) || range.seq == 0 || range.len == 0 ||
+        range.len > UINT64_MAX - range.seq || range.count == 0 || range.count > UINT32_MAX) {
         at->ok = false;
         return false;
     }
-    at->previous = run.seq + run.len - 1;
-    *ret_run = run;
+    at->previous = range.seq + range.len - 1;
+    *ret_range = range;
     return true;
 }
 
@@ -145,28 +145,28 @@ struct rb_command rb_js_consumer_command(const struct rb_js_consumer *consumer, 
 }
 
 /* `consumer_seq`: of this delivery, or of the next one. */
-static void record_delivery(struct rb_js_consumer *consumer, enum rb_js_record_op op, uint64_t seq,
+static void record_delivery(struct rb_js_consumer *consumer, enum rb_js_range_op op, uint64_t seq,
                             uint64_t count, uint64_t consumer_seq)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     const struct rb_js *js = rb_js_consumer_js(consumer);
-    if (rb_js_record_empty(&in->deliveries)) {
+    if (rb_js_ranges_empty(&in->deliveries)) {
         in->deliveries_first = consumer_seq;
         in->deliveries_ns = js->wall_ns;
     }
-    bool noted = rb_js_record_add(&in->deliveries, js->budget, op, seq, count);
-    rb_assert(noted);
+    bool recorded = rb_js_ranges_add(&in->deliveries, js->budget, op, seq, count);
+    rb_assert(recorded);
 }
 
-void rb_js_consumer_note_delivery(struct rb_js_consumer *consumer, uint64_t seq, uint64_t count)
+void rb_js_deliveries_record(struct rb_js_consumer *consumer, uint64_t seq, uint64_t count)
 {
-    record_delivery(consumer, count > 1 ? RB_JS_RECORD_AGAIN : RB_JS_RECORD_ONE, seq, count,
+    record_delivery(consumer, count > 1 ? RB_JS_RANGE_AGAIN : RB_JS_RANGE_ONE, seq, count,
                     consumer->delivered.consumer_seq);
 }
 
-void rb_js_consumer_note_held(struct rb_js_consumer *consumer, uint64_t seq)
+void rb_js_deliveries_record_held(struct rb_js_consumer *consumer, uint64_t seq)
 {
-    record_delivery(consumer, RB_JS_RECORD_HELD, seq, 1, consumer->delivered.consumer_seq + 1);
+    record_delivery(consumer, RB_JS_RANGE_HELD, seq, 1, consumer->delivered.consumer_seq + 1);
 }
 
 /* True if the next deliveries may depend on an ack that is not applied yet. */
@@ -203,8 +203,8 @@ static enum rb_err propose_progress(struct rb_js_consumer *consumer, uint8_t typ
     }
     struct rb_command command = rb_js_consumer_command(consumer, type);
     command.to_consumer.progress = rb_slice_of(text, (size_t)(at - text));
-    const bool is_runs = type != RB_COMMAND_DELIVERED || kind == KIND_RUNS;
-    command.may_wait = waiter == NULL && is_runs && !awaits_acks(consumer);
+    const bool is_ranges = type != RB_COMMAND_DELIVERED || kind == KIND_RANGES;
+    command.may_wait = waiter == NULL && is_ranges && !awaits_acks(consumer);
     enum rb_err err = rb_js_stream_propose(consumer->stream, &command, waiter);
     if (text != small) {
         rb_free(budget, text, cap);
@@ -221,41 +221,42 @@ bool rb_js_consumer_log_deliveries(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_budget *budget = rb_js_consumer_js(consumer)->budget;
-    if (rb_js_record_empty(&in->deliveries)) {
+    if (rb_js_ranges_empty(&in->deliveries)) {
         return true;
     }
-    if (!rb_js_record_end(&in->deliveries, budget)) {
+    if (!rb_js_ranges_end(&in->deliveries, budget)) {
         return false;
     }
     const uint64_t numbers[] = { in->deliveries_from, consumer->ack_floor.stream_seq,
                                  in->deliveries_first, in->deliveries_ns };
-    const struct rb_slice runs = rb_slice_of(in->deliveries.bytes, in->deliveries.len);
-    enum rb_err err = in->order != NULL ? propose_progress(consumer, RB_COMMAND_DELIVERED_BY_KEY, 0,
-                                                           numbers, 4, runs, NULL)
-                                        : propose_progress(consumer, RB_COMMAND_DELIVERED,
-                                                           KIND_RUNS, numbers + 2, 2, runs, NULL);
+    const struct rb_slice ranges = rb_slice_of(in->deliveries.bytes, in->deliveries.len);
+    enum rb_err err =
+        in->order != NULL
+            ? propose_progress(consumer, RB_COMMAND_DELIVERED_BY_KEY, 0, numbers, 4, ranges, NULL)
+            : propose_progress(consumer, RB_COMMAND_DELIVERED, KIND_RANGES, numbers + 2, 2, ranges,
+                               NULL);
     if (was_refused(err)) {
         return false;
     }
     in->deliveries_from = in->next_seq;
     /* also if the log has stopped, which logs nothing more */
-    rb_js_record_clear(&in->deliveries, budget);
+    rb_js_ranges_clear(&in->deliveries, budget);
     return true;
 }
 
-bool rb_js_consumer_may_note(struct rb_js_consumer *consumer)
+bool rb_js_deliveries_reserve(struct rb_js_consumer *consumer)
 {
     return !rb_js_consumer_logs(consumer) ||
-           record_room(&consumer->inside->deliveries, rb_js_consumer_js(consumer)->budget,
-                       3 * RB_VARINT_MAX);
+           reserve_range(&consumer->inside->deliveries, rb_js_consumer_js(consumer)->budget,
+                         3 * RB_VARINT_MAX);
 }
 
-bool rb_js_consumer_log_place(struct rb_js_consumer *consumer)
+bool rb_js_consumer_log_position(struct rb_js_consumer *consumer)
 {
     uint64_t numbers[] = { consumer->delivered.consumer_seq, consumer->delivered.stream_seq,
                            (uint64_t)consumer->delivered.last_ns };
-    bool logged = !was_refused(
-        propose_progress(consumer, RB_COMMAND_DELIVERED, KIND_PLACE, numbers, 3, RB_S(""), NULL));
+    bool logged = !was_refused(propose_progress(consumer, RB_COMMAND_DELIVERED, KIND_POSITION,
+                                                numbers, 3, RB_S(""), NULL));
     consumer->inside->silent &= !logged;
     return logged;
 }
@@ -283,15 +284,15 @@ bool rb_js_consumer_log_times(struct rb_js_consumer *consumer, struct rb_slice t
                                          RB_JS_TIMES_HEAD_NUMBERS, times, NULL));
 }
 
-enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer, struct rb_js_record *record,
+enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer, struct rb_js_ranges *ranges,
                                     struct rb_js_waiter *waiter)
 {
     uint64_t time_ns = rb_js_consumer_js(consumer)->wall_ns;
-    if (!rb_js_record_end(record, rb_js_consumer_js(consumer)->budget)) {
+    if (!rb_js_ranges_end(ranges, rb_js_consumer_js(consumer)->budget)) {
         return RB_ERR_MEMORY;
     }
     return propose_progress(consumer, RB_COMMAND_ACKED, 0, &time_ns, 1,
-                            rb_slice_of(record->bytes, record->len), waiter);
+                            rb_slice_of(ranges->bytes, ranges->len), waiter);
 }
 
 static bool is_current(const struct rb_js_consumer *consumer, const struct rb_command *command)
@@ -315,7 +316,7 @@ void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
     struct rb_js_order *order = consumer->inside->order;
     struct rb_reader reader = rb_reader_over(command->to_consumer.progress);
     bool by_key = command->type == RB_COMMAND_DELIVERED_BY_KEY;
-    uint8_t version = rb_read_u8(&reader), kind = by_key ? KIND_RUNS : rb_read_u8(&reader);
+    uint8_t version = rb_read_u8(&reader), kind = by_key ? KIND_RANGES : rb_read_u8(&reader);
     if (!is_current(consumer, command) || version != VERSION) {
         return;
     }
@@ -325,14 +326,14 @@ void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
     }
     if (by_key) {
         rb_js_applied_by_key(consumer, &reader);
-    } else if (kind == KIND_RUNS) {
-        rb_js_applied_runs(consumer, &reader);
+    } else if (kind == KIND_RANGES) {
+        rb_js_applied_ranges(consumer, &reader);
     } else if (kind == KIND_STATE) {
         rb_js_applied_state(consumer, &reader);
     } else if (kind == KIND_TIMES) {
         rb_js_times_apply(consumer, &reader);
     } else {
-        rb_js_applied_place(consumer, &reader);
+        rb_js_applied_position(consumer, &reader);
     }
     if (!consumer->inside->opened) {
         rb_js_consumer_follow(consumer);
@@ -341,19 +342,19 @@ void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
     }
 }
 
-/* Applies the runs from the `*done`th on. True: all are done. */
-static bool settle_runs(struct rb_js_consumer *consumer, struct rb_slice text, uint64_t *done,
-                        uint32_t steps)
+/* Applies the ranges from the `*done`th on. True: all are done. */
+static bool settle_ranges(struct rb_js_consumer *consumer, struct rb_slice text, uint64_t *done,
+                          uint32_t steps)
 {
     struct rb_reader reader = rb_reader_over(text);
-    struct rb_js_record_reader at;
-    struct rb_js_record_run run;
+    struct rb_js_ranges_reader at;
+    struct rb_js_range range;
     (void)rb_read_u8(&reader);
     uint64_t time_ns = rb_read_varint(&reader);
-    rb_js_record_read(&at, rb_slice_of(reader.at, (size_t)(reader.end - reader.at)));
-    for (uint64_t i = 0; rb_js_record_next(&at, &run); i++) {
+    rb_js_ranges_read(&at, rb_slice_of(reader.at, (size_t)(reader.end - reader.at)));
+    for (uint64_t i = 0; rb_js_ranges_next(&at, &range); i++) {
         if (i >= *done) {
-            if (!rb_js_consumer_settle(consumer, &run, time_ns, true, &steps)) {
+            if (!rb_js_consumer_settle(consumer, &range, time_ns, true, &steps)) {
                 return false;
             }
             (*done)++;
@@ -366,7 +367,7 @@ static bool settle_more(struct rb_js_stream *stream, struct rb_js_work *work,
                         struct rb_js_outcome *outcome, uint32_t steps)
 {
     struct rb_js_consumer *consumer = rb_js_consumer_find(stream, work->command.to_consumer.name);
-    return !settle_runs(consumer, work->command.to_consumer.progress, &work->at, steps);
+    return !settle_ranges(consumer, work->command.to_consumer.progress, &work->at, steps);
 }
 
 void rb_js_consumer_apply_acked(struct rb_js_consumer *consumer, const struct rb_command *command)
@@ -378,8 +379,8 @@ void rb_js_consumer_apply_acked(struct rb_js_consumer *consumer, const struct rb
         rb_js_outbox_flush(consumer, consumer->inside->applied.delivered.consumer_seq);
     }
     if (rb_read_u8(&reader) == VERSION && is_current(consumer, command) &&
-        !settle_runs(consumer, command->to_consumer.progress, &done, SETTLED_AT_ONCE)) {
-        /* Applying a run twice has no further effect. */
+        !settle_ranges(consumer, command->to_consumer.progress, &done, SETTLED_AT_ONCE)) {
+        /* Applying a range twice has no further effect. */
         rb_js_stream_go_on(consumer->stream, command, "acknowledging messages", settle_more);
     }
 }

@@ -26,7 +26,7 @@ struct pull_body {
     bool plain; /* empty, or a number: it cannot name a priority group */
     int64_t batch, expires, max_bytes, idle_heartbeat;
     bool no_wait;
-    struct rb_js_request_group group;
+    struct rb_js_pull_group group;
 };
 #define IN_BODY(field) offsetof(struct pull_body, field)
 static const struct rb_doc_field body_fields[] = {
@@ -56,75 +56,75 @@ status_format(struct rb_js_consumer *consumer, struct rb_slice reply, const char
     if (len < 0) {
         return;
     }
-    rb_js_status(consumer, reply,
-                 rb_slice_of(line, (size_t)len < sizeof(line) ? (size_t)len : sizeof(line) - 1));
+    rb_js_pull_refuse(
+        consumer, reply,
+        rb_slice_of(line, (size_t)len < sizeof(line) ? (size_t)len : sizeof(line) - 1));
 }
 
 /* Ending */
 
-static void free_request(struct rb_js_consumer *consumer, struct rb_js_pull *request)
+static void free_pull(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
-    rb_list_remove(&request->link);
+    rb_list_remove(&pull->link);
     consumer->inside->waiting--;
     consumer->inside->active_ns = rb_js_consumer_js(consumer)->now_ns;
-    rb_free(rb_js_consumer_js(consumer)->budget, request, request->alloc_bytes);
+    rb_free(rb_js_consumer_js(consumer)->budget, pull, pull->alloc_bytes);
 }
 
-void rb_js_consumer_end_request(struct rb_js_consumer *consumer, struct rb_js_pull *request,
-                                struct rb_slice line, bool with_rest)
+void rb_js_pull_end(struct rb_js_consumer *consumer, struct rb_js_pull *pull, struct rb_slice line,
+                    bool with_rest)
 {
     char fields[96];
     int len = 0;
     if (with_rest) {
         len = snprintf(fields, sizeof(fields),
                        "Nats-Pending-Messages: %llu\r\nNats-Pending-Bytes: %llu\r\n",
-                       (unsigned long long)(request->unsaid ? 0 : request->batch),
-                       (unsigned long long)(request->sized ? request->bytes : 0));
+                       (unsigned long long)(pull->unsaid ? 0 : pull->batch),
+                       (unsigned long long)(pull->sized ? pull->bytes : 0));
     }
     if (line.len > 0) {
-        rb_js_outbox_status(consumer, rb_js_request_reply(request), RB_S(""), line,
+        rb_js_outbox_status(consumer, rb_js_pull_reply(pull), RB_S(""), line,
                             rb_slice_of(fields, (size_t)len), true);
     }
-    free_request(consumer, request);
+    free_pull(consumer, pull);
 }
 
-bool rb_js_consumer_end_unheard(struct rb_js_consumer *consumer, struct rb_js_pull *request)
+bool rb_js_pull_end_unheard(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
-    if (rb_service_wanted(consumer->stream->account->account, rb_js_request_reply(request))) {
+    if (rb_service_wanted(consumer->stream->account->account, rb_js_pull_reply(pull))) {
         return false;
     }
-    rb_js_consumer_end_request(consumer, request, RB_S("408 Interest Expired"), true);
+    rb_js_pull_end(consumer, pull, RB_S("408 Interest Expired"), true);
     return true;
 }
 
-void rb_js_consumer_end_requests(struct rb_js_consumer *consumer, struct rb_slice line)
+void rb_js_pulls_end(struct rb_js_consumer *consumer, struct rb_slice line)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     bool rest = rb_slice_equal(line, RB_S("409 Server Shutdown"));
     rb_js_outbox_end(consumer, line);
-    while (!rb_list_empty(&in->requests)) {
-        rb_js_consumer_end_request(
-            consumer, RB_CONTAINER(in->requests.next, struct rb_js_pull, link), line, rest);
+    while (!rb_list_empty(&in->pulls)) {
+        rb_js_pull_end(consumer, RB_CONTAINER(in->pulls.next, struct rb_js_pull, link), line, rest);
     }
 }
 
-void rb_js_consumer_prune(struct rb_js_consumer *consumer)
+void rb_js_pulls_prune(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_account *account = consumer->stream->account->account;
     if (in->running) {
         return; /* the run holds one of them */
     }
-    RB_LIST_EACH_SAFE (struct rb_js_pull, request, &in->requests, link) {
-        if (!rb_account_wanted(account, rb_js_request_reply(request))) {
-            free_request(consumer, request);
+    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &in->pulls, link) {
+        if (!rb_account_wanted(account, rb_js_pull_reply(pull))) {
+            free_pull(consumer, pull);
         } else {
-            (void)rb_js_consumer_end_unheard(consumer, request);
+            (void)rb_js_pull_end_unheard(consumer, pull);
         }
     }
 }
 
-/* Taking */
+/* Receiving */
 
 static bool read_body(struct rb_js_consumer *consumer, struct rb_arena *arena,
                       struct rb_slice reply, struct rb_slice text, struct pull_body *ret_body)
@@ -148,7 +148,8 @@ static bool check_pull_limits(struct rb_js_consumer *consumer, struct rb_slice r
 {
     const struct rb_js_consumer_config *config = consumer->config;
     if (body->idle_heartbeat > 0 && body->idle_heartbeat > body->expires / 2) {
-        return rb_js_status(consumer, reply, RB_S("400 Bad Request - heartbeat value too large"));
+        return rb_js_pull_refuse(consumer, reply,
+                                 RB_S("400 Bad Request - heartbeat value too large"));
     }
     if (config->max_batch > 0 && body->batch > config->max_batch) {
         status_format(consumer, reply, "409 Exceeded MaxRequestBatch of %lld",
@@ -166,15 +167,15 @@ static bool check_pull_limits(struct rb_js_consumer *consumer, struct rb_slice r
                       (long long)config->max_bytes);
         return false;
     }
-    return body->plain || rb_js_consumer_check_group(consumer, reply, &body->group);
+    return body->plain || rb_js_pull_check_group(consumer, reply, &body->group);
 }
 
 /* Number of messages that the waiting requests ask for. */
 static uint64_t wanted(const struct rb_js_consumer *consumer)
 {
     uint64_t sum = 0;
-    RB_LIST_EACH (const struct rb_js_pull, request, &consumer->inside->requests, link) {
-        sum += request->batch;
+    RB_LIST_EACH (const struct rb_js_pull, pull, &consumer->inside->pulls, link) {
+        sum += pull->batch;
     }
     return sum;
 }
@@ -184,14 +185,14 @@ static bool check_no_wait(struct rb_js_consumer *consumer, struct rb_slice reply
                           const struct pull_body *body)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    uint64_t there = in->pending + in->acks.queue_len;
+    uint64_t there = in->pending + in->unacked.queue_len;
     if (there == 0 && body->expires == 0) {
-        return rb_js_status(consumer, reply, RB_S("404 No Messages"));
+        return rb_js_pull_refuse(consumer, reply, RB_S("404 No Messages"));
     }
     if (there > 0 && there < wanted(consumer)) {
-        rb_js_consumer_prune(consumer);
+        rb_js_pulls_prune(consumer);
         if (there < wanted(consumer)) {
-            return rb_js_status(consumer, reply, RB_S("408 Requests Pending"));
+            return rb_js_pull_refuse(consumer, reply, RB_S("408 Requests Pending"));
         }
     }
     return true;
@@ -204,32 +205,32 @@ static bool admits_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
     uint64_t max = (uint64_t)consumer->config->max_waiting,
              now_ns = rb_js_consumer_js(consumer)->now_ns;
     if (in->waiting >= max && (in->pruned_ns == 0 || now_ns >= in->pruned_ns + RB_SECOND_NS)) {
-        rb_js_consumer_prune(consumer);
+        rb_js_pulls_prune(consumer);
         in->pruned_ns = now_ns;
     }
     if (in->waiting < max) {
         return true;
     }
     if (body->idle_heartbeat <= 0) {
-        rb_js_status(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
+        rb_js_pull_refuse(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
     }
     return false;
 }
 
 /* Queues a request behind those of the same or a better priority. */
-static void queue_request(struct rb_js_consumer *consumer, struct rb_js_pull *request)
+static void queue_pull(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_list *behind = in->requests.prev;
-    while (behind != &in->requests &&
-           RB_CONTAINER(behind, struct rb_js_pull, link)->priority > request->priority) {
+    struct rb_list *behind = in->pulls.prev;
+    while (behind != &in->pulls &&
+           RB_CONTAINER(behind, struct rb_js_pull, link)->priority > pull->priority) {
         behind = behind->prev;
     }
-    rb_list_append(behind->next, &request->link);
+    rb_list_append(behind->next, &pull->link);
 }
 
-static void add_request(struct rb_js_consumer *consumer, struct rb_slice reply,
-                        const struct pull_body *body)
+static void add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
+                     const struct pull_body *body)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
@@ -238,12 +239,12 @@ static void add_request(struct rb_js_consumer *consumer, struct rb_slice reply,
         pin.len = RB_NUID_LEN; /* longer ids are wrong in any case */
     }
     size_t bytes = sizeof(struct rb_js_pull) + reply.len + RB_NUID_LEN;
-    struct rb_js_pull *request = rb_alloc(js->budget, bytes);
-    if (request == NULL) {
-        rb_js_status(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
+    struct rb_js_pull *pull = rb_alloc(js->budget, bytes);
+    if (pull == NULL) {
+        rb_js_pull_refuse(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
         return;
     }
-    *request = (struct rb_js_pull){
+    *pull = (struct rb_js_pull){
         .batch = body->batch > 0 ? (uint64_t)body->batch : 1,
         .unsaid = body->batch <= 0,
         .bytes = body->max_bytes > 0 ? (uint64_t)body->max_bytes : 0,
@@ -263,35 +264,35 @@ static void add_request(struct rb_js_consumer *consumer, struct rb_slice reply,
         .reply_len = (uint16_t)reply.len,
         .pin_len = (uint16_t)pin.len,
     };
-    memcpy(request->text, reply.ptr, reply.len);
+    memcpy(pull->text, reply.ptr, reply.len);
     if (pin.len > 0) {
-        memcpy(request->text + reply.len, pin.ptr, pin.len);
+        memcpy(pull->text + reply.len, pin.ptr, pin.len);
     }
-    queue_request(consumer, request);
+    queue_pull(consumer, pull);
     in->waiting++;
-    if (request->beat_ns > 0) {
-        request->next_beat_ns = js->now_ns + request->beat_ns;
-        rb_js_consumer_want(consumer, request->next_beat_ns);
+    if (pull->beat_ns > 0) {
+        pull->next_beat_ns = js->now_ns + pull->beat_ns;
+        rb_js_consumer_arm(consumer, pull->next_beat_ns);
     }
-    if (request->expires_ns > 0) {
-        rb_js_consumer_want(consumer, request->expires_ns);
+    if (pull->expires_ns > 0) {
+        rb_js_consumer_arm(consumer, pull->expires_ns);
     }
     rb_js_consumer_ready(consumer);
 }
 
-static void take_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
-                          struct rb_slice name, const struct rb_msg *msg);
+static void on_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
+                        struct rb_slice name, const struct rb_msg *msg);
 
 /* Defers a request that does not wait until earlier commands are applied, because its answer
  * depends on the messages present. */
 static bool defer(struct rb_js_consumer *consumer, struct rb_slice reply, struct rb_slice text)
 {
     const struct rb_msg msg = { .reply = reply, .payload = text };
-    return rb_js_defer(consumer->stream, consumer->name, &msg, take_deferred);
+    return rb_js_defer(consumer->stream, consumer->name, &msg, on_deferred);
 }
 
-static void take_request(struct rb_js_consumer *consumer, struct rb_slice reply,
-                         struct rb_slice text, bool deferred)
+static void on_pull(struct rb_js_consumer *consumer, struct rb_slice reply, struct rb_slice text,
+                    bool deferred)
 {
     struct rb_arena *arena;
     struct pull_body body;
@@ -304,13 +305,13 @@ static void take_request(struct rb_js_consumer *consumer, struct rb_slice reply,
         (!body.no_wait ||
          ((deferred || !defer(consumer, reply, text)) && check_no_wait(consumer, reply, &body))) &&
         admits_pull(consumer, reply, &body)) {
-        add_request(consumer, reply, &body);
+        add_pull(consumer, reply, &body);
     }
     rb_arena_destroy(arena);
 }
 
-static void take_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
-                          struct rb_slice name, const struct rb_msg *msg)
+static void on_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
+                        struct rb_slice name, const struct rb_msg *msg)
 {
     struct rb_js_consumer *consumer = stream == NULL ? NULL : rb_js_consumer_find(stream, name);
     if (consumer == NULL || consumer->inside->doomed) {
@@ -318,14 +319,14 @@ static void take_deferred(struct rb_js_account *account, struct rb_js_stream *st
     } else if (!consumer->inside->opened || !rb_js_stream_leads(stream)) {
         rb_js_send_status(account, msg->reply, RB_S(""), RB_S("409 Leadership Change"), RB_S(""));
     } else {
-        take_request(consumer, msg->reply, msg->payload, true);
+        on_pull(consumer, msg->reply, msg->payload, true);
     }
 }
 
-void rb_js_consumer_request(struct rb_js_consumer *consumer, struct rb_slice reply,
-                            struct rb_slice text)
+void rb_js_pull_on_request(struct rb_js_consumer *consumer, struct rb_slice reply,
+                           struct rb_slice text)
 {
-    take_request(consumer, reply, text, false);
+    on_pull(consumer, reply, text, false);
 }
 
 static bool level_too_high(const struct rb_msg *msg)
@@ -359,7 +360,7 @@ static void overhear(struct rb_js_consumer *consumer, struct rb_slice reply, str
     rb_arena_destroy(arena);
 }
 
-bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+bool rb_js_pull_on_message(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_consumer *consumer = ctx;
     if (msg->reply.len == 0) {
@@ -369,36 +370,36 @@ bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struc
     if (!consumer->inside->opened) {
         overhear(consumer, msg->reply, text);
     } else if (!rb_js_stream_leads(consumer->stream)) { /* it will be shut */
-        rb_js_status(consumer, msg->reply, RB_S("409 Leadership Change"));
+        rb_js_pull_refuse(consumer, msg->reply, RB_S("409 Leadership Change"));
     } else if (rb_js_consumer_is_push(consumer)) {
-        rb_js_status(consumer, msg->reply, RB_S("409 Consumer is push based"));
+        rb_js_pull_refuse(consumer, msg->reply, RB_S("409 Consumer is push based"));
     } else if (level_too_high(msg)) {
-        rb_js_status(consumer, msg->reply, RB_S("412 Required Api Level"));
+        rb_js_pull_refuse(consumer, msg->reply, RB_S("412 Required Api Level"));
     } else {
-        rb_js_consumer_request(consumer, msg->reply, text);
+        rb_js_pull_on_request(consumer, msg->reply, text);
     }
     return true;
 }
 
 /* Serving */
 
-struct rb_js_pull *rb_js_consumer_next_request(struct rb_js_consumer *consumer)
+struct rb_js_pull *rb_js_pulls_next(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns;
-    RB_LIST_EACH_SAFE (struct rb_js_pull, request, &in->requests, link) {
-        if (request->expires_ns != 0 && now_ns >= request->expires_ns) {
-            rb_js_consumer_end_request(consumer, request, RB_S("408 Request Timeout"), true);
+    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &in->pulls, link) {
+        if (pull->expires_ns != 0 && now_ns >= pull->expires_ns) {
+            rb_js_pull_end(consumer, pull, RB_S("408 Request Timeout"), true);
             continue;
         }
-        switch (rb_js_consumer_eligible(consumer, request)) {
+        switch (rb_js_pull_eligible(consumer, pull)) {
         case RB_JS_ELIGIBLE:
-            if (rb_js_consumer_end_unheard(consumer, request)) {
+            if (rb_js_pull_end_unheard(consumer, pull)) {
                 break;
             }
-            return request;
+            return pull;
         case RB_JS_WRONG_PIN:
-            rb_js_consumer_end_request(consumer, request, RB_S("423 Nats-Wrong-Pin-Id"), true);
+            rb_js_pull_end(consumer, pull, RB_S("423 Nats-Wrong-Pin-Id"), true);
             break;
         case RB_JS_WAITS:
             break;
@@ -407,77 +408,75 @@ struct rb_js_pull *rb_js_consumer_next_request(struct rb_js_consumer *consumer)
     return NULL;
 }
 
-uint32_t rb_js_consumer_asked(const struct rb_js_consumer *consumer, uint32_t max)
+uint32_t rb_js_pulls_asked(const struct rb_js_consumer *consumer, uint32_t max)
 {
-    const struct rb_list *requests = &consumer->inside->requests;
+    const struct rb_list *pulls = &consumer->inside->pulls;
     uint64_t asked = 0;
-    for (const struct rb_list *at = requests->next; at != requests && asked < max; at = at->next) {
+    for (const struct rb_list *at = pulls->next; at != pulls && asked < max; at = at->next) {
         asked += RB_CONTAINER(at, struct rb_js_pull, link)->batch;
     }
     return asked < max ? (uint32_t)asked : max;
 }
 
-void rb_js_consumer_served(struct rb_js_consumer *consumer, struct rb_js_pull *request,
-                           uint64_t bytes)
+void rb_js_pull_served(struct rb_js_consumer *consumer, struct rb_js_pull *pull, uint64_t bytes)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    request->batch--;
-    request->served = true;
-    if (request->sized) {
-        request->bytes -= bytes;
+    pull->batch--;
+    pull->served = true;
+    if (pull->sized) {
+        pull->bytes -= bytes;
     }
-    if (request->sized && request->bytes == 0) {
-        free_request(consumer, request);
-    } else if (request->batch == 0) {
-        rb_js_consumer_end_request(consumer, request,
-                                   request->sized ? RB_S("409 Batch Completed") : RB_S(""), true);
+    if (pull->sized && pull->bytes == 0) {
+        free_pull(consumer, pull);
+    } else if (pull->batch == 0) {
+        rb_js_pull_end(consumer, pull, pull->sized ? RB_S("409 Batch Completed") : RB_S(""), true);
     } else {
-        if (request->beat_ns != 0) {
-            request->next_beat_ns = rb_js_consumer_js(consumer)->now_ns + request->beat_ns;
+        if (pull->beat_ns != 0) {
+            pull->next_beat_ns = rb_js_consumer_js(consumer)->now_ns + pull->beat_ns;
         }
         if (in->waiting > 1) {
-            rb_list_remove(&request->link);
-            queue_request(consumer, request);
+            rb_list_remove(&pull->link);
+            queue_pull(consumer, pull);
         }
     }
 }
 
 /* Ends a request that does not wait for more messages. True: ended. A request with `expires` does
  * wait for its first message. */
-static bool end_impatient(struct rb_js_consumer *consumer, struct rb_js_pull *request)
+static bool end_impatient(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
-    if (!request->no_wait || (!request->served && request->expires_ns != 0)) {
+    if (!pull->no_wait || (!pull->served && pull->expires_ns != 0)) {
         return false;
     }
-    rb_js_consumer_end_request(consumer, request, RB_S("404 No Messages"), false);
+    rb_js_pull_end(consumer, pull, RB_S("404 No Messages"), false);
     return true;
 }
 
-void rb_js_consumer_nothing_left(struct rb_js_consumer *consumer)
+void rb_js_pulls_nothing_left(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    RB_LIST_EACH_SAFE (struct rb_js_pull, request, &in->requests, link) {
-        (void)end_impatient(consumer, request);
+    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &in->pulls, link) {
+        (void)end_impatient(consumer, pull);
     }
 }
 
-static void send_pull_heartbeat(struct rb_js_consumer *consumer, struct rb_js_pull *request)
+static void send_pull_heartbeat(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
     char fields[96];
     int len =
         snprintf(fields, sizeof(fields), "Nats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
                  (unsigned long long)consumer->delivered.consumer_seq,
                  (unsigned long long)consumer->delivered.stream_seq);
-    rb_js_outbox_status(consumer, rb_js_request_reply(request), RB_S(""),
-                        RB_S("100 Idle Heartbeat"), rb_slice_of(fields, (size_t)len), false);
+    rb_js_outbox_status(consumer, rb_js_pull_reply(pull), RB_S(""), RB_S("100 Idle Heartbeat"),
+                        rb_slice_of(fields, (size_t)len), false);
 }
 
 /* True if the heartbeat or the end of a request is due. */
 static bool some_due(const struct rb_js_consumer_inside *in, uint64_t now_ns)
 {
-    RB_LIST_EACH (const struct rb_js_pull, request, &in->requests, link) {
-        if ((request->expires_ns != 0 && now_ns >= request->expires_ns) ||
-            (request->next_beat_ns != 0 && now_ns >= request->next_beat_ns)) {
+    RB_LIST_EACH (const struct rb_js_pull, pull, &in->pulls, link) {
+        if ((pull->expires_ns != 0 && now_ns >= pull->expires_ns) ||
+            (pull->next_beat_ns != 0 && now_ns >= pull->next_beat_ns)) {
             return true;
         }
     }
@@ -486,30 +485,30 @@ static bool some_due(const struct rb_js_consumer_inside *in, uint64_t now_ns)
 
 /* Requests with no_wait that max_ack_pending holds up stay until the next heartbeat or end of any
  * request, as in nats-server. */
-uint64_t rb_js_consumer_requests_due(struct rb_js_consumer *consumer)
+uint64_t rb_js_pulls_due(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns, due_ns = UINT64_MAX;
-    bool delivers = !rb_list_empty(&consumer->link) || in->wait.waiting || in->hold_ns > now_ns ||
+    bool delivers = !rb_list_empty(&consumer->link) || in->wait.waiting || in->resume_ns > now_ns ||
                     consumer->stream->consumers_rest;
     bool end = !delivers && some_due(in, now_ns);
-    RB_LIST_EACH_SAFE (struct rb_js_pull, request, &in->requests, link) {
-        if (request->expires_ns != 0 && now_ns >= request->expires_ns) {
-            rb_js_consumer_end_request(consumer, request, RB_S("408 Request Timeout"), true);
+    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &in->pulls, link) {
+        if (pull->expires_ns != 0 && now_ns >= pull->expires_ns) {
+            rb_js_pull_end(consumer, pull, RB_S("408 Request Timeout"), true);
             continue;
         }
-        if (end && end_impatient(consumer, request)) {
+        if (end && end_impatient(consumer, pull)) {
             continue;
         }
-        if (request->next_beat_ns != 0 && now_ns >= request->next_beat_ns) {
-            send_pull_heartbeat(consumer, request);
-            request->next_beat_ns = now_ns + request->beat_ns;
+        if (pull->next_beat_ns != 0 && now_ns >= pull->next_beat_ns) {
+            send_pull_heartbeat(consumer, pull);
+            pull->next_beat_ns = now_ns + pull->beat_ns;
         }
-        if (request->expires_ns != 0 && request->expires_ns < due_ns) {
-            due_ns = request->expires_ns;
+        if (pull->expires_ns != 0 && pull->expires_ns < due_ns) {
+            due_ns = pull->expires_ns;
         }
-        if (request->next_beat_ns != 0 && request->next_beat_ns < due_ns) {
-            due_ns = request->next_beat_ns;
+        if (pull->next_beat_ns != 0 && pull->next_beat_ns < due_ns) {
+            due_ns = pull->next_beat_ns;
         }
     }
     return due_ns;

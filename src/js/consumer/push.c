@@ -173,7 +173,7 @@ void rb_js_consumer_look_for_interest(struct rb_js_consumer *consumer)
         in->sent_ns = js->now_ns;
         rb_js_consumer_ready(consumer);
     }
-    rb_js_consumer_want(consumer, js->now_ns);
+    rb_js_consumer_arm(consumer, js->now_ns);
 }
 
 bool rb_js_consumer_push_open(const struct rb_js_consumer *consumer)
@@ -240,7 +240,7 @@ void rb_js_consumer_await_last(struct rb_js_consumer *consumer)
 {
     const int64_t wait_ns = under_way_ns(consumer);
     if (consumer->stream->given_ns != 0 && wait_ns > 0) {
-        consumer->inside->hold_ns =
+        consumer->inside->resume_ns =
             consumer->stream->given_ns + rb_min((uint64_t)wait_ns, UNDER_WAY_NS);
     }
 }
@@ -288,7 +288,7 @@ void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_flow *flow = in->flow;
     if (flow != NULL && !in->doomed && rb_slice_equal(token, RB_S(RB_JS_HANDOVER_TOKEN))) {
-        in->hold_ns = 0;
+        in->resume_ns = 0;
         rb_js_consumer_ready(consumer);
     }
     if (flow == NULL || flow->asked == 0 || in->doomed ||
@@ -344,8 +344,8 @@ uint64_t rb_js_consumer_beat_due(struct rb_js_consumer *consumer)
         in->sent_ns = now_ns;
         send_push_heartbeat(consumer);
         if (consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL && in->flow != NULL &&
-            in->flow->asked == 0 && in->acks.live > 0) {
-            send_flow_control(consumer); /* only this request can confirm the pending messages */
+            in->flow->asked == 0 && in->unacked.live > 0) {
+            send_flow_control(consumer); /* only this request can confirm the unacked messages */
         }
     }
     return in->sent_ns + interval_ns;

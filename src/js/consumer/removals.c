@@ -1,6 +1,6 @@
 /* removals.c - tells consumers about the messages that their stream stores and removes.
  *
- * 1. The store must not be called from its own callbacks: so rb_js_removed() only notes the
+ * 1. The store must not be called from its own callbacks: so rb_js_removed() only records the
  *    consumers to tell, and rb_js_consumers_settle() tells them when the command is done.
  * 2. Consumers are told of single messages if those are few; else they recount once. Both have the
  *    same effect, since a replica may have no memory for the list.
@@ -28,7 +28,7 @@ static struct rb_js_consumer *consumer_at(const struct rb_match *match, uint32_t
     return filter->consumer;
 }
 
-static void note_gone(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq)
+static void record_gone(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq)
 {
     struct rb_js_removals *const removals = &stream->removals;
     if (removals->gone_count == removals->gone_cap &&
@@ -58,7 +58,7 @@ void rb_js_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice su
             rb_js_order_removed(consumer, seq, subject);
         }
         if (consumer != NULL && consumer != removals->acking && !removals->gone_all) {
-            note_gone(stream, consumer, seq);
+            record_gone(stream, consumer, seq);
         }
     }
 }

@@ -40,29 +40,29 @@ static void put_fixed(struct rb_out *out, uint64_t value, uint32_t bytes)
     rb_out_put(out, rb_slice_of(text, bytes));
 }
 
-static void put_place(struct rb_out *out, const struct rb_js_consumer_place *place)
+static void put_position(struct rb_out *out, const struct rb_js_consumer_position *position)
 {
-    put_number(out, place->consumer_seq);
-    put_number(out, place->stream_seq);
-    put_number(out, (uint64_t)place->last_ns);
+    put_number(out, position->consumer_seq);
+    put_number(out, position->stream_seq);
+    put_number(out, (uint64_t)position->last_ns);
 }
 
 /* Writes unacked messages, those of the log or (`own`) of the leader without those whose ack is on
  * its way to the log. There may be a million, so their text is built in parts. */
-static void put_pending(struct rb_out *out, const struct rb_js_consumer *consumer, bool own)
+static void put_unacked(struct rb_out *out, const struct rb_js_consumer *consumer, bool own)
 {
-    const struct rb_js_pending *acks = &consumer->inside->acks;
+    const struct rb_js_unacked_table *table = &consumer->inside->unacked;
     uint64_t seq = 0, consumer_seq = 0, time_ns = 0;
     uint8_t part[1024], *at = part;
-    uint32_t count = own ? acks->live - acks->acking : acks->logged;
-    const struct rb_js_pending_entry *entry = rb_js_pending_first(acks);
+    uint32_t count = own ? table->live - table->acking : table->logged;
+    const struct rb_js_unacked_entry *entry = rb_js_unacked_first(table);
     put_number(out, count);
-    for (; count > 0; entry = rb_js_pending_after(acks, entry)) {
+    for (; count > 0; entry = rb_js_unacked_after(table, entry)) {
         uint64_t entry_ns = own ? entry->time_ns : entry->logged_ns;
-        if (own ? (entry->flags & RB_JS_PENDING_ACKING) != 0 : rb_js_pending_logged(entry) == 0) {
+        if (own ? (entry->flags & RB_JS_UNACKED_ACKING) != 0 : rb_js_unacked_logged(entry) == 0) {
             continue;
         }
-        if (own && (entry->flags & RB_JS_PENDING_DELAYED) != 0) {
+        if (own && (entry->flags & RB_JS_UNACKED_DELAYED) != 0) {
             entry_ns =
                 rb_js_due_at(entry_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
         }
@@ -74,16 +74,16 @@ static void put_pending(struct rb_out *out, const struct rb_js_consumer *consume
         at = rb_varint_put(at, entry->seq - seq);
         at = rb_varint_put(at, rb_zigzag(entry->consumer_seq - consumer_seq));
         at = rb_varint_put(at, rb_zigzag(entry_ns - time_ns));
-        at = rb_varint_put(at, own ? entry->count : rb_js_pending_logged(entry));
+        at = rb_varint_put(at, own ? entry->count : rb_js_unacked_logged(entry));
         seq = entry->seq;
         consumer_seq = entry->consumer_seq;
         time_ns = entry_ns;
     }
     rb_out_put(out, rb_slice_of(part, (size_t)(at - part)));
     seq = 0;
-    put_number(out, acks->spent.count);
-    for (const struct rb_js_spent *spent; (spent = rb_js_spent_from(&acks->spent, seq + 1)) != NULL;
-         seq = spent->seq) {
+    put_number(out, table->spent.count);
+    for (const struct rb_js_spent *spent;
+         (spent = rb_js_spent_from(&table->spent, seq + 1)) != NULL; seq = spent->seq) {
         put_number(out, spent->seq - seq);
         put_number(out, spent->count);
     }
@@ -139,11 +139,11 @@ bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer)
 void rb_js_consumer_put_own(const struct rb_js_consumer *consumer, struct rb_out *out)
 {
     const struct rb_js_consumer_inside *in = consumer->inside;
-    put_place(out, &consumer->delivered);
-    put_place(out, &consumer->ack_floor);
+    put_position(out, &consumer->delivered);
+    put_position(out, &consumer->ack_floor);
     put_number(out, in->next_seq);
     put_number(out, in->replay_until);
-    put_pending(out, consumer, true);
+    put_unacked(out, consumer, true);
     put_starts(out, &in->starts, true);
 }
 
@@ -162,11 +162,11 @@ void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *o
     put_fixed(out, 0, 4);
     rb_doc_write(out, &rb_js_consumer_config_type, consumer->config);
     size_t config_end = out->len;
-    put_place(out, &in->applied.delivered);
-    put_place(out, &in->applied.ack_floor);
+    put_position(out, &in->applied.delivered);
+    put_position(out, &in->applied.ack_floor);
     put_number(out, in->applied.next_seq);
     put_number(out, in->replay_until);
-    put_pending(out, consumer, false);
+    put_unacked(out, consumer, false);
     put_starts(out, &in->starts, false);
     if (rb_js_consumer_has_settings(consumer)) {
         put_held(out, in->order);
@@ -181,13 +181,13 @@ void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *o
     rb_write_u32(&writer, (uint32_t)(config_end - config_at - 4));
 }
 
-static struct rb_js_consumer_place get_place(struct rb_reader *reader)
+static struct rb_js_consumer_position get_position(struct rb_reader *reader)
 {
-    struct rb_js_consumer_place place;
-    place.consumer_seq = rb_read_varint(reader);
-    place.stream_seq = rb_read_varint(reader);
-    place.last_ns = (int64_t)rb_read_varint(reader);
-    return place;
+    struct rb_js_consumer_position position;
+    position.consumer_seq = rb_read_varint(reader);
+    position.stream_seq = rb_read_varint(reader);
+    position.last_ns = (int64_t)rb_read_varint(reader);
+    return position;
 }
 
 /* Reads the length of a list; it cannot have more items than there are bytes left. */
@@ -209,29 +209,29 @@ static bool is_there(const struct rb_js_consumer *consumer, uint64_t seq)
 static bool is_expected(const struct rb_js_consumer *consumer, uint64_t seq)
 {
     const struct rb_js_consumer_inside *in = consumer->inside;
-    return in->opened ? rb_js_pending_find(&in->acks, seq) != NULL : is_there(consumer, seq);
+    return in->opened ? rb_js_unacked_find(&in->unacked, seq) != NULL : is_there(consumer, seq);
 }
 
-/* Adds an unacked message, or takes note that the log has what the leader knows. False: memory
+/* Adds an unacked message, or records that the log has what the leader knows. False: memory
  * refused. */
-static bool take_unacked(struct rb_js_pending *acks, uint64_t seq, uint64_t consumer_seq,
-                         uint64_t time_ns, uint32_t deliveries)
+static bool add_unacked(struct rb_js_unacked_table *table, uint64_t seq, uint64_t consumer_seq,
+                        uint64_t time_ns, uint32_t deliveries)
 {
-    struct rb_js_pending_entry *entry = rb_js_pending_find(acks, seq);
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(table, seq);
     if (entry == NULL) {
-        if (!rb_js_pending_reserve(acks)) {
+        if (!rb_js_unacked_reserve(table)) {
             return false;
         }
-        entry = rb_js_pending_add(acks, seq, consumer_seq, time_ns, deliveries);
+        entry = rb_js_unacked_add(table, seq, consumer_seq, time_ns, deliveries);
     }
-    rb_js_pending_log(acks, entry, entry->count < deliveries ? entry->count : deliveries, time_ns);
+    rb_js_unacked_log(table, entry, entry->count < deliveries ? entry->count : deliveries, time_ns);
     return true;
 }
 
 /* `used`: the consumer has been used since the text was written, so messages may be gone. */
-static enum rb_err get_pending(struct rb_reader *reader, struct rb_js_consumer *consumer, bool used)
+static enum rb_err get_unacked(struct rb_reader *reader, struct rb_js_consumer *consumer, bool used)
 {
-    struct rb_js_pending *acks = &consumer->inside->acks;
+    struct rb_js_unacked_table *table = &consumer->inside->unacked;
     uint64_t seq = 0, consumer_seq = 0, time_ns = 0, count = get_count(reader);
     for (uint64_t i = 0; i < count; i++) {
         uint64_t step = rb_read_varint(reader);
@@ -244,7 +244,7 @@ static enum rb_err get_pending(struct rb_reader *reader, struct rb_js_consumer *
             return RB_ERR_CORRUPT;
         }
         if ((!used || is_expected(consumer, seq)) &&
-            !take_unacked(acks, seq, consumer_seq, time_ns, (uint32_t)deliveries)) {
+            !add_unacked(table, seq, consumer_seq, time_ns, (uint32_t)deliveries)) {
             return RB_ERR_MEMORY;
         }
     }
@@ -257,11 +257,11 @@ static enum rb_err get_pending(struct rb_reader *reader, struct rb_js_consumer *
             return RB_ERR_CORRUPT;
         }
         if ((!used || is_there(consumer, seq)) &&
-            !rb_js_spent_put(&acks->spent, seq, (uint32_t)deliveries)) {
+            !rb_js_spent_put(&table->spent, seq, (uint32_t)deliveries)) {
             return RB_ERR_MEMORY;
         }
     }
-    rb_js_pending_reorder(acks);
+    rb_js_unacked_reorder(table);
     return RB_OK;
 }
 
@@ -307,8 +307,8 @@ static enum rb_err get_letters(struct rb_reader *reader, struct rb_js_consumer *
 {
     uint64_t last_number = rb_read_varint(reader);
     for (uint64_t count = get_count(reader); count > 0; count--) {
-        struct rb_js_pending_entry *entry =
-            rb_js_pending_find(&consumer->inside->acks, rb_read_varint(reader));
+        struct rb_js_unacked_entry *entry =
+            rb_js_unacked_find(&consumer->inside->unacked, rb_read_varint(reader));
         uint64_t number = rb_read_varint(reader);
         struct rb_command_dead dead = { .terminated = (rb_read_varint(reader) & 1) != 0 };
         dead.reason = rb_read_slice(reader, get_count(reader));
@@ -328,19 +328,19 @@ static enum rb_err get_letters(struct rb_reader *reader, struct rb_js_consumer *
     return RB_OK;
 }
 
-static void get_places(struct rb_reader *reader, struct rb_js_consumer *consumer)
+static void get_positions(struct rb_reader *reader, struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    in->applied.delivered = get_place(reader);
-    in->applied.ack_floor = get_place(reader);
+    in->applied.delivered = get_position(reader);
+    in->applied.ack_floor = get_position(reader);
     in->applied.next_seq = rb_read_varint(reader);
     in->replay_until = rb_read_varint(reader);
 }
 
 enum rb_err rb_js_consumer_learn_state(struct rb_js_consumer *consumer, struct rb_reader *reader)
 {
-    get_places(reader, consumer);
-    enum rb_err err = get_pending(reader, consumer, true);
+    get_positions(reader, consumer);
+    enum rb_err err = get_unacked(reader, consumer, true);
     uint64_t left = get_count(reader), first = left == 0 ? 0 : rb_read_varint(reader);
     if (err == RB_OK && rb_reader_ok(reader)) { /* the list is there, as of the creation */
         rb_js_starts_log(&consumer->inside->starts, first == 0 ? INT64_MAX : first - 1);
@@ -350,9 +350,9 @@ enum rb_err rb_js_consumer_learn_state(struct rb_js_consumer *consumer, struct r
 
 static enum rb_err get_state(struct rb_reader *reader, struct rb_js_consumer *consumer)
 {
-    get_places(reader, consumer);
+    get_positions(reader, consumer);
     rb_js_consumer_follow(consumer);
-    enum rb_err err = get_pending(reader, consumer, false);
+    enum rb_err err = get_unacked(reader, consumer, false);
     if (err == RB_OK) {
         err = get_starts(reader, consumer);
     }
@@ -368,14 +368,14 @@ static enum rb_err get_state(struct rb_reader *reader, struct rb_js_consumer *co
     return err;
 }
 
-bool rb_js_consumer_take_state(struct rb_js_consumer *consumer, struct rb_slice state)
+bool rb_js_consumer_import_state(struct rb_js_consumer *consumer, struct rb_slice state)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_reader reader = rb_reader_over(state);
     rb_js_starts_clear(&in->starts);
     enum rb_err err = get_state(&reader, consumer);
     if (err == RB_ERR_MEMORY) {
-        rb_js_consumer_give_up(consumer);
+        rb_js_consumer_go_offline(consumer);
     }
     return err == RB_OK;
 }
@@ -384,8 +384,8 @@ void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_st
 {
     const struct rb_js_unacked *items = state->unacked;
     struct rb_js_unacked before = { 0 };
-    put_place(out, &state->delivered);
-    put_place(out, &state->floor);
+    put_position(out, &state->delivered);
+    put_position(out, &state->floor);
     put_number(out, state->delivered.stream_seq + 1);
     put_number(out, 0);
     put_number(out, state->unacked_count);
@@ -412,13 +412,13 @@ void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_st
     }
 }
 
-static void write_place(struct rb_out *out, const char *name,
-                        const struct rb_js_consumer_place *place, uint64_t last_seq)
+static void write_position(struct rb_out *out, const char *name,
+                           const struct rb_js_consumer_position *position, uint64_t last_seq)
 {
     rb_json_set_object(out, name);
-    rb_json_set_uint(out, "consumer_seq", place->consumer_seq);
+    rb_json_set_uint(out, "consumer_seq", position->consumer_seq);
     rb_json_set_uint(out, "stream_seq",
-                     place->stream_seq < last_seq ? place->stream_seq : last_seq);
+                     position->stream_seq < last_seq ? position->stream_seq : last_seq);
     rb_json_object_end(out);
 }
 
@@ -426,15 +426,15 @@ static void write_place(struct rb_out *out, const char *name,
 static void write_members(struct rb_out *out, const struct rb_js_consumer *consumer,
                           uint64_t last_seq)
 {
-    const struct rb_js_pending *acks = &consumer->inside->acks;
+    const struct rb_js_unacked_table *table = &consumer->inside->unacked;
     uint32_t written = 0;
     rb_json_object(out);
-    write_place(out, "delivered", &consumer->delivered, last_seq);
-    write_place(out, "ack_floor", &consumer->ack_floor, last_seq);
-    for (const struct rb_js_pending_entry *entry = rb_js_pending_first(acks);
-         entry != NULL && entry->seq <= last_seq; entry = rb_js_pending_after(acks, entry)) {
+    write_position(out, "delivered", &consumer->delivered, last_seq);
+    write_position(out, "ack_floor", &consumer->ack_floor, last_seq);
+    for (const struct rb_js_unacked_entry *entry = rb_js_unacked_first(table);
+         entry != NULL && entry->seq <= last_seq; entry = rb_js_unacked_after(table, entry)) {
         rb_steps_take(1);
-        if (rb_js_pending_removed(entry)) {
+        if (rb_js_unacked_removed(entry)) {
             continue;
         }
         const uint64_t time_ns =
@@ -450,9 +450,9 @@ static void write_members(struct rb_out *out, const struct rb_js_consumer *consu
     }
     rb_out_puts(out, written > 0 ? "}" : "");
     written = 0;
-    for (const struct rb_js_pending_entry *entry = rb_js_pending_first(acks);
-         entry != NULL && entry->seq <= last_seq; entry = rb_js_pending_after(acks, entry)) {
-        if (entry->count > 1 && !rb_js_pending_removed(entry)) {
+    for (const struct rb_js_unacked_entry *entry = rb_js_unacked_first(table);
+         entry != NULL && entry->seq <= last_seq; entry = rb_js_unacked_after(table, entry)) {
+        if (entry->count > 1 && !rb_js_unacked_removed(entry)) {
             if (written++ == 0) {
                 rb_json_set_object(out, "redelivered");
             }

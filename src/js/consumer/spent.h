@@ -1,5 +1,5 @@
-/* spent.h - messages that a consumer delivered max_deliver times: not pending any longer,
- * but still held for interest retention.
+/* spent.h - messages that a consumer delivered max_deliver times: they wait for no ack,
+ * but are kept for interest retention.
  *
  *   blocks: [ 3 4 7 ... ] [ 900 905 ... ] [ ... ]      each in order, the blocks too
  *

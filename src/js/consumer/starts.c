@@ -20,8 +20,8 @@
 #define DIGITS (1u << DIGIT_BITS)
 #define STEP_ITEMS 64u /* items per step; they take less than a microsecond */
 
-/* For each value of a digit: the number of items with it, then the place of the next such item. */
-struct rb_js_starts_places {
+/* For each value of a digit: the number of items with it, then the offset of the next such item. */
+struct rb_js_starts_offsets {
     uint32_t of[DIGITS];
 };
 
@@ -63,8 +63,8 @@ static void sum_up(struct rb_js_starts_sort *sort)
 {
     uint32_t sum = 0;
     for (uint32_t i = 0; i < DIGITS; i++) {
-        uint32_t count = sort->places->of[i];
-        sort->places->of[i] = sum;
+        uint32_t count = sort->offsets->of[i];
+        sort->offsets->of[i] = sum;
         sum += count;
     }
     sort->summed = true;
@@ -75,10 +75,10 @@ static void end_pass(struct rb_js_starts *starts, struct rb_js_starts_sort *sort
     uint64_t *from = starts->seqs;
     starts->seqs = sort->to;
     sort->to = from;
-    sort->counted = sort->placed = 0;
+    sort->counted = sort->moved = 0;
     sort->summed = false;
     sort->shift += DIGIT_BITS;
-    memset(sort->places, 0, sizeof(*sort->places));
+    memset(sort->offsets, 0, sizeof(*sort->offsets));
 }
 
 /* Continues the pass. False: `items` are used up. */
@@ -90,17 +90,17 @@ static bool do_pass(struct rb_js_starts *starts, struct rb_js_starts_sort *sort,
         }
         uint64_t seq = starts->seqs[sort->counted];
         sort->bits |= seq;
-        sort->places->of[digit_of(seq, sort->shift)]++;
+        sort->offsets->of[digit_of(seq, sort->shift)]++;
     }
     if (!sort->summed) {
         sum_up(sort);
     }
-    for (; sort->placed < starts->count; sort->placed++, (*items)--) {
+    for (; sort->moved < starts->count; sort->moved++, (*items)--) {
         if (*items == 0) {
             return false;
         }
-        uint64_t seq = starts->seqs[sort->placed];
-        sort->to[sort->places->of[digit_of(seq, sort->shift)]++] = seq;
+        uint64_t seq = starts->seqs[sort->moved];
+        sort->to[sort->offsets->of[digit_of(seq, sort->shift)]++] = seq;
     }
     end_pass(starts, sort);
     return true;
@@ -130,15 +130,15 @@ enum rb_js_starts_sorted rb_js_starts_sort(struct rb_js_starts *starts,
         if (starts->count > 0 && sort->joined == 0) {
             qsort(starts->seqs, starts->count, sizeof(uint64_t), compare_starts);
         }
-    } else if (sort->places == NULL) {
-        sort->places = rb_alloc(starts->budget, sizeof(*sort->places));
+    } else if (sort->offsets == NULL) {
+        sort->offsets = rb_alloc(starts->budget, sizeof(*sort->offsets));
         /* Not zeroed, since that takes 5 ms for a million items. */
         sort->to = rb_realloc(starts->budget, NULL, 0, starts->cap * sizeof(uint64_t));
-        if (sort->places == NULL || sort->to == NULL) {
+        if (sort->offsets == NULL || sort->to == NULL) {
             return RB_JS_STARTS_MEMORY;
         }
     }
-    while (sort->places != NULL &&
+    while (sort->offsets != NULL &&
            (sort->shift == 0 || (sort->shift < 64 && sort->bits >> sort->shift != 0))) {
         if (!do_pass(starts, sort, &items)) {
             return RB_JS_STARTS_MORE;
@@ -154,9 +154,9 @@ enum rb_js_starts_sorted rb_js_starts_sort(struct rb_js_starts *starts,
 void rb_js_starts_sort_end(struct rb_js_starts *starts, struct rb_js_starts_sort *sort)
 {
     rb_free(starts->budget, sort->to, sort->to == NULL ? 0 : starts->cap * sizeof(uint64_t));
-    rb_free(starts->budget, sort->places, sizeof(*sort->places));
+    rb_free(starts->budget, sort->offsets, sizeof(*sort->offsets));
     sort->to = NULL;
-    sort->places = NULL;
+    sort->offsets = NULL;
 }
 
 /* Keeps invariant 1. */

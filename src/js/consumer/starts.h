@@ -33,11 +33,11 @@ void rb_js_starts_clear(struct rb_js_starts *starts);
 bool rb_js_starts_add(struct rb_js_starts *starts, uint64_t seq);
 /** Progress of sorting; zeroed at first. */
 struct rb_js_starts_sort {
-    struct rb_js_starts_places *places;
+    struct rb_js_starts_offsets *offsets;
     uint64_t *to;   /* output of a pass */
     uint64_t bits;  /* bits set in any sequence */
     uint32_t shift; /* position of the digit that the pass sorts by */
-    uint32_t counted, placed, joined, kept;
+    uint32_t counted, moved, joined, kept;
     bool summed;
 };
 enum rb_js_starts_sorted { RB_JS_STARTS_SORTED, RB_JS_STARTS_MORE, RB_JS_STARTS_MEMORY };

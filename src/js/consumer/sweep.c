@@ -27,8 +27,8 @@ void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq)
         in->pending -= in->pending > 0;
         return;
     }
-    (void)rb_js_spent_remove(&in->acks.spent, seq);
-    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
+    (void)rb_js_spent_remove(&in->unacked.spent, seq);
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, seq);
     if (entry != NULL) {
         rb_js_consumer_lost(consumer, entry);
     }
@@ -38,8 +38,8 @@ void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq)
 static bool drop_unacked(struct rb_js_consumer *consumer, uint32_t *steps)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_pending_entry *entry;
-    while ((entry = rb_js_pending_from(&in->acks, in->sweep.seq + 1)) != NULL) {
+    struct rb_js_unacked_entry *entry;
+    while ((entry = rb_js_unacked_from(&in->unacked, in->sweep.seq + 1)) != NULL) {
         if ((*steps)-- == 0) {
             *steps = 0;
             return false;
@@ -57,7 +57,7 @@ static bool drop_spent(struct rb_js_consumer *consumer, uint32_t *steps)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     const struct rb_js_spent *spent;
-    while ((spent = rb_js_spent_from(&in->acks.spent, in->sweep.seq + 1)) != NULL) {
+    while ((spent = rb_js_spent_from(&in->unacked.spent, in->sweep.seq + 1)) != NULL) {
         if ((*steps)-- == 0) {
             *steps = 0;
             return false;
@@ -65,7 +65,7 @@ static bool drop_spent(struct rb_js_consumer *consumer, uint32_t *steps)
         rb_js_steps_take(consumer->stream, 1);
         in->sweep.seq = spent->seq;
         if (!rb_msgstore_has(consumer->stream->store, spent->seq)) {
-            (void)rb_js_spent_remove(&in->acks.spent, in->sweep.seq);
+            (void)rb_js_spent_remove(&in->unacked.spent, in->sweep.seq);
         }
     }
     return true;
@@ -98,9 +98,9 @@ static void begin_sweep(struct rb_js_consumer *consumer, uint64_t first_seq)
     in->sweep = (struct rb_js_sweep){ .part = 1 };
 }
 
-/* Moves places to the stream's beginning. `starts`: first deliveries that are left. */
-static void not_before(struct rb_js_consumer_place *delivered, struct rb_js_consumer_place *floor,
-                       uint32_t starts, uint64_t first_seq)
+/* Moves positions to the stream's beginning. `starts`: first deliveries that are left. */
+static void not_before(struct rb_js_consumer_position *delivered,
+                       struct rb_js_consumer_position *floor, uint32_t starts, uint64_t first_seq)
 {
     if (starts == 0 && delivered->stream_seq + 1 < first_seq) {
         delivered->stream_seq = first_seq - 1;
@@ -141,9 +141,10 @@ bool rb_js_consumer_purged(struct rb_js_consumer *consumer, bool moves, uint32_t
 
 bool rb_js_consumer_holds(const struct rb_js_consumer *consumer, uint64_t seq)
 {
-    const struct rb_js_pending *acks = &consumer->inside->acks;
-    const struct rb_js_pending_entry *entry = rb_js_pending_find(acks, seq);
-    return (entry != NULL && rb_js_pending_logged(entry) > 0) || rb_js_spent_has(&acks->spent, seq);
+    const struct rb_js_unacked_table *table = &consumer->inside->unacked;
+    const struct rb_js_unacked_entry *entry = rb_js_unacked_find(table, seq);
+    return (entry != NULL && rb_js_unacked_logged(entry) > 0) ||
+           rb_js_spent_has(&table->spent, seq);
 }
 
 bool rb_js_consumer_needs(const struct rb_js_consumer *consumer, uint64_t seq)

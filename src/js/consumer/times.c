@@ -13,7 +13,7 @@
 #include "js/consumer/consumer_inside.h"
 #include "base/varint.h"
 
-void rb_js_times_put(struct rb_out *times, const struct rb_js_pending_entry *entry,
+void rb_js_times_put(struct rb_out *times, const struct rb_js_unacked_entry *entry,
                      uint64_t logged_ns)
 {
     uint8_t bytes[3 * RB_VARINT_MAX], *at = bytes;
@@ -29,8 +29,8 @@ void rb_js_times_apply(struct rb_js_consumer *consumer, struct rb_reader *reader
     while (rb_reader_ok(reader) && reader->at != reader->end) {
         const uint64_t seq = rb_read_varint(reader), count = rb_read_varint(reader);
         const uint64_t logged_ns = rb_read_varint(reader);
-        struct rb_js_pending_entry *entry = rb_js_pending_find(&consumer->inside->acks, seq);
-        if (rb_reader_ok(reader) && entry != NULL && rb_js_pending_logged(entry) == count) {
+        struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->inside->unacked, seq);
+        if (rb_reader_ok(reader) && entry != NULL && rb_js_unacked_logged(entry) == count) {
             entry->logged_ns = logged_ns;
         }
     }
@@ -38,9 +38,9 @@ void rb_js_times_apply(struct rb_js_consumer *consumer, struct rb_reader *reader
 
 void rb_js_times_moved(struct rb_js_consumer *consumer)
 {
-    const struct rb_js_pending *acks = &consumer->inside->acks;
-    for (struct rb_js_pending_entry *entry = rb_js_pending_first(acks); entry != NULL;
-         entry = rb_js_pending_after(acks, entry)) {
+    const struct rb_js_unacked_table *table = &consumer->inside->unacked;
+    for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(table); entry != NULL;
+         entry = rb_js_unacked_after(table, entry)) {
         entry->logged_ns = RB_JS_DUE_AT;
     }
 }
@@ -59,28 +59,28 @@ bool rb_js_times_await_move(struct rb_js_consumer *consumer)
 }
 
 uint64_t rb_js_times_start(const struct rb_js_consumer *consumer,
-                           const struct rb_js_pending_entry *entry)
+                           const struct rb_js_unacked_entry *entry)
 {
     const uint64_t wall_ns = rb_js_consumer_js(consumer)->wall_ns;
     const uint64_t time_ns = entry->logged_ns & ~RB_JS_DUE_AT;
     if ((entry->logged_ns & RB_JS_DUE_AT) == 0) {
         return time_ns < wall_ns ? time_ns : wall_ns; /* invariant 1 */
     }
-    return (time_ns > wall_ns && !rb_js_pending_removed(entry) ? time_ns : wall_ns) -
+    return (time_ns > wall_ns && !rb_js_unacked_removed(entry) ? time_ns : wall_ns) -
            rb_js_pending_wait_ns(consumer->config, entry->count);
 }
 
 void rb_js_times_open(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    for (struct rb_js_pending_entry *entry = rb_js_pending_first(&in->acks); entry != NULL;
-         entry = rb_js_pending_after(&in->acks, entry)) {
+    for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(&in->unacked); entry != NULL;
+         entry = rb_js_unacked_after(&in->unacked, entry)) {
         entry->time_ns = rb_js_times_start(consumer, entry);
         if (entry->logged_ns == RB_JS_DUE_AT && in->again_from == 0) {
             in->again_from = entry->seq; /* an earlier leader has repeated those before it */
         } else if (entry->logged_ns > RB_JS_DUE_AT) {
-            entry->flags |= RB_JS_PENDING_DELAYED;
+            entry->flags |= RB_JS_UNACKED_DELAYED;
         }
     }
-    rb_js_pending_reorder(&in->acks);
+    rb_js_unacked_reorder(&in->unacked);
 }

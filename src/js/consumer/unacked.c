@@ -20,51 +20,51 @@
 #define CAP_KEPT 64            /* entries that an empty table keeps its memory for */
 #define UNLOGGED_MAX 0xffffffu /* far more than commands may wait */
 
-void rb_js_pending_init(struct rb_js_pending *pending, struct rb_budget *budget)
+void rb_js_unacked_init(struct rb_js_unacked_table *table, struct rb_budget *budget)
 {
-    *pending = (struct rb_js_pending){ .budget = budget };
-    rb_js_spent_init(&pending->spent, budget);
+    *table = (struct rb_js_unacked_table){ .budget = budget };
+    rb_js_spent_init(&table->spent, budget);
 }
 
-static void free_entries(struct rb_js_pending *pending)
+static void free_entries(struct rb_js_unacked_table *table)
 {
-    rb_free(pending->budget, pending->entries, pending->cap * sizeof(*pending->entries));
-    rb_free(pending->budget, pending->heap.items, pending->heap.cap * sizeof(*pending->heap.items));
-    rb_free(pending->budget, pending->queue, pending->queue_cap * sizeof(*pending->queue));
-    pending->entries = NULL;
-    pending->heap.items = NULL;
-    pending->queue = NULL;
-    pending->cap = pending->heap.cap = pending->queue_cap = 0;
+    rb_free(table->budget, table->entries, table->cap * sizeof(*table->entries));
+    rb_free(table->budget, table->heap.items, table->heap.cap * sizeof(*table->heap.items));
+    rb_free(table->budget, table->queue, table->queue_cap * sizeof(*table->queue));
+    table->entries = NULL;
+    table->heap.items = NULL;
+    table->queue = NULL;
+    table->cap = table->heap.cap = table->queue_cap = 0;
 }
 
-static void reset(struct rb_js_pending *pending)
+static void reset(struct rb_js_unacked_table *table)
 {
-    pending->begin = pending->end = pending->walked = 0;
-    pending->live = pending->logged = pending->again = pending->acking = 0;
-    pending->heap.len = 0;
-    pending->heap_short = false;
-    pending->queue_head = pending->queue_len = 0;
+    table->begin = table->end = table->walked = 0;
+    table->live = table->logged = table->again = table->acking = 0;
+    table->heap.len = 0;
+    table->heap_short = false;
+    table->queue_head = table->queue_len = 0;
 }
 
-void rb_js_pending_clear(struct rb_js_pending *pending)
+void rb_js_unacked_clear(struct rb_js_unacked_table *table)
 {
-    reset(pending);
-    free_entries(pending);
-    rb_js_spent_clear(&pending->spent);
+    reset(table);
+    free_entries(table);
+    rb_js_spent_clear(&table->spent);
 }
 
-void rb_js_pending_deinit(struct rb_js_pending *pending)
+void rb_js_unacked_deinit(struct rb_js_unacked_table *table)
 {
-    rb_js_pending_clear(pending);
+    rb_js_unacked_clear(table);
 }
 
 /* The first entry at or above `seq`; `end` if there is none. */
-static uint32_t lower_bound(const struct rb_js_pending *pending, uint64_t seq)
+static uint32_t lower_bound(const struct rb_js_unacked_table *table, uint64_t seq)
 {
-    uint32_t low = pending->begin, high = pending->end;
+    uint32_t low = table->begin, high = table->end;
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
-        if (pending->entries[middle].seq < seq) {
+        if (table->entries[middle].seq < seq) {
             low = middle + 1;
         } else {
             high = middle;
@@ -73,182 +73,184 @@ static uint32_t lower_bound(const struct rb_js_pending *pending, uint64_t seq)
     return low;
 }
 
-struct rb_js_pending_entry *rb_js_pending_find(const struct rb_js_pending *pending, uint64_t seq)
+struct rb_js_unacked_entry *rb_js_unacked_find(const struct rb_js_unacked_table *table,
+                                               uint64_t seq)
 {
-    if (pending->live == 0 || seq < pending->entries[pending->begin].seq) {
+    if (table->live == 0 || seq < table->entries[table->begin].seq) {
         return NULL;
     }
-    uint64_t ahead = seq - pending->entries[pending->begin].seq;
-    uint32_t at = pending->end;
-    if (ahead < pending->end - pending->begin) {
-        at = pending->begin + (uint32_t)ahead;
+    uint64_t ahead = seq - table->entries[table->begin].seq;
+    uint32_t at = table->end;
+    if (ahead < table->end - table->begin) {
+        at = table->begin + (uint32_t)ahead;
     }
-    if (at == pending->end || pending->entries[at].seq != seq) {
-        at = lower_bound(pending, seq);
+    if (at == table->end || table->entries[at].seq != seq) {
+        at = lower_bound(table, seq);
     }
-    if (at == pending->end || pending->entries[at].seq != seq ||
-        (pending->entries[at].flags & RB_JS_PENDING_GONE) != 0) {
+    if (at == table->end || table->entries[at].seq != seq ||
+        (table->entries[at].flags & RB_JS_UNACKED_GONE) != 0) {
         return NULL;
     }
-    return &pending->entries[at];
+    return &table->entries[at];
 }
 
 /* Moves live entries to the front. */
-static void compact(struct rb_js_pending *pending)
+static void compact(struct rb_js_unacked_table *table)
 {
     uint32_t to = 0, walked = 0;
-    for (uint32_t from = pending->begin; from < pending->end; from++) {
-        if (from == pending->walked) {
+    for (uint32_t from = table->begin; from < table->end; from++) {
+        if (from == table->walked) {
             walked = to;
         }
-        if ((pending->entries[from].flags & RB_JS_PENDING_GONE) == 0) {
-            pending->entries[to++] = pending->entries[from];
+        if ((table->entries[from].flags & RB_JS_UNACKED_GONE) == 0) {
+            table->entries[to++] = table->entries[from];
         }
     }
-    pending->walked = pending->walked >= pending->end ? to : walked;
-    pending->begin = 0;
-    pending->end = to;
+    table->walked = table->walked >= table->end ? to : walked;
+    table->begin = 0;
+    table->end = to;
 }
 
-bool rb_js_pending_reserve(struct rb_js_pending *pending)
+bool rb_js_unacked_reserve(struct rb_js_unacked_table *table)
 {
-    if (pending->end < pending->cap) {
+    if (table->end < table->cap) {
         return true;
     }
-    if (pending->cap > 0 && pending->live <= pending->cap / 2) {
-        compact(pending);
+    if (table->cap > 0 && table->live <= table->cap / 2) {
+        compact(table);
         return true;
     }
-    if (pending->cap >= UINT32_MAX / 2) {
+    if (table->cap >= UINT32_MAX / 2) {
         return false;
     }
-    return RB_GROW(pending->budget, pending->entries, pending->cap, CAP_MIN);
+    return RB_GROW(table->budget, table->entries, table->cap, CAP_MIN);
 }
 
-/* Makes a place for `seq` among the entries; those behind it move up to the first that is GONE. */
-static uint32_t insert(struct rb_js_pending *pending, uint64_t seq)
+/* Makes space for `seq` among the entries; those behind it move up to the first that is GONE. */
+static uint32_t insert(struct rb_js_unacked_table *table, uint64_t seq)
 {
-    struct rb_js_pending_entry *entries = pending->entries;
-    uint32_t at = lower_bound(pending, seq), to = at;
+    struct rb_js_unacked_entry *entries = table->entries;
+    uint32_t at = lower_bound(table, seq), to = at;
     if (entries[at].seq != seq && at > 0 &&
-        (at == pending->begin || (entries[at - 1].flags & RB_JS_PENDING_GONE) != 0)) {
-        pending->begin -= at == pending->begin;
+        (at == table->begin || (entries[at - 1].flags & RB_JS_UNACKED_GONE) != 0)) {
+        table->begin -= at == table->begin;
         return at - 1;
     }
-    while (to < pending->end && (entries[to].flags & RB_JS_PENDING_GONE) == 0) {
+    while (to < table->end && (entries[to].flags & RB_JS_UNACKED_GONE) == 0) {
         to++;
     }
     rb_assert(to == at || entries[at].seq != seq);
-    pending->end += to == pending->end;
+    table->end += to == table->end;
     memmove(&entries[at + 1], &entries[at], (to - at) * sizeof(*entries));
     return at;
 }
 
-struct rb_js_pending_entry *rb_js_pending_add(struct rb_js_pending *pending, uint64_t seq,
+struct rb_js_unacked_entry *rb_js_unacked_add(struct rb_js_unacked_table *table, uint64_t seq,
                                               uint64_t consumer_seq, uint64_t time_ns,
                                               uint32_t count)
 {
-    rb_assert(pending->end < pending->cap);
-    bool above = pending->begin == pending->end || pending->entries[pending->end - 1].seq < seq;
-    struct rb_js_pending_entry *entry =
-        &pending->entries[above ? pending->end++ : insert(pending, seq)];
+    rb_assert(table->end < table->cap);
+    bool above = table->begin == table->end || table->entries[table->end - 1].seq < seq;
+    struct rb_js_unacked_entry *entry = &table->entries[above ? table->end++ : insert(table, seq)];
     count = count < UNLOGGED_MAX ? count : UNLOGGED_MAX;
-    *entry = (struct rb_js_pending_entry){ .seq = seq,
+    *entry = (struct rb_js_unacked_entry){ .seq = seq,
                                            .consumer_seq = consumer_seq,
                                            .time_ns = time_ns,
                                            .count = count,
                                            .unlogged = count & UNLOGGED_MAX };
-    pending->live++;
-    pending->again += count > 1;
+    table->live++;
+    table->again += count > 1;
     return entry;
 }
 
-void rb_js_pending_log(struct rb_js_pending *pending, struct rb_js_pending_entry *entry,
+void rb_js_unacked_log(struct rb_js_unacked_table *table, struct rb_js_unacked_entry *entry,
                        uint32_t count, uint64_t time_ns)
 {
-    pending->logged += rb_js_pending_logged(entry) == 0;
+    table->logged += rb_js_unacked_logged(entry) == 0;
     entry->logged_ns = time_ns;
     if (count > entry->count) {
-        pending->again += entry->count == 1;
+        table->again += entry->count == 1;
         entry->count = count;
     }
     entry->unlogged = (entry->count - count) & UNLOGGED_MAX;
 }
 
-const struct rb_js_pending_entry *rb_js_pending_first_logged(const struct rb_js_pending *pending)
+const struct rb_js_unacked_entry *
+rb_js_unacked_first_logged(const struct rb_js_unacked_table *table)
 {
-    return pending->logged == 0 ? NULL : &pending->entries[pending->begin];
+    return table->logged == 0 ? NULL : &table->entries[table->begin];
 }
 
-void rb_js_pending_follow(struct rb_js_pending *pending)
+void rb_js_unacked_follow(struct rb_js_unacked_table *table)
 {
-    uint32_t kept = pending->begin;
-    pending->again = pending->acking = pending->heap.len = 0;
-    pending->queue_head = pending->queue_len = 0;
-    for (uint32_t at = pending->begin; at < pending->end; at++) {
-        if ((pending->entries[at].flags & RB_JS_PENDING_GONE) != 0 ||
-            rb_js_pending_logged(&pending->entries[at]) == 0) {
+    uint32_t kept = table->begin;
+    table->again = table->acking = table->heap.len = 0;
+    table->queue_head = table->queue_len = 0;
+    for (uint32_t at = table->begin; at < table->end; at++) {
+        if ((table->entries[at].flags & RB_JS_UNACKED_GONE) != 0 ||
+            rb_js_unacked_logged(&table->entries[at]) == 0) {
             continue;
         }
-        struct rb_js_pending_entry *entry = &pending->entries[kept++];
-        *entry = pending->entries[at];
-        entry->count = rb_js_pending_logged(entry);
+        struct rb_js_unacked_entry *entry = &table->entries[kept++];
+        *entry = table->entries[at];
+        entry->count = rb_js_unacked_logged(entry);
         entry->time_ns = entry->logged_ns;
         entry->unlogged = 0;
-        entry->flags &= RB_JS_PENDING_DEAD;
-        pending->again += entry->count > 1;
+        entry->flags &= RB_JS_UNACKED_DEAD;
+        table->again += entry->count > 1;
     }
-    pending->end = pending->walked = kept;
-    pending->live = pending->logged;
-    if (pending->live == 0) {
-        reset(pending);
+    table->end = table->walked = kept;
+    table->live = table->logged;
+    if (table->live == 0) {
+        reset(table);
     }
 }
 
-void rb_js_pending_drop(struct rb_js_pending *pending, struct rb_js_pending_entry *entry)
+void rb_js_unacked_drop(struct rb_js_unacked_table *table, struct rb_js_unacked_entry *entry)
 {
-    rb_assert((entry->flags & RB_JS_PENDING_GONE) == 0);
-    pending->live--;
-    pending->logged -= rb_js_pending_logged(entry) > 0;
-    pending->again -= entry->count > 1;
-    pending->acking -= (entry->flags & RB_JS_PENDING_ACKING) != 0;
-    entry->flags |= RB_JS_PENDING_GONE;
-    while (pending->begin < pending->end &&
-           (pending->entries[pending->begin].flags & RB_JS_PENDING_GONE) != 0) {
-        pending->begin++;
+    rb_assert((entry->flags & RB_JS_UNACKED_GONE) == 0);
+    table->live--;
+    table->logged -= rb_js_unacked_logged(entry) > 0;
+    table->again -= entry->count > 1;
+    table->acking -= (entry->flags & RB_JS_UNACKED_ACKING) != 0;
+    entry->flags |= RB_JS_UNACKED_GONE;
+    while (table->begin < table->end &&
+           (table->entries[table->begin].flags & RB_JS_UNACKED_GONE) != 0) {
+        table->begin++;
     }
-    if (pending->live == 0) {
-        reset(pending);
-        if (pending->cap > CAP_KEPT) {
-            free_entries(pending);
+    if (table->live == 0) {
+        reset(table);
+        if (table->cap > CAP_KEPT) {
+            free_entries(table);
         }
-    } else if (pending->walked < pending->begin) {
-        pending->walked = pending->begin;
+    } else if (table->walked < table->begin) {
+        table->walked = table->begin;
     }
 }
 
-struct rb_js_pending_entry *rb_js_pending_first(const struct rb_js_pending *pending)
+struct rb_js_unacked_entry *rb_js_unacked_first(const struct rb_js_unacked_table *table)
 {
-    return pending->live == 0 ? NULL : &pending->entries[pending->begin];
+    return table->live == 0 ? NULL : &table->entries[table->begin];
 }
 
-struct rb_js_pending_entry *rb_js_pending_from(const struct rb_js_pending *pending, uint64_t seq)
+struct rb_js_unacked_entry *rb_js_unacked_from(const struct rb_js_unacked_table *table,
+                                               uint64_t seq)
 {
-    uint32_t at = lower_bound(pending, seq);
-    while (at < pending->end && (pending->entries[at].flags & RB_JS_PENDING_GONE) != 0) {
+    uint32_t at = lower_bound(table, seq);
+    while (at < table->end && (table->entries[at].flags & RB_JS_UNACKED_GONE) != 0) {
         at++;
     }
-    return at < pending->end ? &pending->entries[at] : NULL;
+    return at < table->end ? &table->entries[at] : NULL;
 }
 
-struct rb_js_pending_entry *rb_js_pending_after(const struct rb_js_pending *pending,
-                                                const struct rb_js_pending_entry *entry)
+struct rb_js_unacked_entry *rb_js_unacked_after(const struct rb_js_unacked_table *table,
+                                                const struct rb_js_unacked_entry *entry)
 {
-    uint32_t at = (uint32_t)(entry - pending->entries) + 1;
-    while (at < pending->end && (pending->entries[at].flags & RB_JS_PENDING_GONE) != 0) {
+    uint32_t at = (uint32_t)(entry - table->entries) + 1;
+    while (at < table->end && (table->entries[at].flags & RB_JS_UNACKED_GONE) != 0) {
         at++;
     }
-    return at < pending->end ? &pending->entries[at] : NULL;
+    return at < table->end ? &table->entries[at] : NULL;
 }
 
 uint64_t rb_js_pending_wait_ns(const struct rb_js_consumer_config *config, uint32_t count)
@@ -260,59 +262,60 @@ uint64_t rb_js_pending_wait_ns(const struct rb_js_consumer_config *config, uint3
     return (uint64_t)config->backoff.items[at];
 }
 
-static uint64_t due_of(const struct rb_js_pending_entry *entry,
+static uint64_t due_of(const struct rb_js_unacked_entry *entry,
                        const struct rb_js_consumer_config *config)
 {
     return entry->time_ns + rb_js_pending_wait_ns(config, entry->count);
 }
 
-static void heap_push(struct rb_js_pending *pending, struct rb_js_due due)
+static void heap_push(struct rb_js_unacked_table *table, struct rb_js_due due)
 {
-    pending->heap_short |= !rb_js_heap_push(&pending->heap, pending->budget, due, CAP_MIN);
+    table->heap_short |= !rb_js_heap_push(&table->heap, table->budget, due, CAP_MIN);
 }
 
-static void remake_heap(struct rb_js_pending *pending, const struct rb_js_consumer_config *config)
+static void remake_heap(struct rb_js_unacked_table *table,
+                        const struct rb_js_consumer_config *config)
 {
-    pending->heap.len = 0;
-    pending->heap_short = false;
-    for (uint32_t i = pending->begin; i < pending->end; i++) {
-        const struct rb_js_pending_entry *entry = &pending->entries[i];
-        if ((entry->flags & (RB_JS_PENDING_GONE | RB_JS_PENDING_QUEUED | RB_JS_PENDING_ODD)) ==
-            RB_JS_PENDING_ODD) {
-            heap_push(pending, (struct rb_js_due){ due_of(entry, config), entry->seq });
+    table->heap.len = 0;
+    table->heap_short = false;
+    for (uint32_t i = table->begin; i < table->end; i++) {
+        const struct rb_js_unacked_entry *entry = &table->entries[i];
+        if ((entry->flags & (RB_JS_UNACKED_GONE | RB_JS_UNACKED_QUEUED | RB_JS_UNACKED_ODD)) ==
+            RB_JS_UNACKED_ODD) {
+            heap_push(table, (struct rb_js_due){ due_of(entry, config), entry->seq });
         }
     }
 }
 
-void rb_js_pending_redelivered(struct rb_js_pending *pending, struct rb_js_pending_entry *entry,
+void rb_js_unacked_redelivered(struct rb_js_unacked_table *table, struct rb_js_unacked_entry *entry,
                                uint32_t count)
 {
-    pending->again += (count > 1) - (entry->count > 1);
+    table->again += (count > 1) - (entry->count > 1);
     entry->unlogged = (entry->unlogged + count - entry->count) & UNLOGGED_MAX;
     entry->count = count;
-    entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_DELAYED);
+    entry->flags = (uint8_t)(entry->flags & ~RB_JS_UNACKED_DELAYED);
 }
 
-void rb_js_pending_touch(struct rb_js_pending *pending, struct rb_js_pending_entry *entry,
+void rb_js_unacked_touch(struct rb_js_unacked_table *table, struct rb_js_unacked_entry *entry,
                          const struct rb_js_consumer_config *config, uint64_t time_ns)
 {
     entry->time_ns = time_ns;
-    entry->flags = (uint8_t)((entry->flags & ~RB_JS_PENDING_QUEUED) | RB_JS_PENDING_ODD);
-    if (pending->heap.len > 64 && pending->heap.len / 4 > pending->live) {
+    entry->flags = (uint8_t)((entry->flags & ~RB_JS_UNACKED_QUEUED) | RB_JS_UNACKED_ODD);
+    if (table->heap.len > 64 && table->heap.len / 4 > table->live) {
         /* mostly stale elements, since clients prolonged acks repeatedly */
-        remake_heap(pending, config);
+        remake_heap(table, config);
         return;
     }
-    heap_push(pending, (struct rb_js_due){ due_of(entry, config), entry->seq });
+    heap_push(table, (struct rb_js_due){ due_of(entry, config), entry->seq });
 }
 
-static struct rb_js_pending_entry *overdue_walk(struct rb_js_pending *pending,
+static struct rb_js_unacked_entry *overdue_walk(struct rb_js_unacked_table *table,
                                                 const struct rb_js_consumer_config *config,
                                                 uint64_t wall_ns, uint64_t *ret_due_ns)
 {
-    for (; pending->walked < pending->end; pending->walked++) {
-        struct rb_js_pending_entry *entry = &pending->entries[pending->walked];
-        if ((entry->flags & (RB_JS_PENDING_GONE | RB_JS_PENDING_QUEUED | RB_JS_PENDING_ODD)) != 0) {
+    for (; table->walked < table->end; table->walked++) {
+        struct rb_js_unacked_entry *entry = &table->entries[table->walked];
+        if ((entry->flags & (RB_JS_UNACKED_GONE | RB_JS_UNACKED_QUEUED | RB_JS_UNACKED_ODD)) != 0) {
             continue;
         }
         uint64_t due_ns = due_of(entry, config);
@@ -320,29 +323,29 @@ static struct rb_js_pending_entry *overdue_walk(struct rb_js_pending *pending,
             *ret_due_ns = due_ns;
             return NULL;
         }
-        pending->walked++;
+        table->walked++;
         return entry;
     }
     return NULL;
 }
 
-static struct rb_js_pending_entry *overdue_heap(struct rb_js_pending *pending,
+static struct rb_js_unacked_entry *overdue_heap(struct rb_js_unacked_table *table,
                                                 const struct rb_js_consumer_config *config,
                                                 uint64_t wall_ns, uint64_t *ret_due_ns)
 {
-    if (pending->heap_short) {
-        remake_heap(pending, config);
+    if (table->heap_short) {
+        remake_heap(table, config);
     }
-    while (pending->heap.len > 0) {
-        struct rb_js_due top = pending->heap.items[0];
-        struct rb_js_pending_entry *entry = rb_js_pending_find(pending, top.seq);
-        bool stale = entry == NULL || (entry->flags & RB_JS_PENDING_QUEUED) != 0 ||
-                     (entry->flags & RB_JS_PENDING_ODD) == 0 || due_of(entry, config) != top.due_ns;
+    while (table->heap.len > 0) {
+        struct rb_js_due top = table->heap.items[0];
+        struct rb_js_unacked_entry *entry = rb_js_unacked_find(table, top.seq);
+        bool stale = entry == NULL || (entry->flags & RB_JS_UNACKED_QUEUED) != 0 ||
+                     (entry->flags & RB_JS_UNACKED_ODD) == 0 || due_of(entry, config) != top.due_ns;
         if (!stale && top.due_ns > wall_ns) {
             *ret_due_ns = top.due_ns < *ret_due_ns ? top.due_ns : *ret_due_ns;
             return NULL;
         }
-        rb_js_heap_remove(&pending->heap, 0);
+        rb_js_heap_remove(&table->heap, 0);
         if (!stale) {
             return entry;
         }
@@ -350,50 +353,50 @@ static struct rb_js_pending_entry *overdue_heap(struct rb_js_pending *pending,
     return NULL;
 }
 
-struct rb_js_pending_entry *rb_js_pending_overdue(struct rb_js_pending *pending,
+struct rb_js_unacked_entry *rb_js_unacked_overdue(struct rb_js_unacked_table *table,
                                                   const struct rb_js_consumer_config *config,
                                                   uint64_t wall_ns, uint64_t *ret_due_ns)
 {
     *ret_due_ns = UINT64_MAX;
-    struct rb_js_pending_entry *entry = overdue_walk(pending, config, wall_ns, ret_due_ns);
+    struct rb_js_unacked_entry *entry = overdue_walk(table, config, wall_ns, ret_due_ns);
     if (entry == NULL) {
-        entry = overdue_heap(pending, config, wall_ns, ret_due_ns);
+        entry = overdue_heap(table, config, wall_ns, ret_due_ns);
     }
     if (entry != NULL) {
-        entry->flags |= RB_JS_PENDING_QUEUED;
+        entry->flags |= RB_JS_UNACKED_QUEUED;
     }
     return entry;
 }
 
-void rb_js_pending_reorder(struct rb_js_pending *pending)
+void rb_js_unacked_reorder(struct rb_js_unacked_table *table)
 {
-    for (uint32_t i = pending->begin; i < pending->end; i++) {
-        struct rb_js_pending_entry *entry = &pending->entries[i];
-        if ((entry->flags & (RB_JS_PENDING_GONE | RB_JS_PENDING_QUEUED)) == 0) {
-            entry->flags |= RB_JS_PENDING_ODD;
+    for (uint32_t i = table->begin; i < table->end; i++) {
+        struct rb_js_unacked_entry *entry = &table->entries[i];
+        if ((entry->flags & (RB_JS_UNACKED_GONE | RB_JS_UNACKED_QUEUED)) == 0) {
+            entry->flags |= RB_JS_UNACKED_ODD;
         }
     }
-    pending->walked = pending->end;
-    pending->heap_short = true;
+    table->walked = table->end;
+    table->heap_short = true;
 }
 
-bool rb_js_pending_queue(struct rb_js_pending *pending, uint64_t seq)
+bool rb_js_unacked_queue(struct rb_js_unacked_table *table, uint64_t seq)
 {
-    if (pending->queue_len == pending->queue_cap) {
-        uint32_t cap = pending->queue_cap == 0 ? CAP_MIN : pending->queue_cap * 2;
-        uint64_t *grown = rb_alloc(pending->budget, cap * sizeof(*grown));
+    if (table->queue_len == table->queue_cap) {
+        uint32_t cap = table->queue_cap == 0 ? CAP_MIN : table->queue_cap * 2;
+        uint64_t *grown = rb_alloc(table->budget, cap * sizeof(*grown));
         if (grown == NULL) {
             return false;
         }
-        for (uint32_t i = 0; i < pending->queue_len; i++) {
-            grown[i] = pending->queue[(pending->queue_head + i) & (pending->queue_cap - 1)];
+        for (uint32_t i = 0; i < table->queue_len; i++) {
+            grown[i] = table->queue[(table->queue_head + i) & (table->queue_cap - 1)];
         }
-        rb_free(pending->budget, pending->queue, pending->queue_cap * sizeof(*grown));
-        pending->queue = grown;
-        pending->queue_cap = cap;
-        pending->queue_head = 0;
+        rb_free(table->budget, table->queue, table->queue_cap * sizeof(*grown));
+        table->queue = grown;
+        table->queue_cap = cap;
+        table->queue_head = 0;
     }
-    pending->queue[(pending->queue_head + pending->queue_len++) & (pending->queue_cap - 1)] = seq;
+    table->queue[(table->queue_head + table->queue_len++) & (table->queue_cap - 1)] = seq;
     return true;
 }
 
@@ -403,54 +406,53 @@ static int compare_seqs(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-void rb_js_pending_queue_sort(struct rb_js_pending *pending, uint32_t count)
+void rb_js_unacked_queue_sort(struct rb_js_unacked_table *table, uint32_t count)
 {
     if (count < 2) {
         return;
     }
-    rb_assert(count <= pending->queue_len);
-    uint32_t first = pending->queue_head + pending->queue_len - count,
-             mask = pending->queue_cap - 1;
+    rb_assert(count <= table->queue_len);
+    uint32_t first = table->queue_head + table->queue_len - count, mask = table->queue_cap - 1;
     bool sorted = true;
     for (uint32_t i = 1; i < count && sorted; i++) {
-        sorted = pending->queue[(first + i - 1) & mask] <= pending->queue[(first + i) & mask];
+        sorted = table->queue[(first + i - 1) & mask] <= table->queue[(first + i) & mask];
     }
     if (sorted) {
         return;
     }
-    if ((first & mask) + count > pending->queue_cap) { /* around the end: turn it to the front */
-        uint64_t *turned = rb_alloc(pending->budget, pending->queue_cap * sizeof(*turned));
+    if ((first & mask) + count > table->queue_cap) { /* around the end: turn it to the front */
+        uint64_t *turned = rb_alloc(table->budget, table->queue_cap * sizeof(*turned));
         if (turned == NULL) {
             return; /* out of order is not wrong, only unusual */
         }
-        for (uint32_t i = 0; i < pending->queue_len; i++) {
-            turned[i] = pending->queue[(pending->queue_head + i) & mask];
+        for (uint32_t i = 0; i < table->queue_len; i++) {
+            turned[i] = table->queue[(table->queue_head + i) & mask];
         }
-        rb_free(pending->budget, pending->queue, pending->queue_cap * sizeof(*turned));
-        pending->queue = turned;
-        pending->queue_head = 0;
-        first = pending->queue_len - count;
+        rb_free(table->budget, table->queue, table->queue_cap * sizeof(*turned));
+        table->queue = turned;
+        table->queue_head = 0;
+        first = table->queue_len - count;
     }
-    qsort(&pending->queue[first & mask], count, sizeof(uint64_t), compare_seqs);
+    qsort(&table->queue[first & mask], count, sizeof(uint64_t), compare_seqs);
 }
 
-struct rb_js_pending_entry *rb_js_pending_queue_peek(struct rb_js_pending *pending)
+struct rb_js_unacked_entry *rb_js_unacked_queue_peek(struct rb_js_unacked_table *table)
 {
-    while (pending->queue_len > 0) {
-        uint64_t seq = pending->queue[pending->queue_head];
-        struct rb_js_pending_entry *entry = rb_js_pending_find(pending, seq);
-        if (entry != NULL && (entry->flags & RB_JS_PENDING_QUEUED) != 0 &&
-            (entry->flags & (RB_JS_PENDING_ACKING | RB_JS_PENDING_DEAD)) == 0) {
+    while (table->queue_len > 0) {
+        uint64_t seq = table->queue[table->queue_head];
+        struct rb_js_unacked_entry *entry = rb_js_unacked_find(table, seq);
+        if (entry != NULL && (entry->flags & RB_JS_UNACKED_QUEUED) != 0 &&
+            (entry->flags & (RB_JS_UNACKED_ACKING | RB_JS_UNACKED_DEAD)) == 0) {
             return entry;
         }
-        rb_js_pending_queue_pop(pending);
+        rb_js_unacked_queue_pop(table);
     }
     return NULL;
 }
 
-void rb_js_pending_queue_pop(struct rb_js_pending *pending)
+void rb_js_unacked_queue_pop(struct rb_js_unacked_table *table)
 {
-    rb_assert(pending->queue_len > 0);
-    pending->queue_head = (pending->queue_head + 1) & (pending->queue_cap - 1);
-    pending->queue_len--;
+    rb_assert(table->queue_len > 0);
+    table->queue_head = (table->queue_head + 1) & (table->queue_cap - 1);
+    table->queue_len--;
 }

@@ -22,15 +22,15 @@
 #include "js/stream/heap.h"
 #include "ringbus/mem.h"
 
-enum rb_js_pending_flags {
-    RB_JS_PENDING_GONE = 1,     /* acked; the entry is reused later */
-    RB_JS_PENDING_ODD = 2,      /* the time is in the heap */
-    RB_JS_PENDING_QUEUED = 4,   /* overdue or refused: waits for redelivery */
-    RB_JS_PENDING_ACKING = 8,   /* an ack was proposed; no redelivery meanwhile */
-    RB_JS_PENDING_DEAD = 16,    /* it is a dead letter (letters.h); no redelivery either */
-    RB_JS_PENDING_DELAYED = 32, /* a NAK has put it off */
+enum rb_js_unacked_flags {
+    RB_JS_UNACKED_GONE = 1,     /* acked; the entry is reused later */
+    RB_JS_UNACKED_ODD = 2,      /* the time is in the heap */
+    RB_JS_UNACKED_QUEUED = 4,   /* overdue or refused: waits for redelivery */
+    RB_JS_UNACKED_ACKING = 8,   /* an ack was proposed; no redelivery meanwhile */
+    RB_JS_UNACKED_DEAD = 16,    /* it is a dead letter (letters.h); no redelivery either */
+    RB_JS_UNACKED_DELAYED = 32, /* a NAK has put it off */
 };
-struct rb_js_pending_entry {
+struct rb_js_unacked_entry {
     uint64_t seq, consumer_seq; /* of the stream; of the message's first delivery */
     uint64_t time_ns;           /* wall; of the last delivery, moved by a delay */
     uint64_t logged_ns;         /* the same in the log (times.c) */
@@ -43,13 +43,13 @@ struct rb_js_pending_entry {
  * has this bit and the hash of the key. Releases up to 0.3.0 read that as a message which the store has lost.
  */
 #define RB_JS_REMOVED_KEY (UINT64_C(1) << 63)
-static inline bool rb_js_pending_removed(const struct rb_js_pending_entry *entry)
+static inline bool rb_js_unacked_removed(const struct rb_js_unacked_entry *entry)
 {
     return (entry->consumer_seq & RB_JS_REMOVED_KEY) != 0;
 }
-struct rb_js_pending {
+struct rb_js_unacked_table {
     struct rb_budget *budget;
-    struct rb_js_pending_entry *entries;
+    struct rb_js_unacked_entry *entries;
     uint32_t begin, end, cap;
     uint32_t live;   /* entries without GONE */
     uint32_t logged; /* of these, known to the log */
@@ -63,78 +63,81 @@ struct rb_js_pending {
     uint32_t queue_head, queue_len, queue_cap;
 };
 
-void rb_js_pending_init(struct rb_js_pending *pending, struct rb_budget *budget);
-void rb_js_pending_deinit(struct rb_js_pending *pending);
+void rb_js_unacked_init(struct rb_js_unacked_table *table, struct rb_budget *budget);
+void rb_js_unacked_deinit(struct rb_js_unacked_table *table);
 /** Forgets everything. */
-void rb_js_pending_clear(struct rb_js_pending *pending);
-/** NULL: not pending. Valid until the next add. */
-struct rb_js_pending_entry *rb_js_pending_find(const struct rb_js_pending *pending, uint64_t seq);
-/** Makes room for one more entry; false: memory refused. */
-bool rb_js_pending_reserve(struct rb_js_pending *pending);
+void rb_js_unacked_clear(struct rb_js_unacked_table *table);
+/** NULL: not in the table. Valid until the next add. */
+struct rb_js_unacked_entry *rb_js_unacked_find(const struct rb_js_unacked_table *table,
+                                               uint64_t seq);
+/** Makes space for one more entry; false: memory refused. */
+bool rb_js_unacked_reserve(struct rb_js_unacked_table *table);
 /**
- * Adds a message that the log does not have yet. Room was reserved. If `seq` is not above all others, call
- * rb_js_pending_touch() or rb_js_pending_reorder() before the next search.
+ * Adds a message that the log does not have yet. Space was reserved. If `seq` is not above all others, call
+ * rb_js_unacked_touch() or rb_js_unacked_reorder() before the next search.
  */
-struct rb_js_pending_entry *rb_js_pending_add(struct rb_js_pending *pending, uint64_t seq,
+struct rb_js_unacked_entry *rb_js_unacked_add(struct rb_js_unacked_table *table, uint64_t seq,
                                               uint64_t consumer_seq, uint64_t time_ns,
                                               uint32_t count);
 /** The log has `count` deliveries of the message, the last one at `time_ns`. */
-void rb_js_pending_log(struct rb_js_pending *pending, struct rb_js_pending_entry *entry,
+void rb_js_unacked_log(struct rb_js_unacked_table *table, struct rb_js_unacked_entry *entry,
                        uint32_t count, uint64_t time_ns);
 /** Deliveries that the log has; 0: none. */
-static inline uint32_t rb_js_pending_logged(const struct rb_js_pending_entry *entry)
+static inline uint32_t rb_js_unacked_logged(const struct rb_js_unacked_entry *entry)
 {
     return entry->count - entry->unlogged;
 }
 /** The logged entry with the lowest sequence; NULL: none. Not with order per key. */
-const struct rb_js_pending_entry *rb_js_pending_first_logged(const struct rb_js_pending *pending);
+const struct rb_js_unacked_entry *
+rb_js_unacked_first_logged(const struct rb_js_unacked_table *table);
 /**
- * Forgets what the log does not have: deliveries, delays, marks. Call rb_js_pending_reorder()
+ * Forgets what the log does not have: deliveries, delays, marks. Call rb_js_unacked_reorder()
  * before the next search.
  */
-void rb_js_pending_follow(struct rb_js_pending *pending);
+void rb_js_unacked_follow(struct rb_js_unacked_table *table);
 /**
  * True if no entry waits in order of time; then the timer may be armed for a later entry than the
  * next that is added.
  */
-static inline bool rb_js_pending_walked(const struct rb_js_pending *pending)
+static inline bool rb_js_unacked_walked(const struct rb_js_unacked_table *table)
 {
-    return pending->walked == pending->end;
+    return table->walked == table->end;
 }
-void rb_js_pending_drop(struct rb_js_pending *pending, struct rb_js_pending_entry *entry);
+void rb_js_unacked_drop(struct rb_js_unacked_table *table, struct rb_js_unacked_entry *entry);
 /** The entry with the lowest sequence; NULL: none. */
-struct rb_js_pending_entry *rb_js_pending_first(const struct rb_js_pending *pending);
+struct rb_js_unacked_entry *rb_js_unacked_first(const struct rb_js_unacked_table *table);
 /** The first entry at or above `seq`; NULL: none. */
-struct rb_js_pending_entry *rb_js_pending_from(const struct rb_js_pending *pending, uint64_t seq);
+struct rb_js_unacked_entry *rb_js_unacked_from(const struct rb_js_unacked_table *table,
+                                               uint64_t seq);
 /** The entry after `entry`; NULL: none. */
-struct rb_js_pending_entry *rb_js_pending_after(const struct rb_js_pending *pending,
-                                                const struct rb_js_pending_entry *entry);
+struct rb_js_unacked_entry *rb_js_unacked_after(const struct rb_js_unacked_table *table,
+                                                const struct rb_js_unacked_entry *entry);
 /** Counts deliveries that the log does not have yet. */
-void rb_js_pending_redelivered(struct rb_js_pending *pending, struct rb_js_pending_entry *entry,
+void rb_js_unacked_redelivered(struct rb_js_unacked_table *table, struct rb_js_unacked_entry *entry,
                                uint32_t count);
 /** Restarts the ack wait of an entry at `time_ns` (wall). */
-void rb_js_pending_touch(struct rb_js_pending *pending, struct rb_js_pending_entry *entry,
+void rb_js_unacked_touch(struct rb_js_unacked_table *table, struct rb_js_unacked_entry *entry,
                          const struct rb_js_consumer_config *config, uint64_t time_ns);
 /**
  * Returns an entry that is overdue at `wall_ns`, after setting QUEUED. NULL: none, and *ret_due_ns
  * is the time when one will be (wall; UINT64_MAX: never).
  */
-struct rb_js_pending_entry *rb_js_pending_overdue(struct rb_js_pending *pending,
+struct rb_js_unacked_entry *rb_js_unacked_overdue(struct rb_js_unacked_table *table,
                                                   const struct rb_js_consumer_config *config,
                                                   uint64_t wall_ns, uint64_t *ret_due_ns);
 /**
  * Call after ack waits changed (configuration) or entries were loaded: finds the order of time
  * anew.
  */
-void rb_js_pending_reorder(struct rb_js_pending *pending);
+void rb_js_unacked_reorder(struct rb_js_unacked_table *table);
 
 /** Queues a message for redelivery, after the others. False: memory refused. */
-bool rb_js_pending_queue(struct rb_js_pending *pending, uint64_t seq);
+bool rb_js_unacked_queue(struct rb_js_unacked_table *table, uint64_t seq);
 /** Sorts the last `count` sequences of the queue. */
-void rb_js_pending_queue_sort(struct rb_js_pending *pending, uint32_t count);
+void rb_js_unacked_queue_sort(struct rb_js_unacked_table *table, uint32_t count);
 /**
- * The next queued message that is still pending and not being acked; it stays at the head of the
+ * The next queued message that is still unacked and not being acked; it stays at the head of the
  * queue. NULL: none.
  */
-struct rb_js_pending_entry *rb_js_pending_queue_peek(struct rb_js_pending *pending);
-void rb_js_pending_queue_pop(struct rb_js_pending *pending);
+struct rb_js_unacked_entry *rb_js_unacked_queue_peek(struct rb_js_unacked_table *table);
+void rb_js_unacked_queue_pop(struct rb_js_unacked_table *table);

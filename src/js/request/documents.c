@@ -164,14 +164,14 @@ void rb_js_stream_identity(const struct rb_js_stream *stream, char out[9])
 
 /* ---- consumers ---- */
 
-static void write_place(struct rb_out *out, const char *name,
-                        const struct rb_js_consumer_place *place)
+static void write_position(struct rb_out *out, const char *name,
+                           const struct rb_js_consumer_position *position)
 {
     rb_json_set_object(out, name);
-    rb_json_set_uint(out, "consumer_seq", place->consumer_seq);
-    rb_json_set_uint(out, "stream_seq", place->stream_seq);
-    if (place->last_ns != 0) {
-        rb_json_set_time(out, "last_active", (uint64_t)place->last_ns);
+    rb_json_set_uint(out, "consumer_seq", position->consumer_seq);
+    rb_json_set_uint(out, "stream_seq", position->stream_seq);
+    if (position->last_ns != 0) {
+        rb_json_set_time(out, "last_active", (uint64_t)position->last_ns);
     }
     rb_json_object_end(out);
 }
@@ -224,8 +224,8 @@ void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consum
     rb_json_set_time(out, "created", consumer->created_ns);
     rb_json_key(out, "config");
     write_consumer_config(out, consumer, dynamic_metadata);
-    write_place(out, "delivered", &consumer->delivered);
-    write_place(out, "ack_floor", &consumer->ack_floor);
+    write_position(out, "delivered", &consumer->delivered);
+    write_position(out, "ack_floor", &consumer->ack_floor);
     rb_json_set_uint(out, "num_ack_pending", info.ack_pending);
     rb_json_set_uint(out, "num_redelivered",
                      consumer->config->max_deliver == 1 ? 0 : info.redelivered);

@@ -44,9 +44,9 @@ static struct rb_slice copy_config(struct rb_report *report, const struct rb_js 
     return keep(report, &out);
 }
 
-static int64_t ago(const struct rb_js *js, const struct rb_js_consumer_place *place)
+static int64_t ago(const struct rb_js *js, const struct rb_js_consumer_position *position)
 {
-    return place->last_ns == 0 ? -1 : (int64_t)js->wall_ns - place->last_ns;
+    return position->last_ns == 0 ? -1 : (int64_t)js->wall_ns - position->last_ns;
 }
 
 static void copy_consumer(struct rb_report *report, struct rb_js *js,

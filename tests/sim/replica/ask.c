@@ -342,7 +342,7 @@ void ask_rest(struct world *w)
             seed_fail(&w->seed, "the steady consumer is gone");
             return;
         }
-        if (steady->inside->pending == 0 && steady->inside->acks.live == 0) {
+        if (steady->inside->pending == 0 && steady->inside->unacked.live == 0) {
             check_steady(w);
             replica_rest(w);
             return;

@@ -118,7 +118,7 @@ TEST(a_purge_moves_it_on)
     rig_purge(rig, NULL, 6, 0);
     assert_int_equal(consumer->delivered.stream_seq, 5);
     assert_int_equal(consumer->ack_floor.stream_seq, 5);
-    assert_int_equal(consumer->inside->acks.live, 0);
+    assert_int_equal(consumer->inside->unacked.live, 0);
     assert_int_equal(consumer->inside->pending, 5);
     rig_pull(rig, consumer, "r.2", "1");
     const struct rig_sent *sent = rig_expect_message(rig, "r.2", 6, 1);
@@ -238,7 +238,7 @@ TEST(a_reset_lists_the_last_ones_anew)
     rig_expect_nothing(rig);
     rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
-    assert_int_equal(consumer->inside->acks.live, 2);
+    assert_int_equal(consumer->inside->unacked.live, 2);
     assert_int_equal(consumer->inside->pending, 0);
 }
 
@@ -260,14 +260,14 @@ TEST(a_restart_finds_the_same)
     rig_ack(rig, consumer, &rig->sent[3], "-NAK", "");
     rig_pull(rig, consumer, "r.1", "3"); /* 4 again, 6, 7 */
     assert_int_equal(consumer->delivered.consumer_seq, 8);
-    struct rb_js_consumer_place delivered = consumer->delivered, floor = consumer->ack_floor;
+    struct rb_js_consumer_position delivered = consumer->delivered, floor = consumer->ack_floor;
     for (uint32_t i = 0; i < 2; i++) {
         rig_recover(rig, i == 0 ? NULL : &checkpoint, i == 0 ? 0 : committed);
         consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
         assert_memory_equal(&consumer->delivered, &delivered, sizeof(delivered));
         assert_memory_equal(&consumer->ack_floor, &floor, sizeof(floor));
-        assert_int_equal(consumer->inside->acks.live, 5); /* 3 4 5 6 7 */
-        assert_int_equal(rb_js_pending_find(&consumer->inside->acks, 4)->count, 2);
+        assert_int_equal(consumer->inside->unacked.live, 5); /* 3 4 5 6 7 */
+        assert_int_equal(rb_js_unacked_find(&consumer->inside->unacked, 4)->count, 2);
         assert_int_equal(consumer->inside->pending, 13);
     }
     rb_out_deinit(&checkpoint);
@@ -316,7 +316,7 @@ TEST(the_log_may_refuse_for_a_while)
     rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     assert_int_equal(consumer->delivered.stream_seq, 3);
-    assert_int_equal(consumer->inside->acks.live, 2);
+    assert_int_equal(consumer->inside->unacked.live, 2);
 }
 
 TEST(bodies_may_come_from_disk)

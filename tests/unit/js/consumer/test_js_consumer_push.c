@@ -326,12 +326,12 @@ TEST(resets_begin_anew)
     assert_int_equal(reset_error(rig, consumer, 6, NULL), 0);
     (void)rig_expect_message(rig, "d", 6, 1);
     assert_int_equal(consumer->delivered.consumer_seq, 5);
-    assert_int_equal(consumer->inside->acks.live, 5);
+    assert_int_equal(consumer->inside->unacked.live, 5);
     rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     assert_int_equal(consumer->delivered.consumer_seq, 5);
     assert_int_equal(consumer->delivered.stream_seq, 10);
-    assert_int_equal(consumer->inside->acks.live, 5);
+    assert_int_equal(consumer->inside->unacked.live, 5);
     (void)old;
     consumer = rig_consumer(rig, "{\"durable_name\":\"D\",\"deliver_policy\":\"by_start_sequence\","
                                  "\"opt_start_seq\":5}");
@@ -503,7 +503,7 @@ TEST(late_commands_are_ignored)
     rig->hold = false;
     rig_run(rig);
     assert_int_equal(consumer->delivered.consumer_seq, 4); /* 2 3 4 5 */
-    assert_int_equal(consumer->inside->acks.live, 4);
+    assert_int_equal(consumer->inside->unacked.live, 4);
     rig->hold = true;
     rb_js_consumer_delete(consumer, &waiting.change);
     rig_ack(rig, consumer, &rig->sent[1], "+ACK", "");

@@ -59,22 +59,22 @@ static void check(struct world *w)
     assert_int_equal(in->pending, rig_naive_pending(w->rig, consumer));
     uint32_t live = 0, again = 0, acking = 0;
     uint64_t last = 0;
-    for (struct rb_js_pending_entry *entry = rb_js_pending_first(&in->acks); entry != NULL;
-         entry = rb_js_pending_after(&in->acks, entry)) {
+    for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(&in->unacked); entry != NULL;
+         entry = rb_js_unacked_after(&in->unacked, entry)) {
         struct rb_msgstore_entry there;
         assert_true(entry->seq > last);
         last = entry->seq;
         assert_true(w->other_filters || rb_msgstore_find(w->rig->stream.store, entry->seq, &there));
         assert_false(w->confirmed[entry->seq]);
-        assert_ptr_equal(rb_js_pending_find(&in->acks, entry->seq), entry);
+        assert_ptr_equal(rb_js_unacked_find(&in->unacked, entry->seq), entry);
         live++;
         again += entry->count > 1;
-        acking += (entry->flags & RB_JS_PENDING_ACKING) != 0;
+        acking += (entry->flags & RB_JS_UNACKED_ACKING) != 0;
     }
-    assert_int_equal(in->acks.live, live);
-    assert_int_equal(in->acks.again, again);
-    assert_int_equal(in->acks.acking, acking);
-    const struct rb_js_pending_entry *first = rb_js_pending_first(&in->acks);
+    assert_int_equal(in->unacked.live, live);
+    assert_int_equal(in->unacked.again, again);
+    assert_int_equal(in->unacked.acking, acking);
+    const struct rb_js_unacked_entry *first = rb_js_unacked_first(&in->unacked);
     if (first != NULL) {
         assert_true(consumer->ack_floor.stream_seq < first->seq);
         assert_true(consumer->delivered.stream_seq >= last);
@@ -258,7 +258,7 @@ static void run_seed(uint64_t seed, const char *policy)
     rig_run(w->rig);
     for (uint32_t i = 0; i < 500; i++) {
         struct rb_js_consumer *consumer = consumer_of(w);
-        if (consumer->inside->pending == 0 && consumer->inside->acks.live == 0) {
+        if (consumer->inside->pending == 0 && consumer->inside->unacked.live == 0) {
             break;
         }
         uint32_t from = w->rig->sent_count;
@@ -274,13 +274,13 @@ static void run_seed(uint64_t seed, const char *policy)
         check(w);
     }
     assert_int_equal(consumer_of(w)->inside->pending, 0);
-    assert_int_equal(consumer_of(w)->inside->acks.live, 0);
+    assert_int_equal(consumer_of(w)->inside->unacked.live, 0);
     struct rb_js_consumer *consumer = consumer_of(w);
     assert_int_equal(consumer->ack_floor.stream_seq, consumer->delivered.stream_seq);
     assert_true(w->rig->stores.loaded_count >=
                 10); /* after a restart, messages come from the disk */
     /* and a restart from the beginning finds the same */
-    struct rb_js_consumer_place delivered = consumer->delivered;
+    struct rb_js_consumer_position delivered = consumer->delivered;
     w->has_checkpoint ? rb_out_deinit(&w->checkpoint) : (void)0;
     rig_recover(w->rig, NULL, 0);
     consumer = consumer_of(w);
