@@ -434,7 +434,7 @@ void rig_request(struct rig *rig, struct rb_js_consumer *consumer, const char *r
                           .reply = rb_slice_text(reply),
                           .header_len = (uint32_t)strlen(headers),
                           .payload = rb_slice_of(payload, (size_t)len) };
-    struct rb_internal_sub *internal = &consumer->inside->next;
+    struct rb_internal_sub *internal = &consumer->life->next;
     assert_true(internal->take(&rig->core_account, internal->ctx, &msg));
 }
 
@@ -561,22 +561,21 @@ void rig_recover(struct rig *rig, const struct rb_out *checkpoint, uint32_t comm
 
 uint64_t rig_naive_pending(struct rig *rig, struct rb_js_consumer *consumer)
 {
-    const struct rb_js_consumer_inside *in = consumer->inside;
     uint8_t bytes[RB_MSGSTORE_SUBJECT_MAX];
     uint64_t count = 0;
     for (uint64_t seq = rb_msgstore_next(rig->stream.store, 1); seq != 0;
          seq = rb_msgstore_next(rig->stream.store, seq + 1)) {
         struct rb_slice subject = rb_msgstore_subject_of(rig->stream.store, seq, bytes);
         bool matches = false;
-        for (uint32_t i = 0; i < in->filter_slots; i++) {
-            matches |= rb_subject_match(in->subjects[i], subject);
+        for (uint32_t i = 0; i < consumer->subject_count; i++) {
+            matches |= rb_subject_match(consumer->subjects[i], subject);
         }
         bool start = false;
         uint32_t at = 0;
-        for (uint64_t one; (one = rb_js_starts_each(&in->starts, &at)) != 0;) {
+        for (uint64_t one; (one = rb_js_starts_each(&consumer->applied.starts, &at)) != 0;) {
             start |= one == seq;
         }
-        count += (matches && seq >= in->next_seq) || start;
+        count += (matches && seq >= consumer->next_seq) || start;
     }
     return count;
 }

@@ -8,19 +8,25 @@
  * 3. Delays and prolongations are logged before the acks of their turn, and confirmed with them. A NAK without a
  *    delay is logged only if it ends one; else the ack wait decides after a restart.
  */
-#include <stdio.h>
-#include <string.h>
-
-#include "base/number.h"
-#include "js/consumer/consumer_inside.h"
 #include "base/duration.h"
-#include "ringbus/check.h"
+#include "base/number.h"
+#include "js/consumer/delivery_inside.h"
+#include "js/consumer/order.h"
 
 /* size of a command; a larger one is proposed within the turn */
 #define BATCH_BYTES_MAX (64 * 1024)
 #define REPLIES_MAX (4u << 20)
 #define REASON_MAX 256
 #define NAK_DELAY_MIN_NS 10000000
+
+/** Acks of one turn. Exists until its command is durable if clients wait for that. */
+struct rb_js_acks {
+    struct rb_js_waiter waiter;
+    struct rb_js_account *account;
+    struct rb_js_ranges ranges;
+    struct rb_out times;   /* of NAKs and prolongations */
+    struct rb_out replies; /* each: u16 length, subject */
+};
 
 static struct rb_slice trim(struct rb_slice s)
 {
@@ -34,10 +40,12 @@ static struct rb_slice trim(struct rb_slice s)
     return s;
 }
 
-static void confirm_ack(struct rb_js_account *account, struct rb_slice reply)
+void rb_js_ack_answer(struct rb_js_account *account, struct rb_slice reply, bool stored)
 {
-    if (reply.len > 0) {
+    if (reply.len > 0 && stored) {
         (void)rb_js_send(account, reply, RB_S(""), RB_S(""), 0, RB_S(""));
+    } else if (reply.len > 0) {
+        rb_js_send_status(account, reply, RB_S(""), RB_S("503"), RB_S(""));
     }
 }
 
@@ -45,16 +53,15 @@ static void confirm_ack(struct rb_js_account *account, struct rb_slice reply)
 
 static struct rb_js_acks *need_batch(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_js *js = rb_js_consumer_js(consumer);
-    if (in->batch == NULL) {
-        in->batch = rb_alloc(js->budget, sizeof(*in->batch));
-        if (in->batch != NULL) {
-            in->batch->account = consumer->stream->account;
-            rb_out_init(&in->batch->times, js->budget);
-        }
+    if (leader->batch == NULL &&
+        (leader->batch = rb_alloc(js->budget, sizeof(*leader->batch))) != NULL) {
+        leader->batch->account = consumer->stream->account;
+        rb_out_init(&leader->batch->times, js->budget);
+        rb_out_init(&leader->batch->replies, js->budget);
     }
-    return in->batch;
+    return consumer->leader->batch;
 }
 
 void rb_js_acks_free(struct rb_js_acks *acks)
@@ -62,34 +69,23 @@ void rb_js_acks_free(struct rb_js_acks *acks)
     struct rb_budget *budget = acks->account->js->budget;
     rb_js_ranges_deinit(&acks->ranges, budget);
     rb_out_deinit(&acks->times);
-    rb_free(budget, acks->replies, acks->replies_cap);
+    rb_out_deinit(&acks->replies);
     rb_free(budget, acks, sizeof(*acks));
 }
 
-static void answer_all(struct rb_js_acks *acks)
+void rb_js_acks_answer(const struct rb_js_acks *acks, bool stored)
 {
-    struct rb_reader reader = rb_reader_over(rb_slice_of(acks->replies, acks->replies_len));
+    struct rb_reader reader = rb_reader_over(rb_out_slice(&acks->replies));
     while (reader.at < reader.end) {
-        confirm_ack(acks->account, rb_read_slice(&reader, rb_read_u16(&reader)));
-    }
-}
-
-void rb_js_acks_refuse(const struct rb_js_acks *acks)
-{
-    struct rb_reader reader = rb_reader_over(rb_slice_of(acks->replies, acks->replies_len));
-    while (reader.at < reader.end) {
-        rb_js_send_status(acks->account, rb_read_slice(&reader, rb_read_u16(&reader)), RB_S(""),
-                          RB_S("503"), RB_S(""));
+        rb_js_ack_answer(acks->account, rb_read_slice(&reader, rb_read_u16(&reader)), stored);
     }
 }
 
 static void acks_done(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome)
 {
     struct rb_js_acks *acks = RB_CONTAINER(waiter, struct rb_js_acks, waiter);
-    if (err == RB_OK) {
-        answer_all(acks);
-    } else if (err == RB_ERR_LEADER) {
-        rb_js_acks_refuse(acks);
+    if (err == RB_OK || err == RB_ERR_LEADER) {
+        rb_js_acks_answer(acks, err == RB_OK);
     }
     rb_js_acks_free(acks);
 }
@@ -100,99 +96,95 @@ static bool keep_reply(struct rb_js_consumer *consumer, struct rb_slice reply)
     if (reply.len == 0) {
         return true;
     }
-    if (acks == NULL || reply.len > UINT16_MAX || acks->replies_len > REPLIES_MAX) {
+    if (acks == NULL || reply.len > UINT16_MAX || acks->replies.len > REPLIES_MAX) {
         return false;
     }
-    uint32_t need = acks->replies_len + 2 + (uint32_t)reply.len;
-    while (need > acks->replies_cap) {
-        if (!RB_GROW(rb_js_consumer_js(consumer)->budget, acks->replies, acks->replies_cap, 256)) {
-            return false;
-        }
+    acks->replies.failed = false;
+    if (!rb_out_reserve(&acks->replies, 2 + reply.len)) {
+        return false;
     }
-    acks->replies[acks->replies_len] = (uint8_t)reply.len;
-    acks->replies[acks->replies_len + 1] = (uint8_t)(reply.len >> 8);
-    memcpy(acks->replies + acks->replies_len + 2, reply.ptr, reply.len);
-    acks->replies_len = need;
+    rb_out_add(&acks->replies, (uint8_t[]){ (uint8_t)reply.len, (uint8_t)(reply.len >> 8) }, 2);
+    rb_out_put(&acks->replies, reply);
     return true;
 }
 
 /* Drops the batch, because the log has stopped: its entries wait for their ack again. */
 static void forget_batch(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(&in->unacked); entry != NULL;
-         entry = rb_js_unacked_after(&in->unacked, entry)) {
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(&consumer->applied.unacked);
+         entry != NULL; entry = rb_js_unacked_after(&consumer->applied.unacked, entry)) {
         if ((entry->flags & RB_JS_UNACKED_ACKING) != 0) {
             entry->flags = (uint8_t)(entry->flags & ~RB_JS_UNACKED_ACKING);
-            in->unacked.acking--;
+            consumer->applied.unacked.acking--;
         }
     }
-    in->acked_through = 0;
-    rb_js_acks_free(in->batch);
-    in->batch = NULL;
+    leader->acked_through = 0;
+    rb_js_acks_free(leader->batch);
+    leader->batch = NULL;
+}
+
+static void settle_unlogged(struct rb_js_consumer *consumer, const struct rb_js_range *range)
+{
+    uint32_t steps = UINT32_MAX; /* for a stream with limits retention, which removes nothing */
+    if (rb_js_consumer_settle(consumer, range, rb_js_consumer_js(consumer)->wall_ns, false,
+                              &steps) == RB_JS_SETTLED) {
+        consumer->leader->silent = true;
+        rb_js_consumer_wake(consumer);
+    }
 }
 
 /* Applies acks of a volatile consumer that arrived during its run. */
 static void settle_now(struct rb_js_consumer *consumer, struct rb_js_acks *acks)
 {
-    struct rb_js *js = rb_js_consumer_js(consumer);
-    struct rb_js_ranges_reader at;
-    struct rb_js_range range;
-    uint32_t steps = UINT32_MAX; /* for a stream with limits retention, which removes nothing */
-    if (rb_js_ranges_end(&acks->ranges, js->budget)) {
-        rb_js_ranges_read(&at, rb_slice_of(acks->ranges.bytes, acks->ranges.len));
-        while (rb_js_ranges_next(&at, &range)) {
-            (void)rb_js_consumer_settle(consumer, &range, js->wall_ns, false, &steps);
+    struct rb_js_range range = { 0 };
+    if (rb_js_ranges_end(&acks->ranges, rb_js_consumer_js(consumer)->budget)) {
+        struct rb_reader reader = rb_reader_over(rb_slice_of(acks->ranges.bytes, acks->ranges.len));
+        while (rb_js_ranges_next(&reader, &range)) {
+            settle_unlogged(consumer, &range);
         }
-        answer_all(acks);
+        rb_js_acks_answer(acks, true);
     }
     rb_js_acks_free(acks);
 }
 
-static bool flush_times(struct rb_js_consumer *consumer, struct rb_out *times)
-{
-    if (!rb_js_consumer_log_deliveries(consumer) ||
-        !rb_js_consumer_log_times(consumer, rb_out_slice(times))) {
-        return false;
-    }
-    rb_out_deinit(times);
-    return true;
-}
-
 bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_acks *acks = in->batch;
-    if (acks != NULL && acks->times.len > 0 && !flush_times(consumer, &acks->times)) {
-        return false;
+    struct rb_js_acks *acks = consumer->leader->batch;
+    if (acks != NULL && acks->times.len > 0) {
+        if (!rb_js_consumer_log_deliveries(consumer) ||
+            !rb_js_consumer_log_times(consumer, rb_out_slice(&acks->times))) {
+            return false;
+        }
+        rb_out_deinit(&acks->times);
     }
-    if (acks == NULL || (rb_js_ranges_empty(&acks->ranges) && acks->replies_len == 0)) {
+    if (acks == NULL || (rb_js_ranges_empty(&acks->ranges) && acks->replies.len == 0)) {
         return true;
     }
     if (!rb_js_consumer_log_deliveries(consumer)) {
         return false; /* the log has each delivery before its ack */
     }
-    in->batch = NULL; /* done() may be called at once */
+    consumer->leader->batch = NULL; /* done() may be called at once */
     if (rb_js_consumer_is_volatile(consumer)) {
         settle_now(consumer, acks);
         return true;
     }
     acks->waiter.done = acks_done;
     enum rb_err err = rb_js_consumer_log_acks(consumer, &acks->ranges,
-                                              acks->replies_len > 0 ? &acks->waiter : NULL);
-    if (err == RB_ERR_FULL || err == RB_ERR_SPACE || err == RB_ERR_MEMORY) {
-        in->batch = acks;
+                                              acks->replies.len > 0 ? &acks->waiter : NULL);
+    if (rb_js_refused_for_now(err)) {
+        consumer->leader->batch = acks;
         return false;
     }
     if (err == RB_ERR_LEADER) {
-        rb_js_acks_refuse(acks);
+        rb_js_acks_answer(acks, false);
     }
     if (err != RB_OK) {
-        in->batch = acks;
+        consumer->leader->batch = acks;
         forget_batch(consumer);
-    } else if (acks->replies_len == 0) {
+    } else if (acks->replies.len == 0) {
         rb_js_ranges_clear(&acks->ranges, rb_js_consumer_js(consumer)->budget);
-        in->batch = acks;
+        consumer->leader->batch = acks;
     }
     return true;
 }
@@ -201,24 +193,23 @@ bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer)
 static bool record_ack(struct rb_js_consumer *consumer, enum rb_js_range_op op, uint64_t seq,
                        uint64_t count, struct rb_slice reply)
 {
-    struct rb_js *js = rb_js_consumer_js(consumer);
-    if (rb_js_consumer_is_volatile(consumer) && !consumer->inside->running) {
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    if (rb_js_consumer_is_volatile(consumer) && !leader->running) {
         struct rb_js_range range = { op, seq, 1, count };
-        uint32_t steps = UINT32_MAX;
-        (void)rb_js_consumer_settle(consumer, &range, js->wall_ns, false, &steps);
-        confirm_ack(consumer->stream->account, reply);
+        settle_unlogged(consumer, &range);
+        rb_js_ack_answer(consumer->stream->account, reply, true);
         return true;
     }
-    if (consumer->inside->silent && rb_js_consumer_logs(consumer)) {
+    if (leader->silent && rb_js_consumer_logs(consumer)) {
         return false; /* the log has to have the deliveries first, which it refused */
     }
     struct rb_js_acks *acks = need_batch(consumer);
     if (acks == NULL || !keep_reply(consumer, reply) ||
-        !rb_js_ranges_add(&acks->ranges, js->budget, op, seq, count)) {
+        !rb_js_ranges_add(&acks->ranges, rb_js_consumer_js(consumer)->budget, op, seq, count)) {
         return false;
     }
     rb_js_consumer_ready(consumer);
-    if (acks->ranges.len >= BATCH_BYTES_MAX && !consumer->inside->running) {
+    if (acks->ranges.len >= BATCH_BYTES_MAX && !leader->running) {
         (void)rb_js_consumer_flush_acks(consumer);
     }
     return true;
@@ -229,10 +220,10 @@ static void record_time(struct rb_js_consumer *consumer, const struct rb_js_unac
                         uint64_t logged_ns, struct rb_slice reply)
 {
     if (!rb_js_consumer_logs(consumer)) {
-        confirm_ack(consumer->stream->account, reply);
+        rb_js_ack_answer(consumer->stream->account, reply, true);
         return;
     }
-    struct rb_js_acks *acks = consumer->inside->silent ? NULL : need_batch(consumer);
+    struct rb_js_acks *acks = consumer->leader->silent ? NULL : need_batch(consumer);
     if (acks == NULL || acks->times.len >= 2 * BATCH_BYTES_MAX) {
         return;
     }
@@ -242,18 +233,16 @@ static void record_time(struct rb_js_consumer *consumer, const struct rb_js_unac
     }
     acks->times.failed = false;
     rb_js_consumer_ready(consumer);
-    if (acks->times.len >= BATCH_BYTES_MAX && !consumer->inside->running) {
+    if (acks->times.len >= BATCH_BYTES_MAX && !consumer->leader->running) {
         (void)rb_js_consumer_flush_acks(consumer);
     }
 }
 
-static void mark_acking(struct rb_js_consumer *consumer, uint64_t seq)
+static void mark_acking(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, seq);
     if (entry != NULL && (entry->flags & RB_JS_UNACKED_ACKING) == 0) {
         entry->flags |= RB_JS_UNACKED_ACKING;
-        in->unacked.acking++;
+        consumer->applied.unacked.acking++;
     }
 }
 
@@ -261,14 +250,23 @@ void rb_js_consumer_done_with(struct rb_js_consumer *consumer, uint64_t seq)
 {
     struct rb_js_unacked_entry *entry;
     if (record_ack(consumer, RB_JS_RANGE_ONE, seq, 1, RB_S(""))) {
-        mark_acking(consumer, seq);
-    } else if ((entry = rb_js_unacked_find(&consumer->inside->unacked, seq)) != NULL) {
-        rb_js_unacked_touch(&consumer->inside->unacked, entry, consumer->config,
+        mark_acking(consumer, rb_js_unacked_find(&consumer->applied.unacked, seq));
+    } else if ((entry = rb_js_unacked_find(&consumer->applied.unacked, seq)) != NULL) {
+        rb_js_unacked_touch(&consumer->applied.unacked, entry, consumer->config,
                             rb_js_consumer_js(consumer)->wall_ns);
     }
 }
 
 /* Verbs */
+
+int32_t rb_js_sample_percent(struct rb_slice freq)
+{
+    uint64_t percent;
+    if (freq.len > 0 && freq.ptr[freq.len - 1] == '%') {
+        freq.len--;
+    }
+    return rb_slice_decimal(freq, 9, &percent) ? (int32_t)percent : -1;
+}
 
 /* `consumer_seq`: of the delivery that is acknowledged. */
 static void sample(struct rb_js_consumer *consumer, const struct rb_js_unacked_entry *entry,
@@ -293,10 +291,10 @@ static void sample(struct rb_js_consumer *consumer, const struct rb_js_unacked_e
 static void ack_one(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
                     struct rb_slice reply, bool sampled)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, seq);
-    if (entry == NULL && seq != in->sending && !rb_js_spent_has(&in->unacked.spent, seq)) {
-        confirm_ack(consumer->stream->account, reply); /* the message is acked already */
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->applied.unacked, seq);
+    if (entry == NULL && seq != consumer->leader->sending &&
+        !rb_js_spent_has(&consumer->applied.unacked.spent, seq)) {
+        rb_js_ack_answer(consumer->stream->account, reply, true); /* the message is acked already */
         return;
     }
     if (entry != NULL && (entry->flags & RB_JS_UNACKED_DEAD) != 0) {
@@ -312,17 +310,17 @@ static void ack_one(struct rb_js_consumer *consumer, uint64_t seq, uint64_t cons
         return; /* repeated */
     }
     if (record_ack(consumer, RB_JS_RANGE_ONE, seq, 1, reply)) {
-        mark_acking(consumer, seq);
+        mark_acking(consumer, rb_js_unacked_find(&consumer->applied.unacked, seq));
     }
 }
 
 void rb_js_consumer_ack_through(struct rb_js_consumer *consumer, uint64_t seq,
                                 struct rb_slice reply)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    const struct rb_js_unacked_entry *first = rb_js_unacked_first(&in->unacked);
-    if (seq != in->sending && (first == NULL || first->seq > seq)) {
-        confirm_ack(consumer->stream->account, reply);
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    const struct rb_js_unacked_entry *first = rb_js_unacked_first(&consumer->applied.unacked);
+    if (seq != leader->sending && (first == NULL || first->seq > seq)) {
+        rb_js_ack_answer(consumer->stream->account, reply, true);
         return;
     }
     rb_counter_add(&rb_js_consumer_js(consumer)->stats.consumer_acks, 1);
@@ -331,14 +329,12 @@ void rb_js_consumer_ack_through(struct rb_js_consumer *consumer, uint64_t seq,
     }
     /* Messages up to the previous such ack are marked already. */
     for (struct rb_js_unacked_entry *entry =
-             rb_js_unacked_from(&in->unacked, in->acked_through + 1);
-         entry != NULL && entry->seq <= seq; entry = rb_js_unacked_after(&in->unacked, entry)) {
-        if ((entry->flags & RB_JS_UNACKED_ACKING) == 0) {
-            entry->flags |= RB_JS_UNACKED_ACKING;
-            in->unacked.acking++;
-        }
+             rb_js_unacked_from(&consumer->applied.unacked, leader->acked_through + 1);
+         entry != NULL && entry->seq <= seq;
+         entry = rb_js_unacked_after(&consumer->applied.unacked, entry)) {
+        mark_acking(consumer, entry);
     }
-    in->acked_through = seq > in->acked_through ? seq : in->acked_through;
+    leader->acked_through = seq > leader->acked_through ? seq : leader->acked_through;
 }
 
 static void ack(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
@@ -357,7 +353,7 @@ bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_un
     if (!record_ack(consumer, RB_JS_RANGE_SPENT, seq, entry->count, RB_S(""))) {
         return false;
     }
-    mark_acking(consumer, seq);
+    mark_acking(consumer, rb_js_unacked_find(&consumer->applied.unacked, seq));
     return true;
 }
 
@@ -399,7 +395,7 @@ static int64_t nak_delay(struct rb_slice text)
 
 static struct rb_js_unacked_entry *unacked(struct rb_js_consumer *consumer, uint64_t seq)
 {
-    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->inside->unacked, seq);
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->applied.unacked, seq);
     return entry == NULL || (entry->flags & (RB_JS_UNACKED_ACKING | RB_JS_UNACKED_DEAD)) != 0
                ? NULL
                : entry;
@@ -410,7 +406,7 @@ static struct rb_js_unacked_entry *in_work(struct rb_js_consumer *consumer, uint
                                            uint64_t deliveries)
 {
     struct rb_js_unacked_entry *entry = unacked(consumer, seq);
-    return entry != NULL && consumer->inside->order != NULL && deliveries < entry->count ? NULL
+    return entry != NULL && consumer->leader->order != NULL && deliveries < entry->count ? NULL
                                                                                          : entry;
 }
 
@@ -418,7 +414,6 @@ static void on_nak(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *
                    uint64_t consumer_seq, uint64_t deliveries, struct rb_slice text,
                    struct rb_slice reply)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
     const uint64_t seq = entry->seq;
     const bool was_delayed = (entry->flags & RB_JS_UNACKED_DELAYED) != 0;
@@ -430,7 +425,7 @@ static void on_nak(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *
     int64_t delay_ns = rb_js_unacked_removed(entry) ? 0 : nak_delay(text);
     if (delay_ns > 0) {
         uint64_t wait_ns = rb_js_pending_wait_ns(consumer->config, entry->count);
-        rb_js_unacked_touch(&in->unacked, entry, consumer->config,
+        rb_js_unacked_touch(&consumer->applied.unacked, entry, consumer->config,
                             js->wall_ns - wait_ns + (uint64_t)delay_ns);
         entry->flags |= RB_JS_UNACKED_DELAYED;
         rb_js_consumer_arm(consumer, js->now_ns + (uint64_t)delay_ns);
@@ -441,19 +436,16 @@ static void on_nak(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *
     if (entry != NULL && (delay_ns > 0 || was_delayed)) {
         record_time(consumer, entry, rb_js_due_at(js->wall_ns + (uint64_t)delay_ns), reply);
     } else {
-        confirm_ack(consumer->stream->account, reply);
+        rb_js_ack_answer(consumer->stream->account, reply, true);
     }
 }
 
 static void on_progress(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
                         struct rb_slice reply)
 {
-    const struct rb_js *js = rb_js_consumer_js(consumer);
-    rb_js_unacked_touch(&consumer->inside->unacked, entry, consumer->config, js->wall_ns);
+    rb_js_consumer_restart_ack_wait(consumer, entry);
     entry->flags = (uint8_t)(entry->flags & ~RB_JS_UNACKED_DELAYED);
-    rb_js_consumer_arm(consumer,
-                       js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
-    record_time(consumer, entry, js->wall_ns, reply);
+    record_time(consumer, entry, rb_js_consumer_js(consumer)->wall_ns, reply);
 }
 
 static void advise_terminated(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
@@ -471,13 +463,13 @@ static void advise_terminated(struct rb_js_consumer *consumer, uint64_t seq, uin
 static void on_term(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
                     uint64_t deliveries, struct rb_slice reason, struct rb_slice reply)
 {
-    if (rb_js_unacked_find(&consumer->inside->unacked, seq) == NULL) {
-        confirm_ack(consumer->stream->account, reply);
+    if (rb_js_unacked_find(&consumer->applied.unacked, seq) == NULL) {
+        rb_js_ack_answer(consumer->stream->account, reply, true);
         return;
     }
     struct rb_js_unacked_entry *entry = unacked(consumer, seq);
     if (entry != NULL) { /* else an earlier ack is not committed yet */
-        const bool wants_letter = consumer->inside->dead_letter_stream.len > 0;
+        const bool wants_letter = consumer->dead_letter_stream.len > 0;
         if (wants_letter && rb_js_unacked_removed(entry)) {
             rb_js_dead_missed(consumer, seq);
         } else if (wants_letter && !rb_js_dead_propose(consumer, entry, true, trim(reason))) {
@@ -500,27 +492,26 @@ static bool starts(struct rb_slice payload, struct rb_slice verb, struct rb_slic
 /* A crash may have lost a delivery. Its ack gets no confirmation, since the message will come again. */
 static bool is_delivered(const struct rb_js_consumer *consumer, uint64_t seq)
 {
-    const struct rb_js_consumer_inside *in = consumer->inside;
-    bool held = in->order != NULL && rb_js_unacked_find(&in->unacked, seq) == NULL &&
+    bool held = consumer->leader->order != NULL &&
+                rb_js_unacked_find(&consumer->applied.unacked, seq) == NULL &&
                 rb_js_held_has(consumer, seq);
-    return seq == in->sending || (seq <= consumer->delivered.stream_seq && !held);
+    return seq == consumer->leader->sending || (seq <= consumer->delivered.stream_seq && !held);
 }
 
 void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, uint64_t consumer_seq,
                         uint64_t delivery_count, struct rb_slice reply, struct rb_slice payload)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_slice rest;
-    if (!rb_js_consumer_hears_acks(consumer) || !in->opened || in->doomed) {
-        if (reply.len > 0) { /* a new leader opens its consumers in slices */
-            rb_js_send_status(consumer->stream->account, reply, RB_S(""), RB_S("503"), RB_S(""));
-        }
+    if (!rb_js_consumer_hears_acks(consumer) || !consumer->opened || leader->doomed) {
+        /* a new leader opens its consumers in slices */
+        rb_js_ack_answer(consumer->stream->account, reply, false);
         return;
     }
-    in->active_ns = rb_js_consumer_js(consumer)->now_ns;
+    leader->active_ns = rb_js_consumer_js(consumer)->now_ns;
     if (consumer->config->inactive_threshold > 0) { /* the timer may wait for this ack */
         rb_js_consumer_arm(consumer,
-                           in->active_ns + (uint64_t)consumer->config->inactive_threshold);
+                           leader->active_ns + (uint64_t)consumer->config->inactive_threshold);
     }
     bool delivered = is_delivered(consumer, stream_seq);
     if (payload.len == 0 || rb_slice_equal(payload, RB_S("+ACK")) ||
@@ -533,7 +524,7 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
             ack(consumer, stream_seq, consumer_seq, RB_S(""), true);
         }
         if (reply.len > 0 && !rb_js_consumer_is_push(consumer)) {
-            rb_js_pull_on_request(consumer, reply, trim(rest));
+            rb_js_pull_on_request(consumer, reply, trim(rest), false);
         }
     } else if (starts(payload, RB_S("+TERM"), &rest)) {
         if (delivered) {
@@ -546,7 +537,7 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
         } else if (entry != NULL && rb_slice_equal(payload, RB_S("+WPI"))) {
             on_progress(consumer, entry, reply);
         } else {
-            confirm_ack(consumer->stream->account, reply);
+            rb_js_ack_answer(consumer->stream->account, reply, true);
         }
     }
 }
@@ -554,16 +545,14 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
 /* Called at apply, so it has the same effect on every replay. A replay sends no advisories. */
 void rb_js_consumer_lost(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_msgstore_state state;
     uint64_t seq = entry->seq, consumer_seq = rb_js_order_first_delivery(consumer, entry);
     uint32_t count = entry->count;
     rb_js_consumer_drop(consumer, entry);
-    if (in->opened) {
-        rb_msgstore_state(consumer->stream->store, &state);
+    if (consumer->opened) {
         advise_terminated(consumer, seq, consumer_seq, count,
-                          seq < state.first_seq ? RB_S("Message deleted by stream limits")
-                                                : RB_S("Unacknowledged message was deleted"));
+                          seq < rb_js_store_state(consumer->stream).first_seq
+                              ? RB_S("Message deleted by stream limits")
+                              : RB_S("Unacknowledged message was deleted"));
         rb_js_consumer_ready(consumer);
     }
 }

@@ -3,105 +3,18 @@
  * Nothing here depends on settings, clocks or clients, and messages are sent only while the stream
  * serves.
  */
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-
+#include "base/varint.h"
+#include "js/consumer/letters.h"
 #include "js/consumer/consumer_inside.h"
+#include "js/consumer/tombstones.h"
+#include "js/consumer/leader.h"
+#include "js/consumer/order.h"
 #include "ringbus/check.h"
 
-void rb_js_consumer_go_offline(struct rb_js_consumer *consumer)
-{
-    char why[160];
-    struct rb_slice name = consumer->name;
-    name.len = name.len < 64 ? name.len : 64;
-    (void)snprintf(why, sizeof(why), "memory was refused for the state of consumer \"%.*s\"",
-                   RB_S_ARG(name));
-    rb_js_stream_go_offline(consumer->stream, why);
-}
+/* Messages that one ack with policy all settles before others have their turn. */
+#define SETTLED_AT_ONCE 1024u
 
 /* Where it starts */
-
-/* Finds the last message of each subject, in slices. Meanwhile the consumer delivers nothing and
- * the stream applies no other command, so the list shows a single moment. */
-#define LISTED_MAX 64u
-struct rb_js_last_listing {
-    struct rb_msgstore_subjects at;
-    uint32_t filter; /* index in `subjects` of the filter being walked */
-    uint64_t from;   /* older messages are left out */
-    struct rb_js_starts_sort sort;
-};
-
-void rb_js_consumer_end_listing(struct rb_js_consumer *consumer)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    if (in->listing != NULL) {
-        rb_js_starts_sort_end(&in->starts, &in->listing->sort);
-        rb_free(rb_js_consumer_js(consumer)->budget, in->listing, sizeof(*in->listing));
-        in->listing = NULL;
-    }
-}
-
-static enum rb_js_starts_sorted list_some(struct rb_js_consumer *consumer, uint32_t steps)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_last_listing *listing = in->listing;
-    struct rb_msgstore_subject subjects[LISTED_MAX];
-    while (listing->filter < in->filter_slots) {
-        uint32_t count, before = steps;
-        enum rb_msgstore_walk found =
-            rb_msgstore_list_subjects(consumer->stream->store, in->subjects[listing->filter],
-                                      &listing->at, &steps, subjects, LISTED_MAX, &count);
-        rb_js_steps_take(consumer->stream, 1 + before - steps);
-        for (uint32_t i = 0; i < count; i++) {
-            if (subjects[i].last_seq >= listing->from &&
-                !rb_js_starts_add(&in->starts, subjects[i].last_seq)) {
-                return RB_JS_STARTS_MEMORY;
-            }
-        }
-        if (found == RB_MSGSTORE_PAUSED) {
-            return RB_JS_STARTS_MORE;
-        }
-        if (found == RB_MSGSTORE_END) {
-            memset(&listing->at, 0, sizeof(listing->at));
-            listing->filter++;
-        }
-    }
-    return rb_js_starts_sort(&in->starts, &listing->sort, steps);
-}
-
-/* Begins to list last messages from `from` on. `step` calls listed() until that returns true. */
-static void begin_listing(struct rb_js_consumer *consumer, const struct rb_command *command,
-                          uint64_t from, rb_js_work_step step)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    rb_js_starts_clear(&in->starts);
-    in->listing = rb_alloc(rb_js_consumer_js(consumer)->budget, sizeof(*in->listing)); /* 4 KiB */
-    if (in->listing != NULL) {
-        in->listing->from = from;
-    }
-    rb_js_stream_go_on(consumer->stream, command, "listing the last messages of subjects", step);
-}
-
-/* Continues the list. False: there is more to do. *ret_failed: memory was refused. */
-static bool listed(struct rb_js_consumer *consumer, uint32_t steps, bool *ret_failed)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_msgstore_state state;
-    enum rb_js_starts_sorted sorted =
-        in->listing == NULL ? RB_JS_STARTS_MEMORY : list_some(consumer, steps);
-    if (sorted == RB_JS_STARTS_MORE) {
-        return false;
-    }
-    rb_js_consumer_end_listing(consumer);
-    rb_msgstore_state(consumer->stream->store, &state);
-    rb_js_applied_start(consumer, state.last_seq + 1);
-    *ret_failed = sorted == RB_JS_STARTS_MEMORY;
-    if (*ret_failed) {
-        rb_js_consumer_go_offline(consumer);
-    }
-    return true;
-}
 
 /* True if a list is needed. If each subject has one message at most, all messages are last ones. */
 static bool starts_with_lasts(const struct rb_js_consumer *consumer)
@@ -112,9 +25,10 @@ static bool starts_with_lasts(const struct rb_js_consumer *consumer)
 
 static void start_at(struct rb_js_consumer *consumer, uint64_t start)
 {
-    struct rb_js_consumer_applied *applied = &consumer->inside->applied;
+    struct rb_js_consumer_applied *applied = &consumer->applied;
     applied->delivered.stream_seq = applied->ack_floor.stream_seq = start - 1;
     rb_js_consumer_follow(consumer);
+    consumer->leader->deliveries_from = consumer->next_seq;
 }
 
 /* Requests rb_js_consumer_count(), which runs before the command that is being applied ends. */
@@ -132,15 +46,13 @@ static void count_later(struct rb_js_consumer *consumer)
 
 static void find_start(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     const struct rb_js_consumer_config *config = consumer->config;
     struct rb_msgstore *store = consumer->stream->store;
-    struct rb_msgstore_state state;
-    rb_msgstore_state(store, &state);
+    const struct rb_msgstore_state state = rb_js_store_state(consumer->stream);
     uint64_t first = state.first_seq > 0 ? state.first_seq : 1, start = first, found;
     switch (config->deliver_policy) {
     case RB_JS_DELIVER_LAST:
-        in->seeks = true;
+        consumer->applied.seeks = true;
         count_later(consumer);
         break;
     case RB_JS_DELIVER_NEW:
@@ -158,14 +70,14 @@ static void find_start(struct rb_js_consumer *consumer)
     default:
         break;
     }
-    rb_js_applied_start(consumer, start);
+    consumer->applied.next_seq = start;
     start_at(consumer, start);
 }
 
 void rb_js_consumer_recount(struct rb_js_consumer *consumer)
 {
-    if (consumer->inside->opened) {
-        consumer->inside->uncounted = true;
+    if (consumer->opened) {
+        consumer->leader->uncounted = true;
         count_later(consumer);
     }
 }
@@ -175,53 +87,55 @@ void rb_js_consumer_recount(struct rb_js_consumer *consumer)
 static bool ask(struct rb_js_consumer *consumer, enum rb_msgstore_question question, uint64_t bound,
                 uint32_t *steps, uint64_t *ret_answer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_life *life = consumer->life;
     struct rb_msgstore *store = consumer->stream->store;
-    if (in->scan == NULL &&
-        (in->filter_count == 0 ||
-         rb_msgstore_scan_create(store, question, in->subjects, in->filter_count, bound,
-                                 &in->scan) != RB_OK)) {
+    if (life->scan == NULL &&
+        (consumer->filter_count == 0 ||
+         rb_msgstore_scan_create(store, question, consumer->subjects, consumer->filter_count, bound,
+                                 &life->scan) != RB_OK)) {
         /* without filters the answer is immediate; without memory it takes longer */
-        in->scan = NULL;
-        *ret_answer = question == RB_MSGSTORE_LAST
-                          ? rb_msgstore_last(store, in->subjects, in->filter_count, bound)
-                          : rb_msgstore_count(store, in->subjects, in->filter_count, bound);
+        life->scan = NULL;
+        *ret_answer =
+            question == RB_MSGSTORE_LAST
+                ? rb_msgstore_last(store, consumer->subjects, consumer->filter_count, bound)
+                : rb_msgstore_count(store, consumer->subjects, consumer->filter_count, bound);
         return true;
     }
-    if (!rb_msgstore_scan(in->scan, steps, ret_answer)) {
+    if (!rb_msgstore_scan(life->scan, steps, ret_answer)) {
         return false;
     }
-    rb_msgstore_scan_destroy(in->scan);
-    in->scan = NULL;
+    rb_msgstore_scan_destroy(life->scan);
+    life->scan = NULL;
     return true;
 }
 
 bool rb_js_consumer_count(struct rb_js_consumer *consumer, uint32_t *steps)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_msgstore_state state;
+    struct rb_js_consumer_applied *applied = &consumer->applied;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     uint64_t answer;
-    if (in->seeks) {
-        rb_msgstore_state(consumer->stream->store, &state);
-        if (!ask(consumer, RB_MSGSTORE_LAST, state.last_seq, steps, &answer)) {
+    if (applied->seeks) {
+        if (!ask(consumer, RB_MSGSTORE_LAST, rb_js_store_state(consumer->stream).last_seq, steps,
+                 &answer)) {
             return false;
         }
-        in->seeks = false;
+        applied->seeks = false;
         if (answer != 0) {
-            rb_js_applied_start(consumer, answer);
+            applied->next_seq = answer;
             start_at(consumer, answer);
         }
     }
-    if (in->order != NULL && (!rb_js_held_count(consumer, steps) ||
-                              (in->uncounted && !rb_js_order_open(consumer, steps)))) {
+    if (applied->held != NULL && (!rb_js_held_count(consumer, steps) ||
+                                  (leader->uncounted && !rb_js_order_open(consumer, steps)))) {
         return false;
     }
-    if (in->uncounted) {
-        if (!ask(consumer, RB_MSGSTORE_COUNT, in->next_seq, steps, &answer)) {
+    if (leader->uncounted) {
+        if (!ask(consumer, RB_MSGSTORE_COUNT, consumer->next_seq, steps, &answer)) {
             return false;
         }
-        in->uncounted = false;
-        in->pending = in->starts.left + answer + (in->order != NULL ? in->order->own.held : 0);
+        leader->uncounted = false;
+        leader->pending =
+            applied->starts.left + answer + (leader->order != NULL ? leader->order->own.held : 0);
         rb_js_consumer_ready(consumer);
     }
     return true;
@@ -229,17 +143,9 @@ bool rb_js_consumer_count(struct rb_js_consumer *consumer, uint32_t *steps)
 
 /* Commands */
 
-void rb_js_consumer_tell_pause(struct rb_js_consumer *consumer)
-{
-    rb_js_consumer_advise(consumer, "ADVISORY.CONSUMER.PAUSE",
-                          "io.nats.jetstream.advisory.v1.consumer_pause",
-                          &(struct rb_js_advisory_facts){ .pause = true });
-}
-
 static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
 {
     const struct rb_js_consumer_config *config = coming->config;
-    struct rb_js_consumer_inside *in = consumer->inside;
     bool filters_changed = !rb_js_same_filters(consumer->config, config);
     bool moved = rb_js_consumer_is_push(consumer) &&
                  !rb_slice_equal(consumer->config->deliver_subject, config->deliver_subject);
@@ -251,13 +157,13 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
         rb_js_consumer_recount(consumer);
         rb_js_consumer_refiltered(consumer);
     }
-    rb_js_unacked_reorder(&in->unacked);
+    rb_js_unacked_reorder(&consumer->applied.unacked);
     rb_js_meta_copy_changed(consumer);
-    in->full_ns = 0;
+    consumer->leader->full_ns = 0;
     if (moved) {
         rb_js_times_moved(consumer);
     }
-    if (in->opened) {
+    if (consumer->opened) {
         if (moved) {
             rb_js_consumer_expire_all(consumer);
         }
@@ -268,34 +174,43 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
     return true;
 }
 
+/* Gives a new consumer the state that rb_js_consumer_put_state() wrote. */
+static bool import_state(struct rb_js_consumer *consumer, struct rb_slice state)
+{
+    struct rb_reader reader = rb_reader_over(state);
+    consumer->applied.seeks = false;
+    rb_js_starts_clear(&consumer->applied.starts);
+    const enum rb_err err = rb_js_consumer_read_state(&reader, consumer);
+    if (err == RB_ERR_MEMORY) {
+        rb_js_consumer_go_offline(consumer);
+    } else if (err == RB_OK && consumer->applied.held != NULL) {
+        rb_js_held_doubt(consumer); /* an archive has no counts */
+        count_later(consumer);
+    }
+    return err == RB_OK;
+}
+
 /* Ends the creation of a consumer, whose start is known: clients may use it. */
 static void created(struct rb_js_consumer *consumer, const struct rb_command_consumer *command,
                     struct rb_js_outcome *outcome)
 {
+    struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_js_stream *stream = consumer->stream;
-    struct rb_msgstore_state state;
-    rb_msgstore_state(stream->store, &state);
-    consumer->inside->replay_until =
+    const struct rb_msgstore_state state = rb_js_store_state(stream);
+    consumer->applied.replay_until =
         consumer->config->replay_policy == RB_JS_REPLAY_ORIGINAL ? state.last_seq : 0;
-    if (command->state.len > 0) {
-        consumer->inside->seeks = false;
-    }
-    if (command->state.len > 0 && !rb_js_consumer_import_state(consumer, command->state)) {
+    if (command->state.len > 0 && !import_state(consumer, command->state)) {
         rb_js_consumer_free(consumer);
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
-    }
-    if (consumer->inside->order != NULL && command->state.len > 0) {
-        rb_js_held_doubt(consumer); /* an archive has no counts */
-        count_later(consumer);
     }
     outcome->consumer = consumer;
     outcome->created = true;
     rb_js_meta_copy_changed(consumer);
     if (rb_js_stream_leads(stream)) {
         rb_js_consumer_opened(consumer);
-        if (consumer->inside->flow != NULL) {
-            consumer->inside->flow->compares = false; /* the answer has the epochs */
+        if (leader->flow != NULL) {
+            leader->flow->compares = false; /* the answer has the epochs */
         }
         if (!consumer->config->direct) {
             if (stream->replicated) {
@@ -303,7 +218,7 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command_con
             }
             rb_js_advise_consumer(stream, consumer->name, "create");
         }
-        if (consumer->inside->paused) {
+        if (leader->paused) {
             rb_js_consumer_tell_pause(consumer);
         }
     }
@@ -313,17 +228,16 @@ static bool create_listed(struct rb_js_stream *stream, struct rb_js_work *work,
                           struct rb_js_outcome *outcome, uint32_t steps)
 {
     struct rb_js_consumer *consumer = rb_js_consumer_find(stream, work->command.consumer.name);
-    struct rb_msgstore_state state;
-    bool failed;
-    if (!listed(consumer, steps, &failed)) {
+    const enum rb_js_starts_sorted sorted = rb_js_lasts_continue(consumer, steps);
+    if (sorted == RB_JS_STARTS_MORE) {
         return true;
     }
-    if (failed) {
+    if (sorted == RB_JS_STARTS_MEMORY) {
         rb_js_consumer_free(consumer);
         return rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
     }
-    rb_msgstore_state(stream->store, &state);
-    uint64_t first = rb_js_starts_next(&consumer->inside->starts);
+    const struct rb_msgstore_state state = rb_js_store_state(stream);
+    uint64_t first = rb_js_starts_next(&consumer->applied.starts);
     start_at(consumer, first != 0 ? first : state.last_seq > 0 ? state.last_seq : 1);
     created(consumer, &work->command.consumer, outcome);
     return false;
@@ -341,9 +255,9 @@ static void create_consumer(struct rb_js_stream *stream, const struct rb_command
     }
     consumer->id = ++stream->next_consumer_id;
     consumer->created_ns = command->consumer.created_ns;
-    consumer->inside->restored = rb_js_stream_recovers(stream);
+    consumer->life->restored = rb_js_stream_recovers(stream);
     if (starts_with_lasts(consumer)) {
-        begin_listing(consumer, command, 0, create_listed);
+        rb_js_lasts_begin(consumer, command, 0, create_listed);
     } else {
         find_start(consumer);
         created(consumer, &command->consumer, outcome);
@@ -406,7 +320,11 @@ static void apply_consumer(struct rb_js_stream *stream, const struct rb_command 
                            struct rb_js_outcome *outcome)
 {
     rb_assert(command->type == RB_COMMAND_CONSUMER);
-    if (!rb_js_coming_begin(stream, command->consumer.json)) {
+    stream->coming = rb_alloc(NULL, sizeof(*stream->coming));
+    rb_assert(stream->coming != NULL); /* a replay would do what this leaves undone */
+    if (rb_js_coming_read(stream->coming, stream, command->consumer.json) != RB_OK) {
+        rb_assert(stream->coming->arena != NULL);
+        rb_js_coming_end(stream);
         rb_js_stream_go_offline(stream, "the configuration of a consumer cannot be read");
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
@@ -419,6 +337,21 @@ static void apply_consumer(struct rb_js_stream *stream, const struct rb_command 
     rb_js_stream_go_on(stream, command, "adding the filters of a consumer", apply_some);
 }
 
+/* An interest stream first removes the messages that only this consumer wanted. */
+static bool delete_some(struct rb_js_stream *stream, struct rb_js_work *work,
+                        struct rb_js_outcome *outcome, uint32_t steps)
+{
+    struct rb_js_consumer *consumer = stream->removals.release.consumer;
+    if (rb_js_release_some(stream, work, outcome, steps)) {
+        return true;
+    }
+    if (rb_js_stream_leads(stream) && !rb_js_consumer_is_push(consumer)) {
+        rb_js_tombstone_add(stream->account, stream->name, consumer->name);
+    }
+    rb_js_consumer_close(consumer, RB_S(""));
+    return false;
+}
+
 static void apply_delete(struct rb_js_consumer *consumer)
 {
     struct rb_js_stream *stream = consumer->stream;
@@ -426,21 +359,69 @@ static void apply_delete(struct rb_js_consumer *consumer)
         rb_js_advise_consumer(stream, consumer->name, "delete");
     }
     rb_js_meta_copy_changed(consumer);
-    rb_js_consumer_released(consumer);
+    stream->removals.release = (struct rb_js_release_walk){ .consumer = consumer, .leaves = true };
+    rb_js_stream_go_on(stream, &(struct rb_command){ 0 }, "ending a consumer", delete_some);
+}
+
+/* Applies the ranges from the `*done`th on. True: all are done. */
+static bool settle_ranges(struct rb_js_consumer *consumer, struct rb_slice text, uint64_t *done,
+                          uint32_t steps)
+{
+    struct rb_reader reader = rb_reader_over(text);
+    struct rb_js_range range = { 0 };
+    (void)rb_read_u8(&reader);
+    uint64_t time_ns = rb_read_varint(&reader);
+    for (uint64_t i = 0; rb_js_ranges_next(&reader, &range); i++) {
+        if (i >= *done) {
+            const enum rb_js_settled settled =
+                rb_js_consumer_settle(consumer, &range, time_ns, true, &steps);
+            if (settled == RB_JS_SETTLED_PART) {
+                return false;
+            }
+            if (settled == RB_JS_SETTLED) {
+                rb_js_consumer_wake(consumer);
+            }
+            (*done)++;
+        }
+    }
+    return true;
+}
+
+static bool settle_more(struct rb_js_stream *stream, struct rb_js_work *work,
+                        struct rb_js_outcome *outcome, uint32_t steps)
+{
+    struct rb_js_consumer *consumer = rb_js_consumer_find(stream, work->command.to_consumer.name);
+    return !settle_ranges(consumer, work->command.to_consumer.progress, &work->at, steps);
+}
+
+static void apply_acked(struct rb_js_consumer *consumer, const struct rb_command *command)
+{
+    rb_assert(command->type == RB_COMMAND_ACKED && command->to_consumer.id == consumer->id);
+    struct rb_reader reader = rb_reader_over(command->to_consumer.progress);
+    uint64_t done = 0;
+    if (consumer->leader->outbox.again_count > 0) { /* none may follow its ack's confirmation */
+        rb_js_outbox_flush(consumer, consumer->applied.delivered.consumer_seq);
+    }
+    if (rb_read_u8(&reader) == RB_JS_PROGRESS_VERSION &&
+        command->to_consumer.epoch == consumer->applied.epoch &&
+        !settle_ranges(consumer, command->to_consumer.progress, &done, SETTLED_AT_ONCE)) {
+        /* Applying a range twice has no further effect. */
+        rb_js_stream_go_on(consumer->stream, command, "acknowledging messages", settle_more);
+    }
 }
 
 static void apply_pause(struct rb_js_consumer *consumer, uint64_t until_ns)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
-    int64_t was = in->config->pause_until;
-    rb_js_consumer_set_pause(in->config, until_ns == 0 ? RB_DOC_NO_TIME : (int64_t)until_ns);
+    int64_t was = consumer->life->config->pause_until;
+    rb_js_consumer_set_pause(consumer->life->config,
+                             until_ns == 0 ? RB_DOC_NO_TIME : (int64_t)until_ns);
     rb_js_meta_copy_changed(consumer);
-    if (!in->opened) {
+    if (!consumer->opened) {
         return;
     }
-    in->paused = until_ns > js->wall_ns;
-    if (was != in->config->pause_until) {
+    consumer->leader->paused = until_ns > js->wall_ns;
+    if (was != consumer->life->config->pause_until) {
         rb_js_consumer_tell_pause(consumer);
     }
     rb_js_consumer_arm(consumer, js->now_ns);
@@ -450,10 +431,10 @@ static void apply_pause(struct rb_js_consumer *consumer, uint64_t until_ns)
 static void reset_done(struct rb_js_consumer *consumer)
 {
     rb_js_consumer_recount(consumer);
-    if (consumer->inside->flow != NULL) {
-        consumer->inside->flow->compares = false;
+    if (consumer->leader->flow != NULL) {
+        consumer->leader->flow->compares = false;
     }
-    if (consumer->inside->opened) {
+    if (consumer->opened) {
         rb_js_consumer_ready(consumer);
     }
 }
@@ -462,14 +443,11 @@ static bool reset_listed(struct rb_js_stream *stream, struct rb_js_work *work,
                          struct rb_js_outcome *outcome, uint32_t steps)
 {
     struct rb_js_consumer *consumer = rb_js_consumer_find(stream, work->command.to_consumer.name);
-    bool failed;
-    if (!listed(consumer, steps, &failed)) {
-        return true;
-    }
-    if (!failed) {
+    const enum rb_js_starts_sorted sorted = rb_js_lasts_continue(consumer, steps);
+    if (sorted == RB_JS_STARTS_SORTED) {
         reset_done(consumer);
     }
-    return false;
+    return sorted == RB_JS_STARTS_MORE;
 }
 
 /* Applies RESET. With last_per_subject, the last message of each subject is determined anew, so the
@@ -477,36 +455,29 @@ static bool reset_listed(struct rb_js_stream *stream, struct rb_js_work *work,
 static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command *command,
                         struct rb_js_outcome *outcome)
 {
+    struct rb_js_consumer_applied *applied = &consumer->applied;
     rb_assert(command->type == RB_COMMAND_RESET && command->to_consumer.id == consumer->id);
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js *js = rb_js_consumer_js(consumer);
-    uint64_t floor = in->applied.ack_floor.stream_seq;
+    uint64_t floor = applied->ack_floor.stream_seq;
     uint64_t seq = command->to_consumer.reset_seq == 0 ? floor + 1 : command->to_consumer.reset_seq;
     outcome->seq = seq;
     rb_js_outbox_flush(consumer, UINT64_MAX); /* their DELIVERED would be ignored */
-    in->epoch++;
+    applied->epoch++;
+    rb_js_dead_shut(consumer);
     rb_js_dead_clear(consumer);
-    rb_js_unacked_clear(&in->unacked);
-    if (in->order != NULL) {
+    rb_js_unacked_clear(&applied->unacked);
+    if (consumer->leader->order != NULL) {
         rb_js_order_clear(consumer);
     }
-    rb_js_ranges_clear(&in->deliveries, js->budget);
-    if (in->batch != NULL) {
-        rb_js_acks_free(in->batch);
-        in->batch = NULL;
-    }
-    in->applied.delivered = in->applied.ack_floor =
+    applied->delivered = applied->ack_floor =
         (struct rb_js_consumer_position){ .consumer_seq = 0, .stream_seq = seq - 1 };
-    in->applied.next_seq = seq;
+    applied->next_seq = seq;
     rb_js_consumer_follow(consumer);
-    in->silent = false;
-    in->resume_ns = in->acked_through = in->again_from = 0;
-    in->replay_time_ns = 0;
+    rb_js_consumer_leader_reset(consumer);
     if (starts_with_lasts(consumer)) {
-        begin_listing(consumer, command, seq, reset_listed);
+        rb_js_lasts_begin(consumer, command, seq, reset_listed);
         return;
     }
-    rb_js_starts_clear(&in->starts);
+    rb_js_starts_clear(&applied->starts);
     if (seq > floor + 1) { /* releases messages that only this consumer held */
         rb_js_consumer_refiltered(consumer);
     }
@@ -534,14 +505,20 @@ void rb_js_consumer_apply(struct rb_js_stream *stream, const struct rb_command *
         break;
     case RB_COMMAND_DELIVERED:
     case RB_COMMAND_DELIVERED_BY_KEY:
-        rb_js_consumer_apply_delivered(consumer, command);
+        if (command->to_consumer.epoch == consumer->applied.epoch) {
+            rb_js_consumer_apply_delivered(consumer, command);
+            if (consumer->leader->outbox.count > 0) {
+                rb_js_consumer_ready(consumer);
+            }
+        }
         break;
     case RB_COMMAND_ACKED:
-        rb_js_consumer_apply_acked(consumer, command);
+        apply_acked(consumer, command);
         break;
     case RB_COMMAND_DEAD:
-        if (command->to_consumer.epoch == consumer->inside->epoch) {
-            rb_js_dead_apply(consumer, &command->to_consumer);
+        if (command->to_consumer.epoch == consumer->applied.epoch &&
+            rb_js_dead_apply(consumer, &command->to_consumer) && consumer->opened) {
+            rb_js_consumer_ready(consumer);
         }
         break;
     case RB_COMMAND_PAUSE:

@@ -1,33 +1,31 @@
 /* check.c - the rules of a consumer's state. With slow checks they are asserted around each step. */
 #include "js/consumer/consumer_inside.h"
+#include "js/consumer/leader.h"
 #include "ringbus/check.h"
 
 #ifdef RB_SLOW_CHECKS
 
-/* Invariant 1 of life.c. */
-static void check_shut(const struct rb_js_consumer *consumer)
-{
-    const struct rb_js_consumer_inside *const in = consumer->inside;
-    rb_assert(rb_list_empty(&in->pulls) && in->outbox.count == 0);
-    rb_assert(!rb_timer_armed(&in->alarm.timer));
-    rb_assert(in->batch == NULL && in->flow == NULL && in->pin == NULL && in->watch == NULL);
-    rb_assert(!in->running && !in->doomed && !in->uncounted);
-}
-
 void rb_js_check_consumer(const struct rb_js_consumer *consumer)
 {
-    const struct rb_js_consumer_inside *const in = consumer->inside;
+    const struct rb_js_consumer_applied *applied = &consumer->applied;
+    const struct rb_js_consumer_leader *leader = consumer->leader;
     rb_assert(rb_js_consumer_find(consumer->stream, consumer->name) == consumer);
-    rb_assert(in->config == consumer->config && in->cursor != NULL);
-    rb_assert(in->filter_count == 0 || in->filter_count == in->filter_slots);
-    rb_assert(in->order == NULL || consumer->stream->ordered_count > 0);
+    rb_assert(consumer->life->config == consumer->config && consumer->cursor != NULL);
+    rb_assert(consumer->filter_count == 0 || consumer->filter_count == consumer->subject_count);
+    rb_assert((leader->order == NULL) == (applied->held == NULL));
+    rb_assert(leader->order == NULL || consumer->stream->ordered_count > 0);
     rb_assert(consumer->ack_floor.consumer_seq <= consumer->delivered.consumer_seq);
-    rb_assert(in->applied.ack_floor.consumer_seq <= in->applied.delivered.consumer_seq);
-    rb_assert(in->unacked.acking <= in->unacked.live && in->unacked.logged <= in->unacked.live);
-    rb_assert((in->waiting == 0) == rb_list_empty(&in->pulls));
-    rb_assert(in->outbox.again_count <= in->outbox.count);
-    if (!in->opened) {
-        check_shut(consumer);
+    rb_assert(applied->ack_floor.consumer_seq <= applied->delivered.consumer_seq);
+    rb_assert(applied->unacked.acking <= applied->unacked.live &&
+              applied->unacked.logged <= applied->unacked.live);
+    rb_assert((leader->waiting == 0) == rb_list_empty(&leader->pulls));
+    rb_assert(leader->outbox.again_count <= leader->outbox.count);
+    if (!consumer->opened) { /* invariant 4 of consumer/leader.h */
+        rb_assert(rb_list_empty(&leader->pulls) && leader->outbox.count == 0);
+        rb_assert(!rb_timer_armed(&leader->alarm.timer));
+        rb_assert(leader->batch == NULL && leader->flow == NULL && leader->pin == NULL &&
+                  leader->watch == NULL);
+        rb_assert(!leader->running && !leader->doomed && !leader->uncounted);
     }
 }
 

@@ -5,33 +5,31 @@
  * 2. Checks here do not depend on other consumers; those that do (work queues, names, limits of
  *    their number) are in create.c.
  */
-#include <limits.h>
 #include <stdio.h>
-#include <string.h>
 
-#include "base/steps.h"
-#include "js/doc/config.h"
-#include "js/consumer/consumer.h"
-#include "js/consumer/consumer_inside.h"
 #include "base/duration.h"
+#include "base/steps.h"
+#include "base/subject_set.h"
+#include "js/consumer/consumer_inside.h"
+#include "js/consumer/leader.h"
+#include "js/doc/config.h"
+#include "js/stream/metadata.h"
 #include "js/stream/rules.h"
 #include "js/stream/tiers.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
-#include "base/subject_set.h"
 
 #define DESCRIPTION_MAX 4096
 #define METADATA_MAX 131072
 #define WAITING_DEFAULT 512
 #define ACK_PENDING_DEFAULT 1000
-#define ACK_WAIT_DEFAULT (30 * (int64_t)1000000000)
-#define INACTIVE_DEFAULT (5 * (int64_t)1000000000)
-#define PIN_TIMEOUT_DEFAULT (120 * (int64_t)1000000000)
+#define ACK_WAIT_DEFAULT (30 * (int64_t)RB_SECOND_NS)
+#define INACTIVE_DEFAULT (5 * (int64_t)RB_SECOND_NS)
+#define PIN_TIMEOUT_DEFAULT (120 * (int64_t)RB_SECOND_NS)
 #define HEARTBEAT_MIN 100000000
-#define FLOW_HEARTBEAT 1000000000 /* the default, and the least */
-#define FLOW_HEARTBEAT_MAX (60 * (int64_t)1000000000)
+#define FLOW_HEARTBEAT ((int64_t)RB_SECOND_NS) /* the default, and the least */
+#define FLOW_HEARTBEAT_MAX (60 * (int64_t)RB_SECOND_NS)
 #define EXPIRES_MIN 1000000
-#define GROUP_NAME_MAX 16
 
 static const char *const deliver_names[] = {
     "all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject", NULL
@@ -80,10 +78,8 @@ static const struct rb_doc_field config_fields[] = {
       "unknown priority policy: " },
     { "priority_timeout", RB_DOC_DURATION, RB_DOC_OMIT, AT(priority_timeout) },
 };
-const struct rb_doc_type rb_js_consumer_config_type = {
-    "ConsumerConfig", sizeof(struct rb_js_consumer_config), config_fields,
-    sizeof(config_fields) / sizeof(config_fields[0])
-};
+const struct rb_doc_type rb_js_consumer_config_type =
+    RB_DOC_TYPE("ConsumerConfig", struct rb_js_consumer_config, config_fields);
 
 struct consumer_check {
     struct rb_js_stream *stream;
@@ -217,15 +213,13 @@ static bool fill_in(struct consumer_check *c)
 static bool check_names(struct consumer_check *c)
 {
     struct rb_js_consumer_config *config = c->config;
-    if (config->name.len > 0 && !rb_js_name_valid(config->name)) {
-        return refuse_config(c, RB_JS_E_STREAM_CONFIG,
-                             "consumer name can not contain '.', '*', '>', '\\', '/'");
-    }
-    if (config->durable_name.len > 0 && !rb_js_name_valid(config->durable_name)) {
-        return refuse_config(c, RB_JS_E_STREAM_CONFIG,
-                             "consumer durable name can not contain '.', '*', '>', '\\', '/'");
-    }
-    return true;
+    const struct rb_js_rule rules[] = {
+        { config->name.len > 0 && !rb_js_name_valid(config->name), RB_JS_E_STREAM_CONFIG,
+          "consumer name can not contain '.', '*', '>', '\\', '/'" },
+        { config->durable_name.len > 0 && !rb_js_name_valid(config->durable_name),
+          RB_JS_E_STREAM_CONFIG, "consumer durable name can not contain '.', '*', '>', '\\', '/'" },
+    };
+    return RB_JS_RULES_HOLD(rules, c->error);
 }
 
 static bool check_replicas(struct consumer_check *c)
@@ -286,19 +280,15 @@ static bool check_push(struct consumer_check *c)
     if (!rb_subject_valid(config->deliver_subject) || rb_reserved_target(config->deliver_subject)) {
         return refuse_config(c, RB_JS_E_PUSH_SUBJECT, NULL);
     }
-    if (forms_cycle(c)) {
-        return refuse_config(c, RB_JS_E_DELIVER_CYCLE, NULL);
-    }
-    if (config->max_waiting != 0) {
-        return refuse_config(c, RB_JS_E_PUSH_MAX_WAITING, NULL);
-    }
-    if (config->max_ack_pending > 0 && config->ack_policy == RB_JS_ACK_NONE) {
-        return refuse_config(c, RB_JS_E_MAX_PENDING_NEEDS_ACK, NULL);
-    }
-    if (config->idle_heartbeat > 0 && config->idle_heartbeat < HEARTBEAT_MIN) {
-        return refuse_config(c, RB_JS_E_HEARTBEAT_SHORT, NULL);
-    }
-    return true;
+    const struct rb_js_rule rules[] = {
+        { forms_cycle(c), RB_JS_E_DELIVER_CYCLE },
+        { config->max_waiting != 0, RB_JS_E_PUSH_MAX_WAITING },
+        { config->max_ack_pending > 0 && config->ack_policy == RB_JS_ACK_NONE,
+          RB_JS_E_MAX_PENDING_NEEDS_ACK },
+        { config->idle_heartbeat > 0 && config->idle_heartbeat < HEARTBEAT_MIN,
+          RB_JS_E_HEARTBEAT_SHORT },
+    };
+    return RB_JS_RULES_HOLD(rules, c->error);
 }
 
 static bool within(struct consumer_check *c, int64_t value, int64_t limit, uint16_t code)
@@ -349,10 +339,10 @@ static bool check_limits(struct consumer_check *c)
     return true;
 }
 
-/* Checks that no filter contains another. 0: no error. */
+/* Checks that filters are valid and none contains another; `set` NULL: apply compares that many. 0: no error. */
 static uint16_t check_overlap(const struct rb_doc_strings *filters, struct rb_subject_set *set)
 {
-    for (uint32_t i = 0; i < filters->count; i++) {
+    for (uint32_t i = 0; set != NULL && i < filters->count; i++) {
         rb_steps_take(1);
         if (rb_subject_valid(filters->items[i]) && !rb_subject_set_add(set, filters->items[i])) {
             return RB_JS_E_RESOURCES;
@@ -362,7 +352,7 @@ static uint16_t check_overlap(const struct rb_doc_strings *filters, struct rb_su
         if (!rb_subject_valid(filters->items[i])) {
             return RB_JS_E_STREAM_CONFIG;
         }
-        if (rb_subject_set_covers(set, filters->items[i], 2) > 1) {
+        if (set != NULL && rb_subject_set_covers(set, filters->items[i], 2) > 1) {
             return RB_JS_E_FILTER_OVERLAP;
         }
     }
@@ -384,17 +374,9 @@ static bool check_filters(struct consumer_check *c)
             return refuse_config(c, RB_JS_E_FILTER_EMPTY, NULL);
         }
     }
-    if (rb_js_filters_are_many(config)) { /* apply compares that many */
-        for (uint32_t i = 0; i < filters->count; i++) {
-            if (!rb_subject_valid(filters->items[i])) {
-                return refuse_config(c, RB_JS_E_STREAM_CONFIG, "invalid subject");
-            }
-        }
-        return true;
-    }
     struct rb_subject_set set;
     rb_subject_set_init(&set, c->stream->account->js->budget);
-    uint16_t code = check_overlap(filters, &set);
+    uint16_t code = check_overlap(filters, rb_js_filters_are_many(config) ? NULL : &set);
     rb_subject_set_deinit(&set);
     return code == 0 ||
            refuse_config(c, code, code == RB_JS_E_STREAM_CONFIG ? "invalid subject" : NULL);
@@ -432,15 +414,6 @@ static bool check_start(struct consumer_check *c)
            refuse_start(c, name, "filter subject is not set");
 }
 
-int32_t rb_js_sample_percent(struct rb_slice freq)
-{
-    uint64_t percent;
-    if (freq.len > 0 && freq.ptr[freq.len - 1] == '%') {
-        freq.len--;
-    }
-    return rb_slice_decimal(freq, 9, &percent) ? (int32_t)percent : -1;
-}
-
 static bool check_sampling(struct consumer_check *c)
 {
     struct rb_slice freq = c->config->sample_freq;
@@ -462,37 +435,19 @@ static bool check_sampling(struct consumer_check *c)
     return refuse_config(c, RB_JS_E_SAMPLING, text);
 }
 
-bool rb_js_group_name_valid(struct rb_slice name)
-{
-    if (name.len == 0 || name.len > GROUP_NAME_MAX) {
-        return false;
-    }
-    for (size_t i = 0; i < name.len; i++) {
-        uint8_t at = name.ptr[i];
-        if (!((at >= 'a' && at <= 'z') || (at >= 'A' && at <= 'Z') || (at >= '0' && at <= '9') ||
-              at == '/' || at == '_' || at == '=' || at == '-')) {
-            return false;
-        }
-    }
-    return true;
-}
-
 static bool check_priority(struct consumer_check *c)
 {
     const struct rb_js_consumer_config *config = c->config;
     const struct rb_doc_strings *groups = &config->priority_groups;
-    if (config->priority_policy == RB_JS_PRIORITY_NONE) {
-        if (groups->count > 0) {
-            return refuse_config(c, RB_JS_E_GROUPS_NEED_POLICY, NULL);
-        }
-        return config->priority_timeout == 0 ||
-               refuse_config(c, RB_JS_E_PIN_TTL_NEEDS_POLICY, NULL);
-    }
-    if (config->deliver_subject.len > 0) {
-        return refuse_config(c, RB_JS_E_PUSH_PRIORITY, NULL);
-    }
-    if (groups->count == 0) {
-        return refuse_config(c, RB_JS_E_PRIORITY_NEEDS_GROUP, NULL);
+    const bool none = config->priority_policy == RB_JS_PRIORITY_NONE;
+    const struct rb_js_rule rules[] = {
+        { none && groups->count > 0, RB_JS_E_GROUPS_NEED_POLICY },
+        { none && config->priority_timeout != 0, RB_JS_E_PIN_TTL_NEEDS_POLICY },
+        { !none && config->deliver_subject.len > 0, RB_JS_E_PUSH_PRIORITY },
+        { !none && groups->count == 0, RB_JS_E_PRIORITY_NEEDS_GROUP },
+    };
+    if (!RB_JS_RULES_HOLD(rules, c->error)) {
+        return false;
     }
     for (uint32_t i = 0; i < groups->count; i++) {
         if (groups->items[i].len == 0) {
@@ -508,20 +463,17 @@ static bool check_priority(struct consumer_check *c)
 static bool check_rest(struct consumer_check *c)
 {
     const struct rb_js_consumer_config *config = c->config;
-    if (config->flow_control && config->idle_heartbeat == 0) {
-        return refuse_config(c, RB_JS_E_FLOW_NEEDS_HEARTBEAT, NULL);
-    }
-    if (config->durable_name.len > 0 && !rb_slice_equal(config->durable_name, config->name)) {
-        return refuse_config(c, RB_JS_E_DURABLE_MISMATCH, NULL);
-    }
     size_t bytes = 0;
     for (uint32_t i = 0; i < config->metadata.count; i++) {
         bytes += config->metadata.items[i].key.len + config->metadata.items[i].value.len;
     }
-    if (bytes > METADATA_MAX) {
-        return refuse_config(c, RB_JS_E_METADATA_SIZE, "128KB");
-    }
-    return check_priority(c);
+    const struct rb_js_rule rules[] = {
+        { config->flow_control && config->idle_heartbeat == 0, RB_JS_E_FLOW_NEEDS_HEARTBEAT },
+        { config->durable_name.len > 0 && !rb_slice_equal(config->durable_name, config->name),
+          RB_JS_E_DURABLE_MISMATCH },
+        { bytes > METADATA_MAX, RB_JS_E_METADATA_SIZE, "128KB" },
+    };
+    return RB_JS_RULES_HOLD(rules, c->error) && check_priority(c);
 }
 
 static bool check_rules(struct consumer_check *c)
@@ -536,13 +488,12 @@ static bool check_rules(struct consumer_check *c)
     if (!(config->deliver_subject.len > 0 ? check_push(c) : check_pull(c)) || !check_limits(c)) {
         return false;
     }
-    if (config->direct && config->deliver_subject.len == 0) {
-        return refuse_config(c, RB_JS_E_DIRECT_NEEDS_PUSH, NULL);
-    }
-    if (config->direct && config->durable_name.len > 0) {
-        return refuse_config(c, RB_JS_E_DIRECT_NEEDS_EPHEMERAL, NULL);
-    }
-    return check_filters(c) && check_start(c) && check_sampling(c) && check_rest(c);
+    const struct rb_js_rule rules[] = {
+        { config->direct && config->deliver_subject.len == 0, RB_JS_E_DIRECT_NEEDS_PUSH },
+        { config->direct && config->durable_name.len > 0, RB_JS_E_DIRECT_NEEDS_EPHEMERAL },
+    };
+    return RB_JS_RULES_HOLD(rules, c->error) && check_filters(c) && check_start(c) &&
+           check_sampling(c) && check_rest(c);
 }
 
 bool rb_js_consumer_may_become(const struct rb_js_consumer_config *was,

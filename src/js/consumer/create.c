@@ -11,9 +11,10 @@
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
+#include "js/consumer/leader.h"
+#include "js/consumer/order.h"
 #include "js/stream/tiers.h"
 #include "proto/mqtt_order.h"
-#include "ringbus/check.h"
 
 #define NAME_RANDOM 8
 
@@ -82,10 +83,7 @@ static bool queue_rules(struct rb_js_stream *stream, const struct rb_js_consumer
     } else if (filters != NULL ? filters->shared : overlaps_others(stream, config, existing)) {
         code = has_filter(config) ? RB_JS_E_WORKQUEUE_OVERLAP : RB_JS_E_WORKQUEUE_UNFILTERED;
     }
-    if (code != 0) {
-        rb_js_error_set(error, code, NULL);
-    }
-    return code == 0;
+    return code == 0 || rb_js_error_set(error, code, NULL);
 }
 
 /* Whether a consumer may get another deliver subject. `heard`: somebody listens to the present one, which does not
@@ -128,10 +126,8 @@ bool rb_js_consumer_may_create(struct rb_js_stream *stream,
                                struct rb_js_error *error)
 {
     if (existing != NULL && action == RB_JS_CONSUMER_CREATE) {
-        if (rb_doc_equal(&rb_js_consumer_config_type, existing->config, config)) {
-            return true;
-        }
-        return rb_js_error_set(error, RB_JS_E_CONSUMER_EXISTS, NULL);
+        return rb_doc_equal(&rb_js_consumer_config_type, existing->config, config) ||
+               rb_js_error_set(error, RB_JS_E_CONSUMER_EXISTS, NULL);
     }
     if (existing == NULL && action == RB_JS_CONSUMER_UPDATE) {
         return rb_js_error_set(error, RB_JS_E_CONSUMER_MISSING, NULL);
@@ -163,16 +159,14 @@ static void random_name(struct rb_env *env, uint8_t out[NAME_RANDOM])
 
 /* A request about a consumer; allocated in its own arena until its command is applied. */
 struct plan {
-    struct rb_list link; /* in stream->consumers_coming once it is proposed */
+    struct rb_js_consumer_proposal proposal;
     struct rb_js_waiter waiter;
     struct rb_js_change *change;
     struct rb_js_stream *stream;
     struct rb_arena *arena;
-    struct rb_slice name;
     struct rb_js_consumer_config config;
     uint8_t random[NAME_RANDOM];
     enum rb_js_consumer_action action;
-    bool ends;      /* the consumer is deleted */
     int32_t counts; /* change of the stream's consumer count */
     struct rb_js_outcome outcome;
 };
@@ -180,68 +174,23 @@ struct plan {
 /* NULL: memory was refused, and `change` has ended. */
 static struct plan *make_plan(struct rb_js_stream *stream, struct rb_js_change *change)
 {
-    struct rb_arena *arena;
-    struct plan *plan = NULL;
-    if (rb_arena_create(1024, &arena) == RB_OK) {
-        plan = rb_arena_take(arena, sizeof(*plan));
-        if (plan == NULL) {
-            rb_arena_destroy(arena);
-        }
-    }
+    struct rb_arena *arena = NULL;
+    struct plan *plan =
+        rb_arena_create(1024, &arena) == RB_OK ? rb_arena_take(arena, sizeof(*plan)) : NULL;
     if (plan == NULL) {
-        struct rb_js_outcome outcome = { 0 };
-        rb_js_error_set(&outcome.error, RB_JS_E_RESOURCES, NULL);
-        change->done(change, stream, &outcome);
+        rb_arena_destroy(arena);
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
         return NULL;
     }
     *plan = (struct plan){ .change = change, .stream = stream, .arena = arena };
-    rb_list_init(&plan->link);
     return plan;
-}
-
-/* The latest plan for a consumer that is proposed and not applied yet. */
-static const struct plan *find_plan(const struct rb_js_stream *stream, struct rb_slice name)
-{
-    for (const struct rb_list *at = stream->consumers_coming.prev; at != &stream->consumers_coming;
-         at = at->prev) {
-        const struct plan *plan = RB_CONTAINER(at, struct plan, link);
-        if (rb_slice_equal(plan->name, name)) {
-            return plan;
-        }
-    }
-    return NULL;
-}
-
-const struct rb_js_consumer_config *rb_js_consumer_config_to_come(struct rb_js_stream *stream,
-                                                                  struct rb_slice name)
-{
-    const struct plan *plan = find_plan(stream, name);
-    const struct rb_js_consumer *consumer = rb_js_consumer_find(stream, name);
-    if (plan != NULL) {
-        return plan->ends ? NULL : &plan->config;
-    }
-    return consumer == NULL || consumer->inside->doomed ? NULL : consumer->config;
-}
-
-const struct rb_js_consumer_config *rb_js_consumer_next_coming(struct rb_js_stream *stream,
-                                                               struct rb_list **at)
-{
-    *at = *at == NULL ? stream->consumers_coming.next : (*at)->next;
-    for (; *at != &stream->consumers_coming; *at = (*at)->next) {
-        const struct plan *plan = RB_CONTAINER(*at, const struct plan, link);
-        if (!plan->ends && rb_js_consumer_find(stream, plan->name) == NULL &&
-            find_plan(stream, plan->name) == plan) {
-            return &plan->config;
-        }
-    }
-    return NULL;
 }
 
 static void plan_done(struct rb_js_waiter *waiter, enum rb_err err, const void *given)
 {
     struct plan *plan = RB_CONTAINER(waiter, struct plan, waiter);
     struct rb_js_change *change = plan->change;
-    rb_list_remove(&plan->link);
+    rb_list_remove(&plan->proposal.link);
     rb_arena_destroy(plan->arena);
     change_done(&change->waiter, err, given);
 }
@@ -250,7 +199,7 @@ static void propose_plan(struct plan *plan, const struct rb_command *command)
 {
     plan->change->stream = plan->stream;
     plan->waiter.done = plan_done;
-    rb_list_append(&plan->stream->consumers_coming, &plan->link);
+    rb_list_append(&plan->stream->consumers_coming, &plan->proposal.link);
     enum rb_err err = rb_js_stream_propose(plan->stream, command, &plan->waiter);
     if (err != RB_OK) {
         plan_done(&plan->waiter, err, NULL);
@@ -286,7 +235,7 @@ static bool admits_consumer(struct plan *plan)
     if (plan->counts <= 0 || max <= 0) {
         return true;
     }
-    RB_LIST_EACH (const struct plan, coming, &stream->consumers_coming, link) {
+    RB_LIST_EACH (const struct plan, coming, &stream->consumers_coming, proposal.link) {
         if (rb_js_tiers_share(account, tier, rb_js_tier(replicas_of(stream, &coming->config)))) {
             count += coming->counts;
         }
@@ -296,10 +245,13 @@ static bool admits_consumer(struct plan *plan)
 }
 
 /* Checks a request. True: propose it. False: the outcome is known. */
-static bool prepare(struct plan *plan, bool pedantic)
+static bool prepare(struct plan *plan, const struct rb_js_consumer_config *given, bool pedantic)
 {
     struct rb_js_stream *stream = plan->stream;
     struct rb_js_consumer_config *config = &plan->config;
+    if (!rb_doc_copy(plan->arena, &rb_js_consumer_config_type, given, config)) {
+        return refuse_plan(plan, RB_JS_E_RESOURCES, NULL);
+    }
     struct rb_slice name = config->durable_name.len > 0 ? config->durable_name : config->name;
     if (name.len > RB_JS_NAME_MAX) {
         return refuse_plan(plan, RB_JS_E_CONSUMER_NAME_LONG, "255");
@@ -315,7 +267,8 @@ static bool prepare(struct plan *plan, bool pedantic)
         random_name(stream->account->js->env, plan->random);
         config->name = rb_slice_of(plan->random, NAME_RANDOM);
     }
-    plan->name = config->name;
+    plan->proposal.name = config->name;
+    plan->proposal.config = config;
     plan->counts = was == NULL && !config->direct;
     struct rb_js_consumer *existing =
         was == NULL ? NULL : rb_js_consumer_find(stream, config->name);
@@ -335,13 +288,13 @@ static bool prepare(struct plan *plan, bool pedantic)
                   rb_js_consumer_heard(stream, was))) {
         return refuse_plan(plan, RB_JS_E_CONSUMER_NAME_IN_USE, NULL);
     }
-    if (find_plan(stream, config->name) == NULL &&
+    if (rb_js_consumer_proposed(stream, config->name) == NULL &&
         rb_doc_equal(&rb_js_consumer_config_type, was, config)) {
         plan->outcome.consumer = existing;
         return false;
     }
     if (existing != NULL) {
-        existing->inside->may_move = true;
+        existing->leader->may_move = true;
     }
     return true;
 }
@@ -356,12 +309,7 @@ static void plan_create(struct rb_js_stream *stream, const struct rb_js_consumer
         return;
     }
     plan->action = action;
-    if (!rb_doc_copy(plan->arena, &rb_js_consumer_config_type, config, &plan->config)) {
-        (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);
-        end_plan(plan);
-        return;
-    }
-    if (!prepare(plan, pedantic)) {
+    if (!prepare(plan, config, pedantic)) {
         end_plan(plan);
         return;
     }
@@ -371,7 +319,7 @@ static void plan_create(struct rb_js_stream *stream, const struct rb_js_consumer
     const struct rb_command command = {
         .type = RB_COMMAND_CONSUMER,
         .consumer = { .created_ns = js->wall_ns,
-                      .name = plan->name,
+                      .name = plan->proposal.name,
                       .json = rb_out_slice(&json),
                       .state = state,
                       .consumers_max = server_consumers_max(stream, &plan->config),
@@ -415,13 +363,10 @@ void rb_js_consumer_delete(struct rb_js_consumer *consumer, struct rb_js_change 
         return;
     }
     memcpy(name, consumer->name.ptr, consumer->name.len);
-    plan->name = rb_slice_of(name, consumer->name.len);
-    plan->ends = true;
+    plan->proposal.name = rb_slice_of(name, consumer->name.len);
     plan->config.num_replicas = consumer->config->num_replicas;
-    plan->counts = rb_js_consumer_config_to_come(consumer->stream, consumer->name) != NULL &&
-                           !consumer->config->direct
-                       ? -1
-                       : 0;
+    plan->counts = -(rb_js_consumer_config_to_come(consumer->stream, consumer->name) != NULL &&
+                     !consumer->config->direct);
     propose_plan(plan, &command);
 }
 
@@ -434,48 +379,38 @@ void rb_js_consumer_pause(struct rb_js_consumer *consumer, int64_t until_ns,
     propose_change(consumer->stream, &command, change);
 }
 
-static bool may_reset(struct rb_js_consumer *consumer, uint64_t seq, struct rb_js_error *error)
+/* Why the consumer may not be reset to `seq`; NULL: it may. */
+static const char *reset_fault(const struct rb_js_consumer *consumer, uint64_t seq)
 {
     const struct rb_js_consumer_config *config = consumer->config;
-    const char *why = NULL;
+    const uint64_t at = rb_msgstore_next(consumer->stream->store, seq);
     struct rb_msgstore_entry entry;
-    uint64_t at = seq == 0 ? 0 : rb_msgstore_next(consumer->stream->store, seq);
-    if (seq == 0) {
-        return true;
-    }
     switch (config->deliver_policy) {
     case RB_JS_DELIVER_ALL:
-        break;
+        return NULL;
     case RB_JS_DELIVER_BY_START_SEQUENCE:
-        why = seq < config->opt_start_seq ? "below start seq" : NULL;
-        break;
+        return seq < config->opt_start_seq ? "below start seq" : NULL;
     case RB_JS_DELIVER_BY_START_TIME:
-        if (at != 0 && rb_msgstore_find(consumer->stream->store, at, &entry) &&
-            (int64_t)entry.time_ns < config->opt_start_time) {
-            why = "below start time";
+        if (at == 0 || !rb_msgstore_find(consumer->stream->store, at, &entry)) {
+            return NULL;
         }
-        break;
+        return (int64_t)entry.time_ns < config->opt_start_time ? "below start time" : NULL;
     default:
-        why = "not allowed";
-        break;
+        return "not allowed";
     }
-    if (why != NULL) {
-        rb_js_error_set(error, RB_JS_E_RESET, why);
-    }
-    return why == NULL;
 }
 
 void rb_js_consumer_reset(struct rb_js_consumer *consumer, uint64_t seq,
                           struct rb_js_change *change)
 {
-    struct rb_js_outcome outcome = { 0 };
-    if (!may_reset(consumer, seq, &outcome.error)) {
-        change->done(change, consumer->stream, &outcome);
+    const char *why = seq == 0 ? NULL : reset_fault(consumer, seq);
+    if (why != NULL) {
+        rb_js_change_refuse(change, consumer->stream, RB_JS_E_RESET, why);
         return;
     }
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_RESET);
     command.to_consumer.reset_seq = seq;
-    if (seq == 0 && consumer->inside->order != NULL) { /* the log's ack floor may be behind */
+    if (seq == 0 && consumer->leader->order != NULL) { /* the log's ack floor may be behind */
         rb_js_order_begin(consumer);
         command.to_consumer.reset_seq = consumer->ack_floor.stream_seq + 1;
     }

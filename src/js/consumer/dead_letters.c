@@ -1,4 +1,4 @@
-/* dead_letters.c - the leader sends dead letters to their stream, as requests of the API (letters.h).
+/* dead_letters.c - the leader proposes dead letters, and sends them to their stream, as requests of the API (consumer/letters.h).
  *
  * 1. Letters go in the order of their numbers, many at a time. After a failure only the first goes, until it is stored.
  * 2. A letter whose entry has RB_JS_UNACKED_ACKING is stored or unfit, and its ACKED is on the way.
@@ -7,20 +7,24 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "js/consumer/consumer_inside.h"
+#include "base/nuid.h"
+#include "js/consumer/letters.h"
+#include "js/consumer/delivery_inside.h"
 #include "js/doc/msg_headers.h"
+#include "js/stream/metadata.h"
 
+#define LETTER_REASON_MAX 1024u
+#define LETTER_REPLIES_MAX 4096u /* bytes; older ones are of a client that gave up, and repeats */
 #define WINDOW_COUNT 128u
 #define WINDOW_BYTES (1u << 20)
 #define ANSWER_NS (3 * (uint64_t)RB_SECOND_NS)
 #define UNFIT_NS (RB_SECOND_NS / 50)
-
 #define HEADER_PREFIX "Ringbus-Dead-"
 
 static void wait_for(struct rb_js_consumer *consumer, uint64_t wait_ns)
 {
-    consumer->inside->letters->due_ns = rb_js_consumer_js(consumer)->now_ns + wait_ns;
-    rb_js_consumer_arm(consumer, consumer->inside->letters->due_ns);
+    consumer->applied.letters->due_ns = rb_js_consumer_js(consumer)->now_ns + wait_ns;
+    rb_js_consumer_arm(consumer, consumer->applied.letters->due_ns);
 }
 
 static void unsend(struct rb_js_letters *letters)
@@ -37,7 +41,7 @@ static void unsend(struct rb_js_letters *letters)
 /* The letters behind a refused one are refused, too; the first reason counts. */
 static void fail(struct rb_js_consumer *consumer, struct rb_slice why)
 {
-    struct rb_js_letters *letters = consumer->inside->letters;
+    struct rb_js_letters *letters = consumer->applied.letters;
     char trouble[sizeof(letters->trouble)];
     if (letters->pauses) {
         return;
@@ -49,7 +53,7 @@ static void fail(struct rb_js_consumer *consumer, struct rb_slice why)
                    RB_JS_STREAM_TEXT
                    ", consumer \"%.*s\": dead letters wait for stream \"%.*s\": %s",
                    RB_JS_STREAM_ARGS(consumer->stream), RB_S_ARG(consumer->name),
-                   RB_S_ARG(consumer->inside->dead_letter_stream), trouble);
+                   RB_S_ARG(consumer->dead_letter_stream), trouble);
     }
     unsend(letters);
     letters->pauses = true;
@@ -79,9 +83,9 @@ static const struct rb_doc_field answer_fields[] = {
 static const struct rb_doc_type answer_type =
     RB_DOC_TYPE("DeadLetterResponse", struct letter_answer, answer_fields);
 
-static void stored(struct rb_js_consumer *consumer, uint64_t seq)
+static void on_stored(struct rb_js_consumer *consumer, uint64_t seq)
 {
-    struct rb_js_letters *letters = consumer->inside->letters;
+    struct rb_js_letters *letters = consumer->applied.letters;
     if (letters->trouble[0] != '\0' && !letters->pauses) {
         letters->trouble[0] = '\0';
         rb_log_inf(rb_js_consumer_js(consumer)->text_log,
@@ -93,10 +97,10 @@ static void stored(struct rb_js_consumer *consumer, uint64_t seq)
     rb_js_consumer_ready(consumer);
 }
 
-/* Invariant 3 of letters.h. The pause lets the refusals of the letters behind this one pass. */
+/* Invariant 3 of consumer/letters.h. The pause lets the refusals of the letters behind this one pass. */
 static void refused_for_good(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice why)
 {
-    struct rb_js_letters *letters = consumer->inside->letters;
+    struct rb_js_letters *letters = consumer->applied.letters;
     struct rb_js_letter *letter = rb_js_dead_find(consumer, seq);
     uint8_t line[sizeof(letters->trouble)];
     if (letter->unfit) {
@@ -106,7 +110,7 @@ static void refused_for_good(struct rb_js_consumer *consumer, uint64_t seq, stru
                RB_JS_STREAM_TEXT ", consumer \"%.*s\": message %llu stays in the stream, because "
                                  "its dead letter cannot be stored in \"%.*s\": %.*s",
                RB_JS_STREAM_ARGS(consumer->stream), RB_S_ARG(consumer->name),
-               (unsigned long long)seq, RB_S_ARG(consumer->inside->dead_letter_stream),
+               (unsigned long long)seq, RB_S_ARG(consumer->dead_letter_stream),
                (int)rb_format_line(line, sizeof(line), why), (const char *)line);
     letter->unfit = true;
     unsend(letters);
@@ -130,7 +134,7 @@ static bool on_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
     struct letter_answer answer;
     uint64_t seq = 0;
     (void)rb_slice_decimal(tag, 19, &seq);
-    const struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->inside->unacked, seq);
+    const struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->applied.unacked, seq);
     if (entry == NULL || !rb_js_stream_leads(consumer->stream) ||
         (entry->flags & (RB_JS_UNACKED_DEAD | RB_JS_UNACKED_ACKING)) != RB_JS_UNACKED_DEAD ||
         rb_arena_create(256, &arena) != RB_OK) {
@@ -138,7 +142,7 @@ static bool on_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
     }
     bool read = rb_doc_read(arena, &answer_type, body, false, &answer, why);
     if (read && answer.success) {
-        stored(consumer, seq);
+        on_stored(consumer, seq);
     } else if (read && answer.error != NULL && is_final(answer.error->code)) {
         refused_for_good(consumer, seq, answer.error->description);
     } else if (read && answer.error != NULL) {
@@ -150,7 +154,7 @@ static bool on_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 
 static bool listen_for_answers(struct rb_js_consumer *consumer)
 {
-    struct rb_inbox *const inbox = &consumer->inside->letters->inbox;
+    struct rb_inbox *const inbox = &consumer->applied.letters->inbox;
     char id[RB_NUID_LEN];
     if (rb_inbox_is_open(inbox)) {
         return true;
@@ -163,7 +167,7 @@ static bool listen_for_answers(struct rb_js_consumer *consumer)
 
 void rb_js_dead_stop(struct rb_js_consumer *consumer)
 {
-    struct rb_js_letters *letters = consumer->inside->letters;
+    struct rb_js_letters *letters = consumer->applied.letters;
     rb_inbox_close(&letters->inbox);
     unsend(letters);
     letters->due_ns = 0;
@@ -177,7 +181,7 @@ static void put_headers(struct rb_out *out, const struct rb_js_consumer *consume
                         const struct rb_js_letter *letter, const struct rb_message *message)
 {
     const struct rb_js_unacked_entry *entry =
-        rb_js_unacked_find(&consumer->inside->unacked, letter->seq);
+        rb_js_unacked_find(&consumer->applied.unacked, letter->seq);
     rb_out_printf(out,
                   "NATS/1.0\r\n" HEADER_PREFIX "Stream: %.*s\r\n" HEADER_PREFIX
                   "Consumer: %.*s\r\n" HEADER_PREFIX "Subject: ",
@@ -243,12 +247,12 @@ static void put_request(struct rb_out *out, const struct rb_js_consumer *consume
 static bool send_letter(struct rb_js_consumer *consumer, struct rb_js_letter *letter,
                         uint64_t before)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     char subject[RB_JS_NAME_MAX + 64];
     uint8_t tag[20];
     struct rb_message message;
     struct rb_out out;
-    enum rb_err err = rb_msgstore_get(consumer->stream->store, letter->seq, &in->wait, &message);
+    enum rb_err err =
+        rb_msgstore_get(consumer->stream->store, letter->seq, &consumer->leader->wait, &message);
     if (err == RB_ERR_BUSY) {
         return false;
     }
@@ -264,8 +268,9 @@ static bool send_letter(struct rb_js_consumer *consumer, struct rb_js_letter *le
         fail(consumer, RB_S("memory was refused"));
     } else {
         (void)snprintf(subject, sizeof(subject), "$JS.API." RB_JS_LETTER_PATH "%.*s",
-                       RB_S_ARG(in->dead_letter_stream));
-        if (rb_inbox_ask(&in->letters->inbox, rb_slice_of(tag, rb_format_decimal(tag, letter->seq)),
+                       RB_S_ARG(consumer->dead_letter_stream));
+        if (rb_inbox_ask(&consumer->applied.letters->inbox,
+                         rb_slice_of(tag, rb_format_decimal(tag, letter->seq)),
                          (struct rb_msg){ .subject = rb_slice_text(subject),
                                           .payload = rb_out_slice(&out) })) {
             letter->sent_bytes = (uint32_t)out.len;
@@ -290,12 +295,12 @@ static void end_without_letter(struct rb_js_consumer *consumer, const struct rb_
 
 void rb_js_dead_send(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_letters *letters = in->letters;
+    struct rb_js_letters *letters = consumer->applied.letters;
     uint32_t left = letters->trouble[0] == '\0' ? WINDOW_COUNT : 1;
     uint64_t before = 0, bytes = 0;
     RB_LIST_EACH (struct rb_js_letter, letter, &letters->waiting, link) {
-        const struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, letter->seq);
+        const struct rb_js_unacked_entry *entry =
+            rb_js_unacked_find(&consumer->applied.unacked, letter->seq);
         if (letters->pauses || left-- == 0 || bytes >= WINDOW_BYTES) {
             break;
         }
@@ -312,7 +317,7 @@ void rb_js_dead_send(struct rb_js_consumer *consumer)
         if (letters->due_ns == 0) {
             wait_for(consumer, ANSWER_NS);
         }
-        if (in->dead_letter_stream.len == 0) {
+        if (consumer->dead_letter_stream.len == 0) {
             end_without_letter(consumer, letter, entry);
         } else if (letter->sent_bytes == 0 && !send_letter(consumer, letter, before)) {
             break;
@@ -324,7 +329,7 @@ void rb_js_dead_send(struct rb_js_consumer *consumer)
 
 uint64_t rb_js_dead_due(struct rb_js_consumer *consumer)
 {
-    struct rb_js_letters *letters = consumer->inside->letters;
+    struct rb_js_letters *letters = consumer->applied.letters;
     if (letters->due_ns != 0 && letters->due_ns <= rb_js_consumer_js(consumer)->now_ns) {
         bool unanswered =
             !letters->pauses && !rb_list_empty(&letters->waiting) &&
@@ -339,13 +344,116 @@ uint64_t rb_js_dead_due(struct rb_js_consumer *consumer)
     return letters->due_ns == 0 ? UINT64_MAX : letters->due_ns;
 }
 
-struct rb_slice rb_js_dead_why(const struct rb_js_consumer *consumer, char *out, size_t cap)
+/* ---- proposals, and the acks that wait ---- */
+
+static void answer_letter_acks(struct rb_js_consumer *consumer, struct rb_js_letter *letter,
+                               bool stored)
 {
-    const struct rb_js_consumer_inside *in = consumer->inside;
-    if (in->letters->trouble[0] == '\0' || in->letters->map.count == 0) {
-        return RB_S("");
+    struct rb_slice rest = rb_out_slice(&letter->replies), reply;
+    while (rb_slice_next_part(&rest, ' ', &reply)) {
+        rb_js_ack_answer(consumer->stream->account, reply, stored);
     }
-    (void)snprintf(out, cap, "dead letters wait for stream %.*s (%u of them): %s",
-                   RB_S_ARG(in->dead_letter_stream), in->letters->map.count, in->letters->trouble);
-    return rb_slice_text(out);
+    rb_out_deinit(&letter->replies);
+}
+
+/* The log may refuse DEAD later; the ack wait finds that. */
+static void look_later(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry)
+{
+    const struct rb_js *js = rb_js_consumer_js(consumer);
+    rb_js_unacked_touch(&consumer->applied.unacked, entry, consumer->config,
+                        js->wall_ns + RB_JS_RETRY_NS);
+    rb_js_consumer_arm(consumer, js->now_ns + RB_JS_RETRY_NS);
+}
+
+bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
+                        bool terminated, struct rb_slice reason)
+{
+    uint8_t line[LETTER_REASON_MAX];
+    struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_DEAD);
+    command.to_consumer.dead = (struct rb_command_dead){
+        .seq = entry->seq,
+        .terminated = terminated,
+        .reason = rb_slice_of(line, rb_format_line(line, sizeof(line), reason)),
+    };
+    if (!rb_js_consumer_log_state(consumer) || !rb_js_consumer_log_deliveries(consumer)) {
+        return false; /* the log has each delivery before its end */
+    }
+    struct rb_js_letter *letter = rb_js_dead_make(consumer, entry, &command.to_consumer.dead);
+    if (letter == NULL) {
+        return false;
+    }
+    if (rb_js_stream_propose(consumer->stream, &command, NULL) != RB_OK) {
+        rb_js_dead_remove(consumer, letter);
+        return false;
+    }
+    look_later(consumer, entry);
+    return true;
+}
+
+bool rb_js_dead_overdue(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry)
+{
+    struct rb_js_letter *letter = rb_js_dead_find(consumer, entry->seq);
+    if (letter->number != 0) {
+        return false; /* its ack wait is over for good */
+    }
+    if (rb_js_group_busy(&consumer->stream->group)) {
+        look_later(consumer, entry);
+        return false;
+    }
+    answer_letter_acks(consumer, letter, false);
+    rb_js_dead_remove(consumer, letter);
+    return true;
+}
+
+void rb_js_dead_await(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice reply)
+{
+    struct rb_out *replies = &rb_js_dead_find(consumer, seq)->replies;
+    if (replies->failed || replies->len > LETTER_REPLIES_MAX) {
+        rb_out_deinit(replies);
+    }
+    if (reply.len > 0 && rb_out_reserve(replies, 1 + reply.len)) {
+        rb_out_put(replies, RB_S(" "));
+        rb_out_put(replies, reply);
+    }
+}
+
+void rb_js_dead_missed(struct rb_js_consumer *consumer, uint64_t seq)
+{
+    struct rb_js *js = rb_js_consumer_js(consumer);
+    uint64_t skipped;
+    if (rb_log_limit_pass(&js->letter_limit, js->now_ns, &skipped)) {
+        rb_log_wrn(js->text_log,
+                   RB_JS_STREAM_TEXT
+                   ", consumer \"%.*s\": message %llu was removed before its dead "
+                   "letter was confirmed (%llu more like it)",
+                   RB_JS_STREAM_ARGS(consumer->stream), RB_S_ARG(consumer->name),
+                   (unsigned long long)seq, (unsigned long long)skipped);
+    }
+}
+
+void rb_js_dead_end(struct rb_js_consumer *consumer, const struct rb_js_unacked_entry *entry,
+                    bool settled)
+{
+    const bool stored = settled || (entry->flags & RB_JS_UNACKED_ACKING) != 0;
+    if (!stored) {
+        rb_js_dead_missed(consumer, entry->seq);
+    }
+    rb_js_consumer_ready(consumer); /* the next letter may go */
+    answer_letter_acks(consumer, rb_js_dead_find(consumer, entry->seq), stored);
+}
+
+void rb_js_dead_shut(struct rb_js_consumer *consumer)
+{
+    struct rb_js_letters *letters = consumer->applied.letters;
+    if (letters != NULL) {
+        rb_js_dead_stop(consumer);
+        RB_LIST_EACH_SAFE (struct rb_js_letter, letter, &letters->proposed, link) {
+            answer_letter_acks(consumer, letter, false);
+            rb_js_dead_remove(consumer, letter);
+        }
+        RB_LIST_EACH (struct rb_js_letter, letter, &letters->waiting, link) {
+            answer_letter_acks(consumer, letter, false);
+            letter->unfit = false;
+        }
+    }
 }

@@ -1,21 +1,22 @@
 /* deliver.c - the run of a consumer: sends one message after another, each to the next
- * request or to the deliver subject, until a condition fails.
+ * pull or to the deliver subject, until a condition fails.
  *
- *   receiver (request, or deliver subject) -> message (redelivery, start, next)
+ *   receiver (pull, or deliver subject) -> message (redelivery, start, next)
  *     -> time (rate limit, replay) -> body -> send -> count
  *
  * 1. A message counts as delivered if a client received it, or listens while it waits in the outbox;
- *    otherwise the request is dropped, and the next one gets the message under the same consumer
+ *    otherwise the pull is dropped, and the next one gets the message under the same consumer
  *    sequence.
  * 2. Memory for the delivery's state is reserved before the message is sent.
  * 3. The head of the ack subject is built once per run; a message needs memory only if headers are
  *    added.
  */
-#include <string.h>
-
 #include "base/chore.h"
 #include "base/duration.h"
-#include "js/consumer/consumer_inside.h"
+#include "base/nuid.h"
+#include "base/number.h"
+#include "js/consumer/delivery_inside.h"
+#include "js/consumer/order.h"
 #include "ringbus/check.h"
 
 #define ACK_HEAD_MAX (16 + 2 * RB_JS_NAME_MAX)
@@ -41,7 +42,7 @@ enum delivery_step {
     STEP_SENT,
     STEP_AGAIN,
     STEP_STOP,
-    STEP_NOBODY /* no request may get the message */
+    STEP_NOBODY /* no pull may get the message */
 };
 
 /* The message to deliver. `entry` NULL: for the first time. */
@@ -50,21 +51,15 @@ struct next_delivery {
     struct rb_js_unacked_entry *entry;
 };
 
-static uint8_t *put(uint8_t *at, struct rb_slice text)
-{
-    memcpy(at, text.ptr, text.len);
-    return at + text.len;
-}
-
 size_t rb_js_consumer_scope(const struct rb_js_consumer *consumer, uint8_t out[RB_JS_SCOPE_MAX])
 {
     const struct rb_js_settings *settings = rb_js_consumer_js(consumer)->settings;
     if (!settings->acks_name_domain) {
         return 0;
     }
-    uint8_t *at = put(out, settings->domain.len > 0 ? settings->domain : RB_S("_"));
+    uint8_t *at = rb_js_put(out, settings->domain.len > 0 ? settings->domain : RB_S("_"));
     *at++ = '.';
-    at = put(at, rb_js_account_hash(consumer->stream->account));
+    at = rb_js_put(at, rb_js_account_hash(consumer->stream->account));
     *at++ = '.';
     return (size_t)(at - out);
 }
@@ -79,11 +74,11 @@ static void begin(struct delivery_run *run, struct rb_js_consumer *consumer)
     run->scratch = NULL;
     run->scratch_cap = 0;
     run->head.body_len = 0;
-    uint8_t *at = put(run->reply, RB_S("$JS.ACK."));
+    uint8_t *at = rb_js_put(run->reply, RB_S("$JS.ACK."));
     at += rb_js_consumer_scope(consumer, at);
-    at = put(at, stream->name);
+    at = rb_js_put(at, stream->name);
     *at++ = '.';
-    at = put(at, consumer->name);
+    at = rb_js_put(at, consumer->name);
     *at++ = '.';
     run->head_len = (uint32_t)(at - run->reply);
 }
@@ -115,33 +110,33 @@ static bool unacked_full(const struct rb_js_consumer *consumer)
 
 static uint64_t next_new(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    if (in->order != NULL) {
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    if (leader->order != NULL) {
         return rb_js_order_next(consumer);
     }
-    uint64_t seq = rb_js_starts_next(&in->starts);
-    if (seq != 0 || in->pending == 0) {
+    uint64_t seq = rb_js_starts_next(&consumer->applied.starts);
+    if (seq != 0 || leader->pending == 0) {
         return seq;
     }
     uint32_t steps = RB_CHORE_SLICE_STEPS;
-    if (!rb_msgstore_cursor_find(in->cursor, in->next_seq, &steps, &seq)) {
-        in->run_again =
+    if (!rb_msgstore_cursor_find(consumer->cursor, consumer->next_seq, &steps, &seq)) {
+        leader->run_again =
             true; /* few of many subjects match: the search continues in the next turn */
         return 0;
     }
     if (seq == 0) {
-        rb_assert_slow(in->pending == 0); /* the count is exact */
-        in->pending = 0;
+        rb_assert_slow(leader->pending == 0); /* the count is exact */
+        leader->pending = 0;
     }
     return seq;
 }
 
 static struct next_delivery choose(struct rb_js_consumer *consumer)
 {
-    struct next_delivery choice = { .entry = rb_js_unacked_queue_peek(&consumer->inside->unacked) };
+    struct next_delivery choice = { .entry = rb_js_unacked_queue_peek(&consumer->applied.unacked) };
     if (choice.entry != NULL) {
         choice.seq = choice.entry->seq;
-    } else if (!unacked_full(consumer) && consumer->inside->again_from == 0) {
+    } else if (!unacked_full(consumer) && consumer->leader->again_from == 0) {
         choice.seq = next_new(consumer);
     }
     return choice;
@@ -149,27 +144,15 @@ static struct next_delivery choose(struct rb_js_consumer *consumer)
 
 static void pass(struct rb_js_consumer *consumer, uint64_t seq)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    if (in->starts.left > 0 && rb_js_consumer_is_volatile(consumer)) {
-        rb_js_starts_log(&in->starts, seq); /* nothing else will, and the list can be long */
-    } else if (in->starts.left > 0) {
-        rb_js_starts_pass(&in->starts, seq);
-    } else if (seq >= in->next_seq) { /* else it was held */
-        in->next_seq = seq + 1;
+    consumer->leader->pending -= consumer->leader->pending > 0;
+    if (consumer->applied.starts.left > 0 && rb_js_consumer_is_volatile(consumer)) {
+        rb_js_starts_log(&consumer->applied.starts,
+                         seq); /* nothing else will, and the list can be long */
+    } else if (consumer->applied.starts.left > 0) {
+        rb_js_starts_pass(&consumer->applied.starts, seq);
+    } else if (seq >= consumer->next_seq) { /* else it was held */
+        consumer->next_seq = seq + 1;
     }
-}
-
-/* Passes over a message without delivering it. */
-static void skip(struct rb_js_consumer *consumer, const struct next_delivery *choice)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    if (choice->entry != NULL) {
-        rb_js_unacked_queue_pop(&in->unacked);
-        rb_js_consumer_done_with(consumer, choice->seq);
-        return;
-    }
-    pass(consumer, choice->seq);
-    in->pending -= in->pending > 0;
 }
 
 /* When */
@@ -178,18 +161,19 @@ static void skip(struct rb_js_consumer *consumer, const struct next_delivery *ch
  * time that its bytes take at the configured rate. */
 static uint64_t rate_wait(struct delivery_run *run, uint64_t bytes)
 {
-    struct rb_js_consumer_inside *in = run->consumer->inside;
-    uint64_t bits_per_second = run->consumer->config->rate_limit_bps, now_ns = run->js->now_ns;
-    int32_t max = run->consumer->stream->config->max_msg_size;
+    struct rb_js_consumer *consumer = run->consumer;
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    uint64_t bits_per_second = consumer->config->rate_limit_bps, now_ns = run->js->now_ns;
+    int32_t max = consumer->stream->config->max_msg_size;
     uint64_t cost_ns = bytes * 8 * RB_SECOND_NS / bits_per_second;
     uint64_t burst_ns =
         (uint64_t)(max > 0 ? max : PAYLOAD_MAX) * 8 * RB_SECOND_NS / bits_per_second;
-    uint64_t full_ns = (in->full_ns > now_ns ? in->full_ns : now_ns) + cost_ns;
-    uint64_t most_ns = cost_ns > burst_ns ? cost_ns : burst_ns;
+    uint64_t full_ns = (leader->full_ns > now_ns ? leader->full_ns : now_ns) + cost_ns;
+    uint64_t most_ns = rb_max(cost_ns, burst_ns);
     if (full_ns > now_ns + most_ns) {
         return full_ns - most_ns;
     }
-    in->full_ns = full_ns;
+    leader->full_ns = full_ns;
     return 0;
 }
 
@@ -197,12 +181,13 @@ static uint64_t rate_wait(struct delivery_run *run, uint64_t bytes)
  * were stored. 0: now. */
 static uint64_t replay_wait(struct delivery_run *run, const struct rb_message *message)
 {
-    const struct rb_js_consumer_inside *in = run->consumer->inside;
-    if (message->seq > in->replay_until || in->replay_time_ns == 0 ||
-        message->time_ns <= in->replay_time_ns + REPLAY_MIN_NS) {
+    const struct rb_js_consumer *consumer = run->consumer;
+    const struct rb_js_consumer_leader *leader = consumer->leader;
+    if (message->seq > consumer->applied.replay_until || leader->replay_time_ns == 0 ||
+        message->time_ns <= leader->replay_time_ns + REPLAY_MIN_NS) {
         return 0;
     }
-    uint64_t due_ns = in->replay_at_ns + (message->time_ns - in->replay_time_ns);
+    uint64_t due_ns = leader->replay_at_ns + (message->time_ns - leader->replay_time_ns);
     return due_ns > run->js->now_ns ? due_ns : 0;
 }
 
@@ -218,7 +203,7 @@ static bool must_wait(struct delivery_run *run, const struct rb_message *message
         due_ns = rate_wait(run, bytes);
     }
     if (due_ns != 0) {
-        consumer->inside->resume_ns = due_ns;
+        consumer->leader->resume_ns = due_ns;
         rb_js_consumer_arm(consumer, due_ns);
     }
     return due_ns != 0;
@@ -253,31 +238,31 @@ static bool add_headers(struct delivery_run *run, struct rb_message *message, st
     }
     uint8_t *at = out;
     if (message->header_len > 2) {
-        at = put(at, rb_slice_of(message->payload.ptr, message->header_len - 2));
+        at = rb_js_put(at, rb_slice_of(message->payload.ptr, message->header_len - 2));
     } else {
-        at = put(at, RB_S("NATS/1.0\r\n"));
+        at = rb_js_put(at, RB_S("NATS/1.0\r\n"));
     }
     if (headers_only) {
-        at = put(at, RB_S("Nats-Msg-Size: "));
+        at = rb_js_put(at, RB_S("Nats-Msg-Size: "));
         at += rb_format_decimal(at, body_len);
-        at = put(at, RB_S("\r\n"));
+        at = rb_js_put(at, RB_S("\r\n"));
     }
     if (pin.len > 0) {
-        at = put(at, RB_S("Nats-Pin-Id: "));
-        at = put(at, pin);
-        at = put(at, RB_S("\r\n"));
+        at = rb_js_put(at, RB_S("Nats-Pin-Id: "));
+        at = rb_js_put(at, pin);
+        at = rb_js_put(at, RB_S("\r\n"));
     }
-    at = put(at, RB_S("\r\n"));
+    at = rb_js_put(at, RB_S("\r\n"));
     uint32_t header_len = (uint32_t)(at - out);
     if (!headers_only && body_len > 0) {
-        at = put(at, rb_slice_of(message->payload.ptr + message->header_len, body_len));
+        at = rb_js_put(at, rb_slice_of(message->payload.ptr + message->header_len, body_len));
     }
     message->payload = rb_slice_of(out, (size_t)(at - out));
     message->header_len = header_len;
     return true;
 }
 
-/* Bytes that add_headers() adds for a pin; they do not count against a request's max_bytes. */
+/* Bytes that add_headers() adds for a pin; they do not count against a pull's max_bytes. */
 static uint64_t pin_bytes(const struct rb_js_consumer *consumer, const struct rb_message *message,
                           struct rb_slice pin)
 {
@@ -292,13 +277,12 @@ static uint64_t pin_bytes(const struct rb_js_consumer *consumer, const struct rb
 static void count_new(struct delivery_run *run, uint64_t seq)
 {
     struct rb_js_consumer *consumer = run->consumer;
-    struct rb_js_consumer_inside *in = consumer->inside;
-    if (in->order != NULL) {
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    if (leader->order != NULL) {
         rb_js_order_delivered(consumer, seq);
     }
     pass(consumer, seq);
-    in->pending -= in->pending > 0;
-    if (in->order == NULL || seq > consumer->delivered.stream_seq) {
+    if (leader->order == NULL || seq > consumer->delivered.stream_seq) {
         consumer->delivered.stream_seq = seq;
     }
     if (consumer->config->ack_policy == RB_JS_ACK_NONE) {
@@ -307,13 +291,13 @@ static void count_new(struct delivery_run *run, uint64_t seq)
         return;
     }
     /* otherwise the timer is armed for an earlier entry */
-    bool first = rb_js_unacked_walked(&in->unacked);
-    struct rb_js_unacked_entry *entry =
-        rb_js_unacked_add(&in->unacked, seq, consumer->delivered.consumer_seq, run->js->wall_ns, 1);
-    if (in->order != NULL) { /* the table is not in the order of time */
-        rb_js_unacked_touch(&in->unacked, entry, consumer->config, run->js->wall_ns);
+    bool first = rb_js_unacked_walked(&consumer->applied.unacked);
+    struct rb_js_unacked_entry *entry = rb_js_unacked_add(
+        &consumer->applied.unacked, seq, consumer->delivered.consumer_seq, run->js->wall_ns, 1);
+    if (leader->order != NULL) { /* the table is not in the order of time */
+        rb_js_unacked_touch(&consumer->applied.unacked, entry, consumer->config, run->js->wall_ns);
     }
-    if ((first || in->order != NULL) && consumer->config->ack_wait > 0) {
+    if ((first || leader->order != NULL) && consumer->config->ack_wait > 0) {
         rb_js_consumer_arm(consumer, run->js->now_ns + rb_js_pending_wait_ns(consumer->config, 1));
     }
 }
@@ -321,43 +305,42 @@ static void count_new(struct delivery_run *run, uint64_t seq)
 static void count_again(struct delivery_run *run, struct rb_js_unacked_entry *entry)
 {
     struct rb_js_consumer *consumer = run->consumer;
-    struct rb_js_consumer_inside *in = consumer->inside;
-    rb_js_unacked_redelivered(&in->unacked, entry, entry->count + 1);
-    rb_js_unacked_touch(&in->unacked, entry, consumer->config, run->js->wall_ns);
-    rb_js_consumer_arm(consumer,
-                       run->js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    rb_js_unacked_redelivered(&consumer->applied.unacked, entry, entry->count + 1);
+    rb_js_consumer_restart_ack_wait(consumer, entry);
     rb_counter_add(&run->js->stats.redelivered, 1);
-    in->redelivery_count++;
-    in->repeated_seq = entry->count > 2 ? entry->seq : in->repeated_seq;
+    leader->redelivery_count++;
+    leader->repeated_seq = entry->count > 2 ? entry->seq : leader->repeated_seq;
 }
 
 static void count_delivery(struct delivery_run *run, const struct next_delivery *choice,
                            uint64_t time_ns)
 {
     struct rb_js_consumer *consumer = run->consumer;
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     uint64_t count = 1;
     consumer->delivered.consumer_seq++;
     consumer->delivered.last_ns = (int64_t)run->js->wall_ns;
     if (choice->entry == NULL) {
         count_new(run, choice->seq);
-        in->replay_at_ns = run->js->now_ns;
-        in->replay_time_ns = time_ns;
+        leader->replay_at_ns = run->js->now_ns;
+        leader->replay_time_ns = time_ns;
     } else {
         /* The message is still at the head of the queue, and only apply acks it. */
         count = (uint64_t)choice->entry->count + 1;
-        rb_js_unacked_queue_pop(&in->unacked);
+        rb_js_unacked_queue_pop(&consumer->applied.unacked);
         count_again(run, choice->entry);
     }
     rb_counter_add(&run->js->stats.delivered, 1);
     if (rb_js_consumer_logs(consumer)) {
-        rb_js_deliveries_record(consumer, choice->seq, count);
+        rb_js_deliveries_record(consumer, count > 1 ? RB_JS_RANGE_AGAIN : RB_JS_RANGE_ONE,
+                                choice->seq, count);
         return;
     }
-    in->silent = true;
-    if (!rb_js_consumer_is_volatile(consumer) && in->position_due_ns == 0) {
-        in->position_due_ns = run->js->now_ns + RB_SECOND_NS;
-        rb_js_consumer_arm(consumer, in->position_due_ns);
+    leader->silent = true;
+    if (!rb_js_consumer_is_volatile(consumer) && leader->position_due_ns == 0) {
+        leader->position_due_ns = run->js->now_ns + RB_SECOND_NS;
+        rb_js_consumer_arm(consumer, leader->position_due_ns);
     }
 }
 
@@ -368,24 +351,25 @@ static void count_delivery(struct delivery_run *run, const struct next_delivery 
 static void read_ahead(struct delivery_run *run, uint64_t seq)
 {
     struct rb_js_consumer *consumer = run->consumer;
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_msgstore *store = consumer->stream->store;
     uint64_t seqs[RB_MSGSTORE_AHEAD_MAX];
-    uint32_t max =
-        run->push ? RB_MSGSTORE_AHEAD_MAX : rb_js_pulls_asked(consumer, RB_MSGSTORE_AHEAD_MAX);
+    uint32_t max = run->push ? RB_MSGSTORE_AHEAD_MAX
+                             : (uint32_t)rb_js_pulls_asked(consumer, RB_MSGSTORE_AHEAD_MAX);
     uint32_t count = 0, at = 0;
-    while (count < max && (seqs[count] = rb_js_starts_each(&in->starts, &at)) != 0) {
+    while (count < max && (seqs[count] = rb_js_starts_each(&consumer->applied.starts, &at)) != 0) {
         count++;
     }
-    count += rb_msgstore_cursor_known(in->cursor, in->next_seq, seqs + count, max - count);
-    in->ahead.heads = consumer->config->headers_only;
-    if (in->ahead.heads && count == 0) { /* the store reads no heads ahead by itself */
+    count +=
+        rb_msgstore_cursor_known(consumer->cursor, consumer->next_seq, seqs + count, max - count);
+    leader->ahead.heads = consumer->config->headers_only;
+    if (leader->ahead.heads && count == 0) { /* the store reads no heads ahead by itself */
         for (uint64_t next = seq; count < max && next != 0;
              next = rb_msgstore_next(store, next + 1)) {
             seqs[count++] = next;
         }
     }
-    rb_msgstore_read_ahead(store, &in->ahead, seqs, count);
+    rb_msgstore_read_ahead(store, &leader->ahead, seqs, count);
 }
 
 static enum rb_err get(struct delivery_run *run, uint64_t seq, struct rb_msgstore_wait *wait,
@@ -406,7 +390,7 @@ static bool load(struct delivery_run *run, const struct next_delivery *choice,
         if (choice->entry == NULL) {
             read_ahead(run, choice->seq);
         }
-        err = get(run, choice->seq, &consumer->inside->wait, ret_message);
+        err = get(run, choice->seq, &consumer->leader->wait, ret_message);
     }
     if (err == RB_OK) {
         return true;
@@ -414,11 +398,14 @@ static bool load(struct delivery_run *run, const struct next_delivery *choice,
     *ret_step = STEP_STOP;
     if (err == RB_ERR_MISSING || err == RB_ERR_CORRUPT) {
         /* the store has reported a damaged body */
-        if (choice->entry == NULL && consumer->inside->order != NULL) {
+        if (choice->entry == NULL && consumer->leader->order != NULL) {
             count_delivery(run, choice, 0); /* the log counts the messages of each key */
             rb_js_consumer_done_with(consumer, choice->seq);
+        } else if (choice->entry == NULL) {
+            pass(consumer, choice->seq);
         } else {
-            skip(consumer, choice);
+            rb_js_unacked_queue_pop(&consumer->applied.unacked);
+            rb_js_consumer_done_with(consumer, choice->seq);
         }
         *ret_step = STEP_AGAIN;
     } else if (err != RB_ERR_BUSY) {
@@ -433,7 +420,7 @@ static bool reserve(struct delivery_run *run, const struct next_delivery *choice
     struct rb_js_consumer *consumer = run->consumer;
     if (rb_js_deliveries_reserve(consumer) &&
         (choice->entry != NULL || consumer->config->ack_policy == RB_JS_ACK_NONE ||
-         rb_js_unacked_reserve(&consumer->inside->unacked))) {
+         rb_js_unacked_reserve(&consumer->applied.unacked))) {
         return true;
     }
     rb_js_consumer_retry(consumer, RB_SECOND_NS);
@@ -446,7 +433,6 @@ static enum delivery_step send_one(struct delivery_run *run, const struct next_d
                                    struct rb_slice reply)
 {
     struct rb_js_consumer *consumer = run->consumer;
-    struct rb_js_consumer_inside *in = consumer->inside;
     const struct rb_js_outgoing outgoing = {
         .to = pull == NULL ? consumer->config->deliver_subject : rb_js_pull_reply(pull),
         .subject = message->subject,
@@ -457,9 +443,9 @@ static enum delivery_step send_one(struct delivery_run *run, const struct next_d
         .again = choice->entry != NULL,
         .ends = pull != NULL && pull->batch == 1 && !pull->sized,
     };
-    in->sending = choice->seq;
+    consumer->leader->sending = choice->seq;
     enum rb_err err = rb_js_outbox_deliver(consumer, &outgoing);
-    in->sending = 0;
+    consumer->leader->sending = 0;
     if (err == RB_OK) {
         return STEP_SENT;
     }
@@ -479,14 +465,13 @@ static enum delivery_step send_one(struct delivery_run *run, const struct next_d
 static enum delivery_step deliver_one(struct delivery_run *run)
 {
     struct rb_js_consumer *consumer = run->consumer;
-    struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_pull *pull = NULL;
     struct next_delivery choice = choose(consumer);
-    if (choice.seq == 0 || rb_js_outbox_full(&in->outbox)) {
+    if (choice.seq == 0 || rb_js_outbox_full(&consumer->leader->outbox)) {
         return STEP_STOP;
     }
     if (choice.entry != NULL && rb_js_consumer_give_up_queued(consumer, choice.entry)) {
-        in->run_again = true;
+        consumer->leader->run_again = true;
         return STEP_STOP;
     }
     if (run->push && !rb_js_consumer_push_open(consumer)) {
@@ -499,7 +484,7 @@ static enum delivery_step deliver_one(struct delivery_run *run)
         return STEP_STOP;
     }
     if (choice.entry != NULL) { /* reserve() and status messages may have moved the entry */
-        choice.entry = rb_js_unacked_find(&in->unacked, choice.seq);
+        choice.entry = rb_js_unacked_find(&consumer->applied.unacked, choice.seq);
         if (choice.entry == NULL) {
             return STEP_AGAIN;
         }
@@ -521,7 +506,9 @@ static enum delivery_step deliver_one(struct delivery_run *run)
         return STEP_STOP;
     }
     uint64_t count = choice.entry == NULL ? 1 : (uint64_t)choice.entry->count + 1;
-    uint64_t pending = choice.entry == NULL ? in->pending - (in->pending > 0) : in->pending;
+    uint64_t pending = choice.entry == NULL
+                           ? consumer->leader->pending - (consumer->leader->pending > 0)
+                           : consumer->leader->pending;
     struct rb_slice reply = ack_subject(run, count, choice.seq,
                                         consumer->delivered.consumer_seq + 1, stored_ns, pending);
     uint64_t bytes = message.subject.len + reply.len + message.payload.len - unpaid;
@@ -548,51 +535,45 @@ static enum delivery_step deliver_one(struct delivery_run *run)
     return STEP_SENT;
 }
 
-bool rb_js_consumer_could_run(const struct rb_js_consumer *consumer)
-{
-    const struct rb_js_consumer_inside *in = consumer->inside;
-    return in->opened && !in->paused && in->listing == NULL && !in->uncounted && !in->seeks &&
-           !consumer->stream->consumers_rest &&
-           (rb_js_consumer_is_push(consumer) ? in->active : in->waiting > 0);
-}
-
-/* True if there is nothing to deliver to any request. False while max_ack_pending is reached, since
+/* True if there is nothing to deliver to any pull. False while max_ack_pending is reached, since
  * the consumer then does not look for messages. */
 static bool nothing_left(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    return (in->pending == 0 || (in->order != NULL && rb_js_order_blocked(consumer))) &&
-           !unacked_full(consumer) && rb_js_unacked_queue_peek(&in->unacked) == NULL;
+    return (consumer->leader->pending == 0 ||
+            (consumer->leader->order != NULL && rb_js_order_blocked(consumer))) &&
+           !unacked_full(consumer) && rb_js_unacked_queue_peek(&consumer->applied.unacked) == NULL;
 }
 
 static bool log_turn(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     bool logged = !rb_js_consumer_logs(consumer) || rb_js_consumer_log_state(consumer);
     logged = logged && rb_js_consumer_log_deliveries(consumer);
     logged = logged && rb_js_consumer_flush_acks(consumer);
     if (!logged) {
         rb_js_consumer_retry(consumer, RB_JS_RETRY_NS);
     }
-    return in->deliveries.len < UNLOGGED_BYTES_MAX;
+    return consumer->leader->deliveries.len < UNLOGGED_BYTES_MAX;
 }
 
-void rb_js_consumer_log_all(struct rb_js_consumer *consumer)
+void rb_js_stream_log_all(struct rb_js_stream *stream)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    if (in->opened && !in->doomed) {
-        (void)log_turn(consumer);
-        if (in->position_due_ns != 0 && rb_js_consumer_log_position(consumer)) {
-            in->position_due_ns = 0;
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        if (consumer->opened && !consumer->leader->doomed) {
+            (void)log_turn(consumer);
+            if (consumer->leader->position_due_ns != 0 && rb_js_consumer_log_position(consumer)) {
+                consumer->leader->position_due_ns = 0;
+            }
         }
     }
 }
 
-void rb_js_consumer_log_more(struct rb_js_consumer *consumer)
+void rb_js_consumers_log_more(struct rb_js_stream *stream)
 {
-    if (consumer->inside->opened && rb_js_consumer_logs(consumer) &&
-        !rb_js_consumer_log_state(consumer)) {
-        rb_js_consumer_ready(consumer); /* the log refused: the next run tries again */
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        if (consumer->opened && rb_js_consumer_logs(consumer) &&
+            !rb_js_consumer_log_state(consumer)) {
+            rb_js_consumer_ready(consumer); /* the log refused: the next run tries again */
+        }
     }
 }
 
@@ -600,12 +581,11 @@ void rb_js_consumer_log_more(struct rb_js_consumer *consumer)
  * `ret_last` says why. */
 static uint32_t deliver(struct rb_js_consumer *consumer, uint32_t max, enum delivery_step *ret_last)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     struct delivery_run run;
     uint32_t sent = 0;
     *ret_last = STEP_SENT;
     begin(&run, consumer);
-    in->resume_ns = 0;
+    consumer->leader->resume_ns = 0;
     while (sent < max) {
         enum delivery_step step = deliver_one(&run);
         *ret_last = step;
@@ -618,42 +598,56 @@ static uint32_t deliver(struct rb_js_consumer *consumer, uint32_t max, enum deli
     return sent;
 }
 
+/* Invariant 2 of consumer/times.c. True: the consumer must not deliver now. */
+static bool awaits_move(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    const struct rb_js_consumer_config *config =
+        rb_js_consumer_config_to_come(consumer->stream, consumer->name);
+    leader->may_move = config != NULL &&
+                       !rb_slice_equal(config->deliver_subject, consumer->config->deliver_subject);
+    if (leader->may_move) { /* the command may be refused */
+        rb_js_consumer_retry(consumer, RB_JS_RETRY_NS);
+    }
+    return leader->may_move;
+}
+
 bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_js *js = rb_js_consumer_js(consumer);
-    if (!in->opened || in->doomed || in->running || !rb_js_stream_leads(consumer->stream)) {
+    if (!consumer->opened || leader->doomed || leader->running ||
+        !rb_js_stream_leads(consumer->stream)) {
         return false;
     }
-    in->running = true;
-    in->run_again = false;
+    leader->running = true;
+    leader->run_again = false;
     bool more = false;
     bool unsent = rb_js_outbox_send(consumer, max);
-    if (in->look) {
+    if (leader->look) {
         rb_js_consumer_look_for_interest(consumer);
     }
-    if (in->order != NULL) {
+    if (leader->order != NULL) {
         rb_js_order_begin(consumer);
     }
-    if (in->letters != NULL) {
+    if (consumer->applied.letters != NULL) {
         rb_js_dead_send(consumer);
     }
-    if (log_turn(consumer) && rb_js_consumer_could_run(consumer) && !in->wait.waiting &&
-        in->resume_ns <= js->now_ns && !(in->may_move && rb_js_times_await_move(consumer))) {
+    if (log_turn(consumer) && rb_js_consumer_could_run(consumer) && !leader->wait.waiting &&
+        leader->resume_ns <= js->now_ns && !(leader->may_move && awaits_move(consumer))) {
         enum delivery_step last;
         more = deliver(consumer, max, &last) == max;
         if (!more && !rb_js_consumer_is_push(consumer) &&
             (last == STEP_NOBODY || nothing_left(consumer))) {
             rb_js_pulls_nothing_left(consumer);
-        }
-        if (!more && rb_js_consumer_is_push(consumer)) {
+        } else if (!more && rb_js_consumer_is_push(consumer)) {
             rb_js_consumer_flow_idle(consumer);
         }
         (void)log_turn(consumer);
     }
-    if (in->paused && !rb_js_consumer_is_push(consumer)) {
+    if (leader->paused && !rb_js_consumer_is_push(consumer)) {
         rb_js_pulls_nothing_left(consumer);
     }
-    in->running = false;
-    return more || unsent || in->run_again;
+    leader->running = false;
+    return more || unsent || leader->run_again;
 }

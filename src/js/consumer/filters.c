@@ -10,7 +10,10 @@
  *    without a consumer do no harm.
  * 3. Since the result decides about commands, it does not depend on the memory budget.
  */
-#include "js/consumer/consumer_inside.h"
+#include "js/consumer/filters.h"
+
+#include "base/subject_set.h"
+#include "js/consumer/consumer.h"
 #include "ringbus/check.h"
 
 static const struct rb_slice everything = { (const uint8_t *)">", 1 };
@@ -53,20 +56,10 @@ void rb_js_filters_end(struct rb_js_filters *filters)
     rb_subject_set_deinit(&filters->set);
 }
 
-static bool step(const struct rb_js_filters *filters, uint32_t *steps)
-{
-    if (*steps == 0) {
-        return false;
-    }
-    (*steps)--;
-    rb_js_steps_take(filters->stream, 1);
-    return true;
-}
-
 static bool read_all(struct rb_js_filters *filters, uint32_t *steps)
 {
     for (; filters->in_set < filters->count; filters->in_set++) {
-        if (!step(filters, steps)) {
+        if (!rb_js_count_step(filters->stream, steps)) {
             return false;
         }
         bool added = rb_subject_set_add(&filters->set, filters->subjects[filters->in_set]);
@@ -81,7 +74,7 @@ bool rb_js_filters_compare(struct rb_js_filters *filters, uint32_t *steps)
         return false;
     }
     for (; filters->compared < filters->count && !filters->repeat; filters->compared++) {
-        if (!step(filters, steps)) {
+        if (!rb_js_count_step(filters->stream, steps)) {
             return false;
         }
         filters->repeat =
@@ -126,7 +119,7 @@ static bool compare_with(struct rb_js_filters *filters, const struct rb_js_consu
     uint32_t count;
     const struct rb_slice *subjects = subjects_of(other->config, &count);
     for (; filters->other_at < count && !filters->shared; filters->other_at++) {
-        if (!step(filters, steps)) {
+        if (!rb_js_count_step(filters->stream, steps)) {
             return false;
         }
         filters->shared =
@@ -180,7 +173,7 @@ bool rb_js_filters_add(struct rb_js_filters *filters, uint32_t *steps)
     for (; !filters->refused && filters->added_count < filters->count; filters->added_count++) {
         struct rb_slice subject = filters->subjects[filters->added_count];
         struct rb_js_filter *filter = &filters->added[filters->added_count];
-        if (!step(filters, steps)) {
+        if (!rb_js_count_step(filters->stream, steps)) {
             return false;
         }
         filter->overlaps =
@@ -195,23 +188,20 @@ bool rb_js_filters_add(struct rb_js_filters *filters, uint32_t *steps)
 
 /* The configuration of a command */
 
-bool rb_js_coming_begin(struct rb_js_stream *stream, struct rb_slice json)
+enum rb_err rb_js_coming_read(struct rb_js_coming *coming, struct rb_js_stream *stream,
+                              struct rb_slice json)
 {
     char error[RB_DOC_ERROR_MAX];
-    struct rb_arena *arena;
-    enum rb_err err = rb_arena_create(1024, &arena);
-    struct rb_js_coming *coming = rb_alloc(NULL, sizeof(*coming));
-    rb_assert(err == RB_OK && coming != NULL); /* a replay would do what this leaves undone */
-    stream->coming = coming;
-    coming->arena = arena;
-    coming->config = rb_arena_take(arena, sizeof(*coming->config));
-    if (coming->config == NULL ||
-        !rb_doc_read(arena, &rb_js_consumer_config_type, json, true, coming->config, error)) {
-        rb_js_coming_end(stream);
-        return false;
+    if (rb_arena_create(1024, &coming->arena) != RB_OK ||
+        (coming->config = rb_arena_take(coming->arena, sizeof(*coming->config))) == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    if (!rb_doc_read(coming->arena, &rb_js_consumer_config_type, json, true, coming->config,
+                     error)) {
+        return RB_ERR_CORRUPT;
     }
     rb_js_filters_begin(&coming->filters, stream, coming->config);
-    return true;
+    return RB_OK;
 }
 
 void rb_js_coming_end(struct rb_js_stream *stream)
@@ -221,9 +211,7 @@ void rb_js_coming_end(struct rb_js_stream *stream)
         return;
     }
     rb_js_filters_end(&coming->filters);
-    if (coming->arena != NULL) {
-        rb_arena_destroy(coming->arena);
-    }
+    rb_arena_destroy(coming->arena);
     rb_free(NULL, coming, sizeof(*coming));
     stream->coming = NULL;
 }

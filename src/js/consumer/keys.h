@@ -17,7 +17,7 @@ struct rb_js_key {
     uint64_t hash;
     uint64_t held; /* messages */
     uint64_t from; /* no held message that is not listed is below this */
-    /* The rest is for the leader's view (order.c). */
+    /* The rest is for the leader's view (consumer/order.c). */
     uint64_t left_search;      /* the search that found a message for which `listed` had no space */
     uint64_t removed_delivery; /* consumer sequence of its unacked message, once that is removed */
     uint32_t unacked;          /* 0 or 1, unless a store from before the setting has more */

@@ -14,14 +14,8 @@
 #pragma once
 
 #include "base/map.h"
-#include "base/nuid.h"
-#include "core/account/account.h"
 #include "core/deliver/request.h"
-#include "js/consumer/unacked.h"
-
-struct rb_command_dead;
-struct rb_command_to_consumer;
-struct rb_js_consumer;
+#include "js/consumer/shared.h"
 
 struct rb_js_letter {
     struct rb_list link;
@@ -40,49 +34,29 @@ struct rb_js_letters {
     struct rb_map map;                /* by sequence */
     struct rb_list proposed, waiting; /* the second by number */
     uint64_t last_number;
-    /* The rest is the leader's (dead_letters.c). */
+    /* The rest is the leader's (consumer/dead_letters.c). */
     struct rb_inbox inbox;
     uint64_t due_ns;   /* monotonic: an answer is overdue, or the pause ends; 0: neither */
     bool pauses;       /* after a refusal */
     char trouble[160]; /* why the last attempt failed; empty: it did not */
 };
 
-/* letters.c */
-
-/** Makes an unacked message a letter. False: refused for now. */
-bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
-                        bool terminated, struct rb_slice reason);
-void rb_js_dead_apply(struct rb_js_consumer *consumer,
-                      const struct rb_command_to_consumer *command);
+/** The letter of an entry with RB_JS_UNACKED_DEAD. */
+struct rb_js_letter *rb_js_dead_find(const struct rb_js_consumer *consumer, uint64_t seq);
+/** consumer->applied.letters, made if there is none. NULL: memory refused. */
+struct rb_js_letters *rb_js_dead_need(struct rb_js_consumer *consumer);
+/** Makes a PROPOSED letter. NULL: memory refused. */
+struct rb_js_letter *rb_js_dead_make(struct rb_js_consumer *consumer,
+                                     struct rb_js_unacked_entry *entry,
+                                     const struct rb_command_dead *command);
+/** Frees a letter; its message stays unacked. */
+void rb_js_dead_remove(struct rb_js_consumer *consumer, struct rb_js_letter *letter);
 /** Adds the newest WAITING letter, or finds the PROPOSED one. False: memory refused. */
 bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
                     const struct rb_command_dead *command, uint64_t number);
-/** The letter of an entry with RB_JS_UNACKED_DEAD. */
-struct rb_js_letter *rb_js_dead_find(const struct rb_js_consumer *consumer, uint64_t seq);
-/** consumer->inside->letters, made if there is none. NULL: memory refused. */
-struct rb_js_letters *rb_js_dead_need(struct rb_js_consumer *consumer);
-/** Call when the ack wait of a letter's message is over. True: the log has lost its DEAD, and it is a letter no more. */
-bool rb_js_dead_overdue(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry);
-/** Keeps the reply subject of an ack until the letter is stored. */
-void rb_js_dead_await(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice reply);
-/** Logs that a message was removed, and gets no letter. */
-void rb_js_dead_missed(struct rb_js_consumer *consumer, uint64_t seq);
-/** Call before an entry is dropped. `settled`: by ACKED; otherwise its message was removed. */
-void rb_js_dead_end(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
-                    bool settled);
-/** Forgets what only the leader knew, before the table of unacked messages does. */
-void rb_js_dead_shut(struct rb_js_consumer *consumer);
-/** Forgets all letters, but not their numbers; call before the table of unacked messages is cleared. */
+/** Applies DEAD. True: the letter is WAITING. */
+bool rb_js_dead_apply(struct rb_js_consumer *consumer,
+                      const struct rb_command_to_consumer *command);
+/** Forgets the WAITING letters, but not their numbers; call before the table of unacked messages is cleared. */
 void rb_js_dead_clear(struct rb_js_consumer *consumer);
 void rb_js_dead_free(struct rb_js_consumer *consumer);
-
-/* dead_letters.c; the consumer has `letters` */
-
-/** In a run: sends the letters that may go. */
-void rb_js_dead_send(struct rb_js_consumer *consumer);
-/** Handles the timer. Returns when to check again. */
-uint64_t rb_js_dead_due(struct rb_js_consumer *consumer);
-/** Forgets the attempts so far, and ignores their answers. */
-void rb_js_dead_stop(struct rb_js_consumer *consumer);
-/** Says why letters wait; empty: none does, or nothing is wrong. */
-struct rb_slice rb_js_dead_why(const struct rb_js_consumer *consumer, char *out, size_t cap);

@@ -1,24 +1,26 @@
-/* listen.c - pull requests as a replica that follows hears them.
+/* listen.c - the subscriptions for pulls, and what a replica that follows does with a pull.
  *
  * Only the leader serves pull requests, and no log has them. When it dies or hangs, their clients
  * would wait until their own timeouts. So followers listen, too, and keep the reply subjects. The
- * next leader ends those requests with 409 Leadership Change, and their clients ask again.
+ * next leader ends those pulls with 409 Leadership Change, and their clients ask again.
  *
- * 1. A follower does not know which requests were served. It keeps the newest max_waiting of those that
+ * 1. A follower does not know which pulls were served. It keeps the newest max_waiting of those that
  *    have not expired and whose clients still listen; a status for one that was served does no harm.
- * 2. A leader that gives its lead away ends the requests that it has. Only those that may have been on
+ * 2. A leader that gives its lead away ends the pulls that it has. Only those that may have been on
  *    their way to it are left for the next one.
  * 3. Followers of a group that stays without a leader stop listening, so clients hear that nobody
  *    responds.
  */
+#include <stdio.h>
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
+#include "js/consumer/leader.h"
 
 #define UNDERWAY_NS UINT64_C(100000000)
 
 struct overheard {
-    struct rb_list link; /* in consumer->inside->overheard, oldest first */
+    struct rb_list link; /* in consumer->life->overheard, oldest first */
     uint64_t heard_ns, expires_ns;
     size_t reply_len;
     uint8_t reply[];
@@ -32,7 +34,7 @@ static struct overheard *of_link(struct rb_list *link)
 static void forget(struct rb_js_consumer *consumer, struct overheard *one)
 {
     rb_list_remove(&one->link);
-    consumer->inside->overheard_count--;
+    consumer->life->overheard_count--;
     rb_free(rb_js_consumer_js(consumer)->budget, one, sizeof(*one) + one->reply_len);
 }
 
@@ -43,20 +45,20 @@ static bool may_be_open(const struct rb_js_consumer *consumer, const struct over
            rb_account_wanted(account->account, rb_slice_of(one->reply, one->reply_len));
 }
 
-void rb_js_consumer_overheard(struct rb_js_consumer *consumer, struct rb_slice reply,
-                              uint64_t wait_ns)
+/* Keeps the reply subject of a pull that the leader may hold for `wait_ns`. */
+static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice reply, uint64_t wait_ns)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_life *life = consumer->life;
     struct rb_js *js = rb_js_consumer_js(consumer);
-    for (struct rb_list *at = in->overheard.prev; at != &in->overheard; at = at->prev) {
+    for (struct rb_list *at = life->overheard.prev; at != &life->overheard; at = at->prev) {
         if (rb_slice_equal(rb_slice_of(of_link(at)->reply, of_link(at)->reply_len), reply)) {
             forget(consumer, of_link(at));
             break;
         }
     }
-    while (in->overheard_count > 0 && (in->overheard_count >= consumer->config->max_waiting ||
-                                       !may_be_open(consumer, of_link(in->overheard.next)))) {
-        forget(consumer, of_link(in->overheard.next));
+    while (life->overheard_count > 0 && (life->overheard_count >= consumer->config->max_waiting ||
+                                         !may_be_open(consumer, of_link(life->overheard.next)))) {
+        forget(consumer, of_link(life->overheard.next));
     }
     struct overheard *one = rb_alloc(js->budget, sizeof(*one) + reply.len);
     if (one == NULL) {
@@ -66,24 +68,112 @@ void rb_js_consumer_overheard(struct rb_js_consumer *consumer, struct rb_slice r
     one->expires_ns = wait_ns > UINT64_MAX - js->now_ns ? UINT64_MAX : js->now_ns + wait_ns;
     one->reply_len = reply.len;
     memcpy(one->reply, reply.ptr, reply.len);
-    rb_list_append(&in->overheard, &one->link);
-    in->overheard_count++;
+    rb_list_append(&life->overheard, &one->link);
+    life->overheard_count++;
 }
 
 void rb_js_consumer_end_overheard(struct rb_js_consumer *consumer, bool tell)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_stream *stream = consumer->stream;
-    if (in->overheard_count == 0) {
-        return;
-    }
     uint64_t given_ns = rb_js_stream_leads(stream) ? stream->given_ns : 0;
-    while (in->overheard_count > 0) {
-        struct overheard *one = of_link(in->overheard.next);
+    while (consumer->life->overheard_count > 0) {
+        struct overheard *one = of_link(consumer->life->overheard.next);
         if (tell && one->heard_ns + UNDERWAY_NS >= given_ns && may_be_open(consumer, one)) {
             rb_js_send_status(stream->account, rb_slice_of(one->reply, one->reply_len), RB_S(""),
                               RB_S("409 Leadership Change"), RB_S(""));
         }
         forget(consumer, one);
+    }
+}
+
+static bool on_next(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    struct rb_js_consumer *consumer = ctx;
+    uint64_t wait_ns;
+    if (msg->reply.len > 0 && consumer->opened) {
+        rb_js_pull_on_message(consumer, msg);
+    } else if (msg->reply.len > 0 && (wait_ns = rb_js_pull_wait_ns(rb_msg_body(msg))) != 0) {
+        keep_overheard(consumer, msg->reply, wait_ns);
+    }
+    return true;
+}
+
+enum rb_err rb_js_listen_for_pulls(struct rb_js_account *account, struct rb_slice domain,
+                                   struct rb_slice stream, struct rb_slice consumer,
+                                   struct rb_internal_sub *internal)
+{
+    char subject[3 * RB_JS_NAME_MAX + 300];
+    const int len =
+        snprintf(subject, sizeof(subject), "$JS.%.*s%sAPI.CONSUMER.MSG.NEXT.%.*s.%.*s",
+                 RB_S_ARG(domain), domain.len > 0 ? "." : "", RB_S_ARG(stream), RB_S_ARG(consumer));
+    const enum rb_err err =
+        (size_t)len >= sizeof(subject)
+            ? RB_ERR_INVALID
+            : rb_js_listen(account, rb_slice_of(subject, (size_t)len), internal);
+    if (err != RB_OK) {
+        internal->take = NULL;
+    }
+    return err;
+}
+
+static enum rb_err listen_next(struct rb_js_consumer *consumer, struct rb_internal_sub *internal,
+                               struct rb_slice domain)
+{
+    const struct rb_js_stream *stream = consumer->stream;
+    internal->take = on_next;
+    internal->ctx = consumer;
+    return rb_js_listen_for_pulls(stream->account, domain, stream->name, consumer->name, internal);
+}
+
+void rb_js_consumer_listen(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_life *life = consumer->life;
+    struct rb_js *js = rb_js_consumer_js(consumer);
+    if (life->next.take != NULL) {
+        return;
+    }
+    enum rb_err err = listen_next(consumer, &life->next, RB_S(""));
+    if (err == RB_OK && js->settings->domain.len > 0) {
+        life->next_domain = rb_alloc(js->budget, sizeof(*life->next_domain));
+        err = life->next_domain == NULL
+                  ? RB_ERR_MEMORY
+                  : listen_next(consumer, life->next_domain, js->settings->domain);
+        if (err != RB_OK) {
+            rb_free(js->budget, life->next_domain, sizeof(*life->next_domain));
+            life->next_domain = NULL;
+        }
+    }
+    if (err != RB_OK) {
+        rb_log_err(js->text_log,
+                   "jetstream: a consumer takes no pull requests stream=%.*s consumer=%.*s "
+                   "reason=\"%s\"",
+                   RB_S_ARG(consumer->stream->name), RB_S_ARG(consumer->name), rb_err_text(err));
+    }
+}
+
+void rb_js_consumer_unlisten(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_life *life = consumer->life;
+    struct rb_account *account = consumer->stream->account->account;
+    if (life->next.take != NULL) {
+        rb_account_unlisten(account, &life->next);
+        life->next.take = NULL;
+    }
+    if (life->next_domain != NULL) {
+        rb_account_unlisten(account, life->next_domain);
+        rb_free(rb_js_consumer_js(consumer)->budget, life->next_domain, sizeof(*life->next_domain));
+        life->next_domain = NULL;
+    }
+}
+
+void rb_js_consumer_overhear(struct rb_js_consumer *consumer)
+{
+    const struct rb_js_stream *stream = consumer->stream;
+    if (stream->replicated && !rb_js_stream_leads(stream) && !stream->deaf &&
+        !rb_js_consumer_is_push(consumer)) {
+        rb_js_consumer_listen(consumer);
+    } else {
+        rb_js_consumer_unlisten(consumer);
+        rb_js_consumer_end_overheard(consumer, true);
     }
 }

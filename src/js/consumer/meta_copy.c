@@ -5,7 +5,6 @@
  */
 #include <string.h>
 
-#include "js/consumer/consumer.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/stream/rules.h"
 

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "core/account/account.h"
-#include "js/consumer/consumer_inside.h"
+#include "js/consumer/delivery_inside.h"
 #include "proto/reserved.h"
 
 #define BLOCK_MIN 1024u
@@ -39,18 +39,10 @@ static uint32_t item_bytes(const struct outbox_item *item)
            ~7u;
 }
 
-static uint8_t *put_optional(uint8_t *at, struct rb_slice text)
-{
-    if (text.len > 0) {
-        memcpy(at, text.ptr, text.len);
-    }
-    return at + text.len;
-}
-
 /* NULL: memory was refused. */
 static uint8_t *alloc_item(struct rb_js_consumer *consumer, uint32_t bytes)
 {
-    struct rb_js_outbox *outbox = &consumer->inside->outbox;
+    struct rb_js_outbox *outbox = &consumer->leader->outbox;
     struct rb_js_outbox_block *block = outbox->last;
     if (block == NULL || block->cap - block->len < bytes) {
         uint32_t cap = outbox->bytes > BLOCK_MAX ? BLOCK_MAX : outbox->bytes + BLOCK_MIN;
@@ -83,12 +75,12 @@ static bool add(struct rb_js_consumer *consumer, const struct rb_js_outgoing *me
     if (at == NULL) {
         return false;
     }
-    consumer->inside->outbox.again_count += item.again;
+    consumer->leader->outbox.again_count += item.again;
     memcpy(at, &item, sizeof(item));
-    at = put_optional(at + sizeof(item), message->to);
-    at = put_optional(at, message->subject);
-    at = put_optional(at, message->reply);
-    (void)put_optional(at, message->payload);
+    at = rb_js_put(at + sizeof(item), message->to);
+    at = rb_js_put(at, message->subject);
+    at = rb_js_put(at, message->reply);
+    (void)rb_js_put(at, message->payload);
     return true;
 }
 
@@ -101,7 +93,7 @@ enum rb_err rb_js_outbox_deliver(struct rb_js_consumer *consumer,
                                  const struct rb_js_outgoing *message)
 {
     struct rb_js_account *account = consumer->stream->account;
-    if (message->consumer_seq == 0 && consumer->inside->outbox.count == 0) {
+    if (message->consumer_seq == 0 && consumer->leader->outbox.count == 0) {
         return rb_js_send(account, message->to, message->subject, message->reply,
                           message->header_len, message->payload)
                    ? RB_OK
@@ -118,7 +110,7 @@ void rb_js_outbox_status(struct rb_js_consumer *consumer, struct rb_slice to, st
                          struct rb_slice line, struct rb_slice fields, bool ends)
 {
     uint8_t bytes[RB_JS_STATUS_MAX];
-    uint32_t waiting = consumer->inside->outbox.count;
+    uint32_t waiting = consumer->leader->outbox.count;
     struct rb_js_outgoing message = { .to = to, .reply = reply, .ends = ends };
     if (waiting > 0 && waiting < 2 * FULL_COUNT) {
         message.payload = rb_js_status_write(bytes, line, fields);
@@ -136,7 +128,7 @@ static const struct outbox_item *first_item(const struct rb_js_outbox *outbox)
 
 static void drop_first(struct rb_js_consumer *consumer)
 {
-    struct rb_js_outbox *outbox = &consumer->inside->outbox;
+    struct rb_js_outbox *outbox = &consumer->leader->outbox;
     struct rb_js_outbox_block *block = outbox->first;
     const struct outbox_item *item = first_item(outbox);
     outbox->count--;
@@ -152,7 +144,7 @@ static void drop_first(struct rb_js_consumer *consumer)
 
 static void send_first(struct rb_js_consumer *consumer)
 {
-    const struct outbox_item *item = first_item(&consumer->inside->outbox);
+    const struct outbox_item *item = first_item(&consumer->leader->outbox);
     struct rb_slice to = rb_slice_of(item + 1, item->to_len);
     struct rb_slice subject = rb_slice_of(to.ptr + to.len, item->subject_len);
     struct rb_slice reply = rb_slice_of(subject.ptr + subject.len, item->reply_len);
@@ -169,45 +161,45 @@ static bool is_due(const struct rb_js_outbox *outbox, uint64_t through)
 
 bool rb_js_outbox_send(struct rb_js_consumer *consumer, uint32_t max)
 {
-    const struct rb_js_consumer_inside *in = consumer->inside;
     const struct rb_core *core = rb_js_consumer_js(consumer)->core;
-    uint64_t through = in->applied.delivered.consumer_seq;
-    for (uint32_t i = 0; i < max && is_due(&in->outbox, through) && !core->mail_tight; i++) {
+    uint64_t through = consumer->applied.delivered.consumer_seq;
+    for (uint32_t i = 0; i < max && is_due(&consumer->leader->outbox, through) && !core->mail_tight;
+         i++) {
         send_first(consumer);
     }
-    return is_due(&in->outbox, through);
+    return is_due(&consumer->leader->outbox, through);
 }
 
 void rb_js_outbox_flush(struct rb_js_consumer *consumer, uint64_t through)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    bool running = in->running;
-    if (!is_due(&in->outbox, through)) {
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    bool running = leader->running;
+    if (!is_due(&leader->outbox, through)) {
         return;
     }
-    in->running = true; /* sending may call back; such calls only record their effect */
-    while (is_due(&in->outbox, through)) {
+    leader->running = true; /* sending may call back; such calls only record their effect */
+    while (is_due(&leader->outbox, through)) {
         send_first(consumer);
     }
-    in->running = running;
-    if (in->opened) {
+    leader->running = running;
+    if (consumer->opened) {
         rb_js_consumer_ready(consumer);
     }
 }
 
 void rb_js_outbox_end(struct rb_js_consumer *consumer, struct rb_slice line)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    bool running = in->running;
-    rb_js_outbox_flush(consumer, in->applied.delivered.consumer_seq);
-    in->running = true;
-    while (in->outbox.count > 0) {
-        const struct outbox_item *item = first_item(&in->outbox);
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    bool running = leader->running;
+    rb_js_outbox_flush(consumer, consumer->applied.delivered.consumer_seq);
+    leader->running = true;
+    while (leader->outbox.count > 0) {
+        const struct outbox_item *item = first_item(&leader->outbox);
         if (item->ends) {
             rb_js_send_status(consumer->stream->account, rb_slice_of(item + 1, item->to_len),
                               RB_S(""), line, RB_S(""));
         }
         drop_first(consumer);
     }
-    in->running = running;
+    leader->running = running;
 }

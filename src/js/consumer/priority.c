@@ -1,12 +1,28 @@
 /* priority.c - priority groups of pull consumers: overflow, pinned, prioritized.
  *
- * A pin is lost on restart: then the first request without an id is pinned anew.
+ * A pin is lost on restart: then the first pull without an id is pinned anew.
  */
 #include <string.h>
 
 #include "base/nuid.h"
-#include "js/consumer/consumer_inside.h"
-#include "ringbus/check.h"
+#include "js/consumer/delivery_inside.h"
+
+#define GROUP_NAME_MAX 16
+
+bool rb_js_group_name_valid(struct rb_slice name)
+{
+    if (name.len == 0 || name.len > GROUP_NAME_MAX) {
+        return false;
+    }
+    for (size_t i = 0; i < name.len; i++) {
+        uint8_t at = name.ptr[i];
+        if (!((at >= 'a' && at <= 'z') || (at >= 'A' && at <= 'Z') || (at >= '0' && at <= '9') ||
+              at == '/' || at == '_' || at == '=' || at == '-')) {
+            return false;
+        }
+    }
+    return true;
+}
 
 static bool has_group(const struct rb_js_consumer *consumer, struct rb_slice group)
 {
@@ -21,16 +37,15 @@ static bool has_group(const struct rb_js_consumer *consumer, struct rb_slice gro
 
 struct rb_slice rb_js_consumer_pinned(const struct rb_js_consumer *consumer)
 {
-    const struct rb_js_pin *pin = consumer->inside->pin;
+    const struct rb_js_pin *pin = consumer->leader->pin;
     return pin == NULL || pin->id[0] == '\0' ? RB_S("") : rb_slice_of(pin->id, RB_NUID_LEN);
 }
 
 static void extend_pin(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    in->pin->due_ns =
+    consumer->leader->pin->due_ns =
         rb_js_consumer_js(consumer)->now_ns + (uint64_t)consumer->config->priority_timeout;
-    rb_js_consumer_arm(consumer, in->pin->due_ns);
+    rb_js_consumer_arm(consumer, consumer->leader->pin->due_ns);
 }
 
 bool rb_js_pull_check_group(struct rb_js_consumer *consumer, struct rb_slice reply,
@@ -73,10 +88,9 @@ bool rb_js_pull_check_group(struct rb_js_consumer *consumer, struct rb_slice rep
 
 enum rb_js_eligible rb_js_pull_eligible(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
-    const struct rb_js_consumer_inside *in = consumer->inside;
     if (consumer->config->priority_policy == RB_JS_PRIORITY_OVERFLOW) {
         bool any = pull->min_pending == 0 && pull->min_ack_pending == 0;
-        bool pending = pull->min_pending > 0 && in->pending >= pull->min_pending;
+        bool pending = pull->min_pending > 0 && consumer->leader->pending >= pull->min_pending;
         bool unacked =
             pull->min_ack_pending > 0 && rb_js_consumer_unacked(consumer) >= pull->min_ack_pending;
         return any || pending || unacked ? RB_JS_ELIGIBLE : RB_JS_WAITS;
@@ -84,7 +98,8 @@ enum rb_js_eligible rb_js_pull_eligible(struct rb_js_consumer *consumer, struct 
     if (consumer->config->priority_policy != RB_JS_PRIORITY_PINNED) {
         return RB_JS_ELIGIBLE;
     }
-    struct rb_slice pinned = rb_js_consumer_pinned(consumer), id = rb_js_pull_pin(pull);
+    struct rb_slice pinned = rb_js_consumer_pinned(consumer);
+    struct rb_slice id = rb_slice_of(pull->text + pull->reply_len, pull->pin_len);
     if (id.len == 0) {
         return pinned.len == 0 ? RB_JS_ELIGIBLE : RB_JS_WAITS;
     }
@@ -111,12 +126,12 @@ static void advise_pin(struct rb_js_consumer *consumer, bool pinned, const char 
 
 struct rb_slice rb_js_consumer_next_pin(struct rb_js_consumer *consumer, char out[RB_NUID_LEN])
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_js *js = rb_js_consumer_js(consumer);
     if (rb_js_consumer_pinned(consumer).len > 0) {
-        return rb_js_consumer_pinned(consumer); /* the request has it, or it would not be served */
+        return rb_js_consumer_pinned(consumer); /* the pull has it, or it would not be served */
     }
-    if (in->pin == NULL && (in->pin = rb_alloc(js->budget, sizeof(*in->pin))) == NULL) {
+    if (leader->pin == NULL && (leader->pin = rb_alloc(js->budget, sizeof(*leader->pin))) == NULL) {
         return RB_S("");
     }
     rb_nuid(js->env, out);
@@ -126,23 +141,22 @@ struct rb_slice rb_js_consumer_next_pin(struct rb_js_consumer *consumer, char ou
 void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_pull *pull,
                            struct rb_slice id)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js *js = rb_js_consumer_js(consumer);
+    struct rb_js_consumer_leader *leader = consumer->leader;
     if (rb_js_consumer_pinned(consumer).len > 0) {
         return;
     }
-    memcpy(in->pin->id, id.ptr, RB_NUID_LEN);
-    in->pin->since_ns = (int64_t)js->wall_ns;
+    memcpy(leader->pin->id, id.ptr, RB_NUID_LEN);
+    leader->pin->since_ns = (int64_t)rb_js_consumer_js(consumer)->wall_ns;
     extend_pin(consumer);
-    memcpy(pull->text + pull->reply_len, in->pin->id, RB_NUID_LEN);
+    memcpy(pull->text + pull->reply_len, leader->pin->id, RB_NUID_LEN);
     pull->pin_len = RB_NUID_LEN;
-    advise_pin(consumer, true, in->pin->id);
+    advise_pin(consumer, true, leader->pin->id);
 }
 
 static void end_pin(struct rb_js_consumer *consumer, const char *reason)
 {
-    if (consumer->inside->pin != NULL) {
-        consumer->inside->pin->id[0] = '\0';
+    if (consumer->leader->pin != NULL) {
+        consumer->leader->pin->id[0] = '\0';
     }
     advise_pin(consumer, false, reason);
     rb_js_consumer_ready(consumer);
@@ -153,8 +167,8 @@ uint64_t rb_js_consumer_pin_due(struct rb_js_consumer *consumer)
     if (rb_js_consumer_pinned(consumer).len == 0) {
         return UINT64_MAX;
     }
-    if (rb_js_consumer_js(consumer)->now_ns < consumer->inside->pin->due_ns) {
-        return consumer->inside->pin->due_ns;
+    if (rb_js_consumer_js(consumer)->now_ns < consumer->leader->pin->due_ns) {
+        return consumer->leader->pin->due_ns;
     }
     end_pin(consumer, "timeout");
     return UINT64_MAX;

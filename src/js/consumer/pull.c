@@ -1,23 +1,22 @@
 /* pull.c - pull requests: received, queued, served in turn, ended with a status.
  *
- *   request --> check --> queue: [next ... last]   served: a message, then to the tail
+ *   pull --> check --> queue: [next ... last]   served: a message, then to the tail
  *
- * 1. A request that is not complete moves behind the others of its priority after each message.
- * 2. Requests of clients that no longer listen are detected when a message for them is not
- *    received, when the queue is full, and when the count of requests is needed. They end silently,
+ * 1. A pull that is not complete moves behind the others of its priority after each message.
+ * 2. Pulls of clients that no longer listen are detected when a message for them is not
+ *    received, when the queue is full, and when the count of pulls is needed. They end silently,
  *    or with 408 Interest Expired if they came through an import.
  */
 #include <stdarg.h>
 #include <stdio.h>
-#include <string.h>
 
-#include "base/nuid.h"
-#include "core/deliver/service.h"
-#include "js/consumer/consumer_inside.h"
 #include "base/duration.h"
+#include "base/nuid.h"
+#include "base/number.h"
+#include "core/deliver/service.h"
+#include "js/consumer/delivery_inside.h"
 #include "js/stream/barrier.h"
 #include "proto/header.h"
-#include "ringbus/check.h"
 
 #define STATUS_LINE_MAX 600
 #define NO_WAIT_NS (5 * RB_SECOND_NS)
@@ -41,24 +40,18 @@ static const struct rb_doc_field body_fields[] = {
     { "id", RB_DOC_STRING, 0, IN_BODY(group.id) },
     { "priority", RB_DOC_INT, 0, IN_BODY(group.priority) },
 };
-static const struct rb_doc_type body_type = { "JSApiConsumerGetNextRequest",
-                                              sizeof(struct pull_body), body_fields,
-                                              sizeof(body_fields) / sizeof(body_fields[0]) };
+static const struct rb_doc_type body_type =
+    RB_DOC_TYPE("JSApiConsumerGetNextRequest", struct pull_body, body_fields);
 
-__attribute__((format(printf, 3, 4))) static void
-status_format(struct rb_js_consumer *consumer, struct rb_slice reply, const char *format, ...)
+__attribute__((format(printf, 3, 4))) static bool
+refuse_format(struct rb_js_consumer *consumer, struct rb_slice reply, const char *format, ...)
 {
     char line[STATUS_LINE_MAX];
     va_list args;
     va_start(args, format);
     int len = vsnprintf(line, sizeof(line), format, args);
     va_end(args);
-    if (len < 0) {
-        return;
-    }
-    rb_js_pull_refuse(
-        consumer, reply,
-        rb_slice_of(line, (size_t)len < sizeof(line) ? (size_t)len : sizeof(line) - 1));
+    return len >= 0 && rb_js_pull_refuse(consumer, reply, rb_slice_text(line));
 }
 
 /* Ending */
@@ -66,8 +59,8 @@ status_format(struct rb_js_consumer *consumer, struct rb_slice reply, const char
 static void free_pull(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
     rb_list_remove(&pull->link);
-    consumer->inside->waiting--;
-    consumer->inside->active_ns = rb_js_consumer_js(consumer)->now_ns;
+    consumer->leader->waiting--;
+    consumer->leader->active_ns = rb_js_consumer_js(consumer)->now_ns;
     rb_free(rb_js_consumer_js(consumer)->budget, pull, pull->alloc_bytes);
 }
 
@@ -89,7 +82,8 @@ void rb_js_pull_end(struct rb_js_consumer *consumer, struct rb_js_pull *pull, st
     free_pull(consumer, pull);
 }
 
-bool rb_js_pull_end_unheard(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
+/* Ends a pull if no client listens for its messages any longer through an import. True: it ended. */
+static bool end_unheard(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
     if (rb_service_wanted(consumer->stream->account->account, rb_js_pull_reply(pull))) {
         return false;
@@ -100,26 +94,26 @@ bool rb_js_pull_end_unheard(struct rb_js_consumer *consumer, struct rb_js_pull *
 
 void rb_js_pulls_end(struct rb_js_consumer *consumer, struct rb_slice line)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     bool rest = rb_slice_equal(line, RB_S("409 Server Shutdown"));
     rb_js_outbox_end(consumer, line);
-    while (!rb_list_empty(&in->pulls)) {
-        rb_js_pull_end(consumer, RB_CONTAINER(in->pulls.next, struct rb_js_pull, link), line, rest);
+    while (!rb_list_empty(&consumer->leader->pulls)) {
+        rb_js_pull_end(consumer,
+                       RB_CONTAINER(consumer->leader->pulls.next, struct rb_js_pull, link), line,
+                       rest);
     }
 }
 
 void rb_js_pulls_prune(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_account *account = consumer->stream->account->account;
-    if (in->running) {
+    if (consumer->leader->running) {
         return; /* the run holds one of them */
     }
-    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &in->pulls, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &consumer->leader->pulls, link) {
         if (!rb_account_wanted(account, rb_js_pull_reply(pull))) {
             free_pull(consumer, pull);
         } else {
-            (void)rb_js_pull_end_unheard(consumer, pull);
+            (void)end_unheard(consumer, pull);
         }
     }
 }
@@ -134,8 +128,7 @@ static bool read_body(struct rb_js_consumer *consumer, struct rb_arena *arena,
     *ret_body = (struct pull_body){ .batch = 1, .plain = text.len == 0 || text.ptr[0] != '{' };
     if (!ret_body->plain) {
         if (!rb_doc_read(arena, &body_type, text, false, ret_body, error)) {
-            status_format(consumer, reply, "400 Bad Request - %s", error);
-            return false;
+            return refuse_format(consumer, reply, "400 Bad Request - %s", error);
         }
     } else if (rb_slice_decimal(text, 9, &batch)) {
         ret_body->batch = (int64_t)batch;
@@ -152,46 +145,32 @@ static bool check_pull_limits(struct rb_js_consumer *consumer, struct rb_slice r
                                  RB_S("400 Bad Request - heartbeat value too large"));
     }
     if (config->max_batch > 0 && body->batch > config->max_batch) {
-        status_format(consumer, reply, "409 Exceeded MaxRequestBatch of %lld",
-                      (long long)config->max_batch);
-        return false;
+        return refuse_format(consumer, reply, "409 Exceeded MaxRequestBatch of %lld",
+                             (long long)config->max_batch);
     }
     if (config->max_expires > 0 && body->expires > config->max_expires) {
         char text[RB_DURATION_TEXT_MAX];
         (void)rb_duration_text(config->max_expires, text);
-        status_format(consumer, reply, "409 Exceeded MaxRequestExpires of %s", text);
-        return false;
+        return refuse_format(consumer, reply, "409 Exceeded MaxRequestExpires of %s", text);
     }
     if (config->max_bytes > 0 && body->max_bytes > config->max_bytes) {
-        status_format(consumer, reply, "409 Exceeded MaxRequestMaxBytes of %lld",
-                      (long long)config->max_bytes);
-        return false;
+        return refuse_format(consumer, reply, "409 Exceeded MaxRequestMaxBytes of %lld",
+                             (long long)config->max_bytes);
     }
     return body->plain || rb_js_pull_check_group(consumer, reply, &body->group);
 }
 
-/* Number of messages that the waiting requests ask for. */
-static uint64_t wanted(const struct rb_js_consumer *consumer)
-{
-    uint64_t sum = 0;
-    RB_LIST_EACH (const struct rb_js_pull, pull, &consumer->inside->pulls, link) {
-        sum += pull->batch;
-    }
-    return sum;
-}
-
-/* Checks a request with no_wait; false: answered. */
+/* Checks a pull with no_wait; false: answered. */
 static bool check_no_wait(struct rb_js_consumer *consumer, struct rb_slice reply,
                           const struct pull_body *body)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    uint64_t there = in->pending + in->unacked.queue_len;
+    uint64_t there = consumer->leader->pending + consumer->applied.unacked.queue_len;
     if (there == 0 && body->expires == 0) {
         return rb_js_pull_refuse(consumer, reply, RB_S("404 No Messages"));
     }
-    if (there > 0 && there < wanted(consumer)) {
+    if (there > 0 && there < rb_js_pulls_asked(consumer, there + 1)) {
         rb_js_pulls_prune(consumer);
-        if (there < wanted(consumer)) {
+        if (there < rb_js_pulls_asked(consumer, there + 1)) {
             return rb_js_pull_refuse(consumer, reply, RB_S("408 Requests Pending"));
         }
     }
@@ -201,14 +180,15 @@ static bool check_no_wait(struct rb_js_consumer *consumer, struct rb_slice reply
 static bool admits_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
                         const struct pull_body *body)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     uint64_t max = (uint64_t)consumer->config->max_waiting,
              now_ns = rb_js_consumer_js(consumer)->now_ns;
-    if (in->waiting >= max && (in->pruned_ns == 0 || now_ns >= in->pruned_ns + RB_SECOND_NS)) {
+    if (leader->waiting >= max &&
+        (leader->pruned_ns == 0 || now_ns >= leader->pruned_ns + RB_SECOND_NS)) {
         rb_js_pulls_prune(consumer);
-        in->pruned_ns = now_ns;
+        leader->pruned_ns = now_ns;
     }
-    if (in->waiting < max) {
+    if (leader->waiting < max) {
         return true;
     }
     if (body->idle_heartbeat <= 0) {
@@ -217,12 +197,11 @@ static bool admits_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
     return false;
 }
 
-/* Queues a request behind those of the same or a better priority. */
+/* Queues a pull behind those of the same or a better priority. */
 static void queue_pull(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_list *behind = in->pulls.prev;
-    while (behind != &in->pulls &&
+    struct rb_list *behind = consumer->leader->pulls.prev;
+    while (behind != &consumer->leader->pulls &&
            RB_CONTAINER(behind, struct rb_js_pull, link)->priority > pull->priority) {
         behind = behind->prev;
     }
@@ -232,12 +211,9 @@ static void queue_pull(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 static void add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
                      const struct pull_body *body)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
     struct rb_slice pin = body->group.id;
-    if (pin.len > RB_NUID_LEN) {
-        pin.len = RB_NUID_LEN; /* longer ids are wrong in any case */
-    }
+    pin.len = rb_min(pin.len, RB_NUID_LEN); /* longer ids are wrong in any case */
     size_t bytes = sizeof(struct rb_js_pull) + reply.len + RB_NUID_LEN;
     struct rb_js_pull *pull = rb_alloc(js->budget, bytes);
     if (pull == NULL) {
@@ -264,12 +240,9 @@ static void add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
         .reply_len = (uint16_t)reply.len,
         .pin_len = (uint16_t)pin.len,
     };
-    memcpy(pull->text, reply.ptr, reply.len);
-    if (pin.len > 0) {
-        memcpy(pull->text + reply.len, pin.ptr, pin.len);
-    }
+    (void)rb_js_put(rb_js_put(pull->text, reply), pin);
     queue_pull(consumer, pull);
-    in->waiting++;
+    consumer->leader->waiting++;
     if (pull->beat_ns > 0) {
         pull->next_beat_ns = js->now_ns + pull->beat_ns;
         rb_js_consumer_arm(consumer, pull->next_beat_ns);
@@ -281,9 +254,19 @@ static void add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
 }
 
 static void on_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
-                        struct rb_slice name, const struct rb_msg *msg);
+                        struct rb_slice name, const struct rb_msg *msg)
+{
+    struct rb_js_consumer *consumer = stream == NULL ? NULL : rb_js_consumer_find(stream, name);
+    if (consumer == NULL || consumer->leader->doomed) {
+        rb_js_send_status(account, msg->reply, RB_S(""), RB_S("409 Consumer Deleted"), RB_S(""));
+    } else if (!consumer->opened || !rb_js_stream_leads(stream)) {
+        rb_js_send_status(account, msg->reply, RB_S(""), RB_S("409 Leadership Change"), RB_S(""));
+    } else {
+        rb_js_pull_on_request(consumer, msg->reply, msg->payload, true);
+    }
+}
 
-/* Defers a request that does not wait until earlier commands are applied, because its answer
+/* Defers a pull that does not wait until earlier commands are applied, because its answer
  * depends on the messages present. */
 static bool defer(struct rb_js_consumer *consumer, struct rb_slice reply, struct rb_slice text)
 {
@@ -291,12 +274,12 @@ static bool defer(struct rb_js_consumer *consumer, struct rb_slice reply, struct
     return rb_js_defer(consumer->stream, consumer->name, &msg, on_deferred);
 }
 
-static void on_pull(struct rb_js_consumer *consumer, struct rb_slice reply, struct rb_slice text,
-                    bool deferred)
+void rb_js_pull_on_request(struct rb_js_consumer *consumer, struct rb_slice reply,
+                           struct rb_slice text, bool deferred)
 {
     struct rb_arena *arena;
     struct pull_body body;
-    consumer->inside->active_ns = rb_js_consumer_js(consumer)->now_ns;
+    consumer->leader->active_ns = rb_js_consumer_js(consumer)->now_ns;
     if (rb_arena_create(512, &arena) != RB_OK) {
         return;
     }
@@ -310,25 +293,6 @@ static void on_pull(struct rb_js_consumer *consumer, struct rb_slice reply, stru
     rb_arena_destroy(arena);
 }
 
-static void on_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
-                        struct rb_slice name, const struct rb_msg *msg)
-{
-    struct rb_js_consumer *consumer = stream == NULL ? NULL : rb_js_consumer_find(stream, name);
-    if (consumer == NULL || consumer->inside->doomed) {
-        rb_js_send_status(account, msg->reply, RB_S(""), RB_S("409 Consumer Deleted"), RB_S(""));
-    } else if (!consumer->inside->opened || !rb_js_stream_leads(stream)) {
-        rb_js_send_status(account, msg->reply, RB_S(""), RB_S("409 Leadership Change"), RB_S(""));
-    } else {
-        on_pull(consumer, msg->reply, msg->payload, true);
-    }
-}
-
-void rb_js_pull_on_request(struct rb_js_consumer *consumer, struct rb_slice reply,
-                           struct rb_slice text)
-{
-    on_pull(consumer, reply, text, false);
-}
-
 static bool level_too_high(const struct rb_msg *msg)
 {
     if (msg->header_len == 0) {
@@ -337,64 +301,51 @@ static bool level_too_high(const struct rb_msg *msg)
     struct rb_slice level = rb_header_get(rb_slice_of(msg->payload.ptr, msg->header_len),
                                           RB_S("Nats-Required-Api-Level"));
     uint64_t needed;
-    return level.ptr != NULL && level.len > 0 &&
-           (!rb_slice_decimal(level, 9, &needed) || needed > RB_JS_API_LEVEL);
+    return level.len > 0 && (!rb_slice_decimal(level, 9, &needed) || needed > RB_JS_API_LEVEL);
 }
 
-/* A request that does not wait is answered at once, but not by a leader that has just gone. */
-static void overhear(struct rb_js_consumer *consumer, struct rb_slice reply, struct rb_slice text)
+/* A pull that does not wait is answered at once, but not by a leader that has just gone. */
+uint64_t rb_js_pull_wait_ns(struct rb_slice text)
 {
     struct rb_arena *arena;
     struct pull_body body = { 0 };
     char error[RB_DOC_ERROR_MAX];
     if (rb_arena_create(512, &arena) != RB_OK) {
-        return;
+        return 0;
     }
-    if (text.len == 0 || text.ptr[0] != '{' ||
-        rb_doc_read(arena, &body_type, text, false, &body, error)) {
-        rb_js_consumer_overheard(consumer, reply,
-                                 body.expires > 0 ? (uint64_t)body.expires
-                                 : body.no_wait   ? NO_WAIT_NS
-                                                  : UINT64_MAX);
-    }
+    const bool valid = text.len == 0 || text.ptr[0] != '{' ||
+                       rb_doc_read(arena, &body_type, text, false, &body, error);
+    const uint64_t default_ns = body.no_wait ? NO_WAIT_NS : UINT64_MAX;
     rb_arena_destroy(arena);
+    return !valid ? 0 : body.expires > 0 ? (uint64_t)body.expires : default_ns;
 }
 
-bool rb_js_pull_on_message(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+void rb_js_pull_on_message(struct rb_js_consumer *consumer, const struct rb_msg *msg)
 {
-    struct rb_js_consumer *consumer = ctx;
-    if (msg->reply.len == 0) {
-        return true;
-    }
-    struct rb_slice text = rb_msg_body(msg);
-    if (!consumer->inside->opened) {
-        overhear(consumer, msg->reply, text);
-    } else if (!rb_js_stream_leads(consumer->stream)) { /* it will be shut */
+    if (!rb_js_stream_leads(consumer->stream)) { /* it will be shut */
         rb_js_pull_refuse(consumer, msg->reply, RB_S("409 Leadership Change"));
     } else if (rb_js_consumer_is_push(consumer)) {
         rb_js_pull_refuse(consumer, msg->reply, RB_S("409 Consumer is push based"));
     } else if (level_too_high(msg)) {
         rb_js_pull_refuse(consumer, msg->reply, RB_S("412 Required Api Level"));
     } else {
-        rb_js_pull_on_request(consumer, msg->reply, text);
+        rb_js_pull_on_request(consumer, msg->reply, rb_msg_body(msg), false);
     }
-    return true;
 }
 
 /* Serving */
 
 struct rb_js_pull *rb_js_pulls_next(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns;
-    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &in->pulls, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &consumer->leader->pulls, link) {
         if (pull->expires_ns != 0 && now_ns >= pull->expires_ns) {
             rb_js_pull_end(consumer, pull, RB_S("408 Request Timeout"), true);
             continue;
         }
         switch (rb_js_pull_eligible(consumer, pull)) {
         case RB_JS_ELIGIBLE:
-            if (rb_js_pull_end_unheard(consumer, pull)) {
+            if (end_unheard(consumer, pull)) {
                 break;
             }
             return pull;
@@ -408,19 +359,18 @@ struct rb_js_pull *rb_js_pulls_next(struct rb_js_consumer *consumer)
     return NULL;
 }
 
-uint32_t rb_js_pulls_asked(const struct rb_js_consumer *consumer, uint32_t max)
+uint64_t rb_js_pulls_asked(const struct rb_js_consumer *consumer, uint64_t max)
 {
-    const struct rb_list *pulls = &consumer->inside->pulls;
+    const struct rb_list *pulls = &consumer->leader->pulls;
     uint64_t asked = 0;
     for (const struct rb_list *at = pulls->next; at != pulls && asked < max; at = at->next) {
         asked += RB_CONTAINER(at, struct rb_js_pull, link)->batch;
     }
-    return asked < max ? (uint32_t)asked : max;
+    return rb_min(asked, max);
 }
 
 void rb_js_pull_served(struct rb_js_consumer *consumer, struct rb_js_pull *pull, uint64_t bytes)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     pull->batch--;
     pull->served = true;
     if (pull->sized) {
@@ -434,14 +384,14 @@ void rb_js_pull_served(struct rb_js_consumer *consumer, struct rb_js_pull *pull,
         if (pull->beat_ns != 0) {
             pull->next_beat_ns = rb_js_consumer_js(consumer)->now_ns + pull->beat_ns;
         }
-        if (in->waiting > 1) {
+        if (consumer->leader->waiting > 1) {
             rb_list_remove(&pull->link);
             queue_pull(consumer, pull);
         }
     }
 }
 
-/* Ends a request that does not wait for more messages. True: ended. A request with `expires` does
+/* Ends a pull that does not wait for more messages. True: ended. A pull with `expires` does
  * wait for its first message. */
 static bool end_impatient(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
@@ -454,27 +404,15 @@ static bool end_impatient(struct rb_js_consumer *consumer, struct rb_js_pull *pu
 
 void rb_js_pulls_nothing_left(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &in->pulls, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &consumer->leader->pulls, link) {
         (void)end_impatient(consumer, pull);
     }
 }
 
-static void send_pull_heartbeat(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
+/* True if the heartbeat or the end of a pull is due. */
+static bool some_due(const struct rb_js_consumer *consumer, uint64_t now_ns)
 {
-    char fields[96];
-    int len =
-        snprintf(fields, sizeof(fields), "Nats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
-                 (unsigned long long)consumer->delivered.consumer_seq,
-                 (unsigned long long)consumer->delivered.stream_seq);
-    rb_js_outbox_status(consumer, rb_js_pull_reply(pull), RB_S(""), RB_S("100 Idle Heartbeat"),
-                        rb_slice_of(fields, (size_t)len), false);
-}
-
-/* True if the heartbeat or the end of a request is due. */
-static bool some_due(const struct rb_js_consumer_inside *in, uint64_t now_ns)
-{
-    RB_LIST_EACH (const struct rb_js_pull, pull, &in->pulls, link) {
+    RB_LIST_EACH (const struct rb_js_pull, pull, &consumer->leader->pulls, link) {
         if ((pull->expires_ns != 0 && now_ns >= pull->expires_ns) ||
             (pull->next_beat_ns != 0 && now_ns >= pull->next_beat_ns)) {
             return true;
@@ -483,16 +421,16 @@ static bool some_due(const struct rb_js_consumer_inside *in, uint64_t now_ns)
     return false;
 }
 
-/* Requests with no_wait that max_ack_pending holds up stay until the next heartbeat or end of any
- * request, as in nats-server. */
+/* Pulls with no_wait that max_ack_pending holds up stay until the next heartbeat or end of any
+ * pull, as in nats-server. */
 uint64_t rb_js_pulls_due(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns, due_ns = UINT64_MAX;
-    bool delivers = !rb_list_empty(&consumer->link) || in->wait.waiting || in->resume_ns > now_ns ||
-                    consumer->stream->consumers_rest;
-    bool end = !delivers && some_due(in, now_ns);
-    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &in->pulls, link) {
+    bool delivers = !rb_list_empty(&consumer->link) || leader->wait.waiting ||
+                    leader->resume_ns > now_ns || consumer->stream->consumers_rest;
+    bool end = !delivers && some_due(consumer, now_ns);
+    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &leader->pulls, link) {
         if (pull->expires_ns != 0 && now_ns >= pull->expires_ns) {
             rb_js_pull_end(consumer, pull, RB_S("408 Request Timeout"), true);
             continue;
@@ -501,15 +439,11 @@ uint64_t rb_js_pulls_due(struct rb_js_consumer *consumer)
             continue;
         }
         if (pull->next_beat_ns != 0 && now_ns >= pull->next_beat_ns) {
-            send_pull_heartbeat(consumer, pull);
+            rb_js_consumer_heartbeat(consumer, rb_js_pull_reply(pull));
             pull->next_beat_ns = now_ns + pull->beat_ns;
         }
-        if (pull->expires_ns != 0 && pull->expires_ns < due_ns) {
-            due_ns = pull->expires_ns;
-        }
-        if (pull->next_beat_ns != 0 && pull->next_beat_ns < due_ns) {
-            due_ns = pull->next_beat_ns;
-        }
+        due_ns = rb_min(due_ns, rb_or_default(pull->expires_ns, UINT64_MAX));
+        due_ns = rb_min(due_ns, rb_or_default(pull->next_beat_ns, UINT64_MAX));
     }
     return due_ns;
 }

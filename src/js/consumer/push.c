@@ -16,7 +16,7 @@
 #include "base/duration.h"
 #include "base/number.h"
 #include "core/account/account.h"
-#include "js/consumer/consumer_inside.h"
+#include "js/consumer/delivery_inside.h"
 #include "js/stream/epochs.h"
 #include "proto/header.h"
 #include "ringbus/check.h"
@@ -36,13 +36,20 @@ bool rb_js_consumer_heard(const struct rb_js_stream *stream,
 
 static void restart_flow(struct rb_js_consumer *consumer)
 {
-    struct rb_js_flow *flow = consumer->inside->flow;
+    struct rb_js_flow *flow = consumer->leader->flow;
     if (flow != NULL) {
         *flow = (struct rb_js_flow){ .window = WINDOW_MIN, .compares = flow->compares };
     }
 }
 
 /* Watching interest in deliver subjects */
+
+/** Push consumers of an account with the same deliver subject; in the account's `watches`. */
+struct rb_js_watch {
+    struct rb_list consumers; /* struct rb_js_consumer_leader.of_watch */
+    size_t len;
+    uint8_t subject[];
+};
 
 static bool watch_equal(const void *item, struct rb_slice key)
 {
@@ -94,27 +101,27 @@ static struct rb_js_watch *need_watch(struct rb_js_account *account, struct rb_s
 /* False: memory was refused. */
 static bool watch(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    if (in->watch == NULL) {
-        in->watch = need_watch(consumer->stream->account, consumer->config->deliver_subject);
-        if (in->watch == NULL) {
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    if (leader->watch == NULL) {
+        leader->watch = need_watch(consumer->stream->account, consumer->config->deliver_subject);
+        if (leader->watch == NULL) {
             return false;
         }
-        rb_list_append(&in->watch->consumers, &in->of_watch);
+        rb_list_append(&leader->watch->consumers, &leader->of_watch);
     }
     return true;
 }
 
 void rb_js_consumer_unwatch(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_js_account *account = consumer->stream->account;
-    struct rb_js_watch *watch = in->watch;
+    struct rb_js_watch *watch = leader->watch;
     if (watch == NULL) {
         return;
     }
-    in->watch = NULL;
-    rb_list_remove(&in->of_watch);
+    leader->watch = NULL;
+    rb_list_remove(&leader->of_watch);
     if (rb_list_empty(&watch->consumers)) {
         rb_account_unwatch(account->account, rb_slice_of(watch->subject, watch->len));
         free_watch(account, watch);
@@ -130,9 +137,9 @@ void rb_js_watches_interest(struct rb_js_account *account, struct rb_slice subje
     if (watch == NULL) {
         return;
     }
-    RB_LIST_EACH (struct rb_js_consumer_inside, in, &watch->consumers, of_watch) {
-        in->look = true;
-        rb_js_consumer_ready(in->consumer);
+    RB_LIST_EACH (struct rb_js_consumer_leader, leader, &watch->consumers, of_watch) {
+        leader->look = true;
+        rb_js_consumer_ready(leader->alarm.owner);
     }
 }
 
@@ -142,35 +149,36 @@ void rb_js_watches_reset(struct rb_js_account *account)
         const struct rb_js_watch *const one = rb_map_next(&account->watches, &at);
         at = one == NULL ? 0 : at - 1; /* a removal may move the others */
         if (one != NULL) {
-            struct rb_js_consumer_inside *const in =
-                RB_CONTAINER(one->consumers.next, struct rb_js_consumer_inside, of_watch);
-            rb_js_consumer_unwatch(in->consumer);
-            in->look = true;
-            rb_js_consumer_ready(in->consumer);
+            struct rb_js_consumer *consumer =
+                RB_CONTAINER(one->consumers.next, struct rb_js_consumer_leader, of_watch)
+                    ->alarm.owner;
+            rb_js_consumer_unwatch(consumer);
+            consumer->leader->look = true;
+            rb_js_consumer_ready(consumer);
         }
     }
 }
 
 void rb_js_consumer_look_for_interest(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_js *js = rb_js_consumer_js(consumer);
-    if (!rb_js_consumer_is_push(consumer) || !in->opened) {
+    if (!rb_js_consumer_is_push(consumer) || !consumer->opened) {
         return;
     }
-    in->look = !watch(consumer);
-    if (in->look) {
+    leader->look = !watch(consumer);
+    if (leader->look) {
         rb_js_consumer_retry(consumer, RB_SECOND_NS); /* the consumer then checks again */
     }
     bool active = rb_js_consumer_heard(consumer->stream, consumer->config);
-    if (active == in->active) {
+    if (active == leader->active) {
         return;
     }
-    in->active = active;
-    in->active_ns = js->now_ns;
+    leader->active = active;
+    leader->active_ns = js->now_ns;
     if (active) {
         restart_flow(consumer);
-        in->sent_ns = js->now_ns;
+        leader->sent_ns = js->now_ns;
         rb_js_consumer_ready(consumer);
     }
     rb_js_consumer_arm(consumer, js->now_ns);
@@ -178,9 +186,9 @@ void rb_js_consumer_look_for_interest(struct rb_js_consumer *consumer)
 
 bool rb_js_consumer_push_open(const struct rb_js_consumer *consumer)
 {
-    const struct rb_js_consumer_inside *in = consumer->inside;
-    return in->active &&
-           (in->flow == NULL || (in->flow->sent <= in->flow->window && !in->flow->compares));
+    const struct rb_js_consumer_leader *leader = consumer->leader;
+    return leader->active && (leader->flow == NULL || (leader->flow->sent <= leader->flow->window &&
+                                                       !leader->flow->compares));
 }
 
 static void random_token(struct rb_env *env, char out[4])
@@ -213,7 +221,7 @@ static void send_request(struct rb_js_consumer *consumer, const char *token)
 
 static void send_flow_control(struct rb_js_consumer *consumer)
 {
-    struct rb_js_flow *flow = consumer->inside->flow;
+    struct rb_js_flow *flow = consumer->leader->flow;
     random_token(rb_js_consumer_js(consumer)->env, flow->token);
     flow->asked = flow->sent > 0 ? flow->sent : 1;
     send_request(consumer, flow->token);
@@ -222,7 +230,7 @@ static void send_flow_control(struct rb_js_consumer *consumer)
 /* How much longer the last delivery to a client with flow control may be under way; negative when that time is over. */
 static int64_t under_way_ns(const struct rb_js_consumer *consumer)
 {
-    return consumer->inside->flow == NULL || rb_js_consumer_feeds_copy(consumer)
+    return consumer->leader->flow == NULL || rb_js_consumer_feeds_copy(consumer)
                ? INT64_MIN
                : consumer->delivered.last_ns + (int64_t)UNDER_WAY_NS -
                      (int64_t)rb_js_consumer_js(consumer)->wall_ns;
@@ -231,7 +239,7 @@ static int64_t under_way_ns(const struct rb_js_consumer *consumer)
 void rb_js_consumer_mark_last(struct rb_js_consumer *consumer)
 {
     /* The next leader's clock may be a second behind. */
-    if (consumer->inside->active && under_way_ns(consumer) > -(int64_t)RB_SECOND_NS) {
+    if (consumer->leader->active && under_way_ns(consumer) > -(int64_t)RB_SECOND_NS) {
         send_request(consumer, RB_JS_HANDOVER_TOKEN);
     }
 }
@@ -240,16 +248,15 @@ void rb_js_consumer_await_last(struct rb_js_consumer *consumer)
 {
     const int64_t wait_ns = under_way_ns(consumer);
     if (consumer->stream->given_ns != 0 && wait_ns > 0) {
-        consumer->inside->resume_ns =
+        consumer->leader->resume_ns =
             consumer->stream->given_ns + rb_min((uint64_t)wait_ns, UNDER_WAY_NS);
     }
 }
 
 void rb_js_consumer_pushed(struct rb_js_consumer *consumer, uint64_t bytes)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_flow *flow = in->flow;
-    in->sent_ns = rb_js_consumer_js(consumer)->now_ns;
+    struct rb_js_flow *flow = consumer->leader->flow;
+    consumer->leader->sent_ns = rb_js_consumer_js(consumer)->now_ns;
     if (flow == NULL) {
         return;
     }
@@ -261,11 +268,11 @@ void rb_js_consumer_pushed(struct rb_js_consumer *consumer, uint64_t bytes)
 
 void rb_js_consumer_flow_idle(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     int64_t max = consumer->config->max_ack_pending;
-    if (in->flow != NULL && in->active && in->flow->asked == 0 && !in->flow->compares &&
-        consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL && max > 0 &&
-        rb_js_consumer_unacked(consumer) >= (uint64_t)max) {
+    if (leader->flow != NULL && leader->active && leader->flow->asked == 0 &&
+        !leader->flow->compares && consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL &&
+        max > 0 && rb_js_consumer_unacked(consumer) >= (uint64_t)max) {
         send_flow_control(consumer);
     }
 }
@@ -285,17 +292,17 @@ static void ack_by_flow(struct rb_js_consumer *consumer, uint32_t header_len,
 void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
                          uint32_t header_len, struct rb_slice payload)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_flow *flow = in->flow;
-    if (flow != NULL && !in->doomed && rb_slice_equal(token, RB_S(RB_JS_HANDOVER_TOKEN))) {
-        in->resume_ns = 0;
+    struct rb_js_consumer_leader *leader = consumer->leader;
+    struct rb_js_flow *flow = leader->flow;
+    if (flow != NULL && !leader->doomed && rb_slice_equal(token, RB_S(RB_JS_HANDOVER_TOKEN))) {
+        leader->resume_ns = 0;
         rb_js_consumer_ready(consumer);
     }
-    if (flow == NULL || flow->asked == 0 || in->doomed ||
+    if (flow == NULL || flow->asked == 0 || leader->doomed ||
         !rb_slice_equal(token, rb_slice_of(flow->token, sizeof(flow->token)))) {
         return;
     }
-    in->active_ns = rb_js_consumer_js(consumer)->now_ns;
+    leader->active_ns = rb_js_consumer_js(consumer)->now_ns;
     flow->window = flow->window * 2 > WINDOW_MAX ? WINDOW_MAX : flow->window * 2;
     flow->sent -= flow->asked < flow->sent ? flow->asked : flow->sent;
     flow->asked = 0;
@@ -306,47 +313,47 @@ void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
     rb_js_consumer_ready(consumer);
 }
 
-static void send_push_heartbeat(struct rb_js_consumer *consumer)
+void rb_js_consumer_heartbeat(struct rb_js_consumer *consumer, struct rb_slice to)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     char subject[FLOW_SUBJECT_BYTES], fields[200 + FLOW_SUBJECT_BYTES];
     int len =
         snprintf(fields, sizeof(fields), "Nats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
                  (unsigned long long)consumer->delivered.consumer_seq,
                  (unsigned long long)consumer->delivered.stream_seq);
-    if (in->flow != NULL && in->flow->asked != 0) {
-        struct rb_slice stalled = flow_subject(consumer, in->flow->token, subject);
+    if (leader->flow != NULL && leader->flow->asked != 0) {
+        struct rb_slice stalled = flow_subject(consumer, leader->flow->token, subject);
         len += snprintf(fields + len, sizeof(fields) - (size_t)len,
                         "Nats-Consumer-Stalled: %.*s\r\n", RB_S_ARG(stalled));
     }
-    if (in->flow != NULL && in->flow->compares) {
+    if (leader->flow != NULL && leader->flow->compares) {
         len += snprintf(fields + len, sizeof(fields) - (size_t)len, RB_JS_EPOCH_HEADER ": %u\r\n",
                         consumer->stream->epoch);
     }
-    rb_js_outbox_status(consumer, consumer->config->deliver_subject, RB_S(""),
-                        RB_S("100 Idle Heartbeat"), rb_slice_of(fields, (size_t)len), false);
+    rb_js_outbox_status(consumer, to, RB_S(""), RB_S("100 Idle Heartbeat"),
+                        rb_slice_of(fields, (size_t)len), false);
 }
 
 uint64_t rb_js_consumer_beat_due(struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_leader *leader = consumer->leader;
     uint64_t interval_ns = (uint64_t)consumer->config->idle_heartbeat,
              now_ns = rb_js_consumer_js(consumer)->now_ns;
-    if (interval_ns == 0 || !in->active) {
+    if (interval_ns == 0 || !leader->active) {
         return UINT64_MAX;
     }
-    const bool begins = in->flow != NULL && in->flow->compares && in->flow->asked == 0;
+    const bool begins = leader->flow != NULL && leader->flow->compares && leader->flow->asked == 0;
     if (begins) { /* the heartbeat carries the request */
-        random_token(rb_js_consumer_js(consumer)->env, in->flow->token);
-        in->flow->asked = 1;
+        random_token(rb_js_consumer_js(consumer)->env, leader->flow->token);
+        leader->flow->asked = 1;
     }
-    if (begins || now_ns >= in->sent_ns + interval_ns) {
-        in->sent_ns = now_ns;
-        send_push_heartbeat(consumer);
-        if (consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL && in->flow != NULL &&
-            in->flow->asked == 0 && in->unacked.live > 0) {
+    if (begins || now_ns >= leader->sent_ns + interval_ns) {
+        leader->sent_ns = now_ns;
+        rb_js_consumer_heartbeat(consumer, consumer->config->deliver_subject);
+        if (consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL && leader->flow != NULL &&
+            leader->flow->asked == 0 && consumer->applied.unacked.live > 0) {
             send_flow_control(consumer); /* only this request can confirm the unacked messages */
         }
     }
-    return in->sent_ns + interval_ns;
+    return leader->sent_ns + interval_ns;
 }

@@ -1,32 +1,18 @@
-/* removals.c - tells consumers about the messages that their stream stores and removes.
+/* removals.c - tells consumers about the messages that their stream removes.
  *
  * 1. The store must not be called from its own callbacks: so rb_js_removed() only records the
  *    consumers to tell, and rb_js_consumers_settle() tells them when the command is done.
  * 2. Consumers are told of single messages if those are few; else they recount once. Both have the
  *    same effect, since a replica may have no memory for the list.
  */
-#include <stdio.h>
-#include <string.h>
-
+#include "base/number.h"
 #include "js/consumer/consumer_inside.h"
+#include "js/consumer/leader.h"
+#include "js/consumer/order.h"
 #include "js/states.h"
-#include "ringbus/check.h"
 
 #define GONE_FIRST 64u
 #define GONE_MAX 4096u
-
-/* The consumer of filter `at` of a match; NULL: an earlier filter belongs to the same consumer,
- * which is told once. */
-static struct rb_js_consumer *consumer_at(const struct rb_match *match, uint32_t at)
-{
-    const struct rb_js_filter *filter = rb_js_filter_of(match->plain[at]);
-    for (uint32_t i = 0; filter->overlaps && i < at; i++) {
-        if (rb_js_filter_of(match->plain[i])->consumer == filter->consumer) {
-            return NULL;
-        }
-    }
-    return filter->consumer;
-}
 
 static void record_gone(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq)
 {
@@ -53,9 +39,13 @@ void rb_js_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice su
     }
     const struct rb_match *match = rb_sublist_match(stream->filters, subject);
     for (uint32_t i = 0; i < match->plain_count && (ordered || !removals->gone_all); i++) {
-        struct rb_js_consumer *consumer = consumer_at(match, i);
-        if (consumer != NULL && ordered) {
-            rb_js_order_removed(consumer, seq, subject);
+        struct rb_js_consumer *consumer = rb_js_matched_consumer(match, i);
+        if (consumer != NULL && consumer->applied.held != NULL) {
+            const uint64_t hash = rb_js_key_hash(consumer->applied.held->tokens, subject);
+            if (consumer->leader->order->open) {
+                rb_js_order_forget(consumer, seq, hash);
+            }
+            rb_js_held_removed(consumer, seq, hash);
         }
         if (consumer != NULL && consumer != removals->acking && !removals->gone_all) {
             record_gone(stream, consumer, seq);
@@ -68,6 +58,21 @@ void rb_js_stream_purged(struct rb_js_stream *stream)
     stream->removals.gone_all = stream->removals.purged = true;
 }
 
+void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq)
+{
+    if ((consumer->applied.starts.logged_left > 0 &&
+         rb_js_starts_remove(&consumer->applied.starts, seq)) ||
+        seq >= consumer->next_seq) {
+        consumer->leader->pending -= consumer->leader->pending > 0;
+        return;
+    }
+    (void)rb_js_spent_remove(&consumer->applied.unacked.spent, seq);
+    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->applied.unacked, seq);
+    if (entry != NULL) {
+        rb_js_consumer_lost(consumer, entry);
+    }
+}
+
 /* Tells consumers of single removed messages. */
 static void tell_gone(struct rb_js_stream *stream)
 {
@@ -76,6 +81,27 @@ static void tell_gone(struct rb_js_stream *stream)
         struct rb_js_gone gone = removals->gone[--removals->gone_count];
         rb_js_consumer_removed(gone.consumer, gone.seq);
     }
+}
+
+bool rb_js_consumer_purged(struct rb_js_consumer *consumer, bool moves, uint32_t *steps)
+{
+    const struct rb_msgstore_state state = rb_js_store_state(consumer->stream);
+    if (consumer->applied.sweep.part == 0) {
+        consumer->next_seq = rb_max(consumer->next_seq, state.first_seq);
+        rb_js_consumer_recount(consumer); /* so nothing is delivered until the end */
+        consumer->applied.sweep = (struct rb_js_sweep){ .part = 1 };
+    }
+    if (!rb_js_applied_sweep(consumer, steps) || !rb_js_consumer_count(consumer, steps)) {
+        return false;
+    }
+    consumer->applied.sweep.part = 0;
+    if (moves) {
+        rb_js_applied_purge(consumer, state.first_seq);
+    }
+    if (consumer->opened) {
+        rb_js_consumer_ready(consumer);
+    }
+    return true;
 }
 
 bool rb_js_consumers_look_over(struct rb_js_stream *stream, uint32_t steps)
@@ -125,44 +151,4 @@ void rb_js_consumers_settle(struct rb_js_stream *stream)
         }
         tell_gone(stream);
     }
-}
-
-void rb_js_stream_announce(struct rb_js_stream *stream, struct rb_slice subject, uint64_t seq)
-{
-    if (rb_list_empty(&stream->consumers)) {
-        return;
-    }
-    const struct rb_match *match = rb_sublist_match(stream->filters, subject);
-    for (uint32_t i = 0; i < match->plain_count; i++) {
-        struct rb_js_consumer *consumer = consumer_at(match, i);
-        if (consumer != NULL) {
-            rb_js_consumer_stored(consumer, seq);
-        }
-    }
-}
-
-bool rb_js_stream_wanted(struct rb_js_stream *stream, struct rb_slice subject)
-{
-    return rb_sublist_match(stream->filters, subject)->plain_count > 0;
-}
-
-bool rb_js_stream_clear(struct rb_js_stream *stream, uint64_t keep, uint64_t *removed)
-{
-    struct rb_msgstore_state state;
-    uint64_t count;
-    rb_msgstore_state(stream->store, &state);
-    if (stream->ordered_count > 0) {
-        return false; /* those consumers need the subject of each message */
-    }
-    if (keep > RB_JS_CLEAR_KEPT_MAX ||
-        state.messages <= keep + stream->account->js->core->chores.slice_steps) {
-        return false;
-    }
-    stream->removals.gone_all = true;
-    if (rb_msgstore_clear(stream->store, keep, &count) != RB_OK) {
-        return false;
-    }
-    rb_js_steps_take(stream, (uint32_t)keep);
-    *removed += count;
-    return true;
 }

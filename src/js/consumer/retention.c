@@ -1,8 +1,24 @@
 /* retention.c - interest streams and work queues remove the messages that no consumer needs. */
 #include <string.h>
 
-#include "js/consumer/consumer_inside.h"
-#include "js/consumer/tombstones.h"
+#include "js/consumer/held.h"
+
+bool rb_js_consumer_holds(const struct rb_js_consumer *consumer, uint64_t seq)
+{
+    const struct rb_js_unacked_table *table = &consumer->applied.unacked;
+    const struct rb_js_unacked_entry *entry = rb_js_unacked_find(table, seq);
+    return (entry != NULL && rb_js_unacked_logged(entry) > 0) ||
+           rb_js_spent_has(&table->spent, seq);
+}
+
+bool rb_js_consumer_needs(const struct rb_js_consumer *consumer, uint64_t seq)
+{
+    return seq >= consumer->applied.next_seq ||
+           (consumer->applied.starts.logged_left > 0 &&
+            rb_js_starts_has(&consumer->applied.starts, seq)) ||
+           rb_js_consumer_holds(consumer, seq) ||
+           (consumer->applied.held != NULL && rb_js_held_has(consumer, seq));
+}
 
 /* A work queue keeps nothing for a consumer without acknowledgements. */
 static bool counts(const struct rb_js_stream *stream, const struct rb_js_consumer *consumer)
@@ -88,9 +104,8 @@ static bool is_all_unwanted(const struct rb_js_stream *stream,
         (filter.len > 0 && memchr(filter.ptr, '*', filter.len) != NULL)) {
         return false;
     }
-    struct rb_msgstore_state state;
-    rb_msgstore_state(stream->store, &state);
-    return filter.len == 0 || rb_msgstore_count(stream->store, &filter, 1, 0) == state.messages;
+    return filter.len == 0 ||
+           rb_msgstore_count(stream->store, &filter, 1, 0) == rb_js_store_state(stream).messages;
 }
 
 /* Removes messages of an interest stream that no consumer needs; with walk->consumer, only those
@@ -121,42 +136,50 @@ bool rb_js_remove_unwanted(struct rb_js_stream *stream, struct rb_js_release_wal
     return done;
 }
 
-static bool release_some(struct rb_js_stream *stream, struct rb_js_work *work,
-                         struct rb_js_outcome *outcome, uint32_t steps)
+bool rb_js_release_some(struct rb_js_stream *stream, struct rb_js_work *work,
+                        struct rb_js_outcome *outcome, uint32_t steps)
 {
     struct rb_js_release_walk *const walk = &stream->removals.release;
     if (!rb_js_remove_unwanted(stream, walk, &steps)) {
         return true;
     }
     outcome->value = walk->removed;
-    if (walk->leaves) {
-        if (rb_js_stream_leads(stream) && !rb_js_consumer_is_push(walk->consumer)) {
-            rb_js_tombstone_add(stream->account, stream->name, walk->consumer->name);
-        }
-        rb_js_consumer_close(walk->consumer, rb_slice_of(NULL, 0));
-    }
     return false;
-}
-
-static void release(struct rb_js_consumer *consumer, bool leaves, const char *name)
-{
-    struct rb_js_stream *const stream = consumer->stream;
-    stream->removals.release =
-        (struct rb_js_release_walk){ .consumer = consumer, .leaves = leaves };
-    rb_js_stream_go_on(stream, &(struct rb_command){ 0 }, name, release_some);
-}
-
-void rb_js_consumer_released(struct rb_js_consumer *consumer)
-{
-    release(consumer, true, "ending a consumer");
 }
 
 void rb_js_consumer_refiltered(struct rb_js_consumer *consumer)
 {
-    release(consumer, false, "changing a consumer");
+    consumer->stream->removals.release = (struct rb_js_release_walk){ .consumer = consumer };
+    rb_js_stream_go_on(consumer->stream, &(struct rb_command){ 0 }, "changing a consumer",
+                       rb_js_release_some);
 }
 
 bool rb_js_stream_needs(struct rb_js_stream *stream, uint64_t seq)
 {
     return is_needed(stream, seq, NULL, false);
+}
+
+bool rb_js_stream_wanted(struct rb_js_stream *stream, struct rb_slice subject)
+{
+    return rb_sublist_match(stream->filters, subject)->plain_count > 0;
+}
+
+bool rb_js_stream_clear(struct rb_js_stream *stream, uint64_t keep, uint64_t *removed)
+{
+    uint64_t count;
+    const struct rb_msgstore_state state = rb_js_store_state(stream);
+    if (stream->ordered_count > 0) {
+        return false; /* those consumers need the subject of each message */
+    }
+    if (keep > RB_JS_CLEAR_KEPT_MAX ||
+        state.messages <= keep + stream->account->js->core->chores.slice_steps) {
+        return false;
+    }
+    stream->removals.gone_all = true;
+    if (rb_msgstore_clear(stream->store, keep, &count) != RB_OK) {
+        return false;
+    }
+    rb_js_steps_take(stream, (uint32_t)keep);
+    *removed += count;
+    return true;
 }

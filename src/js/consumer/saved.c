@@ -1,9 +1,7 @@
-/* saved.c - the state of a consumer as bytes, in checkpoints and archives, and as JSON.
+/* saved.c - the state of a consumer as bytes, in checkpoints and commands.
  *
  * Numbers are varints (base/varint.h).
  *
- * Checkpoint u32 bytes that follow; u8 1; u8 length, name; u32 id, epoch; u64 created; u32 length,
- * configuration as JSON;
  *   numbers: delivered (consumer, stream, time), floor (the same), next, replay_until;
  *   unacked: count, then for each: seq - previous, consumer seq (signed difference),
  *            time (signed difference; times.c), deliveries
@@ -14,30 +12,15 @@
  *   letters: number of the last one; count of those that wait, then for each: seq, number, flags and length of
  *            the text of its DEAD, that text
  */
-#include <inttypes.h>
-
-#include "base/steps.h"
-#include "js/consumer/consumer_inside.h"
 #include "base/varint.h"
-#include "ringbus/check.h"
-
-#define VERSION 1
-#define VERSION_WITH_SETTINGS 2
+#include "js/consumer/held.h"
+#include "js/consumer/letters.h"
 
 static void put_number(struct rb_out *out, uint64_t value)
 {
     uint8_t bytes[RB_VARINT_MAX];
     uint8_t *end = rb_varint_put(bytes, value);
     rb_out_put(out, rb_slice_of(bytes, (size_t)(end - bytes)));
-}
-
-static void put_fixed(struct rb_out *out, uint64_t value, uint32_t bytes)
-{
-    uint8_t text[8];
-    for (uint32_t i = 0; i < bytes; i++) {
-        text[i] = (uint8_t)(value >> 8 * i);
-    }
-    rb_out_put(out, rb_slice_of(text, bytes));
 }
 
 static void put_position(struct rb_out *out, const struct rb_js_consumer_position *position)
@@ -51,7 +34,7 @@ static void put_position(struct rb_out *out, const struct rb_js_consumer_positio
  * its way to the log. There may be a million, so their text is built in parts. */
 static void put_unacked(struct rb_out *out, const struct rb_js_consumer *consumer, bool own)
 {
-    const struct rb_js_unacked_table *table = &consumer->inside->unacked;
+    const struct rb_js_unacked_table *table = &consumer->applied.unacked;
     uint64_t seq = 0, consumer_seq = 0, time_ns = 0;
     uint8_t part[1024], *at = part;
     uint32_t count = own ? table->live - table->acking : table->logged;
@@ -102,11 +85,11 @@ static void put_starts(struct rb_out *out, const struct rb_js_starts *starts, bo
     }
 }
 
-static void put_held(struct rb_out *out, const struct rb_js_order *order)
+static void put_held(struct rb_out *out, const struct rb_js_held_set *held)
 {
-    put_number(out, order == NULL ? 0 : order->logged.map.count);
-    if (order != NULL) {
-        RB_LIST_EACH (const struct rb_js_key, key, &order->logged.all, link) {
+    put_number(out, held == NULL ? 0 : held->keys.map.count);
+    if (held != NULL) {
+        RB_LIST_EACH (const struct rb_js_key, key, &held->keys.all, link) {
             put_number(out, key->hash);
             put_number(out, key->from);
             put_number(out, key->held);
@@ -131,57 +114,26 @@ static void put_letters(struct rb_out *out, const struct rb_js_letters *letters)
 
 bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer)
 {
-    const struct rb_js_consumer_inside *in = consumer->inside;
-    return in->order != NULL || in->dead_letter_stream.len > 0 ||
-           (in->letters != NULL && in->letters->last_number != 0);
+    return consumer->applied.held != NULL || consumer->dead_letter_stream.len > 0 ||
+           (consumer->applied.letters != NULL && consumer->applied.letters->last_number != 0);
 }
 
-void rb_js_consumer_put_own(const struct rb_js_consumer *consumer, struct rb_out *out)
+void rb_js_consumer_put_view(const struct rb_js_consumer *consumer, struct rb_out *out, bool own)
 {
-    const struct rb_js_consumer_inside *in = consumer->inside;
-    put_position(out, &consumer->delivered);
-    put_position(out, &consumer->ack_floor);
-    put_number(out, in->next_seq);
-    put_number(out, in->replay_until);
-    put_unacked(out, consumer, true);
-    put_starts(out, &in->starts, true);
+    const struct rb_js_consumer_applied *applied = &consumer->applied;
+    put_position(out, own ? &consumer->delivered : &applied->delivered);
+    put_position(out, own ? &consumer->ack_floor : &applied->ack_floor);
+    put_number(out, own ? consumer->next_seq : applied->next_seq);
+    put_number(out, applied->replay_until);
+    put_unacked(out, consumer, own);
+    put_starts(out, &applied->starts, own);
+    if (!own && rb_js_consumer_has_settings(consumer)) {
+        put_held(out, applied->held);
+        put_letters(out, applied->letters);
+    }
 }
 
-void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *out)
-{
-    const struct rb_js_consumer_inside *in = consumer->inside;
-    size_t begin = out->len;
-    put_fixed(out, 0, 4);
-    put_fixed(out, rb_js_consumer_has_settings(consumer) ? VERSION_WITH_SETTINGS : VERSION, 1);
-    put_fixed(out, consumer->name.len, 1);
-    rb_out_put(out, consumer->name);
-    put_fixed(out, consumer->id, 4);
-    put_fixed(out, in->epoch, 4);
-    put_fixed(out, consumer->created_ns, 8);
-    size_t config_at = out->len;
-    put_fixed(out, 0, 4);
-    rb_doc_write(out, &rb_js_consumer_config_type, consumer->config);
-    size_t config_end = out->len;
-    put_position(out, &in->applied.delivered);
-    put_position(out, &in->applied.ack_floor);
-    put_number(out, in->applied.next_seq);
-    put_number(out, in->replay_until);
-    put_unacked(out, consumer, false);
-    put_starts(out, &in->starts, false);
-    if (rb_js_consumer_has_settings(consumer)) {
-        put_held(out, in->order);
-        put_letters(out, in->letters);
-    }
-    if (out->failed) {
-        return;
-    }
-    struct rb_writer writer = rb_writer_over(out->bytes + begin, 4);
-    rb_write_u32(&writer, (uint32_t)(out->len - begin - 4));
-    writer = rb_writer_over(out->bytes + config_at, 4);
-    rb_write_u32(&writer, (uint32_t)(config_end - config_at - 4));
-}
-
-static struct rb_js_consumer_position get_position(struct rb_reader *reader)
+struct rb_js_consumer_position rb_js_consumer_read_position(struct rb_reader *reader)
 {
     struct rb_js_consumer_position position;
     position.consumer_seq = rb_read_varint(reader);
@@ -200,16 +152,11 @@ static uint64_t get_count(struct rb_reader *reader)
     return reader->ok ? count : 0;
 }
 
-static bool is_there(const struct rb_js_consumer *consumer, uint64_t seq)
-{
-    return rb_msgstore_has(consumer->stream->store, seq);
-}
-
 /* On the leader, a message that is not in the table any more was acked or removed meanwhile. */
 static bool is_expected(const struct rb_js_consumer *consumer, uint64_t seq)
 {
-    const struct rb_js_consumer_inside *in = consumer->inside;
-    return in->opened ? rb_js_unacked_find(&in->unacked, seq) != NULL : is_there(consumer, seq);
+    return consumer->opened ? rb_js_unacked_find(&consumer->applied.unacked, seq) != NULL
+                            : rb_msgstore_has(consumer->stream->store, seq);
 }
 
 /* Adds an unacked message, or records that the log has what the leader knows. False: memory
@@ -231,7 +178,7 @@ static bool add_unacked(struct rb_js_unacked_table *table, uint64_t seq, uint64_
 /* `used`: the consumer has been used since the text was written, so messages may be gone. */
 static enum rb_err get_unacked(struct rb_reader *reader, struct rb_js_consumer *consumer, bool used)
 {
-    struct rb_js_unacked_table *table = &consumer->inside->unacked;
+    struct rb_js_unacked_table *table = &consumer->applied.unacked;
     uint64_t seq = 0, consumer_seq = 0, time_ns = 0, count = get_count(reader);
     for (uint64_t i = 0; i < count; i++) {
         uint64_t step = rb_read_varint(reader);
@@ -256,7 +203,7 @@ static enum rb_err get_unacked(struct rb_reader *reader, struct rb_js_consumer *
         if (!rb_reader_ok(reader) || step == 0 || step > seq || deliveries > UINT32_MAX) {
             return RB_ERR_CORRUPT;
         }
-        if ((!used || is_there(consumer, seq)) &&
+        if ((!used || rb_msgstore_has(consumer->stream->store, seq)) &&
             !rb_js_spent_put(&table->spent, seq, (uint32_t)deliveries)) {
             return RB_ERR_MEMORY;
         }
@@ -267,10 +214,9 @@ static enum rb_err get_unacked(struct rb_reader *reader, struct rb_js_consumer *
 
 static enum rb_err get_starts(struct rb_reader *reader, struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t seq = 0, count = get_count(reader);
-    if (count == 0 || count > UINT32_MAX) {
-        return rb_reader_ok(reader) && count == 0 ? RB_OK : RB_ERR_CORRUPT;
+    if (count > UINT32_MAX) {
+        return RB_ERR_CORRUPT;
     }
     for (uint64_t i = 0; i < count; i++) {
         uint64_t step = rb_read_varint(reader);
@@ -278,27 +224,27 @@ static enum rb_err get_starts(struct rb_reader *reader, struct rb_js_consumer *c
         if (step == 0 || step > seq) {
             return RB_ERR_CORRUPT;
         }
-        if (!rb_js_starts_add(&in->starts, seq)) {
+        if (!rb_js_starts_add(&consumer->applied.starts, seq)) {
             return RB_ERR_MEMORY;
         }
     }
     return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
 }
 
-static enum rb_err get_held(struct rb_reader *reader, struct rb_js_order *order)
+static enum rb_err get_held(struct rb_reader *reader, struct rb_js_held_set *held)
 {
     for (uint64_t count = get_count(reader); count > 0; count--) {
         uint64_t hash = rb_read_varint(reader), from = rb_read_varint(reader);
-        uint64_t held = rb_read_varint(reader);
-        if (!rb_reader_ok(reader) || order == NULL || from == 0 || held == 0) {
+        uint64_t messages = rb_read_varint(reader);
+        if (!rb_reader_ok(reader) || held == NULL || from == 0 || messages == 0) {
             return RB_ERR_CORRUPT;
         }
-        struct rb_js_key *key = rb_js_keys_need(&order->logged, hash);
+        struct rb_js_key *key = rb_js_keys_need(&held->keys, hash);
         if (key == NULL) {
             return RB_ERR_MEMORY;
         }
         key->from = from;
-        rb_js_keys_set_held(&order->logged, key, held);
+        rb_js_keys_set_held(&held->keys, key, messages);
     }
     return RB_OK;
 }
@@ -308,7 +254,7 @@ static enum rb_err get_letters(struct rb_reader *reader, struct rb_js_consumer *
     uint64_t last_number = rb_read_varint(reader);
     for (uint64_t count = get_count(reader); count > 0; count--) {
         struct rb_js_unacked_entry *entry =
-            rb_js_unacked_find(&consumer->inside->unacked, rb_read_varint(reader));
+            rb_js_unacked_find(&consumer->applied.unacked, rb_read_varint(reader));
         uint64_t number = rb_read_varint(reader);
         struct rb_command_dead dead = { .terminated = (rb_read_varint(reader) & 1) != 0 };
         dead.reason = rb_read_slice(reader, get_count(reader));
@@ -323,18 +269,17 @@ static enum rb_err get_letters(struct rb_reader *reader, struct rb_js_consumer *
         if (rb_js_dead_need(consumer) == NULL) {
             return RB_ERR_MEMORY;
         }
-        consumer->inside->letters->last_number = last_number;
+        consumer->applied.letters->last_number = last_number;
     }
     return RB_OK;
 }
 
 static void get_positions(struct rb_reader *reader, struct rb_js_consumer *consumer)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    in->applied.delivered = get_position(reader);
-    in->applied.ack_floor = get_position(reader);
-    in->applied.next_seq = rb_read_varint(reader);
-    in->replay_until = rb_read_varint(reader);
+    consumer->applied.delivered = rb_js_consumer_read_position(reader);
+    consumer->applied.ack_floor = rb_js_consumer_read_position(reader);
+    consumer->applied.next_seq = rb_read_varint(reader);
+    consumer->applied.replay_until = rb_read_varint(reader);
 }
 
 enum rb_err rb_js_consumer_learn_state(struct rb_js_consumer *consumer, struct rb_reader *reader)
@@ -343,12 +288,12 @@ enum rb_err rb_js_consumer_learn_state(struct rb_js_consumer *consumer, struct r
     enum rb_err err = get_unacked(reader, consumer, true);
     uint64_t left = get_count(reader), first = left == 0 ? 0 : rb_read_varint(reader);
     if (err == RB_OK && rb_reader_ok(reader)) { /* the list is there, as of the creation */
-        rb_js_starts_log(&consumer->inside->starts, first == 0 ? INT64_MAX : first - 1);
+        rb_js_starts_log(&consumer->applied.starts, first == 0 ? INT64_MAX : first - 1);
     }
     return err;
 }
 
-static enum rb_err get_state(struct rb_reader *reader, struct rb_js_consumer *consumer)
+enum rb_err rb_js_consumer_read_state(struct rb_reader *reader, struct rb_js_consumer *consumer)
 {
     get_positions(reader, consumer);
     rb_js_consumer_follow(consumer);
@@ -357,7 +302,7 @@ static enum rb_err get_state(struct rb_reader *reader, struct rb_js_consumer *co
         err = get_starts(reader, consumer);
     }
     if (err == RB_OK && reader->at != reader->end) {
-        err = get_held(reader, consumer->inside->order);
+        err = get_held(reader, consumer->applied.held);
     }
     if (err == RB_OK && reader->at != reader->end) {
         err = get_letters(reader, consumer);
@@ -366,18 +311,6 @@ static enum rb_err get_state(struct rb_reader *reader, struct rb_js_consumer *co
         return RB_ERR_CORRUPT;
     }
     return err;
-}
-
-bool rb_js_consumer_import_state(struct rb_js_consumer *consumer, struct rb_slice state)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_reader reader = rb_reader_over(state);
-    rb_js_starts_clear(&in->starts);
-    enum rb_err err = get_state(&reader, consumer);
-    if (err == RB_ERR_MEMORY) {
-        rb_js_consumer_go_offline(consumer);
-    }
-    return err == RB_OK;
 }
 
 void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_state *state)
@@ -410,137 +343,4 @@ void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_st
             put_number(out, 1); /* they are counted when the consumer is made */
         }
     }
-}
-
-static void write_position(struct rb_out *out, const char *name,
-                           const struct rb_js_consumer_position *position, uint64_t last_seq)
-{
-    rb_json_set_object(out, name);
-    rb_json_set_uint(out, "consumer_seq", position->consumer_seq);
-    rb_json_set_uint(out, "stream_seq",
-                     position->stream_seq < last_seq ? position->stream_seq : last_seq);
-    rb_json_object_end(out);
-}
-
-/* Leaves the object open. */
-static void write_members(struct rb_out *out, const struct rb_js_consumer *consumer,
-                          uint64_t last_seq)
-{
-    const struct rb_js_unacked_table *table = &consumer->inside->unacked;
-    uint32_t written = 0;
-    rb_json_object(out);
-    write_position(out, "delivered", &consumer->delivered, last_seq);
-    write_position(out, "ack_floor", &consumer->ack_floor, last_seq);
-    for (const struct rb_js_unacked_entry *entry = rb_js_unacked_first(table);
-         entry != NULL && entry->seq <= last_seq; entry = rb_js_unacked_after(table, entry)) {
-        rb_steps_take(1);
-        if (rb_js_unacked_removed(entry)) {
-            continue;
-        }
-        const uint64_t time_ns =
-            consumer->inside->opened ? entry->time_ns : rb_js_times_start(consumer, entry);
-        if (written++ == 0) {
-            rb_json_set_object(out, "pending");
-        }
-        rb_json_key_uint(out, entry->seq);
-        rb_json_object(out);
-        rb_json_set_uint(out, "Sequence", entry->consumer_seq);
-        rb_json_set_int(out, "Timestamp", (int64_t)time_ns);
-        rb_json_object_end(out);
-    }
-    rb_out_puts(out, written > 0 ? "}" : "");
-    written = 0;
-    for (const struct rb_js_unacked_entry *entry = rb_js_unacked_first(table);
-         entry != NULL && entry->seq <= last_seq; entry = rb_js_unacked_after(table, entry)) {
-        if (entry->count > 1 && !rb_js_unacked_removed(entry)) {
-            if (written++ == 0) {
-                rb_json_set_object(out, "redelivered");
-            }
-            rb_json_key_uint(out, entry->seq);
-            rb_json_uint(out, entry->count - 1);
-        }
-    }
-    rb_out_puts(out, written > 0 ? "}" : "");
-}
-
-/* Writes the whole state of a consumer with order per key. Returns the sequence up to which it holds no message. */
-static uint64_t write_by_key(struct rb_out *out, const struct rb_js_consumer *consumer,
-                             uint64_t last_seq)
-{
-    const struct rb_js_order *order = consumer->inside->order;
-
-    rb_json_key(out, "state_by_key");
-    write_members(out, consumer, last_seq);
-    rb_json_set_object(out, "held");
-    RB_LIST_EACH (const struct rb_js_key, key, order->open ? &order->own.all : &order->logged.all,
-                  link) {
-        uint64_t first = rb_js_key_first(key);
-        if (key->held > 0) {
-            rb_json_key_uint(out, key->hash);
-            rb_json_uint(out, first);
-            last_seq = first <= last_seq ? first - 1 : last_seq;
-        }
-    }
-    rb_json_object_end(out);
-    rb_json_object_end(out);
-    return last_seq;
-}
-
-void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer *consumer,
-                                uint64_t last_seq)
-{
-    if (consumer->inside->order != NULL) {
-        last_seq = write_by_key(out, consumer, last_seq);
-    }
-    rb_json_key(out, "state");
-    write_members(out, consumer, last_seq);
-    rb_json_object_end(out);
-}
-
-enum rb_err rb_js_consumer_load(struct rb_js_stream *stream, struct rb_reader *reader)
-{
-    struct rb_reader inner = rb_reader_over(rb_read_slice(reader, rb_read_u32(reader)));
-    uint8_t version = rb_read_u8(&inner);
-    struct rb_slice name = rb_read_slice(&inner, rb_read_u8(&inner));
-    uint32_t id = rb_read_u32(&inner), epoch = rb_read_u32(&inner);
-    uint64_t created_ns = rb_read_u64(&inner);
-    struct rb_slice json = rb_read_slice(&inner, rb_read_u32(&inner));
-    if (!rb_reader_ok(reader) || !rb_reader_ok(&inner) || version < VERSION ||
-        version > VERSION_WITH_SETTINGS || name.len == 0 ||
-        rb_js_consumer_find(stream, name) != NULL) {
-        return RB_ERR_CORRUPT;
-    }
-    struct rb_arena *arena;
-    if (rb_arena_create(1024, &arena) != RB_OK) {
-        return RB_ERR_MEMORY;
-    }
-    struct rb_js_consumer_config *config = rb_arena_take(arena, sizeof(*config));
-    char error[RB_DOC_ERROR_MAX];
-    if (config == NULL ||
-        !rb_doc_read(arena, &rb_js_consumer_config_type, json, true, config, error)) {
-        rb_arena_destroy(arena);
-        return config == NULL ? RB_ERR_MEMORY : RB_ERR_CORRUPT;
-    }
-    struct rb_js_coming coming = { .arena = arena, .config = config };
-    uint32_t steps = UINT32_MAX;
-    rb_js_filters_begin(&coming.filters, stream, config);
-    (void)rb_js_filters_add(&coming.filters, &steps);
-    struct rb_js_consumer *consumer = rb_js_consumer_make(stream, name, &coming);
-    rb_js_filters_end(&coming.filters);
-    if (consumer == NULL) {
-        rb_arena_destroy(coming.arena);
-        return RB_ERR_MEMORY;
-    }
-    consumer->id = id;
-    consumer->created_ns = created_ns;
-    consumer->inside->epoch = epoch;
-    consumer->inside->restored = true;
-    if (id > stream->next_consumer_id) {
-        stream->next_consumer_id = id;
-    }
-    enum rb_err err = get_state(&inner, consumer);
-    if (err != RB_OK) {
-        rb_js_consumer_free(consumer);
-    }
-    return err;
 }

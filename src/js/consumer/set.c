@@ -1,5 +1,7 @@
-/* set.c - the consumers of one stream: found by name, sorted, and told together. */
-#include "js/consumer/consumer_inside.h"
+/* set.c - the consumers of one stream: found by name, and sorted. */
+#include <stdio.h>
+
+#include "js/consumer/shared.h"
 #include "ringbus/check.h"
 
 static bool consumer_equal(const void *item, struct rb_slice key)
@@ -108,39 +110,12 @@ struct rb_js_consumer *rb_js_consumer_after(struct rb_js_stream *stream, struct 
     return at == &stream->consumers ? NULL : RB_CONTAINER(at, struct rb_js_consumer, of_stream);
 }
 
-void rb_js_stream_close_consumers(struct rb_js_stream *stream, struct rb_slice line)
+void rb_js_consumer_go_offline(struct rb_js_consumer *consumer)
 {
-    while (!rb_list_empty(&stream->consumers)) {
-        rb_js_consumer_close(RB_CONTAINER(stream->consumers.next, struct rb_js_consumer, of_stream),
-                             line);
-    }
-}
-
-void rb_js_stream_log_all(struct rb_js_stream *stream)
-{
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
-        rb_js_consumer_log_all(consumer);
-    }
-}
-
-void rb_js_consumers_rest(struct rb_js_stream *stream, bool rest)
-{
-    if (stream->consumers_rest == rest) {
-        return;
-    }
-    stream->consumers_rest = rest;
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
-        if (rest) {
-            rb_js_consumer_mark_last(consumer);
-        } else if (rb_js_stream_leads(stream) && rb_js_consumer_could_run(consumer)) {
-            rb_js_consumer_ready(consumer);
-        }
-    }
-}
-
-void rb_js_consumers_log_more(struct rb_js_stream *stream)
-{
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
-        rb_js_consumer_log_more(consumer);
-    }
+    char why[160];
+    struct rb_slice name = consumer->name;
+    name.len = name.len < 64 ? name.len : 64;
+    (void)snprintf(why, sizeof(why), "memory was refused for the state of consumer \"%.*s\"",
+                   RB_S_ARG(name));
+    rb_js_stream_go_offline(consumer->stream, why);
 }

@@ -8,8 +8,6 @@
 
 #include <string.h>
 
-#include "ringbus/check.h"
-
 #define ITEMS 255u
 #define BLOCKS_FIRST 4u
 

@@ -11,8 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "ringbus/check.h"
-
 #define GONE (UINT64_C(1) << 63)
 #define CAP_FIRST 64u
 #define FEW 512u /* sorted at once */
@@ -48,7 +46,7 @@ bool rb_js_starts_add(struct rb_js_starts *starts, uint64_t seq)
     return true;
 }
 
-static int compare_starts(const void *a, const void *b)
+int rb_js_compare_seqs(const void *a, const void *b)
 {
     uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
     return (left > right) - (left < right);
@@ -128,7 +126,7 @@ enum rb_js_starts_sorted rb_js_starts_sort(struct rb_js_starts *starts,
     uint64_t items = (uint64_t)steps * STEP_ITEMS;
     if (starts->count <= FEW) {
         if (starts->count > 0 && sort->joined == 0) {
-            qsort(starts->seqs, starts->count, sizeof(uint64_t), compare_starts);
+            qsort(starts->seqs, starts->count, sizeof(uint64_t), rb_js_compare_seqs);
         }
     } else if (sort->offsets == NULL) {
         sort->offsets = rb_alloc(starts->budget, sizeof(*sort->offsets));

@@ -31,6 +31,8 @@ void rb_js_starts_clear(struct rb_js_starts *starts);
 
 /** False: memory refused. */
 bool rb_js_starts_add(struct rb_js_starts *starts, uint64_t seq);
+/** Compares two uint64_t for qsort(). */
+int rb_js_compare_seqs(const void *a, const void *b);
 /** Progress of sorting; zeroed at first. */
 struct rb_js_starts_sort {
     struct rb_js_starts_offsets *offsets;

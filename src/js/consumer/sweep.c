@@ -1,51 +1,16 @@
-/* sweep.c - what a consumer makes of messages that the stream stored or removed, and which
- * ones it still needs.
- */
-#include "js/consumer/consumer_inside.h"
-
-void rb_js_consumer_stored(struct rb_js_consumer *consumer, uint64_t seq)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    if (!in->opened || seq < in->next_seq) {
-        return; /* rb_js_consumer_opened() will count it, or the message is before the start */
-    }
-    in->pending++;
-    rb_msgstore_cursor_hint(in->cursor, seq);
-    if (rb_js_consumer_could_run(consumer)) {
-        rb_js_consumer_ready(consumer);
-    }
-}
-
-void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    if (in->starts.logged_left > 0 && rb_js_starts_remove(&in->starts, seq)) {
-        in->pending -= in->pending > 0;
-        return;
-    }
-    if (seq >= in->next_seq) {
-        in->pending -= in->pending > 0;
-        return;
-    }
-    (void)rb_js_spent_remove(&in->unacked.spent, seq);
-    struct rb_js_unacked_entry *entry = rb_js_unacked_find(&in->unacked, seq);
-    if (entry != NULL) {
-        rb_js_consumer_lost(consumer, entry);
-    }
-}
+/* sweep.c - after many messages were removed at once, a consumer drops them from its tables, in slices. */
+#include "js/consumer/shared.h"
 
 /* Drops unacked messages that the store no longer has. False: again with the next slice. */
 static bool drop_unacked(struct rb_js_consumer *consumer, uint32_t *steps)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_unacked_entry *entry;
-    while ((entry = rb_js_unacked_from(&in->unacked, in->sweep.seq + 1)) != NULL) {
-        if ((*steps)-- == 0) {
-            *steps = 0;
+    while ((entry = rb_js_unacked_from(&consumer->applied.unacked,
+                                       consumer->applied.sweep.seq + 1)) != NULL) {
+        if (!rb_js_count_step(consumer->stream, steps)) {
             return false;
         }
-        rb_js_steps_take(consumer->stream, 1);
-        in->sweep.seq = entry->seq;
+        consumer->applied.sweep.seq = entry->seq;
         if (!rb_msgstore_has(consumer->stream->store, entry->seq)) {
             rb_js_consumer_drop(consumer, entry);
         }
@@ -55,17 +20,15 @@ static bool drop_unacked(struct rb_js_consumer *consumer, uint32_t *steps)
 
 static bool drop_spent(struct rb_js_consumer *consumer, uint32_t *steps)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js_consumer_applied *applied = &consumer->applied;
     const struct rb_js_spent *spent;
-    while ((spent = rb_js_spent_from(&in->unacked.spent, in->sweep.seq + 1)) != NULL) {
-        if ((*steps)-- == 0) {
-            *steps = 0;
+    while ((spent = rb_js_spent_from(&applied->unacked.spent, applied->sweep.seq + 1)) != NULL) {
+        if (!rb_js_count_step(consumer->stream, steps)) {
             return false;
         }
-        rb_js_steps_take(consumer->stream, 1);
-        in->sweep.seq = spent->seq;
+        applied->sweep.seq = spent->seq;
         if (!rb_msgstore_has(consumer->stream->store, spent->seq)) {
-            (void)rb_js_spent_remove(&in->unacked.spent, in->sweep.seq);
+            (void)rb_js_spent_remove(&applied->unacked.spent, applied->sweep.seq);
         }
     }
     return true;
@@ -73,12 +36,12 @@ static bool drop_spent(struct rb_js_consumer *consumer, uint32_t *steps)
 
 static bool drop_starts(struct rb_js_consumer *consumer, uint32_t *steps)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t seq;
-    while ((seq = rb_js_starts_each_logged(&in->starts, &in->sweep.at)) != 0) {
+    while ((seq = rb_js_starts_each_logged(&consumer->applied.starts,
+                                           &consumer->applied.sweep.at)) != 0) {
         rb_js_steps_take(consumer->stream, 1);
         if (!rb_msgstore_has(consumer->stream->store, seq)) {
-            (void)rb_js_starts_remove(&in->starts, seq);
+            (void)rb_js_starts_remove(&consumer->applied.starts, seq);
         }
         if ((*steps)-- == 0) {
             *steps = 0;
@@ -88,14 +51,17 @@ static bool drop_starts(struct rb_js_consumer *consumer, uint32_t *steps)
     return true;
 }
 
-/* Begins to drop removed messages. No delivery happens until that is done and everything is counted
- * anew. */
-static void begin_sweep(struct rb_js_consumer *consumer, uint64_t first_seq)
+bool rb_js_applied_sweep(struct rb_js_consumer *consumer, uint32_t *steps)
 {
-    struct rb_js_consumer_inside *in = consumer->inside;
-    in->next_seq = in->next_seq < first_seq ? first_seq : in->next_seq;
-    rb_js_consumer_recount(consumer);
-    in->sweep = (struct rb_js_sweep){ .part = 1 };
+    static bool (*const parts[])(struct rb_js_consumer *consumer,
+                                 uint32_t *steps) = { drop_unacked, drop_spent, drop_starts };
+    for (struct rb_js_sweep *sweep = &consumer->applied.sweep; sweep->part <= 3;
+         sweep->part++, sweep->seq = 0) {
+        if (!parts[sweep->part - 1](consumer, steps)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 /* Moves positions to the stream's beginning. `starts`: first deliveries that are left. */
@@ -110,48 +76,11 @@ static void not_before(struct rb_js_consumer_position *delivered,
     }
 }
 
-bool rb_js_consumer_purged(struct rb_js_consumer *consumer, bool moves, uint32_t *steps)
+void rb_js_applied_purge(struct rb_js_consumer *consumer, uint64_t first_seq)
 {
-    static bool (*const parts[])(struct rb_js_consumer *consumer,
-                                 uint32_t *steps) = { NULL, drop_unacked, drop_spent, drop_starts,
-                                                      rb_js_consumer_count };
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_msgstore_state state;
-    rb_msgstore_state(consumer->stream->store, &state);
-    if (in->sweep.part == 0) {
-        begin_sweep(consumer, state.first_seq);
-    }
-    for (; in->sweep.part <= 4; in->sweep.part++, in->sweep.seq = 0) {
-        if (!parts[in->sweep.part](consumer, steps)) {
-            return false;
-        }
-    }
-    in->sweep.part = 0;
-    if (moves) {
-        not_before(&consumer->delivered, &consumer->ack_floor, in->starts.left, state.first_seq);
-        not_before(&in->applied.delivered, &in->applied.ack_floor, in->starts.logged_left,
-                   state.first_seq);
-        rb_js_consumer_move_floor(consumer, 0, true);
-    }
-    if (in->opened) {
-        rb_js_consumer_ready(consumer);
-    }
-    return true;
-}
-
-bool rb_js_consumer_holds(const struct rb_js_consumer *consumer, uint64_t seq)
-{
-    const struct rb_js_unacked_table *table = &consumer->inside->unacked;
-    const struct rb_js_unacked_entry *entry = rb_js_unacked_find(table, seq);
-    return (entry != NULL && rb_js_unacked_logged(entry) > 0) ||
-           rb_js_spent_has(&table->spent, seq);
-}
-
-bool rb_js_consumer_needs(const struct rb_js_consumer *consumer, uint64_t seq)
-{
-    const struct rb_js_consumer_inside *in = consumer->inside;
-    return seq >= in->applied.next_seq ||
-           (in->starts.logged_left > 0 && rb_js_starts_has(&in->starts, seq)) ||
-           rb_js_consumer_holds(consumer, seq) ||
-           (in->order != NULL && rb_js_held_has(consumer, seq));
+    not_before(&consumer->delivered, &consumer->ack_floor, consumer->applied.starts.left,
+               first_seq);
+    not_before(&consumer->applied.delivered, &consumer->applied.ack_floor,
+               consumer->applied.starts.logged_left, first_seq);
+    rb_js_consumer_move_floor(consumer, 0, true);
 }

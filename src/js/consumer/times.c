@@ -10,8 +10,9 @@
  * 2. A leader does not deliver while a new deliver subject is proposed. So the deliveries that stand before that
  *    command in the log are exactly those to the former subject.
  */
-#include "js/consumer/consumer_inside.h"
 #include "base/varint.h"
+#include "js/consumer/progress.h"
+#include "js/consumer/shared.h"
 
 void rb_js_times_put(struct rb_out *times, const struct rb_js_unacked_entry *entry,
                      uint64_t logged_ns)
@@ -29,7 +30,7 @@ void rb_js_times_apply(struct rb_js_consumer *consumer, struct rb_reader *reader
     while (rb_reader_ok(reader) && reader->at != reader->end) {
         const uint64_t seq = rb_read_varint(reader), count = rb_read_varint(reader);
         const uint64_t logged_ns = rb_read_varint(reader);
-        struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->inside->unacked, seq);
+        struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->applied.unacked, seq);
         if (rb_reader_ok(reader) && entry != NULL && rb_js_unacked_logged(entry) == count) {
             entry->logged_ns = logged_ns;
         }
@@ -38,24 +39,11 @@ void rb_js_times_apply(struct rb_js_consumer *consumer, struct rb_reader *reader
 
 void rb_js_times_moved(struct rb_js_consumer *consumer)
 {
-    const struct rb_js_unacked_table *table = &consumer->inside->unacked;
+    const struct rb_js_unacked_table *table = &consumer->applied.unacked;
     for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(table); entry != NULL;
          entry = rb_js_unacked_after(table, entry)) {
         entry->logged_ns = RB_JS_DUE_AT;
     }
-}
-
-bool rb_js_times_await_move(struct rb_js_consumer *consumer)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    const struct rb_js_consumer_config *config =
-        rb_js_consumer_config_to_come(consumer->stream, consumer->name);
-    in->may_move = config != NULL &&
-                   !rb_slice_equal(config->deliver_subject, consumer->config->deliver_subject);
-    if (in->may_move) { /* the command may be refused */
-        rb_js_consumer_retry(consumer, RB_JS_RETRY_NS);
-    }
-    return in->may_move;
 }
 
 uint64_t rb_js_times_start(const struct rb_js_consumer *consumer,
@@ -68,19 +56,4 @@ uint64_t rb_js_times_start(const struct rb_js_consumer *consumer,
     }
     return (time_ns > wall_ns && !rb_js_unacked_removed(entry) ? time_ns : wall_ns) -
            rb_js_pending_wait_ns(consumer->config, entry->count);
-}
-
-void rb_js_times_open(struct rb_js_consumer *consumer)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(&in->unacked); entry != NULL;
-         entry = rb_js_unacked_after(&in->unacked, entry)) {
-        entry->time_ns = rb_js_times_start(consumer, entry);
-        if (entry->logged_ns == RB_JS_DUE_AT && in->again_from == 0) {
-            in->again_from = entry->seq; /* an earlier leader has repeated those before it */
-        } else if (entry->logged_ns > RB_JS_DUE_AT) {
-            entry->flags |= RB_JS_UNACKED_DELAYED;
-        }
-    }
-    rb_js_unacked_reorder(&in->unacked);
 }

@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "js/consumer/consumer.h"
+#include "js/consumer/starts.h"
 #include "ringbus/check.h"
 
 #define CAP_MIN 16
@@ -51,11 +51,6 @@ void rb_js_unacked_clear(struct rb_js_unacked_table *table)
     reset(table);
     free_entries(table);
     rb_js_spent_clear(&table->spent);
-}
-
-void rb_js_unacked_deinit(struct rb_js_unacked_table *table)
-{
-    rb_js_unacked_clear(table);
 }
 
 /* The first entry at or above `seq`; `end` if there is none. */
@@ -233,24 +228,24 @@ struct rb_js_unacked_entry *rb_js_unacked_first(const struct rb_js_unacked_table
     return table->live == 0 ? NULL : &table->entries[table->begin];
 }
 
-struct rb_js_unacked_entry *rb_js_unacked_from(const struct rb_js_unacked_table *table,
-                                               uint64_t seq)
+static struct rb_js_unacked_entry *live_from(const struct rb_js_unacked_table *table, uint32_t at)
 {
-    uint32_t at = lower_bound(table, seq);
     while (at < table->end && (table->entries[at].flags & RB_JS_UNACKED_GONE) != 0) {
         at++;
     }
     return at < table->end ? &table->entries[at] : NULL;
 }
 
+struct rb_js_unacked_entry *rb_js_unacked_from(const struct rb_js_unacked_table *table,
+                                               uint64_t seq)
+{
+    return live_from(table, lower_bound(table, seq));
+}
+
 struct rb_js_unacked_entry *rb_js_unacked_after(const struct rb_js_unacked_table *table,
                                                 const struct rb_js_unacked_entry *entry)
 {
-    uint32_t at = (uint32_t)(entry - table->entries) + 1;
-    while (at < table->end && (table->entries[at].flags & RB_JS_UNACKED_GONE) != 0) {
-        at++;
-    }
-    return at < table->end ? &table->entries[at] : NULL;
+    return live_from(table, (uint32_t)(entry - table->entries) + 1);
 }
 
 uint64_t rb_js_pending_wait_ns(const struct rb_js_consumer_config *config, uint32_t count)
@@ -380,30 +375,31 @@ void rb_js_unacked_reorder(struct rb_js_unacked_table *table)
     table->heap_short = true;
 }
 
-bool rb_js_unacked_queue(struct rb_js_unacked_table *table, uint64_t seq)
+/* Moves the queue to the front of a new ring. False: memory refused. */
+static bool move_queue(struct rb_js_unacked_table *table, uint32_t cap)
 {
-    if (table->queue_len == table->queue_cap) {
-        uint32_t cap = table->queue_cap == 0 ? CAP_MIN : table->queue_cap * 2;
-        uint64_t *grown = rb_alloc(table->budget, cap * sizeof(*grown));
-        if (grown == NULL) {
-            return false;
-        }
-        for (uint32_t i = 0; i < table->queue_len; i++) {
-            grown[i] = table->queue[(table->queue_head + i) & (table->queue_cap - 1)];
-        }
-        rb_free(table->budget, table->queue, table->queue_cap * sizeof(*grown));
-        table->queue = grown;
-        table->queue_cap = cap;
-        table->queue_head = 0;
+    uint64_t *ring = rb_alloc(table->budget, cap * sizeof(*ring));
+    if (ring == NULL) {
+        return false;
     }
-    table->queue[(table->queue_head + table->queue_len++) & (table->queue_cap - 1)] = seq;
+    for (uint32_t i = 0; i < table->queue_len; i++) {
+        ring[i] = table->queue[(table->queue_head + i) & (table->queue_cap - 1)];
+    }
+    rb_free(table->budget, table->queue, table->queue_cap * sizeof(*ring));
+    table->queue = ring;
+    table->queue_cap = cap;
+    table->queue_head = 0;
     return true;
 }
 
-static int compare_seqs(const void *a, const void *b)
+bool rb_js_unacked_queue(struct rb_js_unacked_table *table, uint64_t seq)
 {
-    uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
-    return (left > right) - (left < right);
+    if (table->queue_len == table->queue_cap &&
+        !move_queue(table, table->queue_cap == 0 ? CAP_MIN : table->queue_cap * 2)) {
+        return false;
+    }
+    table->queue[(table->queue_head + table->queue_len++) & (table->queue_cap - 1)] = seq;
+    return true;
 }
 
 void rb_js_unacked_queue_sort(struct rb_js_unacked_table *table, uint32_t count)
@@ -421,19 +417,12 @@ void rb_js_unacked_queue_sort(struct rb_js_unacked_table *table, uint32_t count)
         return;
     }
     if ((first & mask) + count > table->queue_cap) { /* around the end: turn it to the front */
-        uint64_t *turned = rb_alloc(table->budget, table->queue_cap * sizeof(*turned));
-        if (turned == NULL) {
+        if (!move_queue(table, table->queue_cap)) {
             return; /* out of order is not wrong, only unusual */
         }
-        for (uint32_t i = 0; i < table->queue_len; i++) {
-            turned[i] = table->queue[(table->queue_head + i) & mask];
-        }
-        rb_free(table->budget, table->queue, table->queue_cap * sizeof(*turned));
-        table->queue = turned;
-        table->queue_head = 0;
         first = table->queue_len - count;
     }
-    qsort(&table->queue[first & mask], count, sizeof(uint64_t), compare_seqs);
+    qsort(&table->queue[first & mask], count, sizeof(uint64_t), rb_js_compare_seqs);
 }
 
 struct rb_js_unacked_entry *rb_js_unacked_queue_peek(struct rb_js_unacked_table *table)

@@ -47,6 +47,15 @@ static inline bool rb_js_unacked_removed(const struct rb_js_unacked_entry *entry
 {
     return (entry->consumer_seq & RB_JS_REMOVED_KEY) != 0;
 }
+/** In the time of an unacked message: the other bits say when it is due, not when its ack wait began. */
+#define RB_JS_DUE_AT (UINT64_C(1) << 63)
+static inline uint64_t rb_js_due_at(uint64_t due_ns)
+{
+    return due_ns < RB_JS_DUE_AT ? RB_JS_DUE_AT | due_ns : UINT64_MAX;
+}
+/** Ack wait of a message after so many deliveries. */
+uint64_t rb_js_pending_wait_ns(const struct rb_js_consumer_config *config, uint32_t count);
+
 struct rb_js_unacked_table {
     struct rb_budget *budget;
     struct rb_js_unacked_entry *entries;
@@ -64,8 +73,7 @@ struct rb_js_unacked_table {
 };
 
 void rb_js_unacked_init(struct rb_js_unacked_table *table, struct rb_budget *budget);
-void rb_js_unacked_deinit(struct rb_js_unacked_table *table);
-/** Forgets everything. */
+/** Forgets everything, and frees its memory. */
 void rb_js_unacked_clear(struct rb_js_unacked_table *table);
 /** NULL: not in the table. Valid until the next add. */
 struct rb_js_unacked_entry *rb_js_unacked_find(const struct rb_js_unacked_table *table,

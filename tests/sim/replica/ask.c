@@ -3,7 +3,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "js/consumer/consumer_inside.h"
+#include "js/consumer/consumer.h"
+#include "js/consumer/leader.h"
 #include "world.h"
 
 #define SOURCES ",\"sources\":[{\"name\":\"ORIGIN\"}]"
@@ -342,7 +343,7 @@ void ask_rest(struct world *w)
             seed_fail(&w->seed, "the steady consumer is gone");
             return;
         }
-        if (steady->inside->pending == 0 && steady->inside->unacked.live == 0) {
+        if (steady->leader->pending == 0 && steady->applied.unacked.live == 0) {
             check_steady(w);
             replica_rest(w);
             return;

@@ -118,13 +118,13 @@ TEST(a_purge_moves_it_on)
     rig_purge(rig, NULL, 6, 0);
     assert_int_equal(consumer->delivered.stream_seq, 5);
     assert_int_equal(consumer->ack_floor.stream_seq, 5);
-    assert_int_equal(consumer->inside->unacked.live, 0);
-    assert_int_equal(consumer->inside->pending, 5);
+    assert_int_equal(consumer->applied.unacked.live, 0);
+    assert_int_equal(consumer->leader->pending, 5);
     rig_pull(rig, consumer, "r.2", "1");
     const struct rig_sent *sent = rig_expect_message(rig, "r.2", 6, 1);
     assert_int_equal(sent->consumer_seq, 4);
     rig_purge(rig, NULL, 0, 0);
-    assert_int_equal(consumer->inside->pending, 0);
+    assert_int_equal(consumer->leader->pending, 0);
     assert_int_equal(consumer->delivered.stream_seq, 10);
 }
 
@@ -134,7 +134,7 @@ static uint64_t start_of(struct rig *rig, const char *config)
     if (consumer == NULL) {
         fail_msg("%s", rig->error.text);
     }
-    assert_int_equal(consumer->inside->pending, rig_naive_pending(rig, consumer));
+    assert_int_equal(consumer->leader->pending, rig_naive_pending(rig, consumer));
     return consumer->delivered.stream_seq + 1;
 }
 
@@ -185,21 +185,21 @@ TEST(last_per_subject_is_as_of_creation)
     struct rb_js_consumer *consumer =
         rig_consumer(rig, "{\"durable_name\":\"C\",\"ack_policy\":\"explicit\",\"deliver_policy\":"
                           "\"last_per_subject\",\"filter_subject\":\"s.*\"}");
-    assert_int_equal(consumer->inside->pending, 4);
+    assert_int_equal(consumer->leader->pending, 4);
     rig_pull(rig, consumer, "r.1", "1");
     const struct rig_sent *sent = rig_expect_message(rig, "r.1", 3, 1);
     assert_int_equal(sent->pending, 3);
     (void)rig_publish(rig, "s.c", "a message"); /* 8: does not take the place of 4 */
     assert_true(rig_remove(rig, 5));
     assert_true(rig_remove(rig, 1));
-    assert_int_equal(consumer->inside->pending, rig_naive_pending(rig, consumer));
+    assert_int_equal(consumer->leader->pending, rig_naive_pending(rig, consumer));
     struct rb_out checkpoint;
     uint32_t committed;
     rig_checkpoint(rig, &checkpoint, &committed);
     rig_recover(rig, &checkpoint, committed);
     rb_out_deinit(&checkpoint);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
-    assert_int_equal(consumer->inside->pending, 3);
+    assert_int_equal(consumer->leader->pending, 3);
     rig_pull(rig, consumer, "r.1", "9");
     (void)rig_expect_message(rig, "r.1", 4, 1);
     (void)rig_expect_message(rig, "r.1", 6, 1);
@@ -238,8 +238,8 @@ TEST(a_reset_lists_the_last_ones_anew)
     rig_expect_nothing(rig);
     rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
-    assert_int_equal(consumer->inside->unacked.live, 2);
-    assert_int_equal(consumer->inside->pending, 0);
+    assert_int_equal(consumer->applied.unacked.live, 2);
+    assert_int_equal(consumer->leader->pending, 0);
 }
 
 /* From the commands alone, from a checkpoint in the middle, and from one that is ahead of the commands. */
@@ -266,9 +266,9 @@ TEST(a_restart_finds_the_same)
         consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
         assert_memory_equal(&consumer->delivered, &delivered, sizeof(delivered));
         assert_memory_equal(&consumer->ack_floor, &floor, sizeof(floor));
-        assert_int_equal(consumer->inside->unacked.live, 5); /* 3 4 5 6 7 */
-        assert_int_equal(rb_js_unacked_find(&consumer->inside->unacked, 4)->count, 2);
-        assert_int_equal(consumer->inside->pending, 13);
+        assert_int_equal(consumer->applied.unacked.live, 5); /* 3 4 5 6 7 */
+        assert_int_equal(rb_js_unacked_find(&consumer->applied.unacked, 4)->count, 2);
+        assert_int_equal(consumer->leader->pending, 13);
     }
     rb_out_deinit(&checkpoint);
     rig_pull(rig, consumer, "r.2", "100");
@@ -316,7 +316,7 @@ TEST(the_log_may_refuse_for_a_while)
     rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     assert_int_equal(consumer->delivered.stream_seq, 3);
-    assert_int_equal(consumer->inside->unacked.live, 2);
+    assert_int_equal(consumer->applied.unacked.live, 2);
 }
 
 TEST(bodies_may_come_from_disk)
@@ -360,7 +360,7 @@ TEST(damaged_bodies_are_passed_over)
     rig_pull(rig, consumer, "r.1", "2");
     (void)rig_expect_message(rig, "r.1", 1, 1);
     (void)rig_expect_message(rig, "r.1", 3, 1);
-    assert_int_equal(consumer->inside->pending, 0);
+    assert_int_equal(consumer->leader->pending, 0);
 }
 
 TEST(filters_choose)
@@ -373,7 +373,7 @@ TEST(filters_choose)
     struct rb_js_consumer *consumer =
         rig_consumer(rig, "{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
                           "\"filter_subjects\":[\"s.a\",\"s.c\"]}");
-    assert_int_equal(consumer->inside->pending, 30);
+    assert_int_equal(consumer->leader->pending, 30);
     rig_pull(rig, consumer, "r.1", "4");
     (void)rig_expect_message(rig, "r.1", 1, 1);
     (void)rig_expect_message(rig, "r.1", 3, 1);
@@ -382,7 +382,7 @@ TEST(filters_choose)
     assert_int_equal(rig_consumer(rig, "{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
                                        "\"filter_subject\":\"s.b\"}"),
                      consumer);
-    assert_int_equal(consumer->inside->pending, rig_naive_pending(rig, consumer));
+    assert_int_equal(consumer->leader->pending, rig_naive_pending(rig, consumer));
     rig_pull(rig, consumer, "r.1", "1");
     (void)rig_expect_message(rig, "r.1", 6, 1);
 }

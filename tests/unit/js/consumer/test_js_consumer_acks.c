@@ -39,7 +39,7 @@ TEST(answers_wait_for_the_log)
     assert_int_equal(rig->command_count, commands + 1);
     assert_int_equal(rig->commands[commands].type, RB_COMMAND_ACKED);
     rig_expect_nothing(rig);
-    assert_int_equal(consumer->inside->unacked.live, 3);
+    assert_int_equal(consumer->applied.unacked.live, 3);
     rig->hold = false;
     rig_run(rig);
     assert_string_equal(rig_next(rig)->to, "r.a");
@@ -69,7 +69,7 @@ TEST(an_ack_in_flight_is_not_delivered_again)
     rig_expect_nothing(rig);
     rig->hold = false;
     rig_run(rig);
-    assert_int_equal(consumer->inside->unacked.live, 0);
+    assert_int_equal(consumer->applied.unacked.live, 0);
 }
 
 TEST(what_is_not_acked_comes_again)
@@ -227,7 +227,7 @@ TEST(terminated_is_done)
     assert_null(
         strstr(rig_expect_advice(rig, "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.S.C"), "reason"));
     rig_run(rig);
-    assert_int_equal(consumer->inside->unacked.live, 0);
+    assert_int_equal(consumer->applied.unacked.live, 0);
     rig_pass(rig, 5 * RIG_SECOND);
     rig_expect_nothing(rig);
 }
@@ -262,7 +262,7 @@ TEST(unknown_verbs_are_answered_only)
     rig_ack(rig, consumer, &first, "+ACKED", "r.x");
     assert_string_equal(rig_next(rig)->to, "r.x");
     rig_run(rig);
-    assert_int_equal(consumer->inside->unacked.live, 1);
+    assert_int_equal(consumer->applied.unacked.live, 1);
 }
 
 TEST(deliveries_have_a_maximum)
@@ -286,7 +286,7 @@ TEST(deliveries_have_a_maximum)
                                 "\"stream\":\"S\",\"consumer\":\"C\",\"stream_seq\":1,"
                                 "\"deliveries\":2}");
     rig_expect_nothing(rig);
-    assert_int_equal(consumer->inside->unacked.live, 0);
+    assert_int_equal(consumer->applied.unacked.live, 0);
     assert_int_equal(consumer->ack_floor.stream_seq, 0); /* an ack moves it, this was none */
     struct rb_js_consumer_info info;
     rb_js_consumer_info(consumer, &info);
@@ -338,7 +338,7 @@ TEST(ack_all_acks_what_is_before)
     assert_string_equal(rig_next(rig)->to, "r.a");
     assert_int_equal(consumer->ack_floor.stream_seq, 3);
     assert_int_equal(consumer->ack_floor.consumer_seq, 3);
-    assert_int_equal(consumer->inside->unacked.live, 2);
+    assert_int_equal(consumer->applied.unacked.live, 2);
     assert_int_equal(rig_removed_count(rig), 3);
     rig_ack(rig, consumer, &rig->sent[0], "+ACK", "r.b"); /* known */
     assert_string_equal(rig_next(rig)->to, "r.b");
@@ -359,7 +359,7 @@ TEST(ack_none_is_acked_by_delivery)
     rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     assert_int_equal(consumer->delivered.stream_seq, 3);
-    assert_int_equal(consumer->inside->pending, 0);
+    assert_int_equal(consumer->leader->pending, 0);
     (void)first;
 }
 
@@ -371,14 +371,14 @@ TEST(one_ack_settles_many)
     rig->config.retention = RB_JS_WORKQUEUE;
     struct rb_js_consumer *consumer = rig_consumer(
         rig, "{\"durable_name\":\"C\",\"ack_policy\":\"explicit\",\"max_ack_pending\":-1}");
-    consumer->inside->config->ack_policy = RB_JS_ACK_ALL; /* as a stream of interest has it */
+    consumer->life->config->ack_policy = RB_JS_ACK_ALL; /* as a stream of interest has it */
     rig_pull(rig, consumer, "r.1", "5000");
     rig->seen = rig->sent_count;
-    assert_int_equal(consumer->inside->unacked.live, 5000);
+    assert_int_equal(consumer->applied.unacked.live, 5000);
     rig_ack(rig, consumer, &rig->sent[4899], "+ACK", "r.2");
     rig_run(rig);
     assert_string_equal(rig_next(rig)->to, "r.2");
-    assert_int_equal(consumer->inside->unacked.live, 100);
+    assert_int_equal(consumer->applied.unacked.live, 100);
     assert_int_equal(consumer->ack_floor.consumer_seq, 4900);
     assert_int_equal(consumer->ack_floor.stream_seq, 4900);
     assert_int_equal(rig_removed_count(rig), 4900);
@@ -419,7 +419,7 @@ TEST(acks_may_come_within_a_delivery)
         rig_pull(rig, consumer, "r.1", "1");
         rig->on_send = NULL;
         assert_int_equal(consumer->ack_floor.stream_seq, 100);
-        assert_int_equal(consumer->inside->unacked.live, 0);
+        assert_int_equal(consumer->applied.unacked.live, 0);
         expect_deliveries_first(rig);
         rb_js_consumer_close(consumer, RB_S(""));
     }

@@ -96,7 +96,7 @@ TEST(requests_expire)
                    "Nats-Pending-Messages: 4\r\nNats-Pending-Bytes: %d\r\n\r\n", 500 - (int)bytes);
     rig_expect_status(rig, "r.1", "408 Request Timeout", fields);
     rig_expect_nothing(rig);
-    assert_int_equal(consumer->inside->waiting, 0);
+    assert_int_equal(consumer->leader->waiting, 0);
 }
 
 TEST(bytes_are_a_limit)
@@ -117,7 +117,7 @@ TEST(bytes_are_a_limit)
     (void)rig_expect_message(rig, "r.2", 2, 1);
     (void)rig_expect_message(rig, "r.2", 3, 1);
     rig_expect_nothing(rig);
-    assert_int_equal(consumer->inside->waiting, 0);
+    assert_int_equal(consumer->leader->waiting, 0);
     (void)snprintf(body, sizeof(body), "{\"batch\":1,\"max_bytes\":%d}", (int)bytes + 7);
     rig_pull(rig, consumer, "r.3", body);
     (void)rig_expect_message(rig, "r.3", 4, 1);
@@ -183,7 +183,7 @@ TEST(dead_requests_are_dropped)
     rig_publish_many(rig, "s.a", 1);
     const struct rig_sent *sent = rig_expect_message(rig, "r.1", 1, 1);
     assert_int_equal(sent->consumer_seq, 1);
-    assert_int_equal(consumer->inside->waiting, 0);
+    assert_int_equal(consumer->leader->waiting, 0);
     for (uint32_t i = 0; i < 3; i++) {
         rig_pull(rig, consumer, "gone.1", "5");
     }
@@ -448,7 +448,7 @@ TEST(a_paused_one_has_no_messages)
     rig_expect_status(rig, "r.1", "404 No Messages", NULL);
     rig_pull(rig, consumer, "r.2", "{\"batch\":1,\"expires\":1000000000}");
     rig_expect_nothing(rig);
-    assert_int_equal(consumer->inside->waiting, 1);
+    assert_int_equal(consumer->leader->waiting, 1);
 }
 
 /* Through an import: behind the answer's subject nobody listens any more, though the subject itself is heard. */

@@ -80,7 +80,7 @@ TEST(a_group_wants_its_queue)
     rig_listen(rig, "d", "other");
     rig_run(rig);
     rig_expect_nothing(rig);
-    assert_false(consumer->inside->active);
+    assert_false(consumer->leader->active);
     rig_listen(rig, "d", "g");
     rig_run(rig);
     (void)rig_expect_message(rig, "d", 1, 1);
@@ -168,12 +168,12 @@ TEST(flow_control_bounds_what_is_on_the_way)
     uint32_t before = rig->sent_count;
     rig_run(rig);
     assert_int_equal(rig->sent_count, before);
-    for (uint32_t i = 0; i < 20 && consumer->inside->pending > 0; i++) {
+    for (uint32_t i = 0; i < 20 && consumer->leader->pending > 0; i++) {
         (void)sent_bytes(rig, &messages, second);
         confirm(consumer, second);
         rig_run(rig);
     }
-    assert_int_equal(consumer->inside->pending, 0);
+    assert_int_equal(consumer->leader->pending, 0);
     assert_int_equal(consumer->delivered.stream_seq, 3000);
     free(body);
 }
@@ -326,12 +326,12 @@ TEST(resets_begin_anew)
     assert_int_equal(reset_error(rig, consumer, 6, NULL), 0);
     (void)rig_expect_message(rig, "d", 6, 1);
     assert_int_equal(consumer->delivered.consumer_seq, 5);
-    assert_int_equal(consumer->inside->unacked.live, 5);
+    assert_int_equal(consumer->applied.unacked.live, 5);
     rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     assert_int_equal(consumer->delivered.consumer_seq, 5);
     assert_int_equal(consumer->delivered.stream_seq, 10);
-    assert_int_equal(consumer->inside->unacked.live, 5);
+    assert_int_equal(consumer->applied.unacked.live, 5);
     (void)old;
     consumer = rig_consumer(rig, "{\"durable_name\":\"D\",\"deliver_policy\":\"by_start_sequence\","
                                  "\"opt_start_seq\":5}");
@@ -346,7 +346,7 @@ TEST(resets_begin_anew)
 
 static bool looks(struct rig *rig, const char *name)
 {
-    return rb_js_consumer_find(&rig->stream, rb_slice_text(name))->inside->look;
+    return rb_js_consumer_find(&rig->stream, rb_slice_text(name))->leader->look;
 }
 
 /* Subscriptions concern nobody while there are pull consumers only; then those who wait for that very subject. */
@@ -387,10 +387,10 @@ TEST(interest_is_told_to_whom_it_concerns)
     struct rb_js_consumer *consumer = rb_js_consumer_find(&rig->stream, RB_S("P2"));
     rb_js_consumer_unwatch(consumer);
     rb_js_consumer_look_for_interest(consumer);
-    assert_null(consumer->inside->watch);
+    assert_null(consumer->leader->watch);
     rig->budget.limit_bytes = 0;
     rig_pass(rig, 2 * RIG_SECOND);
-    assert_non_null(consumer->inside->watch);
+    assert_non_null(consumer->leader->watch);
 }
 
 /* What went to the old deliver subject and was not acked goes to the new one first, in order. */
@@ -503,7 +503,7 @@ TEST(late_commands_are_ignored)
     rig->hold = false;
     rig_run(rig);
     assert_int_equal(consumer->delivered.consumer_seq, 4); /* 2 3 4 5 */
-    assert_int_equal(consumer->inside->unacked.live, 4);
+    assert_int_equal(consumer->applied.unacked.live, 4);
     rig->hold = true;
     rb_js_consumer_delete(consumer, &waiting.change);
     rig_ack(rig, consumer, &rig->sent[1], "+ACK", "");

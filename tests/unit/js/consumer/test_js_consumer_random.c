@@ -54,27 +54,26 @@ static void take_in(struct world *w)
 static void check(struct world *w)
 {
     struct rb_js_consumer *consumer = consumer_of(w);
-    struct rb_js_consumer_inside *in = consumer->inside;
     take_in(w);
-    assert_int_equal(in->pending, rig_naive_pending(w->rig, consumer));
+    assert_int_equal(consumer->leader->pending, rig_naive_pending(w->rig, consumer));
     uint32_t live = 0, again = 0, acking = 0;
     uint64_t last = 0;
-    for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(&in->unacked); entry != NULL;
-         entry = rb_js_unacked_after(&in->unacked, entry)) {
+    for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(&consumer->applied.unacked);
+         entry != NULL; entry = rb_js_unacked_after(&consumer->applied.unacked, entry)) {
         struct rb_msgstore_entry there;
         assert_true(entry->seq > last);
         last = entry->seq;
         assert_true(w->other_filters || rb_msgstore_find(w->rig->stream.store, entry->seq, &there));
         assert_false(w->confirmed[entry->seq]);
-        assert_ptr_equal(rb_js_unacked_find(&in->unacked, entry->seq), entry);
+        assert_ptr_equal(rb_js_unacked_find(&consumer->applied.unacked, entry->seq), entry);
         live++;
         again += entry->count > 1;
         acking += (entry->flags & RB_JS_UNACKED_ACKING) != 0;
     }
-    assert_int_equal(in->unacked.live, live);
-    assert_int_equal(in->unacked.again, again);
-    assert_int_equal(in->unacked.acking, acking);
-    const struct rb_js_unacked_entry *first = rb_js_unacked_first(&in->unacked);
+    assert_int_equal(consumer->applied.unacked.live, live);
+    assert_int_equal(consumer->applied.unacked.again, again);
+    assert_int_equal(consumer->applied.unacked.acking, acking);
+    const struct rb_js_unacked_entry *first = rb_js_unacked_first(&consumer->applied.unacked);
     if (first != NULL) {
         assert_true(consumer->ack_floor.stream_seq < first->seq);
         assert_true(consumer->delivered.stream_seq >= last);
@@ -258,7 +257,7 @@ static void run_seed(uint64_t seed, const char *policy)
     rig_run(w->rig);
     for (uint32_t i = 0; i < 500; i++) {
         struct rb_js_consumer *consumer = consumer_of(w);
-        if (consumer->inside->pending == 0 && consumer->inside->unacked.live == 0) {
+        if (consumer->leader->pending == 0 && consumer->applied.unacked.live == 0) {
             break;
         }
         uint32_t from = w->rig->sent_count;
@@ -273,8 +272,8 @@ static void run_seed(uint64_t seed, const char *policy)
         rig_run(w->rig);
         check(w);
     }
-    assert_int_equal(consumer_of(w)->inside->pending, 0);
-    assert_int_equal(consumer_of(w)->inside->unacked.live, 0);
+    assert_int_equal(consumer_of(w)->leader->pending, 0);
+    assert_int_equal(consumer_of(w)->applied.unacked.live, 0);
     struct rb_js_consumer *consumer = consumer_of(w);
     assert_int_equal(consumer->ack_floor.stream_seq, consumer->delivered.stream_seq);
     assert_true(w->rig->stores.loaded_count >=
@@ -286,8 +285,8 @@ static void run_seed(uint64_t seed, const char *policy)
     consumer = consumer_of(w);
     assert_int_equal(consumer->delivered.consumer_seq, delivered.consumer_seq);
     /* The rig's store is not replayed, so the first filter lists last messages that came under later ones. */
-    assert_int_equal(consumer->inside->pending,
-                     w->other_filters ? consumer->inside->starts.left : 0);
+    assert_int_equal(consumer->leader->pending,
+                     w->other_filters ? consumer->applied.starts.left : 0);
     consumer_rig_destroy(w->rig);
     free(w);
 }
