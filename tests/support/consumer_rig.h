@@ -8,7 +8,7 @@
 
 #include "js/consumer/consumer.h"
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/leader.h"
+#include "js/delivery/leader.h"
 #include "store_rig.h"
 
 #define RIG_MS UINT64_C(1000000)

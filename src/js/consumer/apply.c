@@ -4,11 +4,11 @@
  * serves.
  */
 #include "base/varint.h"
-#include "js/consumer/letters.h"
+#include "js/applied/letters.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/consumer/tombstones.h"
-#include "js/consumer/leader.h"
-#include "js/consumer/order.h"
+#include "js/delivery/leader.h"
+#include "js/delivery/order.h"
 #include "ringbus/check.h"
 
 /* Messages that one ack with policy all settles before others have their turn. */

@@ -1,8 +1,8 @@
 /* archive.c - the state of a consumer as JSON, for the archives of backups. */
 #include "base/steps.h"
 #include "js/consumer/consumer.h"
-#include "js/consumer/leader.h"
-#include "js/consumer/order.h"
+#include "js/delivery/leader.h"
+#include "js/delivery/order.h"
 
 static void write_position(struct rb_out *out, const char *name,
                            const struct rb_js_consumer_position *position, uint64_t last_seq)

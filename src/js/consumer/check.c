@@ -1,6 +1,6 @@
 /* check.c - the rules of a consumer's state. With slow checks they are asserted around each step. */
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/leader.h"
+#include "js/delivery/leader.h"
 #include "ringbus/check.h"
 
 #ifdef RB_SLOW_CHECKS
@@ -20,7 +20,7 @@ void rb_js_check_consumer(const struct rb_js_consumer *consumer)
               applied->unacked.logged <= applied->unacked.live);
     rb_assert((leader->waiting == 0) == rb_list_empty(&leader->pulls));
     rb_assert(leader->outbox.again_count <= leader->outbox.count);
-    if (!consumer->opened) { /* invariant 4 of consumer/leader.h */
+    if (!consumer->opened) { /* invariant 4 of delivery/leader.h */
         rb_assert(rb_list_empty(&leader->pulls) && leader->outbox.count == 0);
         rb_assert(!rb_timer_armed(&leader->alarm.timer));
         rb_assert(leader->batch == NULL && leader->flow == NULL && leader->pin == NULL &&

@@ -1,7 +1,7 @@
 /* checkpoint.c - a consumer in its stream's checkpoint:
  *
  *   u32 bytes that follow; u8 version; u8 length, name; u32 id, epoch; u64 created; u32 length, configuration as JSON;
- *   its state (consumer/saved.c)
+ *   its state (applied/saved.c)
  */
 #include "base/number.h"
 #include "js/consumer/consumer_inside.h"

@@ -11,7 +11,7 @@
 #include "base/steps.h"
 #include "base/subject_set.h"
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/leader.h"
+#include "js/delivery/leader.h"
 #include "js/doc/config.h"
 #include "js/stream/metadata.h"
 #include "js/stream/rules.h"

@@ -8,12 +8,12 @@
  * none or mem_storage propose no deliveries at each turn: their position is saved at most once a
  * second or not at all.
  *
- * consumer/shared.h names its three parts. rb_js_consumer_why() tells why a consumer is not delivering.
+ * applied/shared.h names its three parts. rb_js_consumer_why() tells why a consumer is not delivering.
  */
 #pragma once
 
-#include "js/consumer/shared.h"
-#include "js/consumer/delivery.h"
+#include "js/applied/shared.h"
+#include "js/delivery/delivery.h"
 
 enum rb_js_consumer_action { RB_JS_CONSUMER_ANY, RB_JS_CONSUMER_CREATE, RB_JS_CONSUMER_UPDATE };
 

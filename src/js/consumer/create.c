@@ -11,8 +11,8 @@
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/leader.h"
-#include "js/consumer/order.h"
+#include "js/delivery/leader.h"
+#include "js/delivery/order.h"
 #include "js/stream/tiers.h"
 #include "proto/mqtt_order.h"
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "base/subject_set.h"
-#include "js/consumer/shared.h"
+#include "js/applied/shared.h"
 
 /** More filters than these are compared only when their command is applied, in slices. */
 #define RB_JS_FILTERS_MANY 512u

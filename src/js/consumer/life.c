@@ -1,10 +1,10 @@
 /* life.c - a consumer is made, gets a new configuration, and is freed. */
 #include <string.h>
 
-#include "js/consumer/letters.h"
+#include "js/applied/letters.h"
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/leader.h"
-#include "js/consumer/order.h"
+#include "js/delivery/leader.h"
+#include "js/delivery/order.h"
 #include "js/stream/metadata.h"
 #include "js/stream/tiers.h"
 #include "ringbus/check.h"

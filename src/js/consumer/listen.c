@@ -15,7 +15,7 @@
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/leader.h"
+#include "js/delivery/leader.h"
 
 #define UNDERWAY_NS UINT64_C(100000000)
 

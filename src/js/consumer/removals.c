@@ -7,8 +7,8 @@
  */
 #include "base/number.h"
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/leader.h"
-#include "js/consumer/order.h"
+#include "js/delivery/leader.h"
+#include "js/delivery/order.h"
 #include "js/states.h"
 
 #define GONE_FIRST 64u

@@ -1,9 +1,9 @@
 /* role.c - a consumer is opened when its stream takes the lead, and shut when it loses the lead. */
 #include "base/number.h"
-#include "js/consumer/held.h"
+#include "js/applied/held.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/consumer/tombstones.h"
-#include "js/consumer/leader.h"
+#include "js/delivery/leader.h"
 #include "js/stream/metadata.h"
 
 /* If the stream has lost delivered messages, the consumer continues at the stream's end. */

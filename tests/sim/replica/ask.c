@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "js/consumer/consumer.h"
-#include "js/consumer/leader.h"
+#include "js/delivery/leader.h"
 #include "world.h"
 
 #define SOURCES ",\"sources\":[{\"name\":\"ORIGIN\"}]"

@@ -2,8 +2,8 @@
  * subject. */
 #include <stdlib.h>
 
-#include "js/consumer/spent.h"
-#include "js/consumer/starts.h"
+#include "js/applied/spent.h"
+#include "js/applied/starts.h"
 #include "test.h"
 
 #define RANGE 3000u

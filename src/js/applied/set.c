@@ -1,0 +1,121 @@
+/* set.c - the consumers of one stream: found by name, and sorted. */
+#include <stdio.h>
+
+#include "js/applied/shared.h"
+#include "ringbus/check.h"
+
+static bool consumer_equal(const void *item, struct rb_slice key)
+{
+    return rb_slice_equal(((const struct rb_js_consumer *)item)->name, key);
+}
+
+static uint64_t consumer_hash(const void *item)
+{
+    return rb_slice_hash(((const struct rb_js_consumer *)item)->name);
+}
+
+enum rb_err rb_js_consumers_init(struct rb_js_stream *stream)
+{
+    struct rb_budget *const budget = stream->account->js->budget;
+    rb_list_init(&stream->consumers);
+    rb_list_init(&stream->consumers_coming);
+    rb_map_init(&stream->consumer_map, budget, 0, consumer_equal, consumer_hash);
+    return rb_sublist_create(budget, 1, &stream->filters);
+}
+
+void rb_js_consumers_deinit(struct rb_js_stream *stream)
+{
+    const struct rb_js_removals *const removals = &stream->removals;
+    rb_assert(rb_list_empty(&stream->consumers));
+    rb_map_deinit(&stream->consumer_map);
+    rb_sublist_destroy(stream->filters);
+    rb_free(stream->account->js->budget, removals->gone,
+            removals->gone_cap * sizeof(*removals->gone));
+}
+
+struct rb_js_consumer *rb_js_consumer_find(struct rb_js_stream *stream, struct rb_slice name)
+{
+    return rb_map_find(&stream->consumer_map, rb_slice_hash(name), name);
+}
+
+static struct rb_slice name_of(const struct rb_list *link)
+{
+    return RB_CONTAINER(link, const struct rb_js_consumer, of_stream)->name;
+}
+
+static bool comes_before(const struct rb_list *a, const struct rb_list *b)
+{
+    return rb_slice_order(name_of(a), name_of(b)) < 0;
+}
+
+void rb_js_consumers_link(struct rb_js_stream *stream, struct rb_js_consumer *consumer)
+{
+    if (!rb_list_empty(&stream->consumers) &&
+        comes_before(&consumer->of_stream, stream->consumers.prev)) {
+        stream->consumers_mixed = true;
+    }
+    rb_list_append(&stream->consumers, &consumer->of_stream);
+}
+
+/* Merges two sorted lists that are linked forwards only. */
+static struct rb_list *merge(struct rb_list *a, struct rb_list *b)
+{
+    struct rb_list head, *tail = &head;
+    while (a != NULL && b != NULL) {
+        struct rb_list **least = comes_before(b, a) ? &b : &a;
+        tail->next = *least;
+        tail = *least;
+        *least = (*least)->next;
+    }
+    tail->next = a != NULL ? a : b;
+    return head.next;
+}
+
+/* Merge sort from below: sorted[i] has 2^i consumers, or is empty. */
+void rb_js_consumers_sort(struct rb_js_stream *stream)
+{
+    struct rb_list *sorted[32] = { NULL }, *all = NULL;
+    if (!stream->consumers_mixed) {
+        return;
+    }
+    for (struct rb_list *link; (link = rb_list_pop(&stream->consumers)) != NULL;) {
+        uint32_t i = 0;
+        link->next = NULL;
+        for (; sorted[i] != NULL; i++) {
+            link = merge(sorted[i], link);
+            sorted[i] = NULL;
+        }
+        sorted[i] = link;
+    }
+    for (uint32_t i = 0; i < 32; i++) {
+        all = merge(sorted[i], all);
+    }
+    while (all != NULL) {
+        struct rb_list *link = all;
+        all = all->next;
+        rb_list_init(link);
+        rb_list_append(&stream->consumers, link);
+    }
+    stream->consumers_mixed = false;
+}
+
+struct rb_js_consumer *rb_js_consumer_after(struct rb_js_stream *stream, struct rb_slice name)
+{
+    rb_js_consumers_sort(stream);
+    const struct rb_js_consumer *there = rb_js_consumer_find(stream, name);
+    struct rb_list *at = there != NULL ? there->of_stream.next : stream->consumers.next;
+    while (there == NULL && at != &stream->consumers && rb_slice_order(name_of(at), name) <= 0) {
+        at = at->next; /* the consumer was deleted */
+    }
+    return at == &stream->consumers ? NULL : RB_CONTAINER(at, struct rb_js_consumer, of_stream);
+}
+
+void rb_js_consumer_go_offline(struct rb_js_consumer *consumer)
+{
+    char why[160];
+    struct rb_slice name = consumer->name;
+    name.len = name.len < 64 ? name.len : 64;
+    (void)snprintf(why, sizeof(why), "memory was refused for the state of consumer \"%.*s\"",
+                   RB_S_ARG(name));
+    rb_js_stream_go_offline(consumer->stream, why);
+}
