@@ -57,7 +57,7 @@ struct rb_js_account {
         *claims;             /* meta/claims.h: what the assignments take; NULL: to be collected */
     struct rb_list tickets;  /* control/admit.c, like the next */
     struct rb_map admitting; /* by the stream's name */
-    struct rb_map watches;   /* consumer_push.c: push consumers by deliver subject */
+    struct rb_map watches;   /* delivery/push.c: push consumers by deliver subject */
     uint32_t stream_count;   /* in this home, like the next */
     int64_t bytes;
     struct rb_js_remote_usage *remote_usage; /* meta/remote_usage.c: what other servers report */

@@ -250,7 +250,7 @@ struct rb_js {
 };
 
 enum rb_js_timer {
-    RB_JS_TIMER_CONSUMER = 1, /* consumer.c: ack wait, heartbeat, pull expiry, inactivity, pause */
+    RB_JS_TIMER_CONSUMER = 1, /* delivery/: ack wait, heartbeat, pull expiry, inactivity, pause */
     RB_JS_TIMER_STREAM,       /* stream.c: expiry, dedup window */
     RB_JS_TIMER_UPKEEP,       /* home/upkeep.c */
     RB_JS_TIMER_API,          /* api: snapshot flow and the like */

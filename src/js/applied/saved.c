@@ -46,8 +46,7 @@ static void put_unacked(struct rb_out *out, const struct rb_js_consumer *consume
             continue;
         }
         if (own && (entry->flags & RB_JS_UNACKED_DELAYED) != 0) {
-            entry_ns =
-                rb_js_due_at(entry_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
+            entry_ns = rb_js_due_at(entry_ns + rb_js_ack_wait_ns(consumer->config, entry->count));
         }
         count--;
         if (part + sizeof(part) - at < 4 * RB_VARINT_MAX) {

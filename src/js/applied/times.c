@@ -55,5 +55,5 @@ uint64_t rb_js_times_start(const struct rb_js_consumer *consumer,
         return time_ns < wall_ns ? time_ns : wall_ns; /* invariant 1 */
     }
     return (time_ns > wall_ns && !rb_js_unacked_removed(entry) ? time_ns : wall_ns) -
-           rb_js_pending_wait_ns(consumer->config, entry->count);
+           rb_js_ack_wait_ns(consumer->config, entry->count);
 }

@@ -248,7 +248,7 @@ struct rb_js_unacked_entry *rb_js_unacked_after(const struct rb_js_unacked_table
     return live_from(table, (uint32_t)(entry - table->entries) + 1);
 }
 
-uint64_t rb_js_pending_wait_ns(const struct rb_js_consumer_config *config, uint32_t count)
+uint64_t rb_js_ack_wait_ns(const struct rb_js_consumer_config *config, uint32_t count)
 {
     if (config->backoff.count == 0 || count == 0) {
         return (uint64_t)config->ack_wait;
@@ -260,7 +260,7 @@ uint64_t rb_js_pending_wait_ns(const struct rb_js_consumer_config *config, uint3
 static uint64_t due_of(const struct rb_js_unacked_entry *entry,
                        const struct rb_js_consumer_config *config)
 {
-    return entry->time_ns + rb_js_pending_wait_ns(config, entry->count);
+    return entry->time_ns + rb_js_ack_wait_ns(config, entry->count);
 }
 
 static void heap_push(struct rb_js_unacked_table *table, struct rb_js_due due)

@@ -54,7 +54,7 @@ static inline uint64_t rb_js_due_at(uint64_t due_ns)
     return due_ns < RB_JS_DUE_AT ? RB_JS_DUE_AT | due_ns : UINT64_MAX;
 }
 /** Ack wait of a message after so many deliveries. */
-uint64_t rb_js_pending_wait_ns(const struct rb_js_consumer_config *config, uint32_t count);
+uint64_t rb_js_ack_wait_ns(const struct rb_js_consumer_config *config, uint32_t count);
 
 struct rb_js_unacked_table {
     struct rb_budget *budget;

@@ -250,7 +250,7 @@ static void find_delays(const struct rb_js_consumer_config *config, uint64_t wal
 {
     for (struct rb_js_unacked *item = unacked->items;
          item != NULL && item < unacked->items + unacked->count; item++) {
-        const uint64_t due_ns = item->time_ns + rb_js_pending_wait_ns(config, item->count);
+        const uint64_t due_ns = item->time_ns + rb_js_ack_wait_ns(config, item->count);
         if (item->time_ns > wall_ns) {
             const bool past = (int64_t)item->time_ns < 0 && (int64_t)due_ns <= 0;
             item->time_ns = rb_js_due_at(past ? wall_ns : due_ns);

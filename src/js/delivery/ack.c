@@ -424,7 +424,7 @@ static void on_nak(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *
                                                      { "deliveries", deliveries } } });
     int64_t delay_ns = rb_js_unacked_removed(entry) ? 0 : nak_delay(text);
     if (delay_ns > 0) {
-        uint64_t wait_ns = rb_js_pending_wait_ns(consumer->config, entry->count);
+        uint64_t wait_ns = rb_js_ack_wait_ns(consumer->config, entry->count);
         rb_js_unacked_touch(&consumer->applied.unacked, entry, consumer->config,
                             js->wall_ns - wait_ns + (uint64_t)delay_ns);
         entry->flags |= RB_JS_UNACKED_DELAYED;

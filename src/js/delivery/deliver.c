@@ -298,7 +298,7 @@ static void count_new(struct delivery_run *run, uint64_t seq)
         rb_js_unacked_touch(&consumer->applied.unacked, entry, consumer->config, run->js->wall_ns);
     }
     if ((first || leader->order != NULL) && consumer->config->ack_wait > 0) {
-        rb_js_consumer_arm(consumer, run->js->now_ns + rb_js_pending_wait_ns(consumer->config, 1));
+        rb_js_consumer_arm(consumer, run->js->now_ns + rb_js_ack_wait_ns(consumer->config, 1));
     }
 }
 

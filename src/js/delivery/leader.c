@@ -65,7 +65,7 @@ static void on_unacked_end(struct rb_js_consumer *consumer, struct rb_js_unacked
     /* The key waits for the worker that has the removed message. If none has it, the ack wait ends. */
     if (!settled && idle && rb_js_unacked_removed(entry)) {
         rb_js_unacked_touch(&consumer->applied.unacked, entry, consumer->config,
-                            js->wall_ns - rb_js_pending_wait_ns(consumer->config, entry->count));
+                            js->wall_ns - rb_js_ack_wait_ns(consumer->config, entry->count));
         rb_js_consumer_arm(consumer, js->now_ns);
     }
 }

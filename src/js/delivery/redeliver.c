@@ -8,8 +8,7 @@ void rb_js_consumer_restart_ack_wait(struct rb_js_consumer *consumer,
 {
     const struct rb_js *js = rb_js_consumer_js(consumer);
     rb_js_unacked_touch(&consumer->applied.unacked, entry, consumer->config, js->wall_ns);
-    rb_js_consumer_arm(consumer,
-                       js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
+    rb_js_consumer_arm(consumer, js->now_ns + rb_js_ack_wait_ns(consumer->config, entry->count));
 }
 
 /* Gives up a message that was delivered max_deliver times. False: refused for now. */

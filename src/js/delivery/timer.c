@@ -54,7 +54,7 @@ static uint64_t inactive_due(struct rb_js_consumer *consumer)
     }
     if (consumer->applied.unacked.live > 0 && !rb_js_consumer_is_push(consumer)) {
         uint64_t age_ns = js->wall_ns - rb_min(js->wall_ns, (uint64_t)consumer->delivered.last_ns);
-        uint64_t wait_ns = rb_js_pending_wait_ns(consumer->config, UINT32_MAX);
+        uint64_t wait_ns = rb_js_ack_wait_ns(consumer->config, UINT32_MAX);
         uint64_t waited_ns = js->now_ns - rb_min(js->now_ns, age_ns) + wait_ns;
         since_ns = rb_max(waited_ns, since_ns);
     }

@@ -202,9 +202,9 @@ struct rb_command_dead {
 struct rb_command_to_consumer {
     uint64_t time_ns; /* not in PAUSE */
     struct rb_slice name;
-    uint32_t id, epoch; /* as the proposer knew them (consumer/consumer_inside.h, 3) */
+    uint32_t id, epoch; /* as the proposer knew them (applied/applied.h, 3) */
     union {
-        struct rb_slice progress; /* DELIVERED, DELIVERED_BY_KEY, ACKED (consumer_log.c) */
+        struct rb_slice progress; /* DELIVERED, DELIVERED_BY_KEY, ACKED (applied/progress.h) */
         uint64_t pause_until_ns;  /* PAUSE; 0 resumes */
         uint64_t reset_seq;       /* RESET; 0: the one after the ack floor */
         struct rb_command_dead dead;

@@ -1,4 +1,4 @@
-/* letters.h - a stream stores the dead letters of other streams' consumers, each once (consumer/consumer_dead.h).
+/* letters.h - a stream stores the dead letters of other streams' consumers, each once (applied/letters.h).
  *
  * A sender's letters have rising numbers, and it repeats a letter until it is answered. The stream remembers the
  * number that it stored last for each sender. Unlike a message id, that does not expire.

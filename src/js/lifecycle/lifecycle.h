@@ -219,7 +219,7 @@ void rb_js_stream_confirm(struct rb_js_stream *stream);
  * wait end with an error, and all that the log does not have is forgotten.
  */
 void rb_js_stream_follow(struct rb_js_stream *stream);
-/** Whether the consumers of a follower hear pull requests (consumer_overhear.c). At first they do. */
+/** Whether the consumers of a follower hear pull requests (consumer/listen.c). At first they do. */
 void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears);
 /** Stops answering direct gets. */
 void rb_js_stream_stop_reads(struct rb_js_stream *stream);

@@ -68,7 +68,7 @@ struct rb_js_meta_record {
         *origin; /* until the members have everything; NULL: nothing to cancel */
     struct rb_js_assignment_rescue *rescue; /* the last one; NULL: there was none */
     struct rb_slice preferred;              /* server that leads a new stream first; empty: any */
-    /** Of a stream with one replica in memory: what comes back with it (consumer/consumer_meta_copy.c). */
+    /** Of a stream with one replica in memory: what comes back with it (consumer/meta_copy.c). */
     struct rb_slice consumers;
     /** Several replicas have caught up. From then on a copy that is in no raft group is outdated. */
     bool shared;

@@ -133,7 +133,7 @@ struct rb_js_release_walk {
     uint64_t at, removed;
 };
 
-/** Removed messages of which consumers have yet to hear (consumer/consumer_removals.c). */
+/** Removed messages of which consumers have yet to hear (consumer/removals.c). */
 struct rb_js_removals {
     struct rb_js_gone *gone;
     uint32_t gone_count, gone_cap;
@@ -206,8 +206,8 @@ struct rb_js_stream {
     uint32_t tiered_counts[RB_JS_TIERS], led_counts[RB_JS_TIERS];
     /* a consumer that still needs rb_js_consumer_count(), or NULL */
     struct rb_js_consumer *uncounted;
-    struct rb_list consumers_coming; /* consumer_create.c: consumers proposed and not yet applied */
-    /* consumer_filters.c: the consumer being created or changed, or NULL */
+    struct rb_list consumers_coming; /* consumer/create.c: consumers proposed and not yet applied */
+    /* consumer/filters.c: the consumer being created or changed, or NULL */
     struct rb_js_coming *coming;
     uint32_t next_consumer_id;
     /* of struct rb_js_filter, plain: finds the consumers that match a message */
@@ -215,7 +215,7 @@ struct rb_js_stream {
     struct rb_js_removals removals;
     bool consumers_rest; /* rb_js_consumers_rest() */
     bool deaf;           /* rb_js_stream_overhear() */
-    /* consumer_meta_copy.c: the next consumer to restore, SIZE_MAX: all are; the command of the last one */
+    /* consumer/meta_copy.c: the next consumer to restore, SIZE_MAX: all are; the command of the last one */
     size_t restore_at;
     uint64_t restore_index;
 
