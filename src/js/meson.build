@@ -18,7 +18,7 @@ libraries += {'src/js': {
     'consumer': ['apply.c', 'archive.c', 'check.c', 'checkpoint.c', 'config.c', 'create.c', 'filters.c', 'life.c', 'listen.c',
       'meta_copy.c', 'removals.c', 'role.c', 'tombstones.c'],
     'state': ['apply.c', 'batch_apply.c', 'copied.c', 'counter.c', 'dedup.c', 'expiry.c', 'fast_apply.c', 'letters.c', 'lifetimes.c',
-      'places.c', 'publish.c', 'saved.c', 'schedule.c', 'senders.c', 'state.c', 'tables.c', 'trim.c'],
+      'positions.c', 'publish.c', 'saved.c', 'schedule.c', 'senders.c', 'state.c', 'tables.c', 'trim.c'],
     'leader': ['acks.c', 'batch.c', 'brake.c', 'fast_batch.c', 'handover.c', 'held_acks.c', 'ingest.c', 'leader.c', 'letters.c',
       'listen.c', 'mqtt_fence.c', 'propose.c', 'puback.c', 'republish.c', 'schedules.c', 'timer.c', 'uploads.c'],
     'source': ['source.c', 'source_compare.c', 'source_history.c', 'source_listen.c', 'source_message.c', 'source_request.c',

@@ -15,7 +15,7 @@
 
 #include "js/natsstore/natsstore_inside.h"
 #include "js/source/source.h"
-#include "js/state/places.h"
+#include "js/state/positions.h"
 #include "js/stream/rules.h"
 #include "proto/header.h"
 #include "proto/subject.h"

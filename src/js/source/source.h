@@ -11,14 +11,14 @@
  *    refuses a command that does not fit, so no message is stored twice or left out, whatever was
  *    under way when a message was refused or the server stopped.
  * 3. The position of each source is state of the stream, taken from the Nats-Stream-Source headers
- *    of applied messages (state/places.h). The position of a mirror is its last sequence.
+ *    of applied messages (state/positions.h). The position of a mirror is its last sequence.
  * 4. A position counts only with the history that it is of (source_history.c), and does not pass a
  *    message that the stream refuses. So the source confirms only what the stream has.
  */
 #pragma once
 
 #include "base/map.h"
-#include "js/state/places.h"
+#include "js/state/positions.h"
 #include "js/stream/epochs.h"
 #include "js/stream/stream.h"
 

@@ -28,7 +28,7 @@ struct rb_js_source_header rb_js_history_place(const struct rb_js_source *source
 {
     struct rb_js_source_header place =
         source->role == RB_JS_MIRROR ? RB_JS_MIRROR_KEY : source->key;
-    rb_js_place_get(&source->stream->state->places, &place);
+    rb_js_position_get(&source->stream->state->positions, &place);
     return place;
 }
 
@@ -146,7 +146,8 @@ bool rb_js_history_accepts(struct rb_js_source *source, uint64_t passed_seq, int
     history->fresh |= history->replaced && history->time_ns == 0;
     history->behind = origin_now_ns != RB_DOC_NO_TIME && !history->approximate &&
                       (uint64_t)origin_now_ns < history->time_ns;
-    const struct rb_js_epochs epochs = rb_js_place_epochs(&source->stream->state->places, &place);
+    const struct rb_js_epochs epochs =
+        rb_js_position_epochs(&source->stream->state->positions, &place);
     const uint64_t asked_seq = history->fork.foreign_seq;
     history->fork = history->replaced ? (struct rb_js_fork){ 0 }
                                       : rb_js_epochs_compare(&epochs, &source->epochs);

@@ -6,7 +6,7 @@
 
 #include "core/deliver/request.h"
 #include "js/source/source.h"
-#include "js/state/places.h"
+#include "js/state/positions.h"
 #include "js/stream/rules.h"
 
 #define RB_JS_SOURCE_SUBJECT_MAX 512

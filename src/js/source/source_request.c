@@ -60,7 +60,7 @@ static void name_consumer(struct rb_js_source *source)
                    source->role == RB_JS_MIRROR ? "JS_MIRROR" : "JS_SRC", hash);
 }
 
-struct rb_js_source_header rb_js_place_since(const struct rb_js_source_config *config)
+struct rb_js_source_header rb_js_position_since(const struct rb_js_source_config *config)
 {
     const struct rb_slice filter = rb_js_source_filter(config, 0);
     return (struct rb_js_source_header){ .origin = RB_S("."),
@@ -73,8 +73,9 @@ static void put_start(struct rb_out *out, struct rb_js_source *source)
     const struct rb_js_source_config *config = source->config;
     const uint64_t from = rb_js_history_start(source);
     const enum rb_js_source_start start = source->history.start;
-    const struct rb_js_source_header since = rb_js_place_since(config);
-    const int64_t since_ns = (int64_t)rb_js_place_of(&source->stream->state->places, &since, NULL);
+    const struct rb_js_source_header since = rb_js_position_since(config);
+    const int64_t since_ns =
+        (int64_t)rb_js_position_of(&source->stream->state->positions, &since, NULL);
     const bool resumes = source->expected == 0 && since_ns > 0 && since_ns > config->opt_start_time;
     const uint64_t seq = start == RB_JS_START_FIRST && !resumes ? config->opt_start_seq
                          : start == RB_JS_START_BY_SEQ || start == RB_JS_START_AT_FORK ? from

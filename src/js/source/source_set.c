@@ -447,7 +447,7 @@ void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, u
     rb_json_uint(out, lag);
     uint64_t seq = role == RB_JS_MIRROR || source == NULL
                        ? 0
-                       : rb_js_place_of(&stream->state->places, &source->key, NULL);
+                       : rb_js_position_of(&stream->state->positions, &source->key, NULL);
     rb_json_opt_uint(out, "seq", seq);
     rb_json_set_int(out, "active", active_ns);
     if (source != NULL && source->error.code != 0) {

@@ -23,7 +23,7 @@ static void record_epochs(struct rb_js_stream *stream, const struct rb_command_o
 {
     if (origin->has_epochs) {
         const struct rb_js_epochs epochs = rb_js_epochs_of(origin->epochs);
-        rb_js_place_set_epochs(&stream->state->places, key, &epochs);
+        rb_js_position_set_epochs(&stream->state->positions, key, &epochs);
     }
 }
 
@@ -50,8 +50,9 @@ void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command_pub
     source.approximate = true;
     if (outcome->error.code != 0) {
         rb_js_ask_again(outcome);
-    } else if ((sourced && !rb_js_place_set(&stream->state->places, &source)) ||
-               (mirror.identity.len > 0 && !rb_js_place_set(&stream->state->places, &mirror))) {
+    } else if ((sourced && !rb_js_position_set(&stream->state->positions, &source)) ||
+               (mirror.identity.len > 0 &&
+                !rb_js_position_set(&stream->state->positions, &mirror))) {
         rb_js_publish_give_up(stream, outcome);
     } else {
         record_epochs(stream, &origin, &mirror);
@@ -62,27 +63,28 @@ void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command_pu
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     rb_assert((command->flags & (RB_PUBLISH_SOURCED | RB_PUBLISH_KEEP_SEQ)) == RB_PUBLISH_SOURCED);
-    struct rb_js_places *places = &stream->state->places;
+    struct rb_js_positions *positions = &stream->state->positions;
     struct rb_js_source_header source;
     if (!rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) ||
         !rb_js_source_header_parse(headers->value[RB_JS_H_STREAM_SOURCE], &source)) {
         rb_js_ask_again(outcome);
         return;
     }
-    struct rb_js_source_header place = source;
+    struct rb_js_source_header position = source;
     const struct rb_command_origin origin = rb_publish_origin(command);
     const bool timed = command->origin.len > 0;
     source.time_ns = origin.message_ns;
     source.bound_ns = timed ? 0 : stream->clock_ns;
-    rb_js_place_get(places, &place);
-    if (place.seq != command->expected_seq || (timed && place.time_ns != origin.position_ns)) {
+    rb_js_position_get(positions, &position);
+    if (position.seq != command->expected_seq ||
+        (timed && position.time_ns != origin.position_ns)) {
         rb_js_ask_again(outcome);
         return;
     }
     rb_js_check_and_store(stream, command, headers, outcome);
     if (timed ? outcome->error.code != 0 : lacks_space(&outcome->error)) {
         rb_js_ask_again(outcome);
-    } else if (!rb_js_place_set(places, &source)) {
+    } else if (!rb_js_position_set(positions, &source)) {
         rb_js_publish_give_up(stream, outcome);
     } else {
         record_epochs(stream, &origin, &source);

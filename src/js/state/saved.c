@@ -104,7 +104,7 @@ bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_blob *blo
                                out, steps)) {
             return false;
         }
-        rb_js_places_save(&state->places, stream->group.version, stream->clock_ns, out);
+        rb_js_positions_save(&state->positions, stream->group.version, stream->clock_ns, out);
         blob->part = RB_JS_SAVE_SCHEDULES;
     }
     if (blob->part == RB_JS_SAVE_SCHEDULES) {
@@ -269,7 +269,7 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
     struct rb_reader reader = rb_reader_over(rb_js_tables_swap(stream));
     stream->clock_ns = head.clock_ns;
     stream->group.version = head.version > VERSION_WITH_SETTINGS ? (uint32_t)head.version : 0;
-    rb_js_places_loaded(&stream->state->places, head.clock_ns);
+    rb_js_positions_loaded(&stream->state->positions, head.clock_ns);
     if (err == RB_OK) {
         err = load_config(stream, head.config);
     }

@@ -6,7 +6,7 @@ void rb_js_state_init(struct rb_js_state *state, struct rb_js *js)
 {
     rb_js_dedup_init(&state->dedup, &js->pools);
     rb_js_counters_init(&state->counters, &js->pools);
-    rb_js_places_init(&state->places, js->budget);
+    rb_js_positions_init(&state->positions, js->budget);
     rb_js_schedule_set_init(&state->schedules, js->budget);
     rb_js_expiry_init(&state->expiry, js->budget);
     rb_out_init(&state->parts.text, js->budget);
@@ -39,7 +39,7 @@ void rb_js_state_deinit(struct rb_js_stream *stream)
     rb_js_state_forget_latest(stream);
     rb_js_dedup_deinit(&state->dedup);
     rb_js_counters_deinit(&state->counters);
-    rb_js_places_deinit(&state->places);
+    rb_js_positions_deinit(&state->positions);
     (void)rb_js_senders_free(&state->senders, stream->account->js->budget, UINT32_MAX);
     rb_js_schedule_set_deinit(&state->schedules);
     (void)rb_js_tables_free(stream, UINT32_MAX);

@@ -10,7 +10,7 @@
 #include "js/state/counter.h"
 #include "js/state/dedup.h"
 #include "js/state/expiry.h"
-#include "js/state/places.h"
+#include "js/state/positions.h"
 #include "js/state/schedule.h"
 #include "js/state/senders.h"
 #include "js/stream/stream.h"
@@ -78,7 +78,7 @@ struct rb_js_state {
     struct rb_slice last_msg_id;
     struct rb_js_dedup dedup;
     struct rb_js_expiry expiry;
-    struct rb_js_places places;
+    struct rb_js_positions positions;
     struct rb_js_schedule_set schedules;
     struct rb_js_counters counters; /* empty unless it is a stream of counters */
     struct rb_js_fast_refused fast_refused;

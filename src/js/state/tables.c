@@ -5,7 +5,7 @@
 #include "js/state/state_inside.h"
 #include "ringbus/check.h"
 
-enum table_part { IDS, DUE, FOREVER, QUIET, PLACES, SCHEDULES, COUNTERS, SENDERS, READ, FREES };
+enum table_part { IDS, DUE, FOREVER, QUIET, POSITIONS, SCHEDULES, COUNTERS, SENDERS, READ, FREES };
 
 struct rb_js_tables {
     struct rb_chore chore;
@@ -18,7 +18,7 @@ struct rb_js_tables {
     uint64_t left; /* of those */
     struct rb_js_dedup dedup;
     struct rb_js_expiry expiry;
-    struct rb_js_places places;
+    struct rb_js_positions positions;
     struct rb_js_schedule_set schedules;
     struct rb_js_counters counters;
     struct rb_js_senders senders;
@@ -58,8 +58,9 @@ static enum rb_err read_item(struct rb_js_tables *tables)
 static void read_some(struct rb_js_tables *tables, uint32_t steps)
 {
     while (tables->err == RB_OK && tables->part < READ && steps > 0) {
-        if (tables->part == PLACES) { /* no more than a configuration has sources */
-            tables->err = rb_js_places_load(&tables->places, tables->version, &tables->reader);
+        if (tables->part == POSITIONS) { /* no more than a configuration has sources */
+            tables->err =
+                rb_js_positions_load(&tables->positions, tables->version, &tables->reader);
             tables->part++;
         } else if (!tables->counted) {
             tables->left = rb_read_u64(reader_of(tables));
@@ -89,7 +90,7 @@ static bool free_some(struct rb_js_tables *tables, uint32_t most)
     }
     rb_js_dedup_deinit(&tables->dedup);
     rb_js_expiry_deinit(&tables->expiry);
-    rb_js_places_deinit(&tables->places);
+    rb_js_positions_deinit(&tables->positions);
     rb_js_schedule_set_deinit(&tables->schedules);
     rb_js_counters_deinit(&tables->counters);
     stream->state->tables = NULL;
@@ -125,7 +126,7 @@ enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, uint32_t version, st
     tables->senders_reader = rb_reader_over(senders);
     rb_js_dedup_init(&tables->dedup, &js->pools);
     rb_js_expiry_init(&tables->expiry, js->budget);
-    rb_js_places_init(&tables->places, js->budget);
+    rb_js_positions_init(&tables->positions, js->budget);
     rb_js_schedule_set_init(&tables->schedules, js->budget);
     rb_js_counters_init(&tables->counters, &js->pools);
     rb_chore_init(&tables->chore, "reading or freeing a stream's state", run_tables);
@@ -166,7 +167,7 @@ struct rb_slice rb_js_tables_swap(struct rb_js_stream *stream)
     rb_assert(rb_js_tables_state(stream) == RB_OK);
     rb_js_dedup_swap(&state->dedup, &tables->dedup);
     SWAP(state->expiry, tables->expiry);
-    SWAP(state->places, tables->places);
+    SWAP(state->positions, tables->positions);
     SWAP(state->schedules, tables->schedules);
     SWAP(state->counters, tables->counters);
     SWAP(state->senders, tables->senders);

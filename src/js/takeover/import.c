@@ -313,7 +313,7 @@ static void take_logged(struct rb_js_import *import, struct rb_command_publish c
 /* A position that a stored message has set also has that message's time, and stays. */
 static void take_source(struct rb_js_import *import, const struct rb_natsstore_item *item)
 {
-    struct rb_js_places *places = &import->stream->state->places;
+    struct rb_js_positions *places = &import->stream->state->positions;
     struct rb_js_source_header source = { .seq = item->source.seq,
                                           .identity = item->source.origin_identity };
     struct rb_slice rest = item->source.key, identity;
@@ -322,9 +322,9 @@ static void take_source(struct rb_js_import *import, const struct rb_natsstore_i
         !rb_slice_next_part(&rest, ' ', &source.destination)) {
         return;
     }
-    const uint64_t seq = rb_js_place_of(places, &source, &identity);
+    const uint64_t seq = rb_js_position_of(places, &source, &identity);
     if ((seq != source.seq || !rb_slice_equal(identity, source.identity)) &&
-        !rb_js_place_set(places, &source)) {
+        !rb_js_position_set(places, &source)) {
         fail(import, rb_err_text(RB_ERR_MEMORY));
     }
 }
@@ -333,9 +333,9 @@ static void take_unplaced(struct rb_js_import *import, const struct rb_natsstore
 {
     const struct rb_js_source_config *sources = import->config->sources.items;
     rb_assert(item->unplaced.index < import->config->sources.count);
-    struct rb_js_source_header since = rb_js_place_since(&sources[item->unplaced.index]);
+    struct rb_js_source_header since = rb_js_position_since(&sources[item->unplaced.index]);
     since.seq = item->unplaced.since_ns;
-    if (!rb_js_place_set(&import->stream->state->places, &since)) {
+    if (!rb_js_position_set(&import->stream->state->positions, &since)) {
         fail(import, rb_err_text(RB_ERR_MEMORY));
     }
 }

@@ -3,7 +3,7 @@
 
 #include "js/leader/leader.h"
 #include "js/source/source.h"
-#include "js/state/places.h"
+#include "js/state/positions.h"
 #include "js_rig.h"
 #include "test.h"
 
@@ -65,20 +65,20 @@ TEST(a_checkpoint_with_another_clock_has_no_epochs)
 {
     const struct rb_js_epochs epochs = list("a0b3");
     for (uint64_t clock_ns = 7; clock_ns <= 8; clock_ns++) {
-        struct rb_js_places saved, loaded;
+        struct rb_js_positions saved, loaded;
         struct rb_out out = { 0 };
-        rb_js_places_init(&saved, NULL);
-        rb_js_places_init(&loaded, NULL);
-        assert_true(rb_js_place_set(&saved, &RB_JS_MIRROR_KEY));
-        rb_js_place_set_epochs(&saved, &RB_JS_MIRROR_KEY, &epochs);
-        rb_js_places_save(&saved, 0, 7, &out);
+        rb_js_positions_init(&saved, NULL);
+        rb_js_positions_init(&loaded, NULL);
+        assert_true(rb_js_position_set(&saved, &RB_JS_MIRROR_KEY));
+        rb_js_position_set_epochs(&saved, &RB_JS_MIRROR_KEY, &epochs);
+        rb_js_positions_save(&saved, 0, 7, &out);
         struct rb_reader reader = rb_reader_over(rb_out_slice(&out));
-        assert_int_equal(rb_js_places_load(&loaded, 0, &reader), RB_OK);
-        rb_js_places_loaded(&loaded, clock_ns);
-        assert_int_equal(rb_js_place_epochs(&loaded, &RB_JS_MIRROR_KEY).len,
+        assert_int_equal(rb_js_positions_load(&loaded, 0, &reader), RB_OK);
+        rb_js_positions_loaded(&loaded, clock_ns);
+        assert_int_equal(rb_js_position_epochs(&loaded, &RB_JS_MIRROR_KEY).len,
                          clock_ns == 7 ? epochs.len : 0);
-        rb_js_places_deinit(&saved);
-        rb_js_places_deinit(&loaded);
+        rb_js_positions_deinit(&saved);
+        rb_js_positions_deinit(&loaded);
         rb_out_deinit(&out);
     }
 }
@@ -89,28 +89,28 @@ TEST(both_versions_of_a_checkpoint_keep_the_details_of_a_position)
     for (uint32_t i = 0; i < 8; i++) {
         const uint32_t version = i < 4 ? 0 : RB_PROTOCOL_0_5;
         struct rb_js_source_header found = { RB_S("O"), RB_S(">"), RB_S(">") }, given = found;
-        struct rb_js_places saved, loaded;
+        struct rb_js_positions saved, loaded;
         struct rb_out out = { 0 };
         given.seq = 3;
         *(i % 2 == 0 ? &given.time_ns : &given.bound_ns) = 5;
         *(i % 2 == 0 ? &given.approximate : &given.loose) = i % 4 >= 2;
-        rb_js_places_init(&saved, NULL);
-        rb_js_places_init(&loaded, NULL);
-        assert_true(rb_js_place_set(&saved, &given));
-        rb_js_place_set_epochs(&saved, &given, &epochs);
-        rb_js_places_save(&saved, version, 7, &out);
+        rb_js_positions_init(&saved, NULL);
+        rb_js_positions_init(&loaded, NULL);
+        assert_true(rb_js_position_set(&saved, &given));
+        rb_js_position_set_epochs(&saved, &given, &epochs);
+        rb_js_positions_save(&saved, version, 7, &out);
         assert_int_equal(out.bytes[0], version == 0 ? 3 : 1); /* records */
         struct rb_reader reader = rb_reader_over(rb_out_slice(&out));
-        assert_int_equal(rb_js_places_load(&loaded, version, &reader), RB_OK);
-        rb_js_places_loaded(&loaded, 7);
-        rb_js_place_get(&loaded, &found);
+        assert_int_equal(rb_js_positions_load(&loaded, version, &reader), RB_OK);
+        rb_js_positions_loaded(&loaded, 7);
+        rb_js_position_get(&loaded, &found);
         assert_true(found.seq == 3 && found.time_ns == given.time_ns &&
                     found.bound_ns == given.bound_ns);
         assert_true(found.approximate == given.approximate && found.loose == given.loose);
-        const struct rb_js_epochs kept = rb_js_place_epochs(&loaded, &found);
+        const struct rb_js_epochs kept = rb_js_position_epochs(&loaded, &found);
         assert_memory_equal(&kept, &epochs, 1u + epochs.len);
-        rb_js_places_deinit(&saved);
-        rb_js_places_deinit(&loaded);
+        rb_js_positions_deinit(&saved);
+        rb_js_positions_deinit(&loaded);
         rb_out_deinit(&out);
     }
 }

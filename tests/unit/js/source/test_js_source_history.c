@@ -426,7 +426,7 @@ static struct origin *copy_ten_without_times(void **state, const char *config)
         js_rig_stream(o->rig, "C")->sources->list.next, struct rb_js_source, of_stream));
     place.time_ns = 0;
     place.identity = RB_S("first");
-    assert_true(rb_js_place_set(&js_rig_stream(o->rig, "C")->state->places, &place));
+    assert_true(rb_js_position_set(&js_rig_stream(o->rig, "C")->state->positions, &place));
     rb_js_sources_resume(js_rig_stream(o->rig, "C"));
     js_rig_forget(o->rig);
     return o;

@@ -1,4 +1,4 @@
-/* places.h - the positions of a stream's mirror and sources, as applied messages say. */
+/* positions.h - the positions of a stream's mirror and sources, as applied messages say. */
 #pragma once
 
 #include "js/stream/epochs.h"
@@ -28,39 +28,41 @@ bool rb_js_source_header_parse(struct rb_slice value, struct rb_js_source_header
 bool rb_js_source_keys_equal(const struct rb_js_source_header *a,
                              const struct rb_js_source_header *b);
 
-struct rb_js_places {
+struct rb_js_positions {
     struct rb_budget *budget;
     struct rb_js_source_position **items; /* in the order in which they were added */
     uint32_t count, cap;
     struct rb_map map; /* the same items; a key is the address of a header */
 };
 
-void rb_js_places_init(struct rb_js_places *places, struct rb_budget *budget);
-void rb_js_places_deinit(struct rb_js_places *places);
+void rb_js_positions_init(struct rb_js_positions *positions, struct rb_budget *budget);
+void rb_js_positions_deinit(struct rb_js_positions *positions);
 /**
  * The position of a source; 0: none. `ret_identity`: the origin's identity at that time, borrowed;
  * may be NULL.
  */
-uint64_t rb_js_place_of(const struct rb_js_places *places, const struct rb_js_source_header *key,
-                        struct rb_slice *ret_identity);
+uint64_t rb_js_position_of(const struct rb_js_positions *positions,
+                           const struct rb_js_source_header *key, struct rb_slice *ret_identity);
 /** Completes a key with its position, or with zeroes. The identity is borrowed. */
-void rb_js_place_get(const struct rb_js_places *places, struct rb_js_source_header *key);
+void rb_js_position_get(const struct rb_js_positions *positions, struct rb_js_source_header *key);
 /** Under this key a take-over leaves a time as `seq`. That source begins then, if it has no position. */
-struct rb_js_source_header rb_js_place_since(const struct rb_js_source_config *config);
+struct rb_js_source_header rb_js_position_since(const struct rb_js_source_config *config);
 /** False: memory refused. */
-bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_header *header);
+bool rb_js_position_set(struct rb_js_positions *positions,
+                        const struct rb_js_source_header *header);
 /** The epochs that are kept with a position. Setting them for a key without one does nothing. */
-struct rb_js_epochs rb_js_place_epochs(const struct rb_js_places *places,
-                                       const struct rb_js_source_header *key);
-void rb_js_place_set_epochs(struct rb_js_places *places, const struct rb_js_source_header *key,
-                            const struct rb_js_epochs *epochs);
+struct rb_js_epochs rb_js_position_epochs(const struct rb_js_positions *positions,
+                                          const struct rb_js_source_header *key);
+void rb_js_position_set_epochs(struct rb_js_positions *positions,
+                               const struct rb_js_source_header *key,
+                               const struct rb_js_epochs *epochs);
 /** `version` and `clock_ns` are those of the stream. */
-void rb_js_places_save(const struct rb_js_places *places, uint32_t version, uint64_t clock_ns,
-                       struct rb_out *out);
-RB_MUST_CHECK enum rb_err rb_js_places_load(struct rb_js_places *places, uint32_t version,
-                                            struct rb_reader *reader);
+void rb_js_positions_save(const struct rb_js_positions *positions, uint32_t version,
+                          uint64_t clock_ns, struct rb_out *out);
+RB_MUST_CHECK enum rb_err rb_js_positions_load(struct rb_js_positions *positions, uint32_t version,
+                                               struct rb_reader *reader);
 /** Call after loading, with the clock that the stream's checkpoint has. */
-void rb_js_places_loaded(struct rb_js_places *places, uint64_t clock_ns);
+void rb_js_positions_loaded(struct rb_js_positions *positions, uint64_t clock_ns);
 
 /* A stream keeps its own epochs among those positions. */
 
