@@ -11,7 +11,7 @@ import socket
 import pytest
 
 from harness import timing
-from harness.mqtt_faults import MESSAGES, consumers, spy
+from harness.mqtt_faults import MESSAGES, consumers, repeat, spy
 from harness.mqtt_servers import contents, fields, hear, login
 from harness.mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, V5, ack
 
@@ -102,13 +102,6 @@ def test_release_again(stage):
     pub = stage.resume()
     assert pub.release(1) == 0
     assert fields(sub.rest(pub, stage.topic, 2), "payload") == [("once",)]
-
-
-def repeat(nats, message):
-    """Sends a write again, as if the duplicate window had passed. Returns the stream's answer."""
-    reply = "%s.%d~%s" % (nats.inbox(), next(_numbers), message.reply.rpartition("~")[2])
-    nats.publish(message.subject, message.body, [one for one in message.headers if one[0] != "Nats-Msg-Id"], reply)
-    return json.loads(nats.answer(reply).body)
 
 
 def test_senders_end(stage):

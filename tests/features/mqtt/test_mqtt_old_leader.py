@@ -10,7 +10,7 @@ from harness import leaves, timing
 from harness import server as servers
 from harness.checks import Skipped
 from harness.mqtt_cluster import ACCOUNT, again, wait_ready
-from harness.mqtt_faults import consumers, spy
+from harness.mqtt_faults import consumers, repeat, spy
 from harness.mqtt_servers import fields, hear
 from harness.mqtt_wire import PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, V5, ack
 from harness.ports import free_ports
@@ -171,8 +171,8 @@ def test_rolling_upgrade(stage):
     hold(client, "late")
     late = [hear(nats, sid) for sid in sids]
     go_on(stage, second)
-    for one in late:  # as if it came for the first time
-        nats.store(one.subject, one.body, [header for header in one.headers if header[0] != "Nats-Msg-Id"])
+    for one in late:
+        repeat(nats, one)
     expect_no_harm(stage, second, sub)
     lead(first)
     stage.session("w", node=first, will={"topic": "exact", "qos": 2}).publish("exact", "kept", 2)
