@@ -304,18 +304,6 @@ void rb_js_api_consumer_create(struct rb_js_request *request)
 
 /* ---- lists ---- */
 
-/* The next consumer that lists show; those of mirrors and sources are hidden. */
-static struct rb_js_consumer *next_listed(struct rb_js_stream *stream, struct rb_list **at)
-{
-    for (*at = (*at)->next; *at != &stream->consumers; *at = (*at)->next) {
-        struct rb_js_consumer *consumer = RB_CONTAINER(*at, struct rb_js_consumer, of_stream);
-        if (!consumer->config->direct) {
-            return consumer;
-        }
-    }
-    return NULL;
-}
-
 /* In a cluster, a stream that does not exist has an empty list, though not of names, as in nats-server. */
 static bool answer_missing(struct rb_js_request *request, uint32_t limit, bool whole)
 {
@@ -345,9 +333,8 @@ static void list_consumers(struct rb_js_request *request, uint32_t limit, bool w
     }
     uint64_t total = 0, index = 0;
     rb_js_consumers_sort(stream);
-    struct rb_list *at = &stream->consumers;
-    while (next_listed(stream, &at) != NULL) {
-        total++;
+    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        total += !consumer->config->direct; /* those of mirrors and sources are hidden */
     }
     uint64_t offset = doc.paged.offset < 0 ? 0 : (uint64_t)doc.paged.offset;
     offset = offset > total ? total : offset;
@@ -355,10 +342,11 @@ static void list_consumers(struct rb_js_request *request, uint32_t limit, bool w
     rb_js_answer_begin(request, &out);
     rb_js_answer_page(&out, total, offset, limit);
     rb_json_set_array(&out, "consumers");
-    struct rb_js_consumer *consumer;
-    at = &stream->consumers;
-    while (index < offset + limit && (consumer = next_listed(stream, &at)) != NULL) {
-        if (index++ < offset) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        if (index == offset + limit) {
+            break;
+        }
+        if (consumer->config->direct || index++ < offset) {
             continue;
         }
 

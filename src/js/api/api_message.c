@@ -146,10 +146,7 @@ static bool go_on_looking(struct rb_chore *chore, uint32_t steps)
 
 void rb_js_message_gets_end(const struct rb_js_stream *stream)
 {
-    const struct rb_list *all = &stream->account->requests.all;
-    for (struct rb_list *at = all->next, *next; at != all; at = next) {
-        struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_request, request, &stream->account->requests.all, link) {
         if (request->reading == stream) {
             bool stays = !rb_js_stream_leads(stream) || stream->account->js->close_begun;
             rb_js_answer_code(request, stays ? RB_JS_E_UNAVAILABLE : RB_JS_E_NO_STREAM, NULL);

@@ -409,9 +409,7 @@ static void begin(struct get *get)
 
 void rb_js_gets_end(struct rb_js_api *api, const struct rb_js_stream *stream)
 {
-    for (struct rb_list *at = api->gets.next, *next; at != &api->gets; at = next) {
-        struct get *get = RB_CONTAINER(at, struct get, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct get, get, &api->gets, link) {
         if (stream == NULL || get->stream == stream) {
             send_status(get, "503", RB_S(""));
             free_get(get);

@@ -116,9 +116,8 @@ static void close_direct(struct rb_js_api *api, struct direct *direct)
 void rb_js_directs_close(struct rb_js_api *api)
 {
     rb_js_gets_end(api, NULL);
-    for (struct rb_list *at = api->directs.next, *next; at != &api->directs; at = next) {
-        next = at->next;
-        close_direct(api, RB_CONTAINER(at, struct direct, link));
+    RB_LIST_EACH_SAFE (struct direct, direct, &api->directs, link) {
+        close_direct(api, direct);
     }
     rb_map_deinit(&api->direct_map);
 }

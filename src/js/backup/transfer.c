@@ -75,10 +75,7 @@ void rb_js_transfer_advise(struct rb_js_transfer *transfer, enum rb_js_transfer_
 
 void rb_js_transfers_end(struct rb_js_account *account, const struct rb_js_stream *stream)
 {
-    const struct rb_list *all = &account->requests.transfers;
-    for (struct rb_list *at = all->next, *next; at != all; at = next) {
-        struct rb_js_transfer *transfer = RB_CONTAINER(at, struct rb_js_transfer, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_transfer, transfer, &account->requests.transfers, link) {
         if (stream == NULL || transfer->stream == stream) {
             transfer->end(transfer);
         }

@@ -60,9 +60,7 @@ static enum rb_err send(struct rb_js_account *account, uint64_t node, uint8_t ki
 
 static struct rb_js_gather *find_gather(const struct rb_js_account *account, uint64_t ticket)
 {
-    const struct rb_list *all = &account->requests.gathers;
-    for (struct rb_list *at = all->next; at != all; at = at->next) {
-        struct rb_js_gather *gather = RB_CONTAINER(at, struct rb_js_gather, link);
+    RB_LIST_EACH (struct rb_js_gather, gather, &account->requests.gathers, link) {
         if (gather->ticket == ticket) {
             return gather;
         }

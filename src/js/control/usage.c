@@ -51,10 +51,8 @@ static void answer(struct rb_js_request *request, bool complete)
                                     .storage = account->ledger->replicated_bytes[tier][false],
                                     .consumers = sum->tier_consumers[tier] };
     }
-    for (const struct rb_list *at = account->assignments.next; at != &account->assignments;
-         at = at->next) {
-        const struct rb_js_meta_record *doc =
-            RB_CONTAINER(at, const struct rb_js_assignment, link)->doc;
+    RB_LIST_EACH (const struct rb_js_assignment, assignment, &account->assignments, link) {
+        const struct rb_js_meta_record *const doc = assignment->doc;
         if (!doc->deleted) {
             add_stream(&figures.all, &doc->config);
             add_stream(&figures.tiers[rb_js_tier(doc->config.num_replicas)], &doc->config);

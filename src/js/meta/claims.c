@@ -135,10 +135,8 @@ static bool collect(struct rb_js_account *account)
     }
     *account->claims = (struct rb_js_claims){ .arena = arena };
     rb_subject_set_init(&account->claims->set, account->js->budget);
-    for (const struct rb_list *at = account->assignments.next; at != &account->assignments;
-         at = at->next) {
-        rb_js_claims_change(account, NULL,
-                            RB_CONTAINER(at, const struct rb_js_assignment, link)->doc);
+    RB_LIST_EACH (const struct rb_js_assignment, assignment, &account->assignments, link) {
+        rb_js_claims_change(account, NULL, assignment->doc);
     }
     return account->claims != NULL;
 }

@@ -399,16 +399,14 @@ static bool give(struct rb_js_meta *meta, struct rb_js_stream *stream,
 static void end_proposals(struct rb_js_meta *meta)
 {
     struct rb_js_meta_group *group = &meta->group;
-    for (struct rb_list *at = group->waiting.next, *next; at != &group->waiting; at = next) {
-        struct rb_js_proposed *proposed = RB_CONTAINER(at, struct rb_js_proposed, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_proposed, proposed, &group->waiting, link) {
         struct rb_js_posted posted = { .kind = RB_JS_POSTED_RESULT,
                                        .homes = UINT64_C(1) << proposed->home,
                                        .number = proposed->number,
                                        .err = proposed->err };
         if (proposed->ended && proposed->seq <= group->posted && !group->passing &&
             rb_js_feed_post(meta->feed, &posted)) {
-            rb_list_remove(at);
+            rb_list_remove(&proposed->link);
             free(proposed);
         }
     }

@@ -79,8 +79,8 @@ static void end_all(struct rb_js_meta *meta)
     struct rb_list ended;
     rb_list_init(&ended);
     rb_list_splice(&ended, &meta->pending);
-    for (struct rb_list *at = ended.next; at != &ended; at = at->next) {
-        take_back(RB_CONTAINER(at, struct rb_js_pending_change, link));
+    RB_LIST_EACH (struct rb_js_pending_change, pending, &ended, link) {
+        take_back(pending);
     }
     while (!rb_list_empty(&ended)) {
         struct rb_js_pending_change *pending =
@@ -91,8 +91,7 @@ static void end_all(struct rb_js_meta *meta)
 
 void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version)
 {
-    for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
-        struct rb_js_pending_change *pending = RB_CONTAINER(at, struct rb_js_pending_change, link);
+    RB_LIST_EACH (struct rb_js_pending_change, pending, &meta->pending, link) {
         if (pending->record == version) {
             pending->until_ns = 0;
             if (pending->decided) {
@@ -241,12 +240,8 @@ static bool take_record(struct rb_js_meta *meta, const struct rb_js_posted *reco
 static void sweep(struct rb_js_meta *meta)
 {
     struct rb_js *js = meta->js;
-    for (struct rb_list *at = js->accounts.all.next; at != &js->accounts.all; at = at->next) {
-        struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = account->assignments.next, *next; link != &account->assignments;
-             link = next) {
-            struct rb_js_assignment *assignment = RB_CONTAINER(link, struct rb_js_assignment, link);
-            next = link->next;
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
+        RB_LIST_EACH_SAFE (struct rb_js_assignment, assignment, &account->assignments, link) {
             if (assignment->pass != meta->pass && assignment->version != 0) {
                 forget_assignment(assignment);
             }
@@ -256,8 +251,7 @@ static void sweep(struct rb_js_meta *meta)
 
 static void take_result(struct rb_js_meta *meta, const struct rb_js_posted *result)
 {
-    for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
-        struct rb_js_pending_change *pending = RB_CONTAINER(at, struct rb_js_pending_change, link);
+    RB_LIST_EACH (struct rb_js_pending_change, pending, &meta->pending, link) {
         if (pending->number == result->number) {
             pending->decided = result->err == RB_OK && pending->until_ns != 0;
             if (!pending->decided) {
@@ -455,8 +449,7 @@ static void release(struct rb_js_meta *meta, struct rb_js_pending_change *pendin
 void rb_js_meta_release(struct rb_js *js, const struct rb_js_proposal *proposal, bool withdraws)
 {
     struct rb_js_meta *meta = js->meta;
-    for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
-        struct rb_js_pending_change *pending = RB_CONTAINER(at, struct rb_js_pending_change, link);
+    RB_LIST_EACH (struct rb_js_pending_change, pending, &meta->pending, link) {
         if (pending->proposal != proposal || pending->held_ns == 0) {
             continue;
         }
@@ -484,9 +477,7 @@ static uint64_t pending_due(const struct rb_js_meta *meta)
 static void look_at_pending(struct rb_js_meta *meta)
 {
     uint64_t now_ns = meta->js->now_ns;
-    for (struct rb_list *at = meta->pending.next, *next; at != &meta->pending; at = next) {
-        struct rb_js_pending_change *pending = RB_CONTAINER(at, struct rb_js_pending_change, link);
-        next = at->next;
+    RB_LIST_EACH_SAFE (struct rb_js_pending_change, pending, &meta->pending, link) {
         if (pending->held_ns != 0 && now_ns >= pending->held_ns) {
             release(meta, pending);
         } else if (pending->decided && now_ns >= pending->until_ns) {

@@ -92,8 +92,7 @@ static void sum_streams(const struct rb_js_account *account, const uint64_t *nod
                         struct bytes *sums)
 {
     struct rb_raft_progress member;
-    for (const struct rb_list *at = account->streams.next; at != &account->streams; at = at->next) {
-        const struct rb_js_stream *stream = RB_CONTAINER(at, const struct rb_js_stream, link);
+    RB_LIST_EACH (const struct rb_js_stream, stream, &account->streams, link) {
         int64_t bytes = (int64_t)stream->usage.bytes;
         for (uint32_t i = 0; bytes > 0 && i < count; i++) {
             if (!rb_js_group_find(&stream->group, nodes[i], &member)) {
@@ -162,8 +161,7 @@ void rb_js_remote_usage_turn(struct rb_js_meta *meta)
     meta->usage_counts = meta->usage_waits = false;
     meta->usage_sum = server_sum(js);
     meta->usage_ns = js->now_ns + LOOK_NS;
-    for (struct rb_list *at = js->accounts.all.next; at != &js->accounts.all; at = at->next) {
-        struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
         bool limited = account->tiers != NULL || account->limits.max_memory >= 0 ||
                        account->limits.max_storage >= 0;
         bool changed = account->reported.bytes != account->bytes;

@@ -429,15 +429,9 @@ void rb_js_replace_replicas(struct rb_js_meta *meta)
 /* The records that let others lead do not come here. */
 void rb_js_give_leads_away(struct rb_js_meta *meta)
 {
-    const struct rb_list *accounts = &meta->js->accounts.all;
-    for (const struct rb_list *at = accounts->next; at != accounts; at = at->next) {
-        struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = account->streams.next; link != &account->streams;
-             link = link->next) {
-            struct rb_js_stream *stream = RB_CONTAINER(link, struct rb_js_stream, link);
-            if (stream->replicated && rb_js_stream_leads(stream)) {
-                (void)!rb_js_replica_move(&stream->group, 0); /* tried each second */
-            }
+    RB_JS_EACH_STREAM (stream, meta->js) {
+        if (stream->replicated && rb_js_stream_leads(stream)) {
+            (void)!rb_js_replica_move(&stream->group, 0); /* tried each second */
         }
     }
 }

@@ -112,9 +112,8 @@ static bool has_to_drop(const struct rb_js_assignment *assignment, struct rb_sli
         !rb_js_assignment_outdates(assignment, stream)) {
         return true;
     }
-    const struct rb_list *dropped = &account->js->streams->dropped;
-    for (const struct rb_list *at = dropped->next; at != dropped; at = at->next) {
-        stream = RB_CONTAINER(at, struct rb_js_life, drop_link)->stream;
+    RB_LIST_EACH (const struct rb_js_life, life, &account->js->streams->dropped, drop_link) {
+        stream = life->stream;
         if (stream->account == account &&
             rb_slice_equal(stream->name, assignment->doc->config.name)) {
             return true;
@@ -241,8 +240,7 @@ static void take_consumers(struct rb_js_account *account, uint64_t version, stru
 
 static struct rb_js_account *account_of(const struct rb_js *js, struct rb_slice name)
 {
-    for (struct rb_list *at = js->accounts.all.next; at != &js->accounts.all; at = at->next) {
-        struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
         if (!account->hidden && !account->gone && rb_slice_equal(account->ledger->name, name)) {
             return account;
         }

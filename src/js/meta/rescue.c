@@ -311,16 +311,14 @@ void rb_js_rescue_take(struct rb_js_meta *meta, uint64_t cluster,
 static bool take_offline(struct rb_js *js)
 {
     uint32_t count = 0;
-    for (struct rb_list *at = js->accounts.all.next; at != &js->accounts.all; at = at->next) {
-        struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        for (struct rb_list *link = account->streams.next;
-             link != &account->streams && count < OFFLINE_MAX; link = link->next) {
-            struct rb_js_stream *stream = RB_CONTAINER(link, struct rb_js_stream, link);
-            count += stream->phase != RB_JS_STREAM_OFFLINE;
-            if (stream->phase == RB_JS_STREAM_SERVING) {
-                rb_js_stream_go_offline(stream, SET_ASIDE);
-                js->api.direct_close(stream);
-            }
+    RB_JS_EACH_STREAM (stream, js) {
+        if (count == OFFLINE_MAX) {
+            return true;
+        }
+        count += stream->phase != RB_JS_STREAM_OFFLINE;
+        if (stream->phase == RB_JS_STREAM_SERVING) {
+            rb_js_stream_go_offline(stream, SET_ASIDE);
+            js->api.direct_close(stream);
         }
     }
     return count > 0;
