@@ -18,9 +18,7 @@ static size_t bytes_of(const struct rb_js_call *call)
 
 void rb_js_call_free(struct rb_js_call *call)
 {
-    if (call->arena != NULL) {
-        rb_arena_destroy(call->arena);
-    }
+    rb_arena_destroy(call->arena);
     free(call);
 }
 
@@ -49,9 +47,7 @@ static struct rb_js_call *copy(const struct rb_js *js, const struct rb_js_call *
 {
     struct rb_js_call *own = malloc(bytes_of(call));
     if (own == NULL) {
-        if (call->arena != NULL) {
-            rb_arena_destroy(call->arena);
-        }
+        rb_arena_destroy(call->arena);
         return NULL;
     }
     struct rb_writer out = rb_writer_over(own + 1, bytes_of(call) - sizeof(*call));

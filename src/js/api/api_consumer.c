@@ -110,9 +110,7 @@ static uint16_t check_names(const struct rb_js_request *request, const struct cr
 /* Identity of the stream that the request means; .ptr is NULL if the request names none. */
 static struct rb_slice identity_of(const struct rb_js_request *request)
 {
-    return request->headers.len == 0
-               ? rb_slice_of(NULL, 0)
-               : rb_header_get(request->headers, RB_S("Nats-Stream-Identity"));
+    return rb_header_get(request->headers, RB_S("Nats-Stream-Identity"));
 }
 
 /* A source that has followed the stream on a nats-server knows it by that server's form, a hash of its time of creation. */

@@ -66,7 +66,6 @@ static void republish_stored(struct rb_js_stream *stream)
         rb_js_republish(stream, &message, previous_seq);
     }
     rb_out_deinit(stored);
-    rb_out_init(stored, stream->account->js->budget);
 }
 
 void rb_js_leader_carry_out(struct rb_js_stream *stream, uint8_t effects)

@@ -179,7 +179,6 @@ static enum rb_err make_first_record(struct rb_js_stream *stream)
 {
     struct rb_js_growth *growth = stream->life->growth;
     rb_out_deinit(&growth->body);
-    rb_out_init(&growth->body, stream->account->js->budget);
     rb_js_stream_own_record(stream, rb_slice_of(growth->replica, growth->replica_bytes),
                             &growth->body);
     return growth->body.failed ? RB_ERR_MEMORY : RB_OK;

@@ -62,9 +62,7 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     rb_transform_destroy(stream->republish);
     rb_slice_free(js->budget, &stream->ack_head);
     rb_slice_free(js->budget, &stream->group_origin);
-    if (stream->config_arena != NULL) {
-        rb_arena_destroy(stream->config_arena);
-    }
+    rb_arena_destroy(stream->config_arena);
     rb_js_account_release(stream->account);
     rb_free(js->budget, stream, sizeof(struct stream_block) + stream->name.len);
 }

@@ -49,7 +49,6 @@ static void lose_removed(const struct rb_js_stream *stream, uint64_t first_seq)
         (void)rb_msgstore_remove(spill->copy.store, rb_read_u64(&reader), true);
     }
     rb_out_deinit(&spill->removed);
-    rb_out_init(&spill->removed, stream->account->js->budget);
 }
 
 /* RB_OK: the copy has just what the stream has. Slices are larger than what the stream takes in a turn. */

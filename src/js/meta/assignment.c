@@ -193,9 +193,7 @@ enum rb_err rb_js_assignment_set(struct rb_js_account *account, const struct rb_
         return RB_ERR_MEMORY;
     }
     rb_js_claims_change(account, before, copy);
-    if (assignment->arena != NULL) {
-        rb_arena_destroy(assignment->arena);
-    }
+    rb_arena_destroy(assignment->arena);
     assignment->arena = arena;
     assignment->doc = copy;
     assignment->version = version;

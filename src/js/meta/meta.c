@@ -25,9 +25,7 @@
 /* What the assignment was before it was proposed does not count any more. */
 static void drop_previous(struct rb_js_pending_change *pending)
 {
-    if (pending->arena != NULL) {
-        rb_arena_destroy(pending->arena);
-    }
+    rb_arena_destroy(pending->arena);
     pending->arena = NULL;
     pending->assignment->pending = NULL;
     pending->assignment = NULL;

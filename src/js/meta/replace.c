@@ -421,9 +421,7 @@ void rb_js_replace_replicas(struct rb_js_meta *meta)
         check_assignment(assignment);
     }
     rb_list_splice(&rounds->assignments, &looked);
-    if (round.servers != NULL) {
-        rb_free(meta->js->budget, round.servers, RB_JS_SERVERS_MAX * sizeof(*round.servers));
-    }
+    rb_free(meta->js->budget, round.servers, RB_JS_SERVERS_MAX * sizeof(*round.servers));
 }
 
 /* The records that let others lead do not come here. */

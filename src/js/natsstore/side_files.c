@@ -57,11 +57,6 @@ bool rb_natsstore_read_sources(struct rb_natsstore_reading *reading)
 
 /* ---- an atomic batch ---- */
 
-static struct rb_slice header_of(struct rb_slice headers, const char *name)
-{
-    return headers.len == 0 ? headers : rb_header_get(headers, rb_slice_text(name));
-}
-
 static bool emit_record(struct rb_natsstore_reading *reading,
                         const struct rb_archive_record *record, bool commits)
 {
@@ -104,8 +99,8 @@ static bool emit_batch(struct rb_natsstore_reading *reading, struct rb_natsstore
                 return false;
             }
             while (rb_natsstore_block_next(blocks, false, &record)) {
-                const struct rb_slice commit =
-                    header_of(rb_slice_of(record.text.ptr, record.header_len), "Nats-Batch-Commit");
+                const struct rb_slice commit = rb_header_get(
+                    rb_slice_of(record.text.ptr, record.header_len), RB_S("Nats-Batch-Commit"));
                 if (pass == 0 && commit.len > 0) {
                     ends_apart = rb_slice_equal(commit, RB_S("eob"));
                     count = record.seq - ends_apart;
@@ -123,11 +118,12 @@ bool rb_natsstore_finish_batch(struct rb_natsstore_reading *reading, struct rb_s
 {
     char folder[PATH_MAX], name[RB_NATSSTORE_ID_LEN + 1];
     struct rb_natsstore_blocks blocks;
-    const struct rb_slice id = header_of(last_headers, "Nats-Batch-Id");
+    const struct rb_slice id = rb_header_get(last_headers, RB_S("Nats-Batch-Id"));
     uint64_t stored_count;
     if (reading->config->num_replicas > 1 || id.len == 0 ||
-        header_of(last_headers, "Nats-Batch-Commit").len > 0 ||
-        !rb_slice_decimal(header_of(last_headers, "Nats-Batch-Sequence"), 19, &stored_count)) {
+        rb_header_get(last_headers, RB_S("Nats-Batch-Commit")).len > 0 ||
+        !rb_slice_decimal(rb_header_get(last_headers, RB_S("Nats-Batch-Sequence")), 19,
+                          &stored_count)) {
         return true;
     }
     (void)rb_js_short_hash(id, name);

@@ -136,8 +136,7 @@ bool rb_natsstore_sources_see(struct rb_natsstore_reading *reading, uint64_t seq
     if (own->positions == NULL) {
         return true;
     }
-    const struct rb_slice value =
-        headers.len == 0 ? headers : rb_header_get(headers, RB_S("Nats-Stream-Source"));
+    const struct rb_slice value = rb_header_get(headers, RB_S("Nats-Stream-Source"));
     struct rb_js_source_header header;
     if (value.len > 0 && !rb_js_source_header_parse(value, &header)) {
         return true;

@@ -207,9 +207,7 @@ void rb_js_request_free(struct rb_js_request *request)
     for (uint32_t i = 0; i < RB_JS_REQUEST_LISTS; i++) {
         rb_out_deinit(&request->lists[i]);
     }
-    if (request->arena != NULL) {
-        rb_arena_destroy(request->arena);
-    }
+    rb_arena_destroy(request->arena);
     rb_free(request->js->budget, request, request->bytes);
 }
 

@@ -375,12 +375,8 @@ static void granted(struct rb_js_source *source, const struct source_answer *ans
                     const struct rb_msg *msg)
 {
     const struct rb_slice block = rb_slice_of(msg->payload.ptr, msg->header_len);
-    struct rb_slice identity = rb_slice_of(NULL, 0), epochs = identity;
-    if (block.len > 0) {
-        identity = rb_header_get(block, RB_S("Nats-Stream-Identity"));
-        epochs = rb_header_get(block, RB_S(RB_JS_EPOCHS_HEADER));
-    }
-    source->epochs = rb_js_epochs_parse(epochs);
+    const struct rb_slice identity = rb_header_get(block, RB_S("Nats-Stream-Identity"));
+    source->epochs = rb_js_epochs_parse(rb_header_get(block, RB_S(RB_JS_EPOCHS_HEADER)));
     source->owes_epochs = true;
     (void)snprintf(source->identity, sizeof(source->identity), "%.*s", RB_S_ARG(identity));
     if (answer->name.len > 0 && answer->name.len < sizeof(source->consumer)) {

@@ -357,7 +357,6 @@ void rb_js_parts_drop(struct rb_js_stream *stream)
 {
     struct rb_js_parts *parts = &stream->state->parts;
     rb_out_deinit(&parts->text);
-    rb_out_init(&parts->text, stream->account->js->budget);
     parts->count = 0;
 }
 

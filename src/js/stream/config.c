@@ -63,9 +63,7 @@ enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream, struct rb_arena
     rb_transform_destroy(stream->republish);
     stream->transform = transform;
     stream->republish = republish;
-    if (stream->config_arena != NULL) {
-        rb_arena_destroy(stream->config_arena);
-    }
+    rb_arena_destroy(stream->config_arena);
     stream->config_arena = arena;
     if (stream->next_config == stream->config) {
         stream->next_config = config;
