@@ -53,10 +53,8 @@ static struct rb_js_call *copy(const struct rb_js *js, const struct rb_js_call *
     struct rb_writer out = rb_writer_over(own + 1, bytes_of(call) - sizeof(*call));
     *own = *call;
     own->from = js->options.home;
-    own->account_name.ptr = out.at;
-    rb_write_slice(&out, call->account_name);
-    own->body.ptr = out.at;
-    rb_write_slice(&out, call->body);
+    own->account_name = rb_js_copy_into(&out, call->account_name);
+    own->body = rb_js_copy_into(&out, call->body);
     return own;
 }
 

@@ -277,6 +277,14 @@ enum rb_js_wait_tag {
     RB_JS_WAIT_META,
 };
 
+/** Writes `from`, and returns that copy. */
+static inline struct rb_slice rb_js_copy_into(struct rb_writer *out, struct rb_slice from)
+{
+    struct rb_slice copy = rb_slice_of(out->at, from.len);
+    rb_write_slice(out, from);
+    return copy;
+}
+
 /** True in lame duck mode, and after rb_js_close(): the home wants no leads and no new replicas. */
 static inline bool rb_js_leaves(const struct rb_js *js)
 {

@@ -376,10 +376,8 @@ static void put_aside(struct get *get, enum get_step step)
     *copy = *get;
     copy->bytes = bytes;
     struct rb_writer out = rb_writer_over(copy + 1, get->reply.len + get->filter.len);
-    copy->reply.ptr = out.at;
-    rb_write_slice(&out, get->reply);
-    copy->filter.ptr = out.at;
-    rb_write_slice(&out, get->filter);
+    copy->reply = rb_js_copy_into(&out, get->reply);
+    copy->filter = rb_js_copy_into(&out, get->filter);
     copy->wait.loaded = get_loaded;
     copy->wait.wait = (struct rb_msgstore_wait){ .owner = &copy->wait, .tag = RB_JS_WAIT_API };
     copy->timed.fired = get_fired;

@@ -113,10 +113,8 @@ static bool keep_consumer(struct rb_js_restore *restore, const struct rb_archive
         return false;
     }
     struct rb_writer out = rb_writer_over(kept->text, name.len + entry->payload.len);
-    kept->name = rb_slice_of(out.at, name.len);
-    rb_write_slice(&out, name);
-    kept->payload = rb_slice_of(out.at, entry->payload.len);
-    rb_write_slice(&out, entry->payload);
+    kept->name = rb_js_copy_into(&out, name);
+    kept->payload = rb_js_copy_into(&out, entry->payload);
     kept->bytes = bytes;
     rb_list_append(&restore->consumers, &kept->link);
     return true;

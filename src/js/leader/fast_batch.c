@@ -60,9 +60,9 @@ struct rb_js_fast {
         told;            /* sequences: last that counts, last that was decided, last flow ack */
     uint64_t stream_seq; /* of the last one stored */
     uint64_t previous;   /* index of the last command; 0: none */
-    /* reply subject of the message that ended the batch; allocated, NULL: none */
-    uint8_t *end_reply;
-    uint32_t end_reply_len, pending, id_len;
+    /* reply subject of the message that ended the batch; allocated, empty: none */
+    struct rb_slice end_reply;
+    uint32_t pending, id_len;
     uint16_t flow_max, flow;
     bool gap_ok, ending, ended, leaving, end_too_late;
     uint8_t id[ID_MAX];
@@ -219,7 +219,7 @@ static void end(struct rb_js_fast *fast)
 static void free_batch(struct rb_js_fast *fast)
 {
     struct rb_budget *budget = fast->stream->account->js->budget;
-    rb_free(budget, fast->end_reply, fast->end_reply_len);
+    rb_slice_free(budget, &fast->end_reply);
     rb_free(budget, fast, sizeof(*fast));
 }
 
@@ -382,19 +382,15 @@ static void end_with(struct rb_js_fast *fast, struct rb_slice reply)
         return;
     }
     fast->ending = true;
-    if (fast->end_reply == NULL && reply.len > 0) {
-        fast->end_reply = rb_alloc(fast->stream->account->js->budget, reply.len);
-        /* otherwise the sender of the last message gets the answer */
-        if (fast->end_reply != NULL) {
-            fast->end_reply_len = (uint32_t)reply.len;
-            memcpy(fast->end_reply, reply.ptr, reply.len);
-        }
+    if (fast->end_reply.len == 0) {
+        /* Without memory, the sender of the last message gets the answer. */
+        (void)rb_slice_set(fast->stream->account->js->budget, &fast->end_reply, reply);
     }
 }
 
 static struct rb_slice end_reply(const struct rb_js_fast *fast, struct rb_slice otherwise)
 {
-    return fast->end_reply == NULL ? otherwise : rb_slice_of(fast->end_reply, fast->end_reply_len);
+    return fast->end_reply.len == 0 ? otherwise : fast->end_reply;
 }
 
 /* ---- what became of a message ---- */
@@ -437,7 +433,7 @@ static void was_refused(struct rb_js_fast *fast, const struct ask *ask, struct r
         fast->arrived = ask->sequence - 1; /* invariant 3 */
         finish_fast(fast, reply);
     }
-    fast->end_too_late = fast->end_reply != NULL;
+    fast->end_too_late = fast->end_reply.len > 0;
 }
 
 static void was_stored(struct rb_js_fast *fast, const struct ask *ask, struct rb_slice reply,

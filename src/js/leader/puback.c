@@ -149,11 +149,5 @@ bool rb_js_puback_prepare(struct rb_js_stream *stream)
         at += (size_t)snprintf((char *)head + at, cap - at, "\"");
     }
     at += (size_t)snprintf((char *)head + at, cap - at, ",\"seq\":");
-    uint8_t *copy = rb_alloc(js->budget, at);
-    if (copy == NULL) {
-        return false;
-    }
-    memcpy(copy, head, at);
-    stream->ack_head = rb_slice_of(copy, at);
-    return true;
+    return rb_slice_set(js->budget, &stream->ack_head, rb_slice_of(head, at));
 }

@@ -156,10 +156,8 @@ static void add_item(struct rb_js_feed *feed, struct feed_item *item)
 static void keep_texts(void *text, struct rb_slice *subject, struct rb_slice *body)
 {
     struct rb_writer out = rb_writer_over(text, subject->len + body->len);
-    rb_write_slice(&out, *subject);
-    rb_write_slice(&out, *body);
-    subject->ptr = text;
-    body->ptr = subject->ptr + subject->len;
+    *subject = rb_js_copy_into(&out, *subject);
+    *body = rb_js_copy_into(&out, *body);
 }
 
 bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted)

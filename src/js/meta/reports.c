@@ -41,9 +41,8 @@ static bool add_dropping(struct rb_arena *arena, struct rb_js_meta_record *doc,
         rb_js_is_among(&doc->dropping, drop)) {
         return true;
     }
-    uint8_t *copy = rb_arena_take(arena, drop.len);
+    const char *const copy = rb_arena_copy(arena, drop);
     if (copy != NULL) {
-        memcpy(copy, drop.ptr, drop.len);
         rb_doc_own_items(&doc->dropping)[doc->dropping.count++] = rb_slice_of(copy, drop.len);
     }
     return copy != NULL;

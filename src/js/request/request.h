@@ -241,11 +241,3 @@ bool rb_js_level_refused(struct rb_slice headers);
 RB_MUST_CHECK enum rb_err rb_js_message_remove(struct rb_js_stream *stream, uint64_t seq,
                                                bool erase, struct rb_msgstore_wait *wait,
                                                struct rb_js_change *change);
-
-/** Writes `from`, and returns that copy. */
-static inline struct rb_slice rb_js_copy_into(struct rb_writer *out, struct rb_slice from)
-{
-    struct rb_slice copy = rb_slice_of(out->at, from.len);
-    rb_write_slice(out, from);
-    return copy;
-}

@@ -165,14 +165,10 @@ static bool keep_total(struct batch_view *view, const struct rb_js_counted *coun
     if (total == NULL) {
         return false;
     }
-    uint8_t *bytes = (uint8_t *)(total + 1);
-    struct rb_writer out = rb_writer_over(bytes, text.len + sources.len);
-    rb_write_slice(&out, text);
-    rb_write_slice(&out, sources);
-    *total = (struct total){ .next = view->totals,
-                             .subject = counted->command.subject,
-                             .value = { rb_slice_of(bytes, text.len),
-                                        rb_slice_of(bytes + text.len, sources.len) } };
+    struct rb_writer out = rb_writer_over(total + 1, text.len + sources.len);
+    *total = (struct total){ .next = view->totals, .subject = counted->command.subject };
+    total->value.total = rb_js_copy_into(&out, text);
+    total->value.sources = rb_js_copy_into(&out, sources);
     view->totals = total;
     return true;
 }

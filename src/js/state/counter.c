@@ -187,11 +187,10 @@ bool rb_js_counter_read(struct rb_arena *arena, struct rb_slice payload, uint32_
     if (header_len > 0) {
         struct rb_slice sources = rb_header_get(rb_slice_of(payload.ptr, header_len), SOURCES);
         if (sources.len > 0) {
-            uint8_t *copy = rb_arena_take(arena, sources.len);
+            const char *const copy = rb_arena_copy(arena, sources);
             if (copy == NULL) {
                 return false;
             }
-            memcpy(copy, sources.ptr, sources.len);
             ret_value->sources = rb_slice_of(copy, sources.len);
         }
     }

@@ -153,13 +153,6 @@ static bool is_behind(const struct rb_js_stream *stream)
            (stream->config->retention != RB_JS_LIMITS && !rb_list_empty(&js->ready));
 }
 
-static struct rb_slice copy_into(struct rb_writer *out, struct rb_slice from)
-{
-    struct rb_slice copy = rb_slice_of(out->at, from.len);
-    rb_write_slice(out, from);
-    return copy;
-}
-
 struct rb_js_barrier *rb_js_deferred_create(struct rb_js_stream *stream, struct rb_slice name,
                                             const struct rb_msg *msg, rb_js_deferred_take take)
 {
@@ -177,11 +170,11 @@ struct rb_js_barrier *rb_js_deferred_create(struct rb_js_stream *stream, struct 
     deferred->take = take;
     deferred->barrier.account = stream->account;
     deferred->barrier.run = run_deferred;
-    deferred->barrier.stream = copy_into(&out, stream->name);
-    deferred->name = copy_into(&out, name);
-    deferred->msg.subject = copy_into(&out, msg->subject);
-    deferred->msg.reply = copy_into(&out, msg->reply);
-    deferred->msg.payload = copy_into(&out, msg->payload);
+    deferred->barrier.stream = rb_js_copy_into(&out, stream->name);
+    deferred->name = rb_js_copy_into(&out, name);
+    deferred->msg.subject = rb_js_copy_into(&out, msg->subject);
+    deferred->msg.reply = rb_js_copy_into(&out, msg->reply);
+    deferred->msg.payload = rb_js_copy_into(&out, msg->payload);
     deferred->msg.header_len = msg->header_len;
     js->barriers->deferred_count++;
     return &deferred->barrier;
