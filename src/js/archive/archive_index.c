@@ -129,7 +129,7 @@ static bool take_set(struct rb_slice *from, struct index_block *block)
     (void)rb_read_u32(&reader);
     block->words = version == 1 ? 64 : 32;
     block->nodes = rb_read_slice(&reader, nodes * (8 * (block->words + 1) + 2));
-    *from = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
+    *from = rb_reader_rest(&reader);
     return rb_reader_ok(&reader) && magic == SET_MAGIC && (version == 1 || version == 2);
 }
 

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "js/archive/archive_state.h"
 #include "js/archive/record.h"
 
@@ -49,8 +50,7 @@ bad_old_archive(struct rb_archive_old *old, const char *format, ...)
 static void note_removed(struct rb_archive_old *old, uint64_t seq)
 {
     uint8_t bytes[8];
-    struct rb_writer out = rb_writer_over(bytes, sizeof(bytes));
-    rb_write_u64(&out, seq);
+    rb_put_le64(bytes, seq);
     if (old->first_seq != 0 && seq >= old->first_seq && seq <= old->last_seq) {
         rb_out_put(&old->removed, rb_slice_of(bytes, sizeof(bytes)));
     }
@@ -65,9 +65,7 @@ static bool next_gone(struct rb_archive_old *old, struct rb_archive_entry *ret_e
             return false;
         }
     } else if (old->removed_at < old->removed.len) {
-        struct rb_reader reader =
-            rb_reader_over(rb_slice_of(old->removed.bytes + old->removed_at, 8));
-        first = last = rb_read_u64(&reader);
+        first = last = rb_get_le64(old->removed.bytes + old->removed_at);
         old->removed_at += 8;
     } else if (old->used_seq > old->last_seq) {
         first = old->last_seq + 1;

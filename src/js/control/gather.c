@@ -148,7 +148,7 @@ void rb_js_control_note(struct rb_js *js, struct rb_home_id from, struct rb_slic
     }
     struct rb_account *account = rb_bindings_find_js_account(js->core, name);
     struct rb_js_account *own = account == NULL ? NULL : rb_js_account_of(js, account);
-    struct rb_slice payload = rb_slice_of(in.at, (size_t)(in.end - in.at));
+    struct rb_slice payload = rb_reader_rest(&in);
     if (own != NULL && kind == ANSWER) {
         take_answer(own, from.node, ticket, payload);
     } else if (own != NULL && kind == STRANDED) {

@@ -105,7 +105,7 @@ static bool take_info(struct rb_js_request *request, struct rb_slice answer)
     uint8_t kind = rb_read_u8(&in);
     struct listed *listed = find_in_page(page, rb_read_slice(&in, rb_read_u8(&in)));
     if (rb_reader_ok(&in) && listed != NULL && !listed->replied) {
-        struct rb_slice text = rb_slice_of(in.at, (size_t)(in.end - in.at));
+        struct rb_slice text = rb_reader_rest(&in);
         listed->replied = true;
         listed->offline = kind == RB_JS_INFO_OFFLINE;
         listed->gone = kind == RB_JS_INFO_GONE;

@@ -160,7 +160,7 @@ static void reply_ended(const struct rb_js_asker *asker, struct rb_slice which)
 {
     struct rb_reader in = rb_reader_over(which);
     uint64_t created = rb_read_u64(&in);
-    struct rb_slice name = rb_slice_of(in.at, (size_t)(in.end - in.at));
+    struct rb_slice name = rb_reader_rest(&in);
     const struct rb_js_assignment *assignment = rb_js_assignment_any(asker->account, name);
     const struct rb_js_stream *stream = rb_js_stream_find(asker->account, name);
     bool decided =
@@ -178,8 +178,7 @@ static void reply_fits(const struct rb_js_asker *asker, struct rb_slice which)
     struct rb_js_error error = { .text = "" };
     config.consumer_limits.inactive_threshold = (int64_t)rb_read_u64(&in);
     config.consumer_limits.max_ack_pending = (int64_t)rb_read_u64(&in);
-    struct rb_js_stream *stream =
-        rb_js_stream_find(asker->account, rb_slice_of(in.at, (size_t)(in.end - in.at)));
+    struct rb_js_stream *stream = rb_js_stream_find(asker->account, rb_reader_rest(&in));
     if (rb_reader_ok(&in) && stream != NULL && stream->phase == RB_JS_STREAM_SERVING &&
         rb_js_stream_leads(stream)) {
         (void)rb_js_stream_consumers_fit(stream, &config, &error);

@@ -47,8 +47,7 @@ void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which)
 {
     struct rb_reader in = rb_reader_over(which);
     uint64_t number = rb_read_u64(&in);
-    const struct rb_js_stream *stream =
-        rb_js_stream_any(asker->account, rb_slice_of(in.at, (size_t)(in.end - in.at)));
+    const struct rb_js_stream *stream = rb_js_stream_any(asker->account, rb_reader_rest(&in));
     struct rb_js_replica_log log = { .runs = false };
     struct rb_js_group_status status = { .leads = false };
     struct rb_raft_progress member;

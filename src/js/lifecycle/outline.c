@@ -76,7 +76,7 @@ bool rb_js_outline_read(struct rb_slice body, struct rb_js_outline *ret_outline)
     if (!rb_reader_ok(&reader) || version != VERSION) {
         return false;
     }
-    outline.blob = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
+    outline.blob = rb_reader_rest(&reader);
     *ret_outline = outline;
     return true;
 }

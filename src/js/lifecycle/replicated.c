@@ -133,7 +133,7 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
         .hooks = { on_lead_change, want_snapshot, failed, withdraw, is_ready, hand_over, leaderless,
                    received, store_of },
     };
-    struct rb_slice members = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
+    struct rb_slice members = rb_reader_rest(&reader);
     if (options.peers == NULL) {
         rb_js_stream_go_offline(
             stream, "its other replicas are in a cluster, and this server is in "

@@ -95,12 +95,7 @@ struct rb_js_assignment *rb_js_assignment_find(const struct rb_js_account *accou
 
 bool rb_js_is_among(const struct rb_doc_strings *servers, struct rb_slice name)
 {
-    for (uint32_t i = 0; i < servers->count; i++) {
-        if (rb_slice_equal(servers->items[i], name)) {
-            return true;
-        }
-    }
-    return false;
+    return rb_slices_have(servers->items, servers->count, name);
 }
 
 bool rb_js_is_holder(const struct rb_js_meta_record *doc, struct rb_slice server)

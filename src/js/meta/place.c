@@ -8,6 +8,8 @@
 
 #include <string.h>
 
+#include <sodium.h>
+
 #include "json/doc.h"
 #include "js/replica/replica.h"
 #include "ringbus/check.h"
@@ -429,7 +431,6 @@ struct rb_slice rb_js_first_members(struct rb_arena *arena, struct rb_slice acco
                                     const struct rb_doc_strings *members,
                                     const struct rb_js_server *servers, uint32_t server_count)
 {
-    static const char digits[] = "0123456789abcdef";
     struct rb_raft_members list = { .count = members->count };
     uint8_t bytes[RB_RAFT_MEMBERS_BYTES];
     for (uint32_t i = 0; i < members->count; i++) {
@@ -445,12 +446,8 @@ struct rb_slice rb_js_first_members(struct rb_arena *arena, struct rb_slice acco
             (struct rb_raft_member){ { server->number, server->incarnations[home] }, true };
     }
     size_t len = rb_raft_members_encode(&list, bytes);
-    char *text = rb_arena_take(arena, 2 * len);
-    for (size_t i = 0; text != NULL && i < len; i++) {
-        text[2 * i] = digits[bytes[i] >> 4];
-        text[2 * i + 1] = digits[bytes[i] & 15];
-    }
-    return rb_slice_of(text, text == NULL ? 0 : 2 * len);
+    char *const text = rb_arena_take(arena, 2 * len + 1);
+    return rb_slice_text(text == NULL ? NULL : sodium_bin2hex(text, 2 * len + 1, bytes, len));
 }
 
 static int digit(uint8_t c)

@@ -94,16 +94,12 @@ static const struct rb_doc_type holders_type = RB_DOC_TYPE("Asset", struct holde
 
 static bool names_this_server(const struct rb_js *js, struct rb_slice body)
 {
-    char text[RB_DOC_ERROR_MAX];
-    struct holders doc;
-    struct rb_arena *arena;
-    struct rb_slice self = js->settings->server_name;
-    if (body.len == 0 || rb_arena_create(1024, &arena) != RB_OK) {
-        return false;
-    }
-    bool named = rb_doc_read(arena, &holders_type, body, false, &doc, text) && !doc.deleted &&
-                 (rb_js_is_among(&doc.members, self) || rb_js_is_among(&doc.leaving, self));
-    rb_arena_destroy(arena);
+    const struct rb_slice self = js->settings->server_name;
+    struct holders doc = { 0 };
+    struct rb_arena *const texts = rb_doc_parse(&holders_type, body, &doc);
+    const bool named = texts != NULL && !doc.deleted &&
+                       (rb_js_is_among(&doc.members, self) || rb_js_is_among(&doc.leaving, self));
+    rb_arena_destroy(texts);
     return named;
 }
 

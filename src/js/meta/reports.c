@@ -255,7 +255,7 @@ void rb_js_report_take(struct rb_js_meta *meta, struct rb_home_id from, enum rb_
     struct rb_reader reader = rb_reader_over(body);
     uint64_t number = rb_read_u64(&reader);
     struct rb_slice account_name = rb_read_slice(&reader, rb_read_u16(&reader));
-    struct rb_slice text = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
+    struct rb_slice text = rb_reader_rest(&reader);
     bool for_all = kind == RB_JS_META_ANSWERED || kind == RB_JS_META_USAGE;
     if (!rb_reader_ok(&reader) || (!for_all && !rb_js_meta_leads(meta->js))) {
         return;

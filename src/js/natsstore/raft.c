@@ -49,7 +49,7 @@ static struct rb_slice load_snapshot(const char *folder, struct rb_natsstore_log
         (void)rb_read_slice(&reader, rb_read_u32(&reader));
         if (rb_reader_ok(&reader) && index > log->index) {
             const struct rb_out older = *best;
-            data = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
+            data = rb_reader_rest(&reader);
             *best = file;
             file = older;
             log->term = term;

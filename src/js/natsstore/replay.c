@@ -59,8 +59,7 @@ static bool read_message(struct stream_log *own, uint32_t op, struct rb_slice da
 static uint64_t read_batch_head(struct rb_slice *data)
 {
     struct rb_reader head = rb_reader_over(*data);
-    struct rb_reader len = rb_reader_over(rb_read_slice(&head, 2));
-    (void)rb_read_slice(&head, rb_read_u16(&len));
+    (void)rb_read_slice(&head, rb_read_u16(&head));
     const uint64_t number = rb_read_varint(&head);
     *data = rb_reader_rest(&head);
     return data->len > 0 ? number : 0;

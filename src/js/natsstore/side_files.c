@@ -35,8 +35,7 @@ bool rb_natsstore_read_schedules(struct rb_natsstore_reading *reading)
     bool goes_on = true;
     for (uint64_t i = 0; goes_on && side.entries.ok && i < side.count; i++) {
         struct rb_natsstore_item item = { RB_NATSSTORE_SCHEDULE };
-        struct rb_reader len = rb_reader_over(rb_read_slice(&side.entries, 2));
-        item.schedule.subject = rb_read_slice(&side.entries, rb_read_u16(&len));
+        item.schedule.subject = rb_read_slice(&side.entries, rb_read_u16(&side.entries));
         const int64_t next_ns = rb_read_signed_varint(&side.entries);
         item.schedule.not_before_ns = (uint64_t)next_ns;
         item.schedule.seq = rb_read_varint(&side.entries);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "js/meta/assignment.h"
 #include "js/request/request.h"
 #include "json/syntax.h"
@@ -71,11 +72,8 @@ bool rb_js_request_read(struct rb_js_request *request, const struct rb_doc_type 
 /* True if the body begins like an object or array. */
 static bool is_document(struct rb_slice body)
 {
-    size_t at = 0;
-    while (at < body.len && strchr(" \t\r\n\v\f", body.ptr[at]) != NULL && body.ptr[at] != 0) {
-        at++;
-    }
-    return at < body.len && (body.ptr[at] == '{' || body.ptr[at] == '[');
+    const struct rb_slice text = rb_slice_trim(body, rb_is_white);
+    return text.len > 0 && (text.ptr[0] == '{' || text.ptr[0] == '[');
 }
 
 bool rb_js_request_read_optional(struct rb_js_request *request, const struct rb_doc_type *type,

@@ -99,7 +99,7 @@ bool rb_js_copy_frame_read(struct rb_slice bytes, uint64_t cluster, struct frame
         frame.kind > FRAME_IDLE) {
         return false;
     }
-    frame.rest = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
+    frame.rest = rb_reader_rest(&reader);
     if (frame.ends_bytes > frame.rest.len ||
         (frame.kind == FRAME_PIECE && !piece_is_good(&frame))) {
         return false;

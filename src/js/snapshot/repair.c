@@ -138,7 +138,7 @@ static enum rb_err store_text(struct rb_js_stream *stream, const struct repair *
     uint32_t subject_len = rb_read_u32(&reader);
     message.time_ns = rb_read_u64(&reader);
     message.subject = rb_read_slice(&reader, subject_len);
-    message.payload = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
+    message.payload = rb_reader_rest(&reader);
     return rb_reader_ok(&reader) ? rb_msgmend_put(stream->store, &message) : RB_ERR_INVALID;
 }
 

@@ -247,20 +247,13 @@ bool rb_js_counter_check(struct rb_js_stream *stream, const struct rb_command_pu
 /* The n-th word of Nats-Stream-Source; empty: there are fewer. */
 static struct rb_slice source_field(struct rb_slice header, uint32_t n)
 {
-    size_t at = 0;
-    for (;; n--) {
-        size_t end = at;
-        while (end < header.len && header.ptr[end] != ' ') {
-            end++;
+    struct rb_slice field;
+    while (rb_slice_next_part(&header, ' ', &field)) {
+        if (n-- == 0) {
+            return field;
         }
-        if (n == 0) {
-            return rb_slice_of(header.ptr + at, end - at);
-        }
-        if (end == header.len) {
-            return rb_slice_of(NULL, 0);
-        }
-        at = end + 1;
     }
+    return rb_slice_of(NULL, 0);
 }
 
 static int compare_keys(const void *a, const void *b)

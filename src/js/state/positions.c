@@ -33,10 +33,8 @@ struct rb_js_source_position {
 /* The next word of a header; `rest` then begins after it. */
 static struct rb_slice next_word(struct rb_slice *rest)
 {
-    const uint8_t *end = rest->len == 0 ? NULL : memchr(rest->ptr, ' ', rest->len);
-    size_t len = end == NULL ? rest->len : (size_t)(end - rest->ptr);
-    struct rb_slice word = rb_slice_of(rest->ptr, len);
-    *rest = end == NULL ? rb_slice_of(NULL, 0) : rb_slice_of(end + 1, rest->len - len - 1);
+    struct rb_slice word = { 0 };
+    (void)rb_slice_next_part(rest, ' ', &word);
     return word;
 }
 

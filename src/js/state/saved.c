@@ -244,7 +244,7 @@ static enum rb_err read_head(struct rb_slice blob, struct saved_head *head)
     head->clock_ns = rb_read_u64(&reader);
     head->id = rb_js_get_text(&reader);
     head->config = rb_js_get_text(&reader);
-    head->rest = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
+    head->rest = rb_reader_rest(&reader);
     if (head->version < VERSION_WITHOUT_FAST || head->version > RB_PROTOCOL_NEWEST) {
         return RB_ERR_UNSUPPORTED;
     }

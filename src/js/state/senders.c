@@ -4,6 +4,8 @@
 
 #include <string.h>
 
+#include "base/number.h"
+
 #define MAGIC UINT64_C(0x3130444E534A4252) /* "RBJSND01" */
 #define ITEM_BYTES 32u
 
@@ -20,11 +22,6 @@ static uint64_t sender_hash(const void *item)
 static bool sender_equal(const void *item, struct rb_slice key)
 {
     return memcmp(&((const struct rb_js_sender *)item)->id, key.ptr, sizeof(uint64_t)) == 0;
-}
-
-static uint64_t higher(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
 }
 
 static struct rb_js_sender *find_sender(const struct rb_js_sender_list *list, uint64_t id)
@@ -82,7 +79,7 @@ uint64_t rb_js_senders_last(const struct rb_js_senders *senders, uint64_t id)
 {
     uint64_t last = 0;
     for (size_t kind = 0; kind < RB_JS_SENDER_KINDS; kind++) {
-        last = higher(last, number_in(&senders->lists[kind], id));
+        last = rb_max(last, number_in(&senders->lists[kind], id));
     }
     return last;
 }
@@ -118,13 +115,13 @@ static bool put_sender(struct rb_js_senders *senders, struct rb_budget *budget,
         return false;
     }
     *sender = (struct rb_js_sender){
-        .older = list->newest, .id = id, .number = number, .stamp = higher(sender->stamp, stamp)
+        .older = list->newest, .id = id, .number = number, .stamp = rb_max(sender->stamp, stamp)
     };
     *(sender->older == NULL ? &list->oldest : &sender->older->newer) = sender;
     list->newest = sender;
     if (kind != RB_JS_KEPT && list->by_id.count > RB_JS_SENDERS_MAX) {
         senders->forgotten =
-            higher(senders->forgotten, higher(list->oldest->number, list->oldest->stamp));
+            rb_max(senders->forgotten, rb_max(list->oldest->number, list->oldest->stamp));
         drop_sender(list, list->oldest);
     }
     return true;

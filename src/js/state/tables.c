@@ -162,8 +162,7 @@ struct rb_slice rb_js_tables_swap(struct rb_js_stream *stream)
 {
     struct rb_js_state *const state = stream->state;
     struct rb_js_tables *tables = state->tables;
-    struct rb_slice rest =
-        rb_slice_of(tables->reader.at, (size_t)(tables->reader.end - tables->reader.at));
+    struct rb_slice rest = rb_reader_rest(&tables->reader);
     rb_assert(rb_js_tables_state(stream) == RB_OK);
     rb_js_dedup_swap(&state->dedup, &tables->dedup);
     SWAP(state->expiry, tables->expiry);

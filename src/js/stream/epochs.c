@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "base/ascii.h"
+#include <sodium.h>
 
 struct epoch {
     uint32_t id;
@@ -36,25 +36,14 @@ struct rb_js_epochs rb_js_epochs_of(struct rb_slice bytes)
 struct rb_slice rb_js_epochs_print(const struct rb_js_epochs *epochs,
                                    char out[RB_JS_EPOCHS_TEXT_BYTES])
 {
-    static const char digits[] = "0123456789abcdef";
-    size_t len = 0;
-    for (uint32_t i = 0; i < epochs->len; i++) {
-        out[len++] = digits[epochs->bytes[i] >> 4];
-        out[len++] = digits[epochs->bytes[i] & 15];
-    }
-    out[len] = '\0';
-    return rb_slice_of(out, len);
+    return rb_slice_text(sodium_bin2hex(out, RB_JS_EPOCHS_TEXT_BYTES, epochs->bytes, epochs->len));
 }
 
 struct rb_js_epochs rb_js_epochs_parse(struct rb_slice text)
 {
     uint8_t bytes[RB_JS_EPOCHS_BYTES];
-    bool good = text.len % 2 == 0 && text.len <= 2 * sizeof(bytes);
-    for (size_t i = 0; good && i < text.len; i += 2) {
-        const int high = rb_hex_value(text.ptr[i]), low = rb_hex_value(text.ptr[i + 1]);
-        good = high >= 0 && low >= 0;
-        bytes[i / 2] = (uint8_t)(high * 16 + low);
-    }
+    const bool good = text.len > 0 && sodium_hex2bin(bytes, sizeof(bytes), (const char *)text.ptr,
+                                                     text.len, NULL, NULL, NULL) == 0;
     return rb_js_epochs_of(rb_slice_of(bytes, good ? text.len / 2 : 0));
 }
 

@@ -152,8 +152,7 @@ void rb_js_takeover_note(struct rb_js *js, struct rb_home_id from, struct rb_sli
     if (kind == ASK) {
         answer(js, from.node, offset);
     } else if (kind == PIECE && fetches) {
-        take_piece(js, server, offset, total_bytes,
-                   rb_slice_of(reader.at, (size_t)(reader.end - reader.at)));
+        take_piece(js, server, offset, total_bytes, rb_reader_rest(&reader));
     } else if (kind == DECLINE && fetches) {
         set_declining(js, server->name);
     } else if (kind == ASK_COUNT) {
