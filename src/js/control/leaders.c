@@ -36,15 +36,7 @@ static const struct rb_doc_type server_type =
 static bool has_tags(const struct rb_js_server *server, const struct rb_doc_strings *tags)
 {
     for (uint32_t i = 0; i < tags->count; i++) {
-        struct rb_slice tag = tags->items[i];
-        const char *at = server->tags;
-        bool found = false;
-        while (!found && *at != '\0') {
-            size_t len = strcspn(at, " ");
-            found = rb_slice_equal_fold(rb_slice_of(at, len), tag);
-            at += len + (at[len] == ' ');
-        }
-        if (!found) {
+        if (!rb_js_server_has_tag(server, tags->items[i])) {
             return false;
         }
     }

@@ -72,6 +72,8 @@ const struct rb_js_server *rb_js_server_taking_over(const struct rb_js_servers *
 /** Returns the name of the cluster in which a stream is to be; `otherwise` if no member is known. */
 struct rb_slice rb_js_cluster_of(const struct rb_js_servers *servers,
                                  const struct rb_js_meta_record *doc, struct rb_slice otherwise);
+/** Ignores case. */
+bool rb_js_server_has_tag(const struct rb_js_server *server, struct rb_slice tag);
 
 /* ---- of a server; any thread ---- */
 

@@ -41,36 +41,10 @@ struct placement_choice {
 
 /* ---------------------------------------------------------------- tags */
 
-/* The next tag at `*at`; empty: there are no more. */
-static struct rb_slice next_tag(const struct rb_js_server *server, size_t *at)
+bool rb_js_server_has_tag(const struct rb_js_server *server, struct rb_slice tag)
 {
-    size_t len = strlen(server->tags);
-    while (*at < len && server->tags[*at] == ' ') {
-        (*at)++;
-    }
-    size_t begin = *at;
-    while (*at < len && server->tags[*at] != ' ') {
-        (*at)++;
-    }
-    return rb_slice_of(server->tags + begin, *at - begin);
-}
-
-static struct rb_slice trim(struct rb_slice tag)
-{
-    while (tag.len > 0 && tag.ptr[0] == ' ') {
-        tag = rb_slice_of(tag.ptr + 1, tag.len - 1);
-    }
-    while (tag.len > 0 && tag.ptr[tag.len - 1] == ' ') {
-        tag.len--;
-    }
-    return tag;
-}
-
-static bool has_tag(const struct rb_js_server *server, struct rb_slice tag)
-{
-    struct rb_slice one;
-    tag = trim(tag);
-    for (size_t at = 0; (one = next_tag(server, &at)).len > 0;) {
+    struct rb_slice rest = rb_slice_text(server->tags), one;
+    while (rest.len > 0 && rb_slice_next_part(&rest, ' ', &one)) {
         if (rb_slice_equal_fold(one, tag)) {
             return true;
         }
@@ -78,14 +52,20 @@ static bool has_tag(const struct rb_js_server *server, struct rb_slice tag)
     return false;
 }
 
+static bool is_padding(int byte)
+{
+    return byte == ' ';
+}
+
+static bool has_tag(const struct rb_js_server *server, struct rb_slice tag)
+{
+    tag = rb_slice_trim(tag, is_padding);
+    return tag.len > 0 && rb_js_server_has_tag(server, tag);
+}
+
 static void note_tag(struct rb_slice *tags, uint32_t *count, struct rb_slice tag)
 {
-    for (uint32_t i = 0; i < *count; i++) {
-        if (rb_slice_equal(tags[i], tag)) {
-            return;
-        }
-    }
-    if (*count < TAGS_MAX) {
+    if (*count < TAGS_MAX && !rb_slices_have(tags, *count, tag)) {
         tags[(*count)++] = tag;
     }
 }
@@ -125,16 +105,14 @@ static bool tags_match(struct placement_choice *c, const struct rb_js_server *se
 /* Takes the server's tag with the prefix. False: it has none, or another server took the same. */
 static bool take_unique(struct placement_choice *c, const struct rb_js_server *server)
 {
-    struct rb_slice tag;
+    struct rb_slice rest = rb_slice_text(server->tags), tag;
     if (c->prefix.len == 0) {
         return true;
     }
-    for (size_t at = 0; (tag = next_tag(server, &at)).len > 0;) {
+    while (rb_slice_next_part(&rest, ' ', &tag)) {
         if (rb_slice_starts(tag, c->prefix)) {
-            for (uint32_t i = 0; i < c->taken_count; i++) {
-                if (rb_slice_equal(c->taken[i], tag)) {
-                    return false;
-                }
+            if (rb_slices_have(c->taken, c->taken_count, tag)) {
+                return false;
             }
             c->taken[c->taken_count++] = tag;
             return true;
