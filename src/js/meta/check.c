@@ -33,17 +33,6 @@ static void check_account(const struct rb_js_assignment *assignment)
     rb_assert(assignment->link.next == (next == NULL ? &account->assignments : &next->link));
 }
 
-static bool drops_here(const struct rb_js_assignment *assignment,
-                       const struct rb_js_meta_record *doc)
-{
-    bool found = false;
-    for (uint32_t i = 0; doc != NULL && i < doc->dropping.count; i++) {
-        found |= rb_slice_equal(rb_js_drop_server(doc->dropping.items[i]),
-                                assignment->account->js->settings->server_name);
-    }
-    return found;
-}
-
 /* The home's lists follow the last record that was decided, and ignore a proposal. */
 static void check_state(const struct rb_js_assignment *assignment)
 {
@@ -58,7 +47,8 @@ static void check_state(const struct rb_js_assignment *assignment)
     rb_assert(rb_list_empty(&assignment->round) ==
               (decided == NULL || !assignment->account->is_home));
     rb_assert(rb_list_empty(&assignment->drop) !=
-              (!assignment->elsewhere && drops_here(assignment, decided)));
+              (!assignment->elsewhere &&
+               rb_js_is_dropping(decided, assignment->account->js->settings->server_name)));
     rb_assert(assignment->account->is_home ||
               (!assignment->elsewhere && assignment->location != NULL));
 }

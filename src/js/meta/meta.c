@@ -111,11 +111,7 @@ static bool is_elsewhere(const struct rb_js_meta *meta, const struct rb_js_poste
 static bool concerns_server(struct rb_js_account *account, const struct rb_js_meta_record *doc)
 {
     struct rb_slice self = account->js->settings->server_name;
-    bool drops = false;
-    for (uint32_t i = 0; i < doc->dropping.count; i++) {
-        drops |= rb_slice_equal(rb_js_drop_server(doc->dropping.items[i]), self);
-    }
-    return drops || (!doc->deleted && rb_js_is_holder(doc, self)) ||
+    return rb_js_is_dropping(doc, self) || (!doc->deleted && rb_js_is_holder(doc, self)) ||
            rb_js_stream_any(account, doc->config.name) != NULL;
 }
 

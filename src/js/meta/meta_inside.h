@@ -452,6 +452,8 @@ bool rb_js_drops_set(struct rb_arena *arena, const struct rb_js_meta_record *bef
                      struct rb_js_meta_record *doc);
 /** The server in an item of doc->dropping. */
 struct rb_slice rb_js_drop_server(struct rb_slice drop);
+/** True if an item of `dropping` names the server. `doc` may be NULL. */
+bool rb_js_is_dropping(const struct rb_js_meta_record *doc, struct rb_slice server);
 /** The assignment has a new record. */
 void rb_js_drops_note(struct rb_js_meta *meta, struct rb_js_assignment *assignment);
 /** Tells the meta leader and the other replicas that the record's answer is given. */

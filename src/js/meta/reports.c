@@ -25,6 +25,15 @@ struct rb_slice rb_js_drop_server(struct rb_slice drop)
     return rb_slice_of(drop.ptr, blank == NULL ? 0 : (size_t)(blank - drop.ptr));
 }
 
+bool rb_js_is_dropping(const struct rb_js_meta_record *doc, struct rb_slice server)
+{
+    bool found = false;
+    for (uint32_t i = 0; doc != NULL && i < doc->dropping.count; i++) {
+        found |= rb_slice_equal(rb_js_drop_server(doc->dropping.items[i]), server);
+    }
+    return found;
+}
+
 static bool is_listed(const struct rb_js_meta_record *doc, struct rb_slice server)
 {
     return !doc->deleted && rb_js_is_holder(doc, server);
@@ -408,14 +417,10 @@ void rb_js_meta_unable(struct rb_js_assignment *assignment)
 
 void rb_js_drops_note(struct rb_js_meta *meta, struct rb_js_assignment *assignment)
 {
-    const struct rb_doc_strings *dropping = &assignment->doc->dropping;
     struct rb_slice self = rb_js_feed_options(meta->feed)->server_name;
     rb_list_remove(&assignment->drop);
-    for (uint32_t i = 0; i < dropping->count && !assignment->elsewhere; i++) {
-        if (rb_list_empty(&assignment->drop) &&
-            rb_slice_equal(rb_js_drop_server(dropping->items[i]), self)) {
-            rb_list_append(&meta->drops, &assignment->drop);
-        }
+    if (!assignment->elsewhere && rb_js_is_dropping(assignment->doc, self)) {
+        rb_list_append(&meta->drops, &assignment->drop);
     }
 }
 
