@@ -148,15 +148,21 @@ enum rb_err rb_js_states_durable(const struct rb_js *js)
     return rb_js_states_settled(js) ? js->states->failed : RB_ERR_BUSY;
 }
 
-bool rb_js_has_state(struct rb_wal *log, uint64_t group, uint8_t type, uint64_t key)
+struct rb_wal_state_at rb_js_states_find(struct rb_wal *log, uint64_t group, uint8_t type,
+                                         const uint64_t *key)
 {
     struct rb_wal_state_at at = { 0 };
     while (rb_wal_state_next(log, group, &at)) {
-        if (at.type == type && at.key == key && at.body_bytes > 0) { /* 0 bytes: lost */
-            return true;
+        if (at.type == type && (key == NULL || at.key == *key)) {
+            return at;
         }
     }
-    return false;
+    return (struct rb_wal_state_at){ 0 };
+}
+
+bool rb_js_has_state(struct rb_wal *log, uint64_t group, uint8_t type, uint64_t key)
+{
+    return rb_js_states_find(log, group, type, &key).body_bytes > 0; /* 0 bytes: lost */
 }
 
 enum rb_err rb_js_states_next_group(struct rb_js *js, uint64_t *ret_group)
@@ -214,13 +220,7 @@ void rb_js_files_unmark(struct rb_js *js, uint64_t group)
 /* The number is the key, which is known as soon as the log is open. */
 uint64_t rb_js_home_incarnation(struct rb_js *js)
 {
-    struct rb_wal_state_at at = { 0 };
-    while (rb_wal_state_next(js->log, RB_JS_HOME_GROUP, &at)) {
-        if (at.type == RB_JS_STATE_HOME) {
-            return at.key;
-        }
-    }
-    return 0;
+    return rb_js_states_find(js->log, RB_JS_HOME_GROUP, RB_JS_STATE_HOME, NULL).key;
 }
 
 enum rb_err rb_js_home_draw(struct rb_js *js)

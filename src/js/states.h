@@ -83,6 +83,9 @@ void rb_js_states_put_record(struct rb_js *js, uint64_t group, uint64_t key, str
  * turn.
  */
 RB_MUST_CHECK enum rb_err rb_js_states_next_group(struct rb_js *js, uint64_t *ret_group);
+/** The first state of a type with this key, or with any if it is NULL. All zero: there is none. */
+struct rb_wal_state_at rb_js_states_find(struct rb_wal *log, uint64_t group, uint8_t type,
+                                         const uint64_t *key);
 /** True if the log has this state, with its body. */
 bool rb_js_has_state(struct rb_wal *log, uint64_t group, uint8_t type, uint64_t key);
 /** Removes the record that a group is offline. */

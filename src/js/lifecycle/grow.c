@@ -80,29 +80,19 @@ void rb_js_grow_free(struct rb_js_stream *stream)
 
 /* ---------------------------------------------------------------- its record */
 
-static uint64_t record_bytes(struct rb_js_stream *stream, uint64_t key)
-{
-    struct rb_wal_state_at at = { 0 };
-    while (rb_wal_state_next(stream->account->js->log, stream->group.options.id, &at)) {
-        if (at.type == RB_JS_STATE_STREAM && at.key == key) {
-            return at.body_bytes;
-        }
-    }
-    return 0;
-}
-
 static enum rb_err read_record(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_growth *growth = stream->life->growth;
     struct rb_wal_read *read = &growth->read;
     for (; growth->key < 2; growth->key++) {
-        uint64_t bytes = record_bytes(stream, growth->key);
-        if (bytes == 0) {
+        const struct rb_wal_state_at state =
+            rb_js_states_find(js->log, stream->group.options.id, RB_JS_STATE_STREAM, &growth->key);
+        if (state.body_bytes == 0) {
             continue;
         }
         forget_read(growth);
-        read->len = rb_wal_read_bytes((uint32_t)bytes);
+        read->len = rb_wal_read_bytes(state.body_bytes);
         read->bytes = rb_disk_alloc(js->disk, read->len);
         if (read->bytes == NULL) {
             return RB_ERR_MEMORY;

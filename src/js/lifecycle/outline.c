@@ -42,13 +42,8 @@ void rb_js_outline_make(struct rb_js_stream *stream, uint64_t index)
 
 static uint32_t state_bytes(const struct rb_js_stream *stream, uint8_t type)
 {
-    struct rb_wal_state_at at = { 0 };
-    while (rb_wal_state_next(stream->account->js->log, stream->group.options.id, &at)) {
-        if (at.type == type) {
-            return at.body_bytes;
-        }
-    }
-    return 0;
+    struct rb_wal *const log = stream->account->js->log;
+    return rb_js_states_find(log, stream->group.options.id, type, NULL).body_bytes;
 }
 
 void rb_js_outline_write(struct rb_js_stream *stream)

@@ -17,13 +17,7 @@
 /* 0: none is recorded. */
 static uint64_t recorded_number(const struct rb_js *js)
 {
-    struct rb_wal_state_at at = { 0 };
-    while (rb_wal_state_next(js->log, RB_JS_HOME_GROUP, &at)) {
-        if (at.type == RB_JS_STATE_NAME) {
-            return at.key;
-        }
-    }
-    return 0;
+    return rb_js_states_find(js->log, RB_JS_HOME_GROUP, RB_JS_STATE_NAME, NULL).key;
 }
 
 /* `name` empty: only the number is known, which tools show as the peer id. */
