@@ -8,19 +8,6 @@
 
 #define AUDIT_SUBJECT "$JS.EVENT.ADVISORY.API"
 
-void rb_js_send_advisory(struct rb_js *js, struct rb_js_account *account, const char *subject,
-                         const char *type, struct rb_out *members)
-{
-    char text[96];
-    (void)snprintf(text, sizeof(text), "io.nats.jetstream.advisory.v1.%s", type);
-    if (!members->failed && account == NULL) {
-        rb_js_advise_system(js, rb_slice_text(subject), rb_slice_text(text), rb_out_slice(members));
-    } else if (!members->failed) {
-        rb_js_advise(account, rb_slice_text(subject), rb_slice_text(text), rb_out_slice(members));
-    }
-    rb_out_deinit(members);
-}
-
 static void advise_audit(struct rb_js_request *request, struct rb_slice response)
 {
     struct rb_js_account *account = request->account;

@@ -175,12 +175,6 @@ void rb_js_answer_success(struct rb_js_request *request);
 
 /** Answers with E10008, and keeps the request: its client stays connected to another server. */
 void rb_js_answer_unknown_outcome(struct rb_js_request *request);
-/**
- * Publishes an advisory in `account` (NULL: in the system account), and frees `members`. `type`:
- * without io.nats.jetstream.advisory.v1.
- */
-void rb_js_send_advisory(struct rb_js *js, struct rb_js_account *account, const char *subject,
-                         const char *type, struct rb_out *members);
 
 /* Checks at the start of handlers; false or NULL: the request was answered */
 

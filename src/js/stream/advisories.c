@@ -6,12 +6,17 @@
 
 #define SUBJECT_MAX (2 * RB_JS_NAME_MAX + 64)
 
-static void advise(struct rb_js_account *account, const char *subject, const char *type,
-                   const struct rb_out *members)
+void rb_js_send_advisory(struct rb_js *js, struct rb_js_account *account, const char *subject,
+                         const char *type, struct rb_out *members)
 {
-    if (!members->failed) {
-        rb_js_advise(account, rb_slice_text(subject), rb_slice_text(type), rb_out_slice(members));
+    char text[96];
+    (void)snprintf(text, sizeof(text), "io.nats.jetstream.advisory.v1.%s", type);
+    if (!members->failed && account == NULL) {
+        rb_js_advise_system(js, rb_slice_text(subject), rb_slice_text(text), rb_out_slice(members));
+    } else if (!members->failed) {
+        rb_js_advise(account, rb_slice_text(subject), rb_slice_text(text), rb_out_slice(members));
     }
+    rb_out_deinit(members);
 }
 
 void rb_js_advise_out_of_space(struct rb_js_stream *stream)
@@ -22,12 +27,8 @@ void rb_js_advise_out_of_space(struct rb_js_stream *stream)
     rb_json_set_string(&members, "server", js->settings->server_name);
     rb_json_set_string(&members, "server_id", js->settings->server_id);
     rb_json_set_string(&members, "stream", stream->name);
-    if (!members.failed) {
-        rb_js_advise_system(js, RB_S("$JS.EVENT.ADVISORY.SERVER.OUT_OF_STORAGE"),
-                            RB_S("io.nats.jetstream.advisory.v1.server_out_of_space"),
-                            rb_out_slice(&members));
-    }
-    rb_out_deinit(&members);
+    rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.SERVER.OUT_OF_STORAGE", "server_out_of_space",
+                        &members);
 }
 
 static const char *past(const char *action)
@@ -44,8 +45,7 @@ void rb_js_advise_stream(struct rb_js_stream *stream, const char *action)
     rb_out_init(&members, stream->account->js->budget);
     rb_json_set_string(&members, "stream", stream->name);
     rb_json_set_text(&members, "action", action);
-    advise(stream->account, subject, "io.nats.jetstream.advisory.v1.stream_action", &members);
-    rb_out_deinit(&members);
+    rb_js_send_advisory(stream->account->js, stream->account, subject, "stream_action", &members);
 }
 
 void rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice name,
@@ -60,6 +60,5 @@ void rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice na
     rb_json_set_string(&members, "stream", stream->name);
     rb_json_set_string(&members, "consumer", name);
     rb_json_set_text(&members, "action", action);
-    advise(account, subject, "io.nats.jetstream.advisory.v1.consumer_action", &members);
-    rb_out_deinit(&members);
+    rb_js_send_advisory(account->js, account, subject, "consumer_action", &members);
 }

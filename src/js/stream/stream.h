@@ -290,6 +290,12 @@ void rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice na
                            const char *action);
 /** Tells the system account that the disk has no room for messages published to `stream`. */
 void rb_js_advise_out_of_space(struct rb_js_stream *stream);
+/**
+ * Publishes an advisory in `account` (NULL: in the system account), and frees `members`. `type`:
+ * without io.nats.jetstream.advisory.v1.
+ */
+void rb_js_send_advisory(struct rb_js *js, struct rb_js_account *account, const char *subject,
+                         const char *type, struct rb_out *members);
 
 /** Counts the steps of a turn; a replay, which is not cut into slices, does not count. */
 static inline void rb_js_steps_take(const struct rb_js_stream *stream, uint32_t count)
