@@ -75,8 +75,8 @@ static bool check_request(struct rb_js_request *request, struct rb_js_stream_con
         rb_js_answer_code(request, RB_JS_E_RESTORE_NAME_IN_USE, NULL);
         return false;
     }
-    struct rb_js_stream_config *copy = rb_arena_take(request->arena, sizeof(*copy));
-    if (copy == NULL || !rb_doc_copy(request->arena, &rb_js_stream_config_type, config, copy)) {
+    struct rb_js_stream_config *const copy = rb_js_stream_copy_config(config, request->arena);
+    if (copy == NULL) {
         rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
         return false;
     }

@@ -81,16 +81,13 @@ static bool send_state(struct rb_js_account *account, struct rb_slice name,
                        const struct rb_js_stream_config *config, bool making)
 {
     struct rb_js_call call = rb_js_call_to_account(account, take_state);
-    struct rb_js_stream_config *copy = NULL;
-    struct rb_js_error error;
     if (config != NULL && rb_arena_create(ARENA_BYTES, &call.arena) != RB_OK) {
         return false;
     }
-    if (config != NULL && !rb_js_stream_copy_config(config, call.arena, &copy, &error)) {
+    if (config != NULL && (call.data = rb_js_stream_copy_config(config, call.arena)) == NULL) {
         rb_arena_destroy(call.arena);
         return false;
     }
-    call.data = copy;
     call.body = name;
     call.number = making;
     return rb_js_call_send(account->js, &call);

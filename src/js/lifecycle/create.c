@@ -91,11 +91,9 @@ struct rb_js_admission *rb_js_admission_create(const struct rb_js_stream_config 
     struct rb_arena *arena;
     if (rb_arena_create(ARENA_BYTES, &arena) == RB_OK) {
         struct rb_js_admission *admission = rb_arena_take(arena, sizeof(*admission));
-        if (admission != NULL) {
-            *admission = (struct rb_js_admission){ .arena = arena };
-        }
-        if (admission != NULL &&
-            rb_js_stream_copy_config(config, arena, &admission->config, &admission->error)) {
+        struct rb_js_stream_config *const copy = rb_js_stream_copy_config(config, arena);
+        if (admission != NULL && copy != NULL) {
+            *admission = (struct rb_js_admission){ .arena = arena, .config = copy };
             return admission;
         }
         rb_arena_destroy(arena);

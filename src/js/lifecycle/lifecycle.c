@@ -165,7 +165,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
     enum rb_err err = rb_js_consumers_init(stream);
     err = err == RB_OK ? locate(stream) : err;
     err = err == RB_OK && !rb_js_puback_prepare(stream) ? RB_ERR_MEMORY : err;
-    err = err == RB_OK ? rb_js_stream_first_config(stream, config) : err;
+    err = err == RB_OK ? rb_js_stream_use_config(stream, config) : err;
     err = err == RB_OK ? rb_js_stream_name(stream) : err;
     if (err != RB_OK) {
         if (stream->config != NULL) {

@@ -57,6 +57,6 @@ enum rb_err rb_js_stream_move(struct rb_js_stream *stream, struct rb_msgstore *s
 {
     struct rb_reader reader = rb_reader_over(consumers);
     *ret_old = change_store(stream, store, store_id);
-    rb_msgstore_compress(store, stream->config->compression == RB_JS_COMPRESSION_S2);
+    rb_js_stream_set_compression(stream);
     return loaded(stream, rb_js_stream_load_consumers(stream, &reader));
 }

@@ -130,18 +130,16 @@ void rb_js_stream_write_config(struct rb_js_stream *stream, struct rb_arena *are
 void rb_js_stream_update(struct rb_js_stream *stream, const struct rb_js_stream_config *config,
                          struct rb_js_change *change)
 {
-    struct rb_js_stream_config *before;
     struct rb_js_admission *admission = rb_js_admission_create(config, stream, change);
     if (admission == NULL) {
         return;
     }
-    if (!rb_js_stream_copy_config(stream->next_config, admission->arena, &before,
-                                  &admission->error)) {
+    admission->before = rb_js_stream_copy_config(stream->next_config, admission->arena);
+    if (admission->before == NULL) {
         rb_arena_destroy(admission->arena);
         rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
         return;
     }
-    admission->before = before;
     admission->exists = true;
     (void)rb_js_stream_consumers_fit(stream, config, &admission->of_consumers);
     stream->account->js->api.admit(stream->account, admission, change);

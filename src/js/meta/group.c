@@ -31,7 +31,6 @@
 #include "ringbus/check.h"
 
 #define POSTED_MAX 64u /* records per turn */
-#define GROUP_ARENA_BYTES 1024
 #define CLEANED_MAX 256u
 #define CLEAN_NS UINT64_C(1000000000)
 #define CAMPAIGNS_MAX 8u
@@ -79,25 +78,21 @@ static struct rb_raft_members first_members(const struct rb_js_meta *meta)
 
 static void make_group(struct rb_js_meta *meta)
 {
-    char text[RB_DOC_ERROR_MAX];
     struct rb_js_account *account = rb_js_account_hidden(meta->js);
     struct rb_arena *arena;
+    struct rb_js_stream_config *config;
     if (account == NULL || rb_js_stream_any(account, RB_S(RB_JS_META_STREAM)) != NULL ||
-        rb_arena_create(GROUP_ARENA_BYTES, &arena) != RB_OK) {
+        rb_js_stream_read_config(RB_S(CONFIG), &arena, &config) != RB_OK) {
         return;
     }
-    struct rb_js_stream_config *config = rb_arena_take(arena, sizeof(*config));
-    if (config != NULL &&
-        rb_doc_read(arena, &rb_js_stream_config_type, RB_S(CONFIG), true, config, text)) {
-        struct rb_raft_members first = first_members(meta);
-        bool forgot = rb_js_assign_forgot(meta->js) && !meta->form->founded; /* invariant 6 */
-        struct rb_js_group_origin replica = { .number = meta->identity.cluster,
-                                              .first = forgot ? NULL : &first,
-                                              .created_ns = meta->js->wall_ns };
-        meta->group.making = true;
-        meta->group.change = (struct rb_js_change){ .done = made };
-        rb_js_stream_create_replica(account, config, &replica, &meta->group.change);
-    }
+    struct rb_raft_members first = first_members(meta);
+    bool forgot = rb_js_assign_forgot(meta->js) && !meta->form->founded; /* invariant 6 */
+    struct rb_js_group_origin replica = { .number = meta->identity.cluster,
+                                          .first = forgot ? NULL : &first,
+                                          .created_ns = meta->js->wall_ns };
+    meta->group.making = true;
+    meta->group.change = (struct rb_js_change){ .done = made };
+    rb_js_stream_create_replica(account, config, &replica, &meta->group.change);
     rb_arena_destroy(arena);
 }
 

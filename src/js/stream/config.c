@@ -78,36 +78,29 @@ enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream, struct rb_arena
     return RB_OK;
 }
 
-bool rb_js_stream_copy_config(const struct rb_js_stream_config *given, struct rb_arena *arena,
-                              struct rb_js_stream_config **ret_config, struct rb_js_error *error)
+struct rb_js_stream_config *rb_js_stream_copy_config(const struct rb_js_stream_config *given,
+                                                     struct rb_arena *arena)
 {
     struct rb_js_stream_config *config = rb_arena_take(arena, sizeof(*config));
     if (config == NULL || !rb_doc_copy(arena, &rb_js_stream_config_type, given, config)) {
-        return rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
+        return NULL;
     }
     config->pedantic = given->pedantic;
-    *ret_config = config;
-    return true;
+    return config;
 }
 
-enum rb_err rb_js_stream_first_config(struct rb_js_stream *stream,
-                                      const struct rb_js_stream_config *config)
+enum rb_err rb_js_stream_use_config(struct rb_js_stream *stream,
+                                    const struct rb_js_stream_config *config)
 {
     struct rb_arena *arena;
     enum rb_err err = rb_arena_create(ARENA_BYTES, &arena);
     if (err != RB_OK) {
         return err;
     }
-    struct rb_js_stream_config *copy = rb_arena_take(arena, sizeof(*copy));
-    if (copy == NULL || !rb_doc_copy(arena, &rb_js_stream_config_type, config, copy)) {
-        err = RB_ERR_MEMORY;
-    } else {
-        stream->config = stream->next_config = copy; /* the reserved bytes depend on it */
-        err = rb_js_stream_set_config(stream, arena, copy);
-    }
+    const struct rb_js_stream_config *const copy = rb_js_stream_copy_config(config, arena);
+    err = copy == NULL ? RB_ERR_MEMORY : rb_js_stream_set_config(stream, arena, copy);
     if (err != RB_OK) {
         rb_arena_destroy(arena);
-        stream->config = stream->next_config = NULL;
     }
     return err;
 }

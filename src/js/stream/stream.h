@@ -339,9 +339,9 @@ void rb_js_change_refuse(struct rb_js_change *change, struct rb_js_stream *strea
                          const char *detail);
 
 /* config.c */
-/** Gives a new stream a copy of `config`. RB_ERR_MEMORY; RB_ERR_INVALID: a transform. */
-RB_MUST_CHECK enum rb_err rb_js_stream_first_config(struct rb_js_stream *stream,
-                                                    const struct rb_js_stream_config *config);
+/** Puts a copy of `config` in force. RB_ERR_MEMORY; RB_ERR_INVALID: a transform. */
+RB_MUST_CHECK enum rb_err rb_js_stream_use_config(struct rb_js_stream *stream,
+                                                  const struct rb_js_stream_config *config);
 /** Sets a new configuration, which lies in `arena`; takes over the arena on success. */
 RB_MUST_CHECK enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream,
                                                   struct rb_arena *arena,
@@ -350,9 +350,9 @@ RB_MUST_CHECK enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream,
 RB_MUST_CHECK enum rb_err rb_js_stream_read_config(struct rb_slice json,
                                                    struct rb_arena **ret_arena,
                                                    struct rb_js_stream_config **ret_config);
-/** Copies a configuration into the arena. False: memory refused, error is set. */
-bool rb_js_stream_copy_config(const struct rb_js_stream_config *given, struct rb_arena *arena,
-                              struct rb_js_stream_config **ret_config, struct rb_js_error *error);
+/** Copies a configuration into the arena. NULL: memory refused. */
+struct rb_js_stream_config *rb_js_stream_copy_config(const struct rb_js_stream_config *given,
+                                                     struct rb_arena *arena);
 /** Call when the stream has got a store. */
 void rb_js_stream_set_compression(struct rb_js_stream *stream);
 

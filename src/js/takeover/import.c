@@ -55,13 +55,7 @@ static const struct rb_js_outcome *apply(struct rb_js_import *import,
 
 static void set_config(struct rb_js_import *import, const struct rb_js_stream_config *given)
 {
-    struct rb_js_stream_config *config;
-    struct rb_js_error error;
-    struct rb_arena *arena = NULL;
-    if (rb_arena_create(128, &arena) != RB_OK ||
-        !rb_js_stream_copy_config(given, arena, &config, &error) ||
-        rb_js_stream_set_config(import->stream, arena, config) != RB_OK) {
-        rb_arena_destroy(arena);
+    if (rb_js_stream_use_config(import->stream, given) != RB_OK) {
         fail(import, rb_err_text(RB_ERR_MEMORY));
     }
 }
@@ -86,12 +80,13 @@ static void set_working_config(struct rb_js_import *import)
  * nats-server accepted the stream must not cost it. */
 static void complete_config(struct rb_js_import *import, struct rb_js_account *account)
 {
-    struct rb_js_stream_config *checked;
     struct rb_js_error error;
     if (import->js->meta == NULL) {
         import->config->num_replicas = 1;
     }
-    if (rb_js_stream_copy_config(import->config, import->arena, &checked, &error) &&
+    struct rb_js_stream_config *const checked =
+        rb_js_stream_copy_config(import->config, import->arena);
+    if (checked != NULL &&
         rb_js_stream_config_check(account, checked, import->arena, NULL, &error)) {
         checked->mirror_direct = import->config->mirror_direct;
         checked->duplicate_window = import->config->duplicate_window;
