@@ -40,15 +40,19 @@ static uint64_t hash_source(const void *item)
     return rb_js_source_config_hash(((const struct rb_js_source *)item)->config);
 }
 
+static enum rb_js_source_role role_in(const struct rb_js_stream *stream)
+{
+    return stream->config->mirror != NULL ? RB_JS_MIRROR : RB_JS_SOURCE;
+}
+
 static struct rb_js_source *find(const struct rb_js_stream *stream,
-                                 const struct rb_js_source_config *config,
-                                 enum rb_js_source_role role)
+                                 const struct rb_js_source_config *config)
 {
     struct rb_js_source *source =
         stream->sources == NULL
             ? NULL
             : rb_map_find(&stream->sources->map, rb_js_source_config_hash(config), key_of(config));
-    return source != NULL && source->role == role ? source : NULL;
+    return source != NULL && source->role == role_in(stream) ? source : NULL;
 }
 
 static bool go_on_making(struct rb_chore *chore, uint32_t steps);
@@ -162,21 +166,16 @@ static bool compile(struct rb_js_source *source)
     const struct rb_js_source_config *config = source->config;
     const struct rb_js_transform *items = config->subject_transforms.items;
     uint32_t count = config->subject_transforms.count;
-    char text[RB_TRANSFORM_ERROR_MAX];
     source->transforms = rb_arena_take(source->arena, (count + 1) * sizeof(*source->transforms));
     for (uint32_t i = 0; source->transforms != NULL && i < count; i++) {
-        struct rb_slice src = items[i].src.len == 0 ? RB_S(">") : items[i].src;
-        if (items[i].dest.len > 0 && rb_transform_create(RB_TRANSFORM_ANY, src, items[i].dest,
-                                                         &source->transforms[i], text) != RB_OK) {
-            source->transforms[i] = NULL;
+        if (rb_js_transform_compile(items[i].src, items[i].dest, &source->transforms[i]) != RB_OK) {
             return false;
         }
     }
     return source->transforms != NULL;
 }
 
-static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_config *config,
-                        enum rb_js_source_role role)
+static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_config *config)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_source *source = rb_alloc(js->budget, sizeof(*source));
@@ -184,7 +183,7 @@ static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_c
         return RB_ERR_MEMORY;
     }
     source->stream = stream;
-    source->role = role;
+    source->role = role_in(stream);
     source->made_ns = js->now_ns;
     rb_timer_init(&source->alarm.timer, RB_JS_TIMER_SOURCE);
     source->alarm.owner = source;
@@ -215,37 +214,23 @@ static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_c
     return RB_OK;
 }
 
-static const struct rb_js_source_config *nth(const struct rb_js_stream_config *config, uint32_t n,
-                                             enum rb_js_source_role *ret_role)
-{
-    *ret_role = config->mirror != NULL ? RB_JS_MIRROR : RB_JS_SOURCE;
-    if (config->mirror != NULL) {
-        return n == 0 ? config->mirror : NULL;
-    }
-    return n < config->sources.count
-               ? &((const struct rb_js_source_config *)config->sources.items)[n]
-               : NULL;
-}
-
 /* Ends sources that are no longer configured. */
 static enum rb_err end_others(struct rb_js_stream *stream)
 {
     struct rb_list *all = &stream->sources->list;
-    const struct rb_js_source_config *config;
-    enum rb_js_source_role role;
     enum rb_err err = RB_OK;
     struct rb_map configured;
     rb_map_init(&configured, stream->account->js->budget, 0, equal_config,
                 rb_js_source_config_hash);
-    for (uint32_t n = 0; err == RB_OK && (config = nth(stream->config, n, &role)) != NULL; n++) {
+    for (uint32_t n = 0; err == RB_OK && n < rb_js_source_count(stream->config); n++) {
+        const struct rb_js_source_config *const config = rb_js_nth_source(stream->config, n);
         err =
             rb_map_insert(&configured, rb_js_source_config_hash(config), (void *)(uintptr_t)config);
     }
-    (void)nth(stream->config, 0, &role);
     for (struct rb_list *link = all->next, *next; link != all && err == RB_OK; link = next) {
         struct rb_js_source *source = of_stream(link);
         next = link->next;
-        if (source->role != role ||
+        if (source->role != role_in(stream) ||
             rb_map_find(&configured, rb_js_source_config_hash(source->config),
                         key_of(source->config)) == NULL) {
             end(source, true);
@@ -258,12 +243,11 @@ static enum rb_err end_others(struct rb_js_stream *stream)
 /* Creates up to `most` missing sources, continuing where it stopped. False: memory refused. */
 static bool make_some(struct rb_js_stream *stream, uint32_t most)
 {
-    const struct rb_js_source_config *config;
-    enum rb_js_source_role role;
     uint32_t *at = &stream->sources->made;
-    for (uint32_t i = 0; i < most && (config = nth(stream->config, *at, &role)) != NULL; i++) {
+    for (uint32_t i = 0; i < most && *at < rb_js_source_count(stream->config); i++) {
+        const struct rb_js_source_config *const config = rb_js_nth_source(stream->config, *at);
         rb_steps_take(1);
-        if (find(stream, config, role) == NULL && make(stream, config, role) != RB_OK) {
+        if (find(stream, config) == NULL && make(stream, config) != RB_OK) {
             return false;
         }
         (*at)++;
@@ -274,7 +258,6 @@ static bool make_some(struct rb_js_stream *stream, uint32_t most)
 static bool go_on_making(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_stream *stream = RB_CONTAINER(chore, struct rb_js_sources, making)->stream;
-    enum rb_js_source_role role;
     if (stream->phase == RB_JS_STREAM_DELETING) {
         return false;
     }
@@ -282,13 +265,12 @@ static bool go_on_making(struct rb_chore *chore, uint32_t steps)
         rb_js_stream_go_offline(stream, "memory budget spent: its sources are not pulled");
         return false;
     }
-    return nth(stream->config, stream->sources->made, &role) != NULL;
+    return stream->sources->made < rb_js_source_count(stream->config);
 }
 
 enum rb_err rb_js_sources_configure(struct rb_js_stream *stream)
 {
-    enum rb_js_source_role role;
-    if (stream->sources == NULL && nth(stream->config, 0, &role) == NULL) {
+    if (stream->sources == NULL && rb_js_source_count(stream->config) == 0) {
         return RB_OK;
     }
     if (!need_set(stream)) {
@@ -299,7 +281,7 @@ enum rb_err rb_js_sources_configure(struct rb_js_stream *stream)
     if (err == RB_OK && !make_some(stream, MADE_AT_ONCE)) {
         err = RB_ERR_MEMORY;
     }
-    if (err == RB_OK && nth(stream->config, stream->sources->made, &role) != NULL) {
+    if (err == RB_OK && stream->sources->made < rb_js_source_count(stream->config)) {
         rb_chores_add(&stream->account->js->core->chores, &stream->sources->making);
     }
     return err;
@@ -394,9 +376,8 @@ void rb_js_sources_wake(struct rb_js_account *account, struct rb_slice origin)
 const struct rb_js_source_config *rb_js_source_watch(const struct rb_js_stream *stream, uint32_t n,
                                                      uint64_t *ret_lag, int64_t *ret_active_ns)
 {
-    enum rb_js_source_role role;
-    const struct rb_js_source_config *config = nth(stream->config, n, &role);
-    const struct rb_js_source *source = find(stream, config, role);
+    const struct rb_js_source_config *config = rb_js_nth_source(stream->config, n);
+    const struct rb_js_source *source = find(stream, config);
     *ret_lag = source == NULL ? 0 : source->lag + source->proposed - source->applied;
     /* Never 0, as in nats-server, though the clock stands still within a turn. */
     *ret_active_ns = source != NULL && source->heard
@@ -408,9 +389,8 @@ const struct rb_js_source_config *rb_js_source_watch(const struct rb_js_stream *
 struct rb_slice rb_js_source_why(const struct rb_js_stream *stream, uint32_t n, char *out,
                                  size_t cap)
 {
-    enum rb_js_source_role role;
-    const struct rb_js_source_config *config = nth(stream->config, n, &role);
-    const struct rb_js_source *source = find(stream, config, role);
+    const struct rb_js_source_config *config = rb_js_nth_source(stream->config, n);
+    const struct rb_js_source *source = find(stream, config);
     if (source == NULL) {
         return RB_S("");
     }
@@ -429,9 +409,8 @@ struct rb_slice rb_js_source_why(const struct rb_js_stream *stream, uint32_t n, 
 
 void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, uint32_t n)
 {
-    enum rb_js_source_role role;
-    const struct rb_js_source_config *config = nth(stream->config, n, &role);
-    const struct rb_js_source *source = find(stream, config, role);
+    const struct rb_js_source_config *config = rb_js_nth_source(stream->config, n);
+    const struct rb_js_source *source = find(stream, config);
     uint64_t lag;
     int64_t active_ns;
     (void)rb_js_source_watch(stream, n, &lag, &active_ns);
@@ -445,7 +424,7 @@ void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, u
     }
     rb_json_key(out, "lag");
     rb_json_uint(out, lag);
-    uint64_t seq = role == RB_JS_MIRROR || source == NULL
+    uint64_t seq = role_in(stream) == RB_JS_MIRROR || source == NULL
                        ? 0
                        : rb_js_position_of(&stream->state->positions, &source->key, NULL);
     rb_json_opt_uint(out, "seq", seq);

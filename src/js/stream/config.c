@@ -4,8 +4,8 @@
 
 #define ARENA_BYTES 128 /* texts of a usual configuration; thousands of streams keep one each */
 
-static enum rb_err compile(struct rb_slice src, struct rb_slice dest,
-                           struct rb_transform **ret_transform)
+enum rb_err rb_js_transform_compile(struct rb_slice src, struct rb_slice dest,
+                                    struct rb_transform **ret_transform)
 {
     char text[RB_TRANSFORM_ERROR_MAX];
     *ret_transform = NULL;
@@ -50,10 +50,11 @@ enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream, struct rb_arena
     struct rb_transform *transform = NULL, *republish = NULL;
     enum rb_err err = RB_OK;
     if (config->subject_transform != NULL) {
-        err = compile(config->subject_transform->src, config->subject_transform->dest, &transform);
+        err = rb_js_transform_compile(config->subject_transform->src,
+                                      config->subject_transform->dest, &transform);
     }
     if (err == RB_OK && config->republish != NULL && config->republish->dest.len > 0) {
-        err = compile(config->republish->src, config->republish->dest, &republish);
+        err = rb_js_transform_compile(config->republish->src, config->republish->dest, &republish);
     }
     if (err != RB_OK) {
         rb_transform_destroy(transform);

@@ -66,6 +66,17 @@ static inline bool rb_js_has_one_input(const struct rb_js_stream_config *config)
 {
     return config->subjects.count == 0 && config->sources.count == 1;
 }
+/** These two treat a mirror as the only source. */
+static inline uint32_t rb_js_source_count(const struct rb_js_stream_config *config)
+{
+    return config->mirror != NULL ? 1 : config->sources.count;
+}
+static inline const struct rb_js_source_config *
+rb_js_nth_source(const struct rb_js_stream_config *config, uint32_t n)
+{
+    const struct rb_js_source_config *const sources = config->sources.items;
+    return config->mirror != NULL ? config->mirror : &sources[n];
+}
 /** A source has one filter for each transform, or else its filter_subject, which may be empty. */
 struct rb_slice rb_js_source_filter(const struct rb_js_source_config *config, uint32_t n);
 /** Hash of a struct rb_js_source_config; equal configurations have the same. */

@@ -46,18 +46,6 @@ static const struct rb_js_source_config *source_at(const struct rb_js_stream_con
     return &((const struct rb_js_source_config *)config->sources.items)[i];
 }
 
-/* Number of sources; a mirror counts as a single one. */
-static uint32_t source_count(const struct rb_js_stream_config *config)
-{
-    return config->mirror != NULL ? 1 : config->sources.count;
-}
-
-static const struct rb_js_source_config *nth_source(const struct rb_js_stream_config *config,
-                                                    uint32_t n)
-{
-    return config->mirror != NULL ? config->mirror : source_at(config, n);
-}
-
 static struct rb_slice everything(struct rb_slice subject)
 {
     return subject.len == 0 ? RB_S(">") : subject;
@@ -163,8 +151,8 @@ static bool check_deliver(struct source_check *c, struct rb_slice deliver)
     if (!rb_subject_valid(deliver) || rb_subject_has_wildcard(deliver)) {
         return rb_js_error_set(c->error, RB_JS_E_DELIVER_PREFIX_WILDCARD, prefix);
     }
-    for (uint32_t i = 0; i < source_count(c->config); i++) {
-        const struct rb_js_source_config *source = nth_source(c->config, i);
+    for (uint32_t i = 0; i < rb_js_source_count(c->config); i++) {
+        const struct rb_js_source_config *source = rb_js_nth_source(c->config, i);
         const struct rb_js_stream_config *origin = origin_of(c, source);
         for (uint32_t k = 0; origin != NULL && k < origin->subjects.count; k++) {
             struct rb_slice subject = origin->subjects.items[k];
@@ -199,16 +187,16 @@ static bool check_api(struct source_check *c, struct rb_slice api)
 static bool check_external(struct source_check *c)
 {
     struct rb_slice last = rb_slice_of(NULL, 0); /* most sources have the same */
-    for (uint32_t i = 0; i < source_count(c->config); i++) {
-        const struct rb_js_external *external = nth_source(c->config, i)->external;
+    for (uint32_t i = 0; i < rb_js_source_count(c->config); i++) {
+        const struct rb_js_external *external = rb_js_nth_source(c->config, i)->external;
         struct rb_slice deliver = external == NULL ? rb_slice_of(NULL, 0) : external->deliver;
         if (deliver.len > 0 && !rb_slice_equal(deliver, last) && !check_deliver(c, deliver)) {
             return false;
         }
         last = deliver.len > 0 ? deliver : last;
     }
-    for (uint32_t i = 0; i < source_count(c->config); i++) {
-        const struct rb_js_external *external = nth_source(c->config, i)->external;
+    for (uint32_t i = 0; i < rb_js_source_count(c->config); i++) {
+        const struct rb_js_external *external = rb_js_nth_source(c->config, i)->external;
         if (external != NULL && external->api.len > 0 && !check_api(c, external->api)) {
             return false;
         }
@@ -375,10 +363,9 @@ static bool overlaps(const struct rb_js_source_config *a, const struct rb_js_sou
 {
     uint32_t a_count = a->subject_transforms.count, b_count = b->subject_transforms.count;
     for (uint32_t i = 0; i == 0 || i < a_count; i++) {
-        struct rb_slice x = everything(a_count > 0 ? transform_at(a, i)->src : a->filter_subject);
+        struct rb_slice x = everything(rb_js_source_filter(a, i));
         for (uint32_t k = 0; k == 0 || k < b_count; k++) {
-            struct rb_slice y =
-                everything(b_count > 0 ? transform_at(b, k)->src : b->filter_subject);
+            struct rb_slice y = everything(rb_js_source_filter(b, k));
             if (rb_subject_overlap(x, y)) {
                 return true;
             }
@@ -453,8 +440,8 @@ static bool search_sources(struct source_walk *walk, const struct rb_js_stream_c
                            const struct rb_js_stream_config *stream,
                            const struct rb_js_source_config *by)
 {
-    for (uint32_t i = 0; i < source_count(stream); i++) {
-        const struct rb_js_source_config *source = nth_source(stream, i);
+    for (uint32_t i = 0; i < rb_js_source_count(stream); i++) {
+        const struct rb_js_source_config *source = rb_js_nth_source(stream, i);
         bool own = source->external == NULL && rb_slice_equal(source->name, config->name);
         if (own && takes_back(stream, source)) {
             return true;
@@ -484,7 +471,7 @@ static bool leads_back(struct source_walk *walk, struct rb_js_account *account,
         }
         const struct rb_js_stream_config *origin =
             account->js->api.config_of(account, source->name);
-        if (origin == NULL || source_count(origin) == 0 ||
+        if (origin == NULL || rb_js_source_count(origin) == 0 ||
             (takes_all(source) && !note_address(walk, origin))) {
             continue; /* no message passes here, or this source was visited */
         }
@@ -508,8 +495,8 @@ static bool check_cycles(struct source_check *c)
 
 bool rb_js_source_filters(const struct rb_js_stream_config *config, struct rb_js_error *error)
 {
-    for (uint32_t i = 0; i < source_count(config); i++) {
-        const struct rb_js_source_config *source = nth_source(config, i);
+    for (uint32_t i = 0; i < rb_js_source_count(config); i++) {
+        const struct rb_js_source_config *source = rb_js_nth_source(config, i);
         if (source->filter_subject.len > 0 && !rb_subject_valid(source->filter_subject)) {
             return rb_js_error_format(error, RB_JS_E_STREAM_CREATE,
                                       config->mirror != NULL
@@ -554,6 +541,5 @@ struct rb_slice rb_js_source_filter(const struct rb_js_source_config *config, ui
     if (config->subject_transforms.count == 0) {
         return config->filter_subject;
     }
-    struct rb_slice src = ((const struct rb_js_transform *)config->subject_transforms.items)[n].src;
-    return src.len == 0 ? RB_S(">") : src;
+    return everything(transform_at(config, n)->src);
 }

@@ -355,6 +355,9 @@ struct rb_js_stream_config *rb_js_stream_copy_config(const struct rb_js_stream_c
                                                      struct rb_arena *arena);
 /** Call when the stream has got a store. */
 void rb_js_stream_set_compression(struct rb_js_stream *stream);
+/** An empty `src` is every subject. Gives NULL for an empty `dest`, which changes no subject. */
+RB_MUST_CHECK enum rb_err rb_js_transform_compile(struct rb_slice src, struct rb_slice dest,
+                                                  struct rb_transform **ret_transform);
 
 /* usage.c */
 /** Reserves the bytes that next_config asks for. */

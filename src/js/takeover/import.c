@@ -286,13 +286,8 @@ static void take_logged(struct rb_js_import *import, struct rb_command_publish c
     uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
     struct rb_js_headers headers;
     struct rb_out text = { .budget = import->js->budget };
-    const struct rb_transform *transform = import->stream->transform;
     const struct rb_slice block = rb_publish_headers(&command);
-    const size_t len = transform == NULL ? 0
-                                         : rb_transform_apply(transform, command.subject,
-                                                              rb_env_random(import->js->env),
-                                                              mapped, sizeof(mapped));
-    command.subject = len > 0 ? rb_slice_of(mapped, len) : command.subject;
+    command.subject = rb_js_stream_map(import->stream, command.subject, mapped);
     rb_js_headers_scan(block, &headers);
     if (rb_js_headers_has(&headers, RB_JS_H_REQUEST_INFO) &&
         rb_out_reserve(&text, command.payload.len) &&
