@@ -18,6 +18,7 @@
 #include "js/api/api_inside.h"
 #include "js/api/direct_multi.h"
 #include "js/api/message_get.h"
+#include "js/leader/leader.h"
 #include "proto/subject.h"
 
 #define TURN_BYTES (512u << 10)
@@ -62,32 +63,14 @@ static void send_status(struct get *get, const char *line, struct rb_slice field
     rb_js_send_status(get->api->account, get->reply, RB_S(""), rb_slice_text(line), fields);
 }
 
-/* Without format strings: they would cost as much as finding the message. */
-static void put_number(struct rb_out *out, struct rb_slice name, uint64_t value)
-{
-    uint8_t text[20];
-    rb_out_put(out, name);
-    rb_out_put(out, rb_slice_of(text, rb_format_decimal(text, value)));
-}
-
 static void put_fields(struct rb_out *out, const struct get *get, const struct rb_message *message)
 {
-    /* A stored block ends with an empty line: fields go before it. */
-    if (message->header_len > 2) {
-        rb_out_put(out, rb_slice_of(message->payload.ptr, message->header_len - 2));
-    } else {
-        rb_out_put(out, RB_S("NATS/1.0\r\n"));
-    }
-    rb_out_put(out, RB_S("Nats-Stream: "));
-    rb_out_put(out, get->stream->name);
-    rb_out_put(out, RB_S("\r\nNats-Subject: "));
-    rb_out_put(out, message->subject);
-    put_number(out, RB_S("\r\nNats-Sequence: "), message->seq);
-    rb_out_put(out, RB_S("\r\nNats-Time-Stamp: "));
-    rb_out_time(out, (int64_t)message->time_ns);
+    rb_js_put_stored_headers(out, get->stream, message);
     if (get->batch) {
-        put_number(out, RB_S("\r\nNats-Num-Pending: "), get->pending);
-        put_number(out, RB_S("\r\nNats-Last-Sequence: "), get->last_sent);
+        rb_out_put(out, RB_S("\r\nNats-Num-Pending: "));
+        rb_out_decimal(out, get->pending);
+        rb_out_put(out, RB_S("\r\nNats-Last-Sequence: "));
+        rb_out_decimal(out, get->last_sent);
     }
     rb_out_put(out, RB_S("\r\n\r\n"));
 }

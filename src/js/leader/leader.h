@@ -96,6 +96,9 @@ void rb_js_stream_delete_counted(struct rb_js_stream *stream, uint64_t seq, bool
                                  struct rb_js_change *change);
 void rb_js_stream_purge(struct rb_js_stream *stream, struct rb_slice filter, uint64_t below,
                         uint64_t keep, struct rb_js_change *change);
+/** Writes a message's own headers, then its stream, subject, sequence and time. The last line has no end yet. */
+void rb_js_put_stored_headers(struct rb_out *out, const struct rb_js_stream *stream,
+                              const struct rb_message *message);
 /** The `done` of a change's waiter. */
 void rb_js_change_applied(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome);
 bool rb_js_stream_is_restoring(const struct rb_js_stream *stream);

@@ -1,28 +1,27 @@
 /* republish.c - republishes a stored message, with its place in the stream in the headers. */
-#include "base/time_text.h"
 #include "js/leader/leader_inside.h"
 #include "js/state/publish.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
 
-static void put_header(struct rb_out *out, const char *name, struct rb_slice value)
+/* Without format strings: they would cost a direct get as much as finding the message. */
+void rb_js_put_stored_headers(struct rb_out *out, const struct rb_js_stream *stream,
+                              const struct rb_message *message)
 {
-    rb_out_put(out, rb_slice_text(name));
-    rb_out_put(out, RB_S(": "));
-    rb_out_put(out, value);
-    rb_out_put(out, RB_S("\r\n"));
-}
-
-static void put_number(struct rb_out *out, const char *name, uint64_t value)
-{
-    uint8_t digits[20];
-    put_header(out, name, rb_slice_of(digits, rb_format_decimal(digits, value)));
-}
-
-static void put_time(struct rb_out *out, const char *name, uint64_t time_ns)
-{
-    char text[RB_TIME_TEXT_MAX];
-    put_header(out, name, rb_slice_text(rb_time_text((int64_t)time_ns, 0, text)));
+    /* A stored block ends with an empty line: fields go before it. */
+    if (message->header_len > 2) {
+        rb_out_put(out, rb_slice_of(message->payload.ptr, message->header_len - 2));
+    } else {
+        rb_out_put(out, RB_S("NATS/1.0\r\n"));
+    }
+    rb_out_put(out, RB_S("Nats-Stream: "));
+    rb_out_put(out, stream->name);
+    rb_out_put(out, RB_S("\r\nNats-Subject: "));
+    rb_out_put(out, message->subject);
+    rb_out_put(out, RB_S("\r\nNats-Sequence: "));
+    rb_out_decimal(out, message->seq);
+    rb_out_put(out, RB_S("\r\nNats-Time-Stamp: "));
+    rb_out_time(out, (int64_t)message->time_ns);
 }
 
 static void warn_suppressed(const struct rb_js_stream *stream, struct rb_slice to)
@@ -55,21 +54,15 @@ void rb_js_republish(struct rb_js_stream *stream, const struct rb_message *messa
     }
     struct rb_out out;
     rb_out_init(&out, js->budget);
-    if (message->header_len > 2) { /* without the empty line at its end */
-        rb_out_put(&out, rb_slice_of(message->payload.ptr, message->header_len - 2));
-    } else {
-        rb_out_put(&out, RB_S("NATS/1.0\r\n"));
-    }
-    put_header(&out, "Nats-Stream", stream->name);
-    put_header(&out, "Nats-Subject", message->subject);
-    put_number(&out, "Nats-Sequence", message->seq);
-    put_time(&out, "Nats-Time-Stamp", message->time_ns);
-    put_number(&out, "Nats-Last-Sequence", last_seq);
+    rb_js_put_stored_headers(&out, stream, message);
+    rb_out_put(&out, RB_S("\r\nNats-Last-Sequence: "));
+    rb_out_decimal(&out, last_seq);
     size_t body = message->payload.len - message->header_len;
     if (config->headers_only) {
-        put_number(&out, "Nats-Msg-Size", body);
+        rb_out_put(&out, RB_S("\r\nNats-Msg-Size: "));
+        rb_out_decimal(&out, body);
     }
-    rb_out_put(&out, RB_S("\r\n"));
+    rb_out_put(&out, RB_S("\r\n\r\n"));
     uint32_t header_len = (uint32_t)out.len;
     if (!config->headers_only) {
         rb_out_put(&out, rb_slice_of(message->payload.ptr + message->header_len, body));
