@@ -187,23 +187,18 @@ void rb_js_api_message_get(struct rb_js_request *request)
 
 /* ---- delete ---- */
 
-/* State of a request while the previous message is being read. */
-struct delete_state {
-    uint64_t seq;
-    bool erase;
-};
-
 /* Deletes the message, answers, or waits for a body. */
 static void delete_message(struct rb_js_request *request)
 {
-    const struct delete_state *state = request->state;
+    const struct delete_request *state = request->state;
     struct rb_js_stream *stream = rb_js_request_stream(request);
     if (stream == NULL) {
         return;
     }
     request->reading = NULL;
-    enum rb_err err = rb_js_message_remove(stream, state->seq, state->erase, &request->wait.wait,
-                                           rb_js_request_change(request, rb_js_finish_success));
+    enum rb_err err =
+        rb_js_message_remove(stream, state->seq, !state->no_erase, &request->wait.wait,
+                             rb_js_request_change(request, rb_js_finish_success));
     if (err == RB_ERR_BUSY) {
         request->reading = stream;
     } else if (err != RB_OK) {
@@ -227,18 +222,14 @@ void rb_js_api_message_delete(struct rb_js_request *request)
         return;
     }
     struct rb_js_error error;
-    if (stream->config->sealed) {
-        rb_js_answer_code(request, RB_JS_E_SEALED, NULL);
-    } else if (stream->config->deny_delete) {
-        rb_js_answer_code(request, RB_JS_E_MSG_DELETE, "message delete not permitted");
-    } else if (!rb_js_delete_reaches(stream, doc.seq, &error)) {
+    if (!rb_js_delete_check(stream, doc.seq, &error)) {
         rb_js_answer_error(request, &error);
     } else {
-        struct delete_state *left = rb_js_request_take(request, sizeof(*left));
+        struct delete_request *left = rb_js_request_take(request, sizeof(*left));
         if (left == NULL) {
             return;
         }
-        *left = (struct delete_state){ doc.seq, !doc.no_erase };
+        *left = doc;
         request->state = left;
         rb_js_body_wait_init(&request->wait, before_loaded);
         delete_message(request);

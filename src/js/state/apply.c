@@ -34,9 +34,14 @@ static void delete_message(struct rb_js_stream *stream, const struct rb_command_
     }
 }
 
-bool rb_js_delete_reaches(const struct rb_js_stream *stream, uint64_t seq,
-                          struct rb_js_error *error)
+bool rb_js_delete_check(const struct rb_js_stream *stream, uint64_t seq, struct rb_js_error *error)
 {
+    if (stream->config->sealed) {
+        return rb_js_error_set(error, RB_JS_E_SEALED, NULL);
+    }
+    if (stream->config->deny_delete) {
+        return rb_js_error_set(error, RB_JS_E_MSG_DELETE, "message delete not permitted");
+    }
     struct rb_msgstore_state state;
     rb_msgstore_state(stream->store, &state);
     if (seq >= state.first_seq && seq <= state.last_seq) {
@@ -57,11 +62,7 @@ static void apply_delete(struct rb_js_stream *stream, const struct rb_command_de
     rb_assert(rb_js_may_apply(stream));
     outcome->seq = command->seq;
     (void)rb_js_stream_clock(stream, command->time_ns);
-    if (stream->config->sealed) {
-        rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
-    } else if (stream->config->deny_delete) {
-        rb_js_error_set(&outcome->error, RB_JS_E_MSG_DELETE, "message delete not permitted");
-    } else if (rb_js_delete_reaches(stream, command->seq, &outcome->error)) {
+    if (rb_js_delete_check(stream, command->seq, &outcome->error)) {
         delete_message(stream, command, outcome);
     }
 }

@@ -321,11 +321,9 @@ static bool store_some(struct rb_js_stream *stream, struct rb_js_work *work,
 }
 
 /* Forgets some old ids. False: the stream is sealed. */
-static bool begin(struct rb_js_stream *stream, uint64_t now, struct rb_js_outcome *outcome)
+static bool begin(struct rb_js_stream *stream, struct rb_js_outcome *outcome)
 {
-    uint64_t window = (uint64_t)stream->config->duplicate_window;
-    (void)rb_js_dedup_forget(&stream->state->dedup, now > window ? now - window : 0,
-                             RB_JS_DEDUP_FREED);
+    rb_js_forget_old_ids(stream);
     return !stream->config->sealed || rb_js_refuse(outcome, RB_JS_E_SEALED, NULL);
 }
 
@@ -333,7 +331,8 @@ void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command_ba
                          struct rb_js_outcome *outcome)
 {
     rb_assert(rb_js_may_apply(stream) && !stream->state->batching);
-    if (!begin(stream, rb_js_stream_clock(stream, command->time_ns), outcome)) {
+    (void)rb_js_stream_clock(stream, command->time_ns);
+    if (!begin(stream, outcome)) {
         return;
     }
     uint64_t subjects[MSGS_MAX], ids[MSGS_MAX];
@@ -397,7 +396,7 @@ void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command_pu
     struct batch_view view = {
         .staged = { .strict = true }, .subjects = &subject, .ids = &id, .alone = true
     };
-    if (!begin(stream, stream->clock_ns, outcome)) {
+    if (!begin(stream, outcome)) {
         return;
     }
     rb_msgstore_state(stream->store, &state);

@@ -203,17 +203,21 @@ bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command_publi
     return true;
 }
 
+void rb_js_forget_old_ids(struct rb_js_stream *stream)
+{
+    const uint64_t window = (uint64_t)stream->config->duplicate_window, now = stream->clock_ns;
+    (void)rb_js_dedup_forget(&stream->state->dedup, now > window ? now - window : 0,
+                             RB_JS_DEDUP_FREED);
+}
+
 static bool is_duplicate(struct rb_js_stream *stream, const struct rb_js_headers *headers,
                          struct rb_js_outcome *outcome)
 {
-    struct rb_js_dedup *dedup = &stream->state->dedup;
-    uint64_t window = (uint64_t)stream->config->duplicate_window;
-    uint64_t now = stream->clock_ns;
-    if (window == 0 || !rb_js_headers_has(headers, RB_JS_H_MSG_ID)) {
+    if (stream->config->duplicate_window == 0 || !rb_js_headers_has(headers, RB_JS_H_MSG_ID)) {
         return false;
     }
-    (void)rb_js_dedup_forget(dedup, now > window ? now - window : 0, RB_JS_DEDUP_FREED);
-    outcome->seq = rb_js_dedup_find(dedup, headers->value[RB_JS_H_MSG_ID]);
+    rb_js_forget_old_ids(stream);
+    outcome->seq = rb_js_dedup_find(&stream->state->dedup, headers->value[RB_JS_H_MSG_ID]);
     outcome->duplicate = outcome->seq != 0;
     return outcome->duplicate;
 }

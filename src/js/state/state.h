@@ -115,13 +115,14 @@ void rb_js_stream_settle(struct rb_js_stream *stream);
 /** How many of the last applied entries are parts of a batch that is not complete. */
 uint64_t rb_js_parts_open(const struct rb_js_stream *stream);
 /**
- * True if `seq` lies between the first and the last sequence. False: `error` says so, in the words
- * for the stream's storage.
+ * True if the stream permits deletes, and `seq` lies between its first and last sequence. False: `error`
+ * says why not, in the words for the stream's storage.
  */
-bool rb_js_delete_reaches(const struct rb_js_stream *stream, uint64_t seq,
-                          struct rb_js_error *error);
+bool rb_js_delete_check(const struct rb_js_stream *stream, uint64_t seq, struct rb_js_error *error);
 /** When an EXPIRE command would remove messages, or message ids that no publish has removed. UINT64_MAX: never. */
 uint64_t rb_js_state_due_ns(struct rb_js_stream *stream);
+/** Moves the duplicate window up to the stream's clock. */
+void rb_js_forget_old_ids(struct rb_js_stream *stream);
 /** Reads one message of effects.stored, and the sequence before it on its subject. False: that was the last. */
 bool rb_js_stored_next(struct rb_reader *reader, struct rb_message *ret_message,
                        uint64_t *ret_previous_seq);

@@ -198,10 +198,7 @@ static bool store(struct rb_js_import *import, const struct rb_command_publish *
     if (command->header_len == 0 || !stored || stream->state->frozen) {
         return stored;
     }
-    const uint64_t window = (uint64_t)stream->config->duplicate_window;
-    (void)rb_js_dedup_forget(&stream->state->dedup,
-                             stream->clock_ns > window ? stream->clock_ns - window : 0,
-                             RB_JS_DEDUP_FREED);
+    rb_js_forget_old_ids(stream);
     if (stream->config->allow_msg_schedules) {
         rb_js_headers_scan(rb_publish_headers(command), &headers);
         rb_js_schedule_follow(stream, &headers);
