@@ -11,6 +11,7 @@
 #include "js/stream/epochs.h"
 #include "js/stream/metadata.h"
 #include "js/leader/mqtt_fence.h"
+#include "js/stream/rules.h"
 #include "proto/header.h"
 
 #define GROUP_NAME_MAX 16
@@ -75,36 +76,26 @@ static const struct rb_doc_type reset_type =
 
 enum create_form { FORM_LEGACY, FORM_DURABLE, FORM_NAMED };
 
-/* Checks that the names in subject and document agree; 0: they do. */
-static uint16_t check_names(const struct rb_js_request *request, const struct create_request *doc,
-                            enum create_form form)
+/* Checks that the names in subject and document agree. */
+static bool check_names(const struct rb_js_request *request, const struct create_request *doc,
+                        enum create_form form, struct rb_js_error *error)
 {
     const struct rb_js_consumer_config *config = &doc->config;
     bool durable = config->durable_name.len > 0;
     struct rb_slice name = form == FORM_LEGACY ? config->name : request->consumer;
-    if (!rb_slice_equal(doc->stream_name, request->name)) {
-        return RB_JS_E_STREAM_NAME_MISMATCH;
-    }
-    if (rb_js_has_separator(name)) {
-        return RB_JS_E_CONSUMER_NAME_PATH;
-    }
-    if (form == FORM_DURABLE && !durable) {
-        return RB_JS_E_DURABLE_NAME_MISSING;
-    }
-    if (form != FORM_LEGACY && durable && !rb_slice_equal(config->durable_name, name)) {
-        return RB_JS_E_CONSUMER_NAME_MISMATCH;
-    }
-    if (form == FORM_LEGACY && durable) {
-        return RB_JS_E_EPHEMERAL_WITH_NAME;
-    }
-    if (request->rest.len > 0 && config->filter_subjects.count > 0) {
-        return RB_JS_E_FILTERS_IN_SUBJECT;
-    }
-    if (request->rest.len > 0 && !rb_slice_equal(config->filter_subject, request->rest)) {
-        return RB_JS_E_FILTER_MISMATCH;
-    }
-    return config->num_replicas > 1 && request->js->meta == NULL ? RB_JS_E_REPLICAS_NEED_CLUSTER
-                                                                 : 0;
+    const struct rb_js_rule rules[] = {
+        { !rb_slice_equal(doc->stream_name, request->name), RB_JS_E_STREAM_NAME_MISMATCH },
+        { rb_js_has_separator(name), RB_JS_E_CONSUMER_NAME_PATH },
+        { form == FORM_DURABLE && !durable, RB_JS_E_DURABLE_NAME_MISSING },
+        { form != FORM_LEGACY && durable && !rb_slice_equal(config->durable_name, name),
+          RB_JS_E_CONSUMER_NAME_MISMATCH },
+        { form == FORM_LEGACY && durable, RB_JS_E_EPHEMERAL_WITH_NAME },
+        { request->rest.len > 0 && config->filter_subjects.count > 0, RB_JS_E_FILTERS_IN_SUBJECT },
+        { request->rest.len > 0 && !rb_slice_equal(config->filter_subject, request->rest),
+          RB_JS_E_FILTER_MISMATCH },
+        { config->num_replicas > 1 && request->js->meta == NULL, RB_JS_E_REPLICAS_NEED_CLUSTER },
+    };
+    return RB_JS_RULES_HOLD(rules, error);
 }
 
 /* Identity of the stream that the request means; .ptr is NULL if the request names none. */
@@ -247,9 +238,9 @@ static void create(struct rb_js_request *request, enum create_form form)
         !rb_js_request_enabled(request)) {
         return;
     }
-    uint16_t code = check_names(request, doc, form);
-    if (code != 0) {
-        rb_js_answer_code(request, code, NULL);
+    struct rb_js_error error;
+    if (!check_names(request, doc, form, &error)) {
+        rb_js_answer_error(request, &error);
         return;
     }
     struct rb_js_stream *stream = rb_js_request_stream(request);

@@ -63,24 +63,15 @@ static bool check_request(struct rb_js_request *request, struct rb_js_stream_con
     if (config->name.len == 0) {
         config->name = request->name;
     }
-    if (!rb_slice_equal(config->name, request->name)) {
-        rb_js_answer_code(request, RB_JS_E_STREAM_NAME_MISMATCH, NULL);
-        return false;
-    }
-    if (rb_js_has_separator(config->name)) {
-        rb_js_answer_code(request, RB_JS_E_STREAM_NAME_PATH, NULL);
-        return false;
-    }
-    if (rb_js_stream_find(request->account, request->name) != NULL) {
-        rb_js_answer_code(request, RB_JS_E_RESTORE_NAME_IN_USE, NULL);
-        return false;
-    }
     struct rb_js_stream_config *const copy = rb_js_stream_copy_config(config, request->arena);
-    if (copy == NULL) {
-        rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
-        return false;
-    }
-    if (!rb_js_stream_config_check(request->account, copy, request->arena, NULL, &error)) {
+    const struct rb_js_rule rules[] = {
+        { !rb_slice_equal(config->name, request->name), RB_JS_E_STREAM_NAME_MISMATCH },
+        { rb_js_has_separator(config->name), RB_JS_E_STREAM_NAME_PATH },
+        { rb_js_stream_find(request->account, request->name) != NULL, RB_JS_E_RESTORE_NAME_IN_USE },
+        { copy == NULL, RB_JS_E_MEMORY },
+    };
+    if (!RB_JS_RULES_HOLD(rules, &error) ||
+        !rb_js_stream_config_check(request->account, copy, request->arena, NULL, &error)) {
         rb_js_answer_error(request, &error);
         return false;
     }

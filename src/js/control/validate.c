@@ -43,19 +43,14 @@ static bool check_limits(struct rb_js_validation *v, const struct rb_js_claimed 
 {
     const struct rb_js_account *account = v->request->account;
     const struct rb_js_stream_config *config = v->config;
-    const struct rb_js_limits *limits = rb_js_limits_of(account, config->num_replicas);
     /* A stream that moves to another tier is new there. */
     bool is_new = v->assignment == NULL ||
                   !rb_js_tiers_share(account, rb_js_tier(config->num_replicas),
                                      rb_js_tier(v->assignment->doc->config.num_replicas));
     bool memory = config->storage == RB_JS_MEMORY;
     int64_t limit = rb_js_bytes_limit(account, config->num_replicas, memory);
-    if (is_new && limits->max_streams > 0 && others->streams >= limits->max_streams) {
-        return refuse(v, RB_JS_E_MAX_STREAMS);
-    }
-    if (config->max_consumers > 0 && limits->max_consumers > 0 &&
-        config->max_consumers > limits->max_consumers) {
-        return refuse(v, RB_JS_E_MAX_CONSUMERS);
+    if (!rb_js_stream_count_check(account, config, is_new ? others->streams : 0, &v->error)) {
+        return false;
     }
     int64_t bytes = config->max_bytes > 0 ? rb_js_claimed_bytes(config) : is_new;
     bool grows = is_new || bytes > rb_js_claimed_bytes(&v->assignment->doc->config);

@@ -127,21 +127,13 @@ static bool begin_change(struct rb_js_validation *v)
     return true;
 }
 
-static bool same_placement(const struct rb_js_stream_config *a, const struct rb_js_stream_config *b)
-{
-    const struct rb_js_placement *x = a->placement, *y = b->placement;
-    bool same = x != NULL && y != NULL && rb_slice_equal(x->cluster, y->cluster) &&
-                x->tags.count == y->tags.count;
-    for (uint32_t i = 0; same && i < x->tags.count; i++) {
-        same = rb_slice_equal(x->tags.items[i], y->tags.items[i]);
-    }
-    return same || x == y;
-}
-
 bool rb_js_update_members(struct rb_js_validation *v)
 {
     const struct rb_js_meta_record *now = v->assignment->doc;
-    bool moves = v->config->placement != NULL && !same_placement(v->config, &now->config);
+    bool moves =
+        v->config->placement != NULL &&
+        (now->config.placement == NULL ||
+         !rb_doc_equal(&rb_js_placement_type, v->config->placement, now->config.placement));
     bool scales = v->config->num_replicas != now->config.num_replicas;
     struct rb_doc_strings keep;
     if (!moves && !scales) {
