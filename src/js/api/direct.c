@@ -80,7 +80,7 @@ static void send_message(struct get *get, const struct rb_message *message)
     struct rb_slice body = rb_slice_of(message->payload.ptr + message->header_len,
                                        message->payload.len - message->header_len);
     if (get->no_hdr) {
-        (void)rb_js_send(get->api->account, get->reply, RB_S(""), RB_S(""), 0, body);
+        rb_js_send_body(get->api->account, get->reply, body);
     } else {
         struct rb_out *out = &get->api->scratch;
         get->pending -= get->pending > 0;
@@ -361,8 +361,7 @@ static void put_aside(struct get *get, enum get_step step)
     struct rb_writer out = rb_writer_over(copy + 1, get->reply.len + get->filter.len);
     copy->reply = rb_js_copy_into(&out, get->reply);
     copy->filter = rb_js_copy_into(&out, get->filter);
-    copy->wait.loaded = get_loaded;
-    copy->wait.wait = (struct rb_msgstore_wait){ .owner = &copy->wait, .tag = RB_JS_WAIT_API };
+    rb_js_body_wait_init(&copy->wait, get_loaded);
     copy->timed.fired = get_fired;
     rb_timer_init(&copy->timed.timer, RB_JS_TIMER_API);
     rb_chore_init(&copy->chore, "looking up messages by subject", get_slice);

@@ -147,7 +147,7 @@ static void send_tail(struct backup *backup)
         return;
     }
     if (only) {
-        (void)rb_js_send(account, backup->deliver, RB_S(""), RB_S(""), 0, RB_S(""));
+        rb_js_send_body(account, backup->deliver, RB_S(""));
     } else {
         rb_js_send_status(account, backup->deliver, RB_S(""), RB_S("204"), RB_S(""));
     }

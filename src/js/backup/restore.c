@@ -115,8 +115,7 @@ static void acknowledge(struct rb_js_restore *restore)
 {
     struct rb_js_account *account = restore->transfer.account;
     for (uint32_t i = 0; i < restore->reply_count; i++) {
-        (void)rb_js_send(account, rb_slice_text(restore->replies[i]), RB_S(""), RB_S(""), 0,
-                         RB_S(""));
+        rb_js_send_body(account, rb_slice_text(restore->replies[i]), RB_S(""));
     }
     restore->reply_count = 0;
 }
@@ -140,8 +139,7 @@ static void answer(struct rb_js_restore *restore)
     rb_json_object_end(&out);
     acknowledge(restore);
     if (!out.failed && restore->last_reply[0] != '\0') {
-        (void)rb_js_send(account, rb_slice_text(restore->last_reply), RB_S(""), RB_S(""), 0,
-                         rb_out_slice(&out));
+        rb_js_send_body(account, rb_slice_text(restore->last_reply), rb_out_slice(&out));
     }
     rb_out_deinit(&out);
     rb_js_transfer_advise(&restore->transfer, RB_JS_RESTORE_COMPLETE, restore->taken_bytes, NULL);

@@ -63,6 +63,26 @@ void rb_js_answer_begin(struct rb_js_request *request, struct rb_out *out)
                   request->endpoint->type);
 }
 
+static void deliver(const struct rb_js_request *request, struct rb_slice headers,
+                    struct rb_slice body)
+{
+    if (request->of_system) {
+        forward_answer(request, headers, body);
+    } else if (request->reply.len > 0 && headers.len == 0) {
+        rb_js_send_body(request->account, request->reply, body);
+    } else if (request->reply.len > 0) {
+        struct rb_out with;
+        rb_out_init(&with, request->js->budget);
+        rb_out_put(&with, headers);
+        rb_out_put(&with, body);
+        if (!with.failed) {
+            (void)rb_js_send(request->account, request->reply, RB_S(""), RB_S(""),
+                             (uint32_t)headers.len, rb_out_slice(&with));
+        }
+        rb_out_deinit(&with);
+    }
+}
+
 static void send(struct rb_js_request *request, struct rb_out *out, struct rb_slice headers,
                  bool failed)
 {
@@ -74,21 +94,7 @@ static void send(struct rb_js_request *request, struct rb_out *out, struct rb_sl
         return;
     }
     struct rb_slice body = rb_out_slice(out);
-    if (request->of_system) {
-        forward_answer(request, headers, body);
-    } else if (request->reply.len > 0 && headers.len == 0) {
-        (void)rb_js_send(account, request->reply, RB_S(""), RB_S(""), 0, body);
-    } else if (request->reply.len > 0) {
-        struct rb_out with;
-        rb_out_init(&with, request->js->budget);
-        rb_out_put(&with, headers);
-        rb_out_put(&with, body);
-        if (!with.failed) {
-            (void)rb_js_send(account, request->reply, RB_S(""), RB_S(""), (uint32_t)headers.len,
-                             rb_out_slice(&with));
-        }
-        rb_out_deinit(&with);
-    }
+    deliver(request, headers, body);
     uint32_t flags = request->endpoint->flags;
     if ((flags & RB_JS_NO_AUDIT) == 0 || (failed && (flags & RB_JS_AUDIT_ERRORS) != 0)) {
         struct rb_js *js = request->js;
@@ -174,11 +180,8 @@ void rb_js_answer_unknown_outcome(struct rb_js_request *request)
     rb_js_error_set(&error, RB_JS_E_UNAVAILABLE, NULL);
     begin_error(request, &error, &out);
     rb_out_put(&out, RB_S("}"));
-    if (!out.failed && request->of_system) {
-        forward_answer(request, RB_S(""), rb_out_slice(&out));
-    } else if (!out.failed && request->reply.len > 0) {
-        (void)rb_js_send(request->account, request->reply, RB_S(""), RB_S(""), 0,
-                         rb_out_slice(&out));
+    if (!out.failed) {
+        deliver(request, RB_S(""), rb_out_slice(&out));
     }
     rb_out_deinit(&out);
 }
