@@ -16,13 +16,7 @@
 #define SEEN_NS UINT64_C(10000000000) /* a replica that was silent for longer is not current */
 #define UNDERWAY_MAX 1000u /* commands that a healthy replica may still be about to apply */
 
-struct replica {
-    struct rb_slice server;
-    bool current, offline, pending, late;
-    uint64_t active_ns, lag;
-};
-
-static void put_replica(struct rb_out *out, const struct replica *replica)
+static void put_replica(struct rb_out *out, const struct rb_js_member_state *replica)
 {
     char hash[RB_NODE_HASH_LEN + 1];
     rb_node_hash(replica->server, hash);
@@ -44,12 +38,13 @@ static uint64_t since(const struct rb_js *js, uint64_t heard_ns)
 }
 
 /* A quiet group exchanges nothing. Then its members were heard of as lately as their servers. */
-static struct replica look_at(const struct rb_js_stream *stream, struct rb_slice name)
+static struct rb_js_member_state look_at(const struct rb_js_stream *stream, struct rb_slice name)
 {
     const struct rb_js *js = stream->account->js;
     const struct rb_js_server *server = rb_js_server_named(rb_js_meta_servers(js), name);
     struct rb_js_group_status status = rb_js_group_status(&stream->group);
-    struct replica replica = { .server = name, .offline = server == NULL || !server->online };
+    struct rb_js_member_state replica = { .server = name,
+                                          .offline = server == NULL || !server->online };
     struct rb_raft_progress member;
     if (rb_slice_equal(name, js->settings->server_name)) {
         replica.offline = false;
@@ -82,12 +77,13 @@ static int by_name(const void *a, const void *b)
 }
 
 /* The servers with a replica, by name. */
-static uint32_t list_names(const struct rb_js_assignment *assignment, struct rb_slice *out,
-                           uint32_t max)
+static uint32_t list_names(const struct rb_js_stream *stream, struct rb_slice *out, uint32_t max)
 {
+    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     const struct rb_slice *server;
     uint32_t count = 0;
-    while (count < max && (server = rb_js_holder(assignment->doc, count)) != NULL) {
+    while (assignment != NULL && count < max &&
+           (server = rb_js_holder(assignment->doc, count)) != NULL) {
         out[count++] = *server;
     }
     qsort(out, count, sizeof(*out), by_name);
@@ -99,15 +95,14 @@ static void put_replicas(struct rb_out *out, const struct rb_js_stream *stream, 
                          uint32_t max)
 {
     const struct rb_js *const js = stream->account->js;
-    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     struct rb_slice names[2 * RB_JS_MEMBERS_MAX];
     uint32_t written = 0;
-    uint32_t count = assignment == NULL ? 0 : list_names(assignment, names, 2 * RB_JS_MEMBERS_MAX);
+    uint32_t count = list_names(stream, names, 2 * RB_JS_MEMBERS_MAX);
     for (uint32_t i = 0; i < count && written < max; i++) {
         if (rb_slice_equal(names[i], js->settings->server_name)
                 ? with_self
                 : !rb_js_meta_removed(js, rb_js_server_number(names[i]))) {
-            struct replica replica = look_at(stream, names[i]);
+            struct rb_js_member_state replica = look_at(stream, names[i]);
             if (written++ == 0) {
                 rb_json_set_array(out, "replicas");
             }
@@ -125,17 +120,11 @@ void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream)
 uint32_t rb_js_member_states(const struct rb_js_stream *stream, struct rb_js_member_state *out,
                              uint32_t max)
 {
-    const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     struct rb_slice names[2 * RB_JS_MEMBERS_MAX];
-    uint32_t count = assignment == NULL ? 0 : list_names(assignment, names, 2 * RB_JS_MEMBERS_MAX);
+    uint32_t count = list_names(stream, names, 2 * RB_JS_MEMBERS_MAX);
     count = count < max ? count : max;
     for (uint32_t i = 0; i < count; i++) {
-        struct replica replica = look_at(stream, names[i]);
-        out[i] = (struct rb_js_member_state){ .server = replica.server,
-                                              .current = replica.current,
-                                              .offline = replica.offline,
-                                              .late = replica.late,
-                                              .lag = replica.lag };
+        out[i] = look_at(stream, names[i]);
     }
     return count;
 }
@@ -146,11 +135,11 @@ void rb_js_write_meta_replicas(struct rb_out *out, struct rb_js *js)
     uint32_t written = 0;
     for (uint32_t i = 0; i < servers->count; i++) {
         const struct rb_js_server *server = &servers->items[i];
-        const struct replica replica = { .server = rb_slice_text(server->name),
-                                         .current = i == 0 || server->current,
-                                         .offline = i > 0 && !server->online,
-                                         .active_ns = since(js, server->heard_ns),
-                                         .lag = server->lag };
+        const struct rb_js_member_state replica = { .server = rb_slice_text(server->name),
+                                                    .current = i == 0 || server->current,
+                                                    .offline = i > 0 && !server->online,
+                                                    .active_ns = since(js, server->heard_ns),
+                                                    .lag = server->lag };
         if (server->member) {
             if (written++ == 0) {
                 rb_json_set_array(out, "replicas");

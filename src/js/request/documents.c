@@ -11,11 +11,16 @@
 #define METADATA_LEVEL RB_S("_nats.level")
 #define METADATA_VERSION RB_S("_nats.ver")
 
-/* Writes a configuration. `map` is its metadata, which gets the keys that describe this server; both are sorted. */
-static void write_dynamic(struct rb_out *out, const struct rb_js_settings *settings,
-                          const struct rb_doc_type *type, const void *config,
-                          struct rb_doc_map *map)
+/* Writes a configuration. `map` is its metadata, which gets the keys that describe this server; both are sorted.
+ * NULL: it gets none. */
+static void write_config(struct rb_out *out, const struct rb_js_settings *settings,
+                         const struct rb_doc_type *type, const void *config, struct rb_doc_map *map)
 {
+    rb_json_key(out, "config");
+    if (map == NULL) {
+        rb_doc_write(out, type, config);
+        return;
+    }
     static const char level[] = { '0' + RB_JS_API_LEVEL, '\0' };
     const struct rb_doc_pair own[] = { { METADATA_LEVEL, rb_slice_text(level) },
                                        { METADATA_VERSION, settings->version } };
@@ -39,17 +44,6 @@ static void write_dynamic(struct rb_out *out, const struct rb_js_settings *setti
 }
 
 /* ---- streams ---- */
-
-static void write_stream_config(struct rb_out *out, const struct rb_js_stream *stream, bool dynamic)
-{
-    struct rb_js_stream_config config = *stream->config;
-    const struct rb_js_settings *settings = stream->account->js->settings;
-    if (dynamic) {
-        write_dynamic(out, settings, &rb_js_stream_config_type, &config, &config.metadata);
-    } else {
-        rb_doc_write(out, &rb_js_stream_config_type, &config);
-    }
-}
 
 static void write_store_state(struct rb_out *out, const struct rb_msgstore_state *state,
                               uint32_t consumer_count, const struct rb_js_info_options *options)
@@ -101,25 +95,21 @@ void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
                       const struct rb_js_info_options *options)
 {
     const struct rb_js *js = stream->account->js;
-    const struct rb_js_stream_config *config = stream->config;
-    rb_json_key(out, "config");
-    write_stream_config(out, stream, options->dynamic_metadata);
+    struct rb_js_stream_config config = *stream->config;
+    write_config(out, js->settings, &rb_js_stream_config_type, &config,
+                 options->dynamic_metadata ? &config.metadata : NULL);
     rb_json_set_time(out, "created", stream->created_ns);
     rb_json_key(out, "state");
     rb_js_write_state(out, stream, options);
     if (js->settings->domain.len > 0 && !options->no_domain) {
         rb_json_set_string(out, "domain", js->settings->domain);
     }
-    if (js->meta != NULL) {
-        rb_js_write_cluster(out, stream, RB_S(""));
-    } else if (options->cluster) {
+    if (js->meta != NULL || options->cluster) {
         rb_json_set_object(out, "cluster");
-        rb_json_set_string(out, "leader", js->settings->server_name);
+        rb_js_write_stream_cluster(out, stream);
         rb_json_object_end(out);
     }
-    if (config->mirror != NULL || config->sources.count > 0) {
-        rb_js_write_origins(out, stream);
-    }
+    rb_js_write_origins(out, stream);
     rb_json_raw(out, options->alternates);
     rb_json_set_time(out, "ts", js->wall_ns);
 }
@@ -185,19 +175,6 @@ static int64_t consumer_replicas_shown(const struct rb_js_consumer *consumer)
     return own != 0 && follows ? of_stream : own;
 }
 
-static void write_consumer_config(struct rb_out *out, const struct rb_js_consumer *consumer,
-                                  bool dynamic)
-{
-    struct rb_js_consumer_config config = *consumer->config;
-    const struct rb_js_settings *settings = consumer->stream->account->js->settings;
-    config.num_replicas = consumer_replicas_shown(consumer);
-    if (dynamic) {
-        write_dynamic(out, settings, &rb_js_consumer_config_type, &config, &config.metadata);
-    } else {
-        rb_doc_write(out, &rb_js_consumer_config_type, &config);
-    }
-}
-
 static void write_groups(struct rb_out *out, const struct rb_js_consumer *consumer,
                          const struct rb_js_consumer_info *info)
 {
@@ -222,8 +199,10 @@ void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consum
     rb_json_set_string(out, "stream_name", consumer->stream->name);
     rb_json_set_string(out, "name", consumer->name);
     rb_json_set_time(out, "created", consumer->created_ns);
-    rb_json_key(out, "config");
-    write_consumer_config(out, consumer, dynamic_metadata);
+    struct rb_js_consumer_config config = *consumer->config;
+    config.num_replicas = consumer_replicas_shown(consumer);
+    write_config(out, consumer->stream->account->js->settings, &rb_js_consumer_config_type, &config,
+                 dynamic_metadata ? &config.metadata : NULL);
     write_position(out, "delivered", &consumer->delivered);
     write_position(out, "ack_floor", &consumer->ack_floor);
     rb_json_set_uint(out, "num_ack_pending", info.ack_pending);

@@ -24,8 +24,10 @@ void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consume
 struct rb_js_member_state {
     struct rb_slice server; /* borrowed from the stream's record */
     bool current, offline;
-    bool late;    /* it lacks entries that were committed a second ago */
-    uint64_t lag; /* committed entries that it lacks */
+    bool pending;       /* the group does not have it yet */
+    bool late;          /* it lacks entries that were committed a second ago */
+    uint64_t lag;       /* committed entries that it lacks */
+    uint64_t active_ns; /* since it was last heard; 0: never */
 };
 /** Writes at most `max` servers of a stream in a cluster, sorted by name; returns their number. */
 uint32_t rb_js_member_states(const struct rb_js_stream *stream, struct rb_js_member_state *out,
