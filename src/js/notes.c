@@ -37,15 +37,10 @@ void rb_js_notes_deinit(struct rb_js *js)
     }
 }
 
-static bool same_end(struct rb_home_id a, struct rb_home_id b)
-{
-    return a.node == b.node && a.home == b.home;
-}
-
 static bool waits_for(const struct rb_js *js, struct rb_home_id to)
 {
     RB_LIST_EACH (const struct waiting, waiting, &js->notes.waiting, link) {
-        if (same_end(waiting->to, to)) {
+        if (rb_js_same_home(waiting->to, to)) {
             return true;
         }
     }
@@ -102,7 +97,7 @@ enum rb_err rb_js_note_send(struct rb_js *js, uint64_t node, uint64_t home_key,
 void rb_js_notes_room(struct rb_js *js, struct rb_home_id to)
 {
     RB_LIST_EACH_SAFE (struct waiting, note, &js->notes.waiting, link) {
-        if (same_end(note->to, to)) {
+        if (rb_js_same_home(note->to, to)) {
             enum rb_err err = send(js, to, note->kind, rb_slice_of(note->body, note->len));
             if (err == RB_ERR_FULL || err == RB_ERR_STALE) {
                 return;

@@ -41,3 +41,8 @@ void rb_js_notes_take(struct rb_js *js, struct rb_home_id from, struct rb_slice 
 void rb_js_notes_room(struct rb_js *js, struct rb_home_id to);
 /** That server has gone. */
 void rb_js_notes_forget(struct rb_js *js, uint64_t node);
+
+static inline bool rb_js_same_home(struct rb_home_id a, struct rb_home_id b)
+{
+    return a.node == b.node && a.home == b.home;
+}

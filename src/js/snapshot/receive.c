@@ -187,13 +187,13 @@ static void ask(struct rb_js_receiving *receiving, uint32_t more)
     send(receiving, &frame);
 }
 
-/* Pieces may be late or lost. The answer comes behind them, so those that are missing then are lost. */
-static void ask_if_idle(struct rb_js_receiving *receiving)
+/* Asks for no pieces. `asks` not 0: for IDLE, since pieces may be late or lost. That answer comes behind
+ * them, so those that are missing then are lost. */
+static void send_alive(struct rb_js_receiving *receiving, uint64_t asks)
 {
-    struct frame frame = { .kind = FRAME_MORE,
-                           .number = receiving->number,
-                           .view = receiving->view,
-                           .bytes = receiving->asks };
+    struct frame frame = {
+        .kind = FRAME_MORE, .number = receiving->number, .view = receiving->view, .bytes = asks
+    };
     receiving->asked_ns = receiving->js->now_ns;
     send(receiving, &frame);
 }
@@ -406,7 +406,7 @@ static bool ask_for_pieces(struct rb_js_receiving *receiving)
     if (receiving->left == 0) {
         ask(receiving, 0);
     } else if (silent) {
-        ask_if_idle(receiving);
+        send_alive(receiving, receiving->asks);
     } else if (space >= PIECES_MORE || (space > 0 && allowed < 2 * PIECES_MORE)) {
         ask(receiving, space);
     } else {
@@ -428,12 +428,7 @@ bool rb_js_receiving_turn(struct rb_js_receiving *receiving)
         tell_done(receiving);
     } else if (receiving->state > RECEIVING_LOOKS && !receiving->done &&
                receiving->js->now_ns > receiving->asked_ns + ALIVE_NS) {
-        struct frame frame = { .kind = FRAME_MORE,
-                               .number = receiving->number,
-                               .view = receiving->view };
-        receiving->asked_ns =
-            receiving->js->now_ns; /* the other server keeps its log for this one */
-        send(receiving, &frame);
+        send_alive(receiving, 0); /* the other server keeps its log for this one */
     }
     switch (receiving->state) {
     case RECEIVING_ASKS:

@@ -102,15 +102,10 @@ static bool is_old(const struct sending *sending)
            info.base > sending->point.index;
 }
 
-static bool same_end(struct rb_home_id a, struct rb_home_id b)
-{
-    return a.node == b.node && a.home == b.home;
-}
-
 static struct reader *reader_of(struct sending *sending, struct rb_home_id end)
 {
     for (uint32_t i = 0; i < sending->reader_count; i++) {
-        if (same_end(sending->readers[i].end, end)) {
+        if (rb_js_same_home(sending->readers[i].end, end)) {
             return &sending->readers[i];
         }
     }
@@ -230,7 +225,7 @@ void rb_js_sending_done(struct rb_js *js, struct rb_home_id from, const struct f
     bool all = sending != NULL && sending->view == frame->view;
     for (uint32_t i = 0; all && i < sending->reader_count; i++) {
         struct reader *reader = &sending->readers[i];
-        if (same_end(reader->end, from)) {
+        if (rb_js_same_home(reader->end, from)) {
             reader->done = true;
             reader->left = 0;
         }
