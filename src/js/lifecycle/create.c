@@ -128,26 +128,14 @@ void rb_js_stream_check_limits(struct rb_js_account *account,
     }
 }
 
-static void delete(struct rb_js_stream *stream, struct rb_js_change *change)
-{
-    change->next = stream->life->waiting;
-    stream->life->waiting = change;
-    rb_js_stream_drop(stream);
-}
-
 void rb_js_stream_delete(struct rb_js_stream *stream, struct rb_js_change *change)
 {
-    rb_assert(stream->phase == RB_JS_STREAM_SERVING || stream->phase == RB_JS_STREAM_OFFLINE);
-    if (stream->account->js->closing) {
-        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
-        return;
-    }
-    if (stream->replicated &&
+    if (!stream->account->js->closing && stream->replicated &&
         stream->group_origin.len > 0) { /* it would go on without this replica */
         rb_js_change_refuse(change, stream, RB_JS_E_CLUSTER_CANNOT, NULL);
         return;
     }
-    delete (stream, change);
+    rb_js_stream_remove_replica(stream, false, change);
 }
 
 void rb_js_stream_remove_replica(struct rb_js_stream *stream, bool all, struct rb_js_change *change)
@@ -160,5 +148,7 @@ void rb_js_stream_remove_replica(struct rb_js_stream *stream, bool all, struct r
     if (all && stream->group_origin.len > 0 && rb_js_stream_leads(stream)) {
         rb_js_stream_advise_deleted(stream);
     }
-    delete (stream, change);
+    change->next = stream->life->waiting;
+    stream->life->waiting = change;
+    rb_js_stream_drop(stream);
 }
