@@ -140,8 +140,7 @@ static const char *place_of(const struct rb_archive_reader *reader, char out[PLA
 enum rb_archive_next rb_archive_read(struct rb_archive_reader *reader,
                                      struct rb_archive_entry *ret_entry)
 {
-    struct rb_slice left =
-        rb_slice_of(reader->bytes.bytes + reader->at, reader->bytes.len - reader->at);
+    struct rb_slice left = rb_archive_left(reader);
     uint64_t numbers[5];
     char place[PLACE_MAX];
     if (!reader->begun) {

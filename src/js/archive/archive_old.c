@@ -309,21 +309,8 @@ int64_t rb_archive_old_rank(struct rb_slice name)
     }
 }
 
-/* Checks the order of files: blocks by number, the index, consumers. */
-static bool is_in_order(struct rb_archive_old *old, uint32_t block)
-{
-    bool behind =
-        old->all_here && (old->file == RB_ARCHIVE_OLD_BLOCK || old->file == RB_ARCHIVE_OLD_INDEX);
-    if (behind || (old->file == RB_ARCHIVE_OLD_BLOCK && block <= old->block)) {
-        (void)bad_old_archive(old, "%s: it stands behind %s", old->tar.name,
-                              behind ? "the index or a consumer" : "a later block");
-        return false;
-    }
-    return true;
-}
-
-/* Begins a file. False: bad_old_archive() was called. */
-static bool begin_file(struct rb_archive_old *old)
+/* Begins a file. ENTRY: it may be read. */
+static enum rb_archive_next begin_file(struct rb_archive_old *old)
 {
     struct rb_slice name = rb_slice_text(old->tar.name);
     uint32_t block = 0;
@@ -331,32 +318,33 @@ static bool begin_file(struct rb_archive_old *old)
     old->text.len = 0;
     if (old->file == RB_ARCHIVE_OLD_SKIPPED) {
         if (is_before_2_10(name)) {
-            (void)bad_old_archive(old, "%s: unexpected content, as of nats-server before 2.10",
-                                  old->tar.name);
-            return false;
+            return bad_old_archive(old, "%s: unexpected content, as of nats-server before 2.10",
+                                   old->tar.name);
         }
-        return true;
+        return RB_ARCHIVE_ENTRY;
     }
     if (old->file == RB_ARCHIVE_OLD_STREAM && old->name[0] != '\0') {
         old->file = RB_ARCHIVE_OLD_SKIPPED;
-        return true;
+        return RB_ARCHIVE_ENTRY;
     }
     if (old->file != RB_ARCHIVE_OLD_STREAM && old->file != RB_ARCHIVE_OLD_ERRORS &&
         old->name[0] == '\0') {
-        (void)bad_old_archive(old, "%s: there is no meta.inf before it", old->tar.name);
-        return false;
+        return bad_old_archive(old, "%s: there is no meta.inf before it", old->tar.name);
     }
-    if (!is_in_order(old, block)) {
-        return false;
+    /* The order of files is: blocks by number, the index, consumers. */
+    const bool behind =
+        old->all_here && (old->file == RB_ARCHIVE_OLD_BLOCK || old->file == RB_ARCHIVE_OLD_INDEX);
+    if (behind || (old->file == RB_ARCHIVE_OLD_BLOCK && block <= old->block)) {
+        return bad_old_archive(old, "%s: it stands behind %s", old->tar.name,
+                               behind ? "the index or a consumer" : "a later block");
     }
     if (old->file == RB_ARCHIVE_OLD_BLOCK) {
         old->block = block;
         begin_block(old);
     } else if (old->file != RB_ARCHIVE_OLD_INDEX && old->tar.left > TEXT_MAX) {
-        (void)bad_old_archive(old, "%s: it is longer than 64 MiB", old->tar.name);
-        return false;
+        return bad_old_archive(old, "%s: it is longer than 64 MiB", old->tar.name);
     }
-    return true;
+    return RB_ARCHIVE_ENTRY;
 }
 
 /* Reads the available part of the file. ENTRY: a message. */
@@ -427,7 +415,7 @@ static enum rb_archive_next next_file(struct rb_archive_old *old, struct rb_slic
 {
     switch (rb_tar_next(&old->tar, bytes)) {
     case RB_TAR_FILE:
-        return begin_file(old) ? RB_ARCHIVE_ENTRY : RB_ARCHIVE_BAD;
+        return begin_file(old);
     case RB_TAR_BAD:
         return bad_old_archive(old, "%s", old->tar.why);
     case RB_TAR_END:
