@@ -29,7 +29,7 @@ struct rb_js_validation {
 
 /**
  * `doc` is a copy of the stream's record, with the request's answer. NULL: the request was answered, or waits for
- * another change of its stream; then its handler runs again.
+ * another change of its stream; then its handler runs again. Without `config`, the stream must exist.
  */
 struct rb_js_validation *rb_js_validation_begin(struct rb_js_request *request,
                                                 struct rb_js_stream_config *config);

@@ -221,6 +221,10 @@ struct rb_js_validation *rb_js_validation_begin(struct rb_js_request *request,
                                     .assignment =
                                         rb_js_assignment_find(request->account, request->name),
                                     .config = config };
+    if (config == NULL && v->assignment == NULL) {
+        rb_js_answer_code(request, RB_JS_E_NO_STREAM, NULL);
+        return NULL;
+    }
     v->answer = (struct rb_js_assignment_answer){ .type = rb_slice_text(request->endpoint->type),
                                                   .reply = request->reply,
                                                   .client = request->client,
@@ -534,5 +538,5 @@ void rb_js_validate_delete(struct rb_js_request *request)
     }
     v->doc.deleted = true;
     v->doc.answer = NULL;
-    rb_js_validation_end(v, v->assignment != NULL || refuse(v, RB_JS_E_NO_STREAM), was_deleted);
+    rb_js_validation_end(v, true, was_deleted);
 }

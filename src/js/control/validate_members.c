@@ -175,11 +175,11 @@ static void was_replaced(struct rb_js_proposal *proposal, enum rb_err err)
     }
 }
 
-static bool has_id(struct rb_slice server, struct rb_slice id)
+static bool has_name_or_id(struct rb_slice server, struct rb_slice id)
 {
     char hash[RB_NODE_HASH_LEN + 1];
     rb_node_hash(server, hash);
-    return rb_slice_equal(rb_slice_text(hash), id);
+    return rb_slice_equal(server, id) || rb_slice_equal(rb_slice_text(hash), id);
 }
 
 static bool replace(struct rb_js_validation *v, struct rb_slice peer)
@@ -187,7 +187,7 @@ static bool replace(struct rb_js_validation *v, struct rb_slice peer)
     const struct rb_doc_strings *members = &v->assignment->doc->members;
     struct rb_doc_strings keep = { v->kept, 0 }, without = { &peer, 1 };
     for (uint32_t i = 0; i < members->count && i < RB_JS_MEMBERS_MAX; i++) {
-        if (rb_slice_equal(members->items[i], peer) || has_id(members->items[i], peer)) {
+        if (has_name_or_id(members->items[i], peer)) {
             peer = members->items[i];
         } else {
             v->kept[keep.count++] = members->items[i];
@@ -228,9 +228,7 @@ void rb_js_control_peer_remove(struct rb_js_request *request)
         return;
     }
     v->doc.answer = NULL;
-    rb_js_validation_end(
-        v, v->assignment == NULL ? refuse(v, RB_JS_E_NO_STREAM) : replace(v, doc.peer),
-        was_replaced);
+    rb_js_validation_end(v, replace(v, doc.peer), was_replaced);
 }
 
 /* A consumer is on all servers of its stream, so none is left that could take a server's place. One that has asked
@@ -245,7 +243,7 @@ void rb_js_control_consumer_peer_remove(struct rb_js_request *request)
     }
     const struct rb_slice own = request->js->settings->server_name;
     if (consumer->config->num_replicas == 1 && consumer->stream->config->num_replicas > 1) {
-        if (rb_slice_equal(own, doc.peer) || has_id(own, doc.peer)) {
+        if (has_name_or_id(own, doc.peer)) {
             rb_js_control_give_lead(request, RB_S(""));
         } else {
             rb_js_answer_code(request, RB_JS_E_NOT_A_PEER, NULL);
@@ -257,7 +255,7 @@ void rb_js_control_consumer_peer_remove(struct rb_js_request *request)
     bool found = false;
     for (uint32_t i = 0; assignment != NULL && i < assignment->doc->members.count; i++) {
         struct rb_slice member = assignment->doc->members.items[i];
-        found = found || rb_slice_equal(member, doc.peer) || has_id(member, doc.peer);
+        found = found || has_name_or_id(member, doc.peer);
     }
     rb_js_answer_code(request, found ? RB_JS_E_PEER_REMAP : RB_JS_E_NOT_A_PEER, NULL);
 }
@@ -343,8 +341,7 @@ void rb_js_control_move(struct rb_js_request *request)
     if (v == NULL) {
         return;
     }
-    rb_js_validation_end(v, v->assignment == NULL ? refuse(v, RB_JS_E_NO_STREAM) : move(v, &doc),
-                         rb_js_validation_decided);
+    rb_js_validation_end(v, move(v, &doc), rb_js_validation_decided);
 }
 
 /* The origin stays until its members have everything, so a second cancel changes nothing. */
@@ -354,9 +351,8 @@ void rb_js_control_cancel_move(struct rb_js_request *request)
     if (v == NULL) {
         return;
     }
-    if (v->assignment == NULL || v->doc.origin == NULL) {
-        rb_js_answer_code(
-            request, v->assignment == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_NOT_RECONFIGURING, NULL);
+    if (v->doc.origin == NULL) {
+        rb_js_answer_code(request, RB_JS_E_NOT_RECONFIGURING, NULL);
         return;
     }
     v->doc.members = v->doc.origin->members;

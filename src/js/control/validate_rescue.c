@@ -364,11 +364,8 @@ static void inquire(struct rb_js_request *request, bool unasked)
         return;
     }
     struct rescue_inquiry *inquiry = rb_arena_take(request->arena, sizeof(*inquiry));
-    if (inquiry == NULL || v->assignment == NULL || v->doc.restored != NULL) {
-        rb_js_answer_code(request,
-                          inquiry == NULL         ? RB_JS_E_RESOURCES
-                          : v->assignment == NULL ? RB_JS_E_NO_STREAM
-                                                  : RB_JS_E_RECONFIGURING,
+    if (inquiry == NULL || v->doc.restored != NULL) {
+        rb_js_answer_code(request, inquiry == NULL ? RB_JS_E_RESOURCES : RB_JS_E_RECONFIGURING,
                           NULL);
         return;
     }
