@@ -16,6 +16,7 @@
 #include "js/backup/transfer_inside.h"
 #include "js/consumer/consumer.h"
 #include "json/doc.h"
+#include "json/doc_walk.h"
 
 #define SEQ_MAX (UINT64_MAX / 2)
 
@@ -74,64 +75,29 @@ struct unacked {
     uint32_t count, cap;
 };
 
-static void skip_blanks(struct rb_slice *at)
+/* Begins to walk valid JSON, an object or null; false: it is neither. */
+static bool open_object(struct rb_slice json, struct rb_doc_read *ret_walk)
 {
-    while (at->len > 0 && strchr(" \t\r\n", at->ptr[0]) != NULL) {
-        *at = rb_slice_of(at->ptr + 1, at->len - 1);
+    if (json.len == 0 || rb_slice_equal(json, RB_S("null"))) {
+        json = RB_S("{}");
     }
+    *ret_walk = (struct rb_doc_read){ .at = json.ptr + 1, .end = json.ptr + json.len };
+    return json.ptr[0] == '{';
 }
 
-static bool take_byte(struct rb_slice *at, uint8_t byte)
+/* Reads `"number": value`. False: the key is no number. */
+static bool read_member(struct rb_doc_read *walk, uint64_t *ret_key, struct rb_slice *ret_value)
 {
-    skip_blanks(at);
-    if (at->len == 0 || at->ptr[0] != byte) {
-        return false;
-    }
-    *at = rb_slice_of(at->ptr + 1, at->len - 1);
-    return true;
+    const struct rb_slice key = rb_doc_skip_value(walk);
+    (void)rb_doc_peek(walk);
+    walk->at++; /* the colon */
+    *ret_value = rb_doc_skip_value(walk);
+    return rb_slice_decimal(rb_slice_of(key.ptr + 1, key.len - 2), 19, ret_key);
 }
 
-/* Reads the next `"number": value` of an object whose text is valid JSON; values are numbers or
- * flat objects. False: the end, or something else (then at->len > 0). */
-static bool next_member(struct rb_slice *at, uint64_t *ret_key, struct rb_slice *ret_value)
+static bool is_flat_object(struct rb_slice json)
 {
-    struct rb_slice text = *at;
-    (void)take_byte(&text, ',');
-    const uint8_t *quote;
-    if (!take_byte(&text, '"') || (quote = memchr(text.ptr, '"', text.len)) == NULL) {
-        return false;
-    }
-    struct rb_slice key = rb_slice_of(text.ptr, (size_t)(quote - text.ptr));
-    text = rb_slice_of(quote + 1, text.len - key.len - 1);
-    if (!rb_slice_decimal(key, 19, ret_key) || !take_byte(&text, ':')) {
-        return false;
-    }
-    skip_blanks(&text);
-    bool object = text.len > 0 && text.ptr[0] == '{';
-    size_t len = 0;
-    while (len < text.len &&
-           (object ? text.ptr[len] != '}' : text.ptr[len] >= '0' && text.ptr[len] <= '9')) {
-        len++;
-    }
-    len += object && len < text.len;
-    *ret_value = rb_slice_of(text.ptr, len);
-    *at = rb_slice_of(text.ptr + len, text.len - len);
-    return len > 0;
-}
-
-/* Begins with the text of an object or null; false: it is neither. */
-static bool open_object(struct rb_slice *at)
-{
-    if (at->len == 0 || rb_slice_equal(*at, RB_S("null"))) {
-        *at = rb_slice_of(NULL, 0);
-        return true;
-    }
-    return take_byte(at, '{');
-}
-
-static bool at_end(struct rb_slice at)
-{
-    return at.len == 0 || (take_byte(&at, '}') && at.len == 0);
+    return memchr(json.ptr, '}', json.len) == json.ptr + json.len - 1;
 }
 
 static bool add(struct unacked *unacked, const struct rb_js_unacked *item)
@@ -176,16 +142,18 @@ static bool sort(struct unacked *unacked)
 static bool read_pending(const struct rb_msgstore *store, const struct consumer_state *state,
                          struct unacked *unacked)
 {
-    struct rb_slice at = state->pending, value;
+    struct rb_doc_read walk;
+    struct rb_slice value;
     struct rb_msgstore_entry there;
     uint64_t seq;
-    if (!open_object(&at)) {
+    if (!open_object(state->pending, &walk)) {
         return false;
     }
-    while (next_member(&at, &seq, &value)) {
+    while (rb_doc_next_item(&walk)) {
         struct pending pending;
         char why[RB_DOC_ERROR_MAX];
-        if (!rb_doc_read(unacked->arena, &pending_type, value, false, &pending, why) ||
+        if (!read_member(&walk, &seq, &value) || !is_flat_object(value) ||
+            !rb_doc_read(unacked->arena, &pending_type, value, false, &pending, why) ||
             seq > state->delivered.stream_seq || pending.sequence > state->delivered.consumer_seq) {
             return false;
         }
@@ -194,21 +162,21 @@ static bool read_pending(const struct rb_msgstore *store, const struct consumer_
             return false;
         }
     }
-    return sort(unacked) && at_end(at);
+    return sort(unacked);
 }
 
 static bool read_redelivered(const struct rb_msgstore *store, const struct consumer_state *state,
                              const struct unacked *unacked, struct unacked *spent)
 {
-    struct rb_slice at = state->redelivered;
+    struct rb_doc_read walk;
     struct rb_slice value;
     struct rb_js_unacked wanted = { 0 };
-    if (!open_object(&at)) {
+    if (!open_object(state->redelivered, &walk)) {
         return false;
     }
-    while (next_member(&at, &wanted.seq, &value)) {
+    while (rb_doc_next_item(&walk)) {
         uint64_t times;
-        if (!rb_slice_decimal(value, 9, &times)) {
+        if (!read_member(&walk, &wanted.seq, &value) || !rb_slice_decimal(value, 9, &times)) {
             return false;
         }
         struct rb_js_unacked *item =
@@ -225,23 +193,25 @@ static bool read_redelivered(const struct rb_msgstore *store, const struct consu
             return false;
         }
     }
-    return sort(spent) && at_end(at);
+    return sort(spent);
 }
 
 static bool read_held(const struct consumer_state *state, struct unacked *held)
 {
-    struct rb_slice at = state->held, value;
+    struct rb_doc_read walk;
+    struct rb_slice value;
     struct rb_js_unacked item = { 0 };
-    if (!open_object(&at)) {
+    if (!open_object(state->held, &walk)) {
         return false;
     }
-    while (next_member(&at, &item.seq, &value)) {
-        if (!rb_slice_decimal(value, 19, &item.consumer_seq) || item.consumer_seq == 0 ||
+    while (rb_doc_next_item(&walk)) {
+        if (!read_member(&walk, &item.seq, &value) ||
+            !rb_slice_decimal(value, 19, &item.consumer_seq) || item.consumer_seq == 0 ||
             !add(held, &item)) {
             return false;
         }
     }
-    return sort(held) && at_end(at);
+    return sort(held);
 }
 
 /* A NAK with a delay sets the time so that the ack wait ends with the delay. That may be in the future, or before 1970. */
