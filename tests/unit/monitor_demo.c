@@ -55,8 +55,7 @@ int main(int argc, char **argv)
     options.source.open = open_now;
     struct rb_monitor *monitor;
     char error[RB_MONITOR_ERROR_MAX];
-    if (rb_monitor_factory(&options.factory) != RB_OK ||
-        rb_monitor_start(&options, &monitor, error) != RB_OK) {
+    if (rb_monitor_start(&options, &monitor, error) != RB_OK) {
         (void)fprintf(stderr, "%s\n", error);
         return 1;
     }

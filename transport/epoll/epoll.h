@@ -29,7 +29,7 @@ struct rb_epoll_options {
 };
 
 /**
- * On the shard's thread, as every later call, rb_transport_destroy() included. The group outlives
+ * One thread at a time uses the transport, rb_transport_destroy() included. The group outlives
  * it. Errors: RB_ERR_MEMORY, RB_ERR_LIMIT (no descriptor left).
  */
 RB_MUST_CHECK enum rb_err rb_epoll_transport_create(const struct rb_epoll_options *options,

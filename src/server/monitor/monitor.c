@@ -7,7 +7,7 @@
  *    its time.
  * 3. Between pages the second thread samples the counters for the history, which no other thread
  *    reads.
- * 4. The transport lives on the thread; only its factory's wake() is called from outside.
+ * 4. While the first thread runs, `http` is its own; other threads only wake it.
  * 5. A page of the whole cluster waits for the other servers in `gathering`, while further pages are made.
  */
 #include "server/monitor/monitor.h"
@@ -24,7 +24,7 @@
 #include "base/thread.h"
 #include "server/monitor/docs.h"
 #include "server/monitor/findings.h"
-#include "server/monitor/http_server.h"
+#include "server/monitor/http_host.h"
 #include "server/monitor/peer_pages.h"
 #include "tls/tls.h"
 
@@ -57,9 +57,7 @@ struct rb_monitor {
     struct rb_monitor_options options;
     char host[RB_CONFIG_TEXT_MAX], base[RB_CONFIG_TEXT_MAX];
     struct rb_env env;
-    struct rb_budget budget;
-    struct rb_transport *transport;
-    struct rb_http_server *server;
+    struct rb_http_host http;
     struct page_maker pages, health;
     struct rb_history history;
     pthread_t thread, maker;
@@ -70,9 +68,6 @@ struct rb_monitor {
     struct rb_list asked, made; /* jobs, under the lock */
     uint32_t asked_count;       /* same; with those in `gathering` */
     struct rb_list gathering;   /* of the second thread */
-    bool ready;                 /* under the lock */
-    enum rb_err err;            /* of starting; with `error` valid once ready */
-    char error[RB_MONITOR_ERROR_MAX];
     uint16_t port;
     bool ipv6, secure;
     _Atomic bool stopping;
@@ -325,7 +320,7 @@ static void hand_over(struct rb_monitor *monitor, struct job *job)
     monitor->asked_count--;
     rb_list_append(&monitor->made, &job->link);
     pthread_mutex_unlock(&monitor->lock);
-    monitor->options.factory.wake(monitor->options.factory.ctx);
+    rb_http_host_wake(&monitor->http);
 }
 
 /* Invariant 5 */
@@ -425,7 +420,7 @@ static void send_made(struct rb_monitor *monitor)
     pthread_mutex_unlock(&monitor->lock);
     for (struct rb_list *link; (link = rb_list_pop(&made)) != NULL;) {
         struct job *job = RB_CONTAINER(link, struct job, link);
-        rb_http_server_answer(monitor->server, &job->response);
+        rb_http_server_answer(monitor->http.server, &job->response);
         free(job);
     }
 }
@@ -485,7 +480,7 @@ static enum rb_err listen_on(struct rb_monitor *monitor, struct rb_addr addr, ui
 {
     struct rb_addr bound;
     addr.port = port;
-    enum rb_err err = rb_http_server_listen(monitor->server, &addr, &bound);
+    enum rb_err err = rb_http_server_listen(monitor->http.server, &addr, &bound);
     if (err == RB_OK) {
         *ret_port = bound.port;
     }
@@ -530,27 +525,20 @@ static void say_where(struct rb_monitor *monitor)
 
 /* The thread */
 
-static enum rb_err start_up(struct rb_monitor *monitor)
+static enum rb_err open_http(struct rb_monitor *monitor, char error[RB_MONITOR_ERROR_MAX])
 {
-    const struct rb_transport_factory *factory = &monitor->options.factory;
-    enum rb_err err = factory->create(factory->ctx, &monitor->budget, &monitor->transport);
+    const struct rb_http_options options = { .env = &monitor->env,
+                                             .handler = handle,
+                                             .tls = monitor->secure ? current_tls : NULL,
+                                             .ctx = monitor };
+    enum rb_err err = rb_http_host_open(&monitor->http, options);
     if (err != RB_OK) {
-        (void)snprintf(monitor->error, sizeof(monitor->error), "http monitor: %s",
-                       rb_err_text(err));
+        (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: %s", rb_err_text(err));
         return err;
     }
-    struct rb_http_options options = { .transport = monitor->transport,
-                                       .env = &monitor->env,
-                                       .budget = &monitor->budget,
-                                       .handler = handle,
-                                       .tls = monitor->secure ? current_tls : NULL,
-                                       .ctx = monitor };
-    err = rb_http_server_create(&options, &monitor->server);
-    if (err == RB_OK) {
-        err = listen_both(monitor);
-    }
+    err = listen_both(monitor);
     if (err != RB_OK) {
-        (void)snprintf(monitor->error, sizeof(monitor->error),
+        (void)snprintf(error, RB_MONITOR_ERROR_MAX,
                        "can't listen to the monitor port: listen tcp 127.0.0.1:%d: bind: %s",
                        monitor->options.port < 0 ? 0 : monitor->options.port,
                        err == RB_ERR_IN_USE ? "address already in use" : rb_err_text(err));
@@ -558,55 +546,16 @@ static enum rb_err start_up(struct rb_monitor *monitor)
     return err;
 }
 
-static void tear_down(struct rb_monitor *monitor)
-{
-    monitor->options.factory.destroy(monitor->options.factory.ctx);
-    if (monitor->server != NULL) {
-        rb_http_server_destroy(monitor->server);
-        monitor->server = NULL;
-    }
-    monitor->transport = NULL;
-}
-
-static void announce(struct rb_monitor *monitor, enum rb_err err)
-{
-    pthread_mutex_lock(&monitor->lock);
-    monitor->err = err;
-    monitor->ready = true;
-    pthread_cond_broadcast(&monitor->changed);
-    pthread_mutex_unlock(&monitor->lock);
-}
-
 static void *monitor_main(void *arg)
 {
     struct rb_monitor *monitor = arg;
     (void)pthread_setname_np(pthread_self(), "monitor");
-    enum rb_err err = start_up(monitor);
-    /* A random port may be taken on ::1: try another. */
-    for (int tries = 1; err == RB_ERR_IN_USE && monitor->options.port < 0 && tries < PORT_TRIES;
-         tries++) {
-        tear_down(monitor);
-        err = start_up(monitor);
-    }
-    if (err == RB_OK && !rb_thread_start(&monitor->maker, make_pages, monitor)) {
-        (void)snprintf(monitor->error, sizeof(monitor->error),
-                       "http monitor: cannot start its second thread");
-        err = RB_ERR_LIMIT;
-    }
-    if (err == RB_OK) {
-        say_where(monitor);
-        announce(monitor, RB_OK);
-        while (!atomic_load(&monitor->stopping)) {
-            rb_http_server_turn(monitor->server, -1);
-            send_made(monitor);
-        }
-        (void)pthread_join(monitor->maker, NULL);
+    while (!atomic_load(&monitor->stopping)) {
+        rb_http_server_turn(monitor->http.server, -1);
         send_made(monitor);
-        tear_down(monitor);
-    } else {
-        tear_down(monitor);
-        announce(monitor, err);
     }
+    (void)pthread_join(monitor->maker, NULL);
+    send_made(monitor);
     return NULL;
 }
 
@@ -617,7 +566,7 @@ static void free_monitor(struct rb_monitor *monitor)
     for (struct rb_list *link; (link = rb_list_pop(&monitor->asked)) != NULL;) {
         free(RB_CONTAINER(link, struct job, link));
     }
-    monitor->options.factory.release(monitor->options.factory.ctx);
+    rb_http_host_close(&monitor->http);
     rb_tls_context_release(monitor->tls);
     (void)pthread_mutex_destroy(&monitor->lock);
     (void)pthread_cond_destroy(&monitor->changed);
@@ -637,9 +586,46 @@ static bool copy_texts(struct rb_monitor *monitor, const struct rb_monitor_optio
     }
     (void)snprintf(monitor->host, sizeof(monitor->host), "%s", host);
     (void)snprintf(monitor->base, sizeof(monitor->base), "%.*s", (int)base_len, base);
-    monitor->options.asked_host = monitor->host;
-    monitor->options.base_path = monitor->base;
     return true;
+}
+
+static void begin_stop(struct rb_monitor *monitor)
+{
+    pthread_mutex_lock(&monitor->lock);
+    atomic_store(&monitor->stopping, true);
+    pthread_cond_broadcast(&monitor->changed);
+    pthread_mutex_unlock(&monitor->lock);
+    rb_http_host_wake(&monitor->http);
+}
+
+/* After an error no thread runs. */
+static enum rb_err start_up(struct rb_monitor *monitor, char error[RB_MONITOR_ERROR_MAX])
+{
+    if (!copy_texts(monitor, &monitor->options)) {
+        (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: host or base path is too long");
+        return RB_ERR_INVALID;
+    }
+    enum rb_err err = open_http(monitor, error);
+    /* A random port may be taken on ::1: try another. */
+    for (int tries = 1; err == RB_ERR_IN_USE && monitor->options.port < 0 && tries < PORT_TRIES;
+         tries++) {
+        rb_http_host_close(&monitor->http);
+        err = open_http(monitor, error);
+    }
+    if (err != RB_OK) {
+        return err;
+    }
+    if (!rb_thread_start(&monitor->maker, make_pages, monitor)) {
+        (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: cannot start its second thread");
+        return RB_ERR_LIMIT;
+    }
+    if (!rb_thread_start(&monitor->thread, monitor_main, monitor)) {
+        begin_stop(monitor);
+        (void)pthread_join(monitor->maker, NULL);
+        (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: cannot start its thread");
+        return RB_ERR_LIMIT;
+    }
+    return RB_OK;
 }
 
 enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
@@ -647,7 +633,6 @@ enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
 {
     struct rb_monitor *monitor = calloc(1, sizeof(*monitor));
     if (monitor == NULL) {
-        options->factory.release(options->factory.ctx);
         (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: out of memory");
         return RB_ERR_MEMORY;
     }
@@ -664,30 +649,12 @@ enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
     rb_env_init_system(&monitor->env);
     (void)pthread_mutex_init(&monitor->lock, NULL);
     rb_cond_init(&monitor->changed); /* on the clock of monitor->env */
-    enum rb_err err = RB_OK;
-    if (!copy_texts(monitor, options)) {
-        (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: host or base path is too long");
-        err = RB_ERR_INVALID;
-    } else if (!rb_thread_start(&monitor->thread, monitor_main, monitor)) {
-        (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: cannot start its thread");
-        err = RB_ERR_LIMIT;
-    }
+    const enum rb_err err = start_up(monitor, error);
     if (err != RB_OK) {
         free_monitor(monitor);
         return err;
     }
-    pthread_mutex_lock(&monitor->lock);
-    while (!monitor->ready) {
-        pthread_cond_wait(&monitor->changed, &monitor->lock);
-    }
-    err = monitor->err;
-    pthread_mutex_unlock(&monitor->lock);
-    if (err != RB_OK) {
-        (void)pthread_join(monitor->thread, NULL);
-        (void)snprintf(error, RB_MONITOR_ERROR_MAX, "%s", monitor->error);
-        free_monitor(monitor);
-        return err;
-    }
+    say_where(monitor);
     *ret_monitor = monitor;
     return RB_OK;
 }
@@ -709,11 +676,7 @@ void rb_monitor_stop(struct rb_monitor *monitor)
     if (monitor == NULL) {
         return;
     }
-    pthread_mutex_lock(&monitor->lock);
-    atomic_store(&monitor->stopping, true);
-    pthread_cond_broadcast(&monitor->changed);
-    pthread_mutex_unlock(&monitor->lock);
-    monitor->options.factory.wake(monitor->options.factory.ctx);
+    begin_stop(monitor);
     (void)pthread_join(monitor->thread, NULL);
     free_monitor(monitor);
 }

@@ -195,21 +195,6 @@ void rb_process_usage_read(struct rb_process_usage *usage, uint64_t now_ns);
 struct rb_peer_pages;
 struct rb_tls_context;
 
-/** Makes the transport of the monitor's thread. */
-struct rb_transport_factory {
-    void *ctx;
-    /** Call on the thread that will use the transport; may be called again after `destroy`. */
-    enum rb_err (*create)(void *ctx, struct rb_budget *budget, struct rb_transport **ret_transport);
-    /** Any thread, any time before `release`: makes its poll() return, now or the next time. */
-    void (*wake)(void *ctx);
-    /** On the same thread: destroys the transport, if one was made. */
-    void (*destroy)(void *ctx);
-    /** Any thread, last call: frees `ctx`. */
-    void (*release)(void *ctx);
-};
-/** The kernel's sockets through epoll (monitor_transport.c). RB_ERR_MEMORY, RB_ERR_LIMIT. */
-RB_MUST_CHECK enum rb_err rb_monitor_factory(struct rb_transport_factory *ret_factory);
-
 struct rb_monitor_options {
     struct rb_monitor_source source;
     /**
@@ -217,7 +202,6 @@ struct rb_monitor_options {
      * waits like all.
      */
     struct rb_monitor_source health;
-    struct rb_transport_factory factory; /* released by the monitor, also when it does not start */
     struct rb_log *log;
     struct rb_counter
         *requests;          /* RB_PAGE_COUNTED, lent until stop: the monitor counts pages there */

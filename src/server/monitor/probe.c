@@ -7,7 +7,7 @@
 
 #include "base/thread.h"
 #include "server/monitor/docs.h"
-#include "server/monitor/http_server.h"
+#include "server/monitor/http_host.h"
 
 #define FRESH_NS UINT64_C(1000000000)
 #define TEXT_BYTES 65536 /* of the document whose status becomes the answer */
@@ -21,15 +21,9 @@ static const char *const queries[] = { "", "js-enabled-only=true", "js-server-on
 struct rb_probe {
     struct rb_probe_options options;
     struct rb_env env;
-    struct rb_budget budget;
-    struct rb_transport *transport;
-    struct rb_http_server *server;
+    struct rb_http_host http;
     struct rb_addr addr;
     pthread_t thread;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
-    bool ready; /* these two under the lock, until the thread has started */
-    enum rb_err err;
     _Atomic bool stopping;
     struct {
         uint64_t at_ns; /* 0: never examined */
@@ -104,46 +98,20 @@ static enum rb_err open_listener(struct rb_probe *probe)
 {
     if (probe->addr.family == 4 && rb_addr_is_any(&probe->addr)) {
         const struct rb_addr both = { .family = 6, .port = probe->addr.port };
-        const enum rb_err err = rb_http_server_listen(probe->server, &both, &probe->addr);
+        const enum rb_err err = rb_http_server_listen(probe->http.server, &both, &probe->addr);
         if (err == RB_OK || err == RB_ERR_IN_USE) {
             return err;
         }
     }
-    return rb_http_server_listen(probe->server, &probe->addr, &probe->addr);
-}
-
-static enum rb_err start_probe(struct rb_probe *probe)
-{
-    const struct rb_transport_factory *factory = &probe->options.factory;
-    enum rb_err err = factory->create(factory->ctx, &probe->budget, &probe->transport);
-    if (err != RB_OK) {
-        return err;
-    }
-    struct rb_http_options options = { .transport = probe->transport,
-                                       .env = &probe->env,
-                                       .budget = &probe->budget,
-                                       .handler = handle_probe,
-                                       .ctx = probe };
-    err = rb_http_server_create(&options, &probe->server);
-    return err == RB_OK ? open_listener(probe) : err;
+    return rb_http_server_listen(probe->http.server, &probe->addr, &probe->addr);
 }
 
 static void *probe_main(void *arg)
 {
     struct rb_probe *probe = arg;
     (void)pthread_setname_np(pthread_self(), "probe");
-    enum rb_err err = start_probe(probe);
-    pthread_mutex_lock(&probe->lock);
-    probe->err = err;
-    probe->ready = true;
-    pthread_cond_broadcast(&probe->changed);
-    pthread_mutex_unlock(&probe->lock);
-    while (err == RB_OK && !atomic_load(&probe->stopping)) {
-        rb_http_server_turn(probe->server, -1);
-    }
-    probe->options.factory.destroy(probe->options.factory.ctx);
-    if (probe->server != NULL) {
-        rb_http_server_destroy(probe->server);
+    while (!atomic_load(&probe->stopping)) {
+        rb_http_server_turn(probe->http.server, -1);
     }
     return NULL;
 }
@@ -152,27 +120,18 @@ static void *probe_main(void *arg)
 
 static void free_probe(struct rb_probe *probe)
 {
-    probe->options.factory.release(probe->options.factory.ctx);
-    (void)pthread_mutex_destroy(&probe->lock);
-    (void)pthread_cond_destroy(&probe->changed);
+    rb_http_host_close(&probe->http);
     free(probe);
 }
 
-/* Starts the thread and waits until it listens or has failed. */
 static enum rb_err run(struct rb_probe *probe)
 {
-    if (!rb_thread_start(&probe->thread, probe_main, probe)) {
-        return RB_ERR_LIMIT;
-    }
-    pthread_mutex_lock(&probe->lock);
-    while (!probe->ready) {
-        pthread_cond_wait(&probe->changed, &probe->lock);
-    }
-    pthread_mutex_unlock(&probe->lock);
-    if (probe->err != RB_OK) {
-        (void)pthread_join(probe->thread, NULL);
-    }
-    return probe->err;
+    const struct rb_http_options http = { .env = &probe->env,
+                                          .handler = handle_probe,
+                                          .ctx = probe };
+    enum rb_err err = rb_http_host_open(&probe->http, http);
+    err = err == RB_OK ? open_listener(probe) : err;
+    return err == RB_OK && !rb_thread_start(&probe->thread, probe_main, probe) ? RB_ERR_LIMIT : err;
 }
 
 enum rb_err rb_probe_start(const struct rb_probe_options *options, struct rb_probe **ret_probe,
@@ -182,14 +141,11 @@ enum rb_err rb_probe_start(const struct rb_probe_options *options, struct rb_pro
     uint16_t port = options->port < 0 ? 0 : (uint16_t)options->port;
     struct rb_probe *probe = calloc(1, sizeof(*probe));
     if (probe == NULL) {
-        options->factory.release(options->factory.ctx);
         (void)snprintf(error, RB_MONITOR_ERROR_MAX, "%s", rb_err_text(RB_ERR_MEMORY));
         return RB_ERR_MEMORY;
     }
     probe->options = *options;
     rb_env_init_system(&probe->env);
-    (void)pthread_mutex_init(&probe->lock, NULL);
-    (void)pthread_cond_init(&probe->changed, NULL);
     enum rb_err err = rb_addr_parse(host, port, &probe->addr);
     err = err == RB_OK ? run(probe) : err;
     if (err != RB_OK) {
@@ -214,7 +170,7 @@ void rb_probe_stop(struct rb_probe *probe)
         return;
     }
     atomic_store(&probe->stopping, true);
-    probe->options.factory.wake(probe->options.factory.ctx);
+    rb_http_host_wake(&probe->http);
     (void)pthread_join(probe->thread, NULL);
     free_probe(probe);
 }

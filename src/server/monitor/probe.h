@@ -8,8 +8,7 @@
 #include "server/monitor/monitor.h"
 
 struct rb_probe_options {
-    struct rb_monitor_source source;     /* for the probe alone */
-    struct rb_transport_factory factory; /* released by the probe, also when it does not start */
+    struct rb_monitor_source source; /* for the probe alone */
     struct rb_log *log;
     const char *host; /* an IP address; empty: 0.0.0.0 */
     int32_t port;     /* -1: any free one */

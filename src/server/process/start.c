@@ -337,21 +337,17 @@ static enum rb_err start_monitor(struct rb_running *running, const struct rb_con
     if (err == RB_OK) {
         err = rb_node_source(running->node, &running->health);
     }
-    if (err == RB_OK) {
-        options.source = running->source;
-        options.health = running->health;
-        options.requests = rb_services_page_requests(rb_node_shared(running->node)->services);
-        err = rb_monitor_factory(&options.factory);
-    }
     if (err != RB_OK) {
         (void)snprintf(error, RB_NODE_ERROR_MAX, "Can't start monitoring: %s", rb_err_text(err));
         return err;
     }
     err = monitor_tls(running->node, config, &tls, error);
     if (err != RB_OK) {
-        options.factory.release(options.factory.ctx);
         return err;
     }
+    options.source = running->source;
+    options.health = running->health;
+    options.requests = rb_services_page_requests(rb_node_shared(running->node)->services);
     options.tls = tls;
     err = rb_monitor_start(&options, &running->monitor, why);
     rb_tls_context_release(tls);
@@ -376,14 +372,11 @@ static enum rb_err start_probe(struct rb_running *running, const struct rb_confi
                                         .host = config->health_host,
                                         .port = config->health_port };
     enum rb_err err = rb_node_source(running->node, &running->probed);
-    if (err == RB_OK) {
-        options.source = running->probed;
-        err = rb_monitor_factory(&options.factory);
-    }
     if (err != RB_OK) {
         (void)snprintf(error, RB_NODE_ERROR_MAX, "health: %s", rb_err_text(err));
         return err;
     }
+    options.source = running->probed;
     err = rb_probe_start(&options, &running->probe, why);
     if (err != RB_OK) {
         (void)snprintf(error, RB_NODE_ERROR_MAX, "health: %s", why);

@@ -94,7 +94,6 @@ static enum rb_err start_on(struct fixture *f, const char *host, int32_t port, c
         patient = options.source;
         options.source.collect = collect_patiently;
     }
-    assert_int_equal(rb_monitor_factory(&options.factory), RB_OK);
     return rb_monitor_start(&options, ret_monitor, error);
 }
 

@@ -48,7 +48,6 @@ static enum rb_err start_at(struct fixture *f, const char *host, int32_t port,
                                         .log = &f->log,
                                         .host = host,
                                         .port = port };
-    assert_int_equal(rb_monitor_factory(&options.factory), RB_OK);
     return rb_probe_start(&options, ret_probe, error);
 }
 
