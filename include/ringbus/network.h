@@ -17,6 +17,22 @@ struct rb_networks {
     struct rb_network ipv4, ipv6;
 };
 
+/** A shard's counters of the interface. */
+struct rb_port_stats {
+    uint64_t frames_in, frames_out;
+    uint64_t frames_handed;  /* of frames_in: to the shard that owns their connection */
+    uint64_t frames_dropped; /* by the port, for want of memory, for a wrong checksum */
+    uint64_t bytes_in, bytes_out;
+    uint64_t polls, polls_empty; /* empty: without an event */
+    uint64_t conns;
+    /** In use now: frames (also those in the port's rings), lwIP's packets, and pieces of send
+     *  buffers. Without connections the last two are 0. */
+    uint64_t mbufs_used, pbufs_used, segments_used;
+    uint64_t retransmits, syn_cookies;
+    uint64_t links_up;
+    uint64_t link_losses, resets;
+};
+
 static inline const struct rb_network *rb_networks_of(const struct rb_networks *networks,
                                                       uint8_t family)
 {

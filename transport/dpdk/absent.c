@@ -40,7 +40,7 @@ struct rb_mux_member rb_dpdk_member(struct rb_transport *t)
     rb_unreachable("there is no such transport");
 }
 
-void rb_dpdk_stats(const struct rb_transport *t, struct rb_dpdk_stats *ret_stats)
+void rb_dpdk_stats(const struct rb_transport *t, struct rb_port_stats *ret_stats)
 {
     rb_unreachable("there is no such transport");
 }

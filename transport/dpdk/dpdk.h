@@ -93,18 +93,4 @@ struct rb_mux_member rb_dpdk_member(struct rb_transport *t);
 
 /** Of one shard. Shard 0 also counts what the port dropped, and has `mbufs_used`, the links and
  * the resets. */
-struct rb_dpdk_stats {
-    uint64_t frames_in, frames_out;
-    uint64_t frames_handed;  /* of frames_in: to the shard that owns their connection */
-    uint64_t frames_dropped; /* by the port, for want of memory, for a wrong checksum */
-    uint64_t bytes_in, bytes_out;
-    uint64_t polls, polls_empty; /* empty: without an event */
-    uint32_t conns;
-    /** In use now: frames (also those in the port's rings), lwIP's packets, and pieces of send
-     *  buffers. Without connections the last two are 0. */
-    uint32_t mbufs_used, pbufs_used, segments_used;
-    uint64_t retransmits, syn_cookies;
-    uint32_t links_up;
-    uint64_t link_losses, resets;
-};
-void rb_dpdk_stats(const struct rb_transport *t, struct rb_dpdk_stats *ret_stats);
+void rb_dpdk_stats(const struct rb_transport *t, struct rb_port_stats *ret_stats);

@@ -81,4 +81,4 @@ bool rb_dpdk_queue_flush(struct dpdk_queue *queue);
 /* Several times in 100 ms. */
 void rb_dpdk_queue_tick(struct dpdk_queue *queue, uint64_t now_ns);
 /* Sets the counters of frames, and the others to 0. */
-void rb_dpdk_queue_count(const struct dpdk_queue *queue, struct rb_dpdk_stats *ret_stats);
+void rb_dpdk_queue_count(const struct dpdk_queue *queue, struct rb_port_stats *ret_stats);

@@ -181,7 +181,7 @@ static void take_claim(uint64_t now_ns)
 /* Invariant 3. */
 static void probe(void)
 {
-    struct rb_dpdk_stats stats;
+    struct rb_port_stats stats;
     rb_dpdk_queue_count(interface->queue, &stats);
     if (stats.links_up == 0) {
         interface->probe_count = 0;

@@ -61,7 +61,7 @@ void rb_lwip_free(void *memory)
     rb_pool_release(&classes[index], block);
 }
 
-void rb_dpdk_memory_count(struct rb_dpdk_stats *stats)
+void rb_dpdk_memory_count(struct rb_port_stats *stats)
 {
     stats->segments_used = (uint32_t)types[MEMP_TCP_SEG].used_count;
     stats->pbufs_used += (uint32_t)types[MEMP_PBUF].used_count;

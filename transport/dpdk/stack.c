@@ -358,7 +358,7 @@ uint64_t rb_dpdk_stack_tick(uint64_t now_ns)
 
 /* ---- begin and end ---- */
 
-void rb_dpdk_stack_count(struct rb_dpdk_stats *stats)
+void rb_dpdk_stack_count(struct rb_port_stats *stats)
 {
     stats->pbufs_used = stack->buffers_out;
     rb_dpdk_memory_count(stats);

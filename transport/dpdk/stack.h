@@ -47,7 +47,7 @@ uint64_t rb_dpdk_stack_tick(uint64_t now_ns);
 /* True if frames that wait for their readers could not be copied, and the port runs short. */
 bool rb_dpdk_stack_is_short(void);
 /* Adds the stack's part to what the port has counted. */
-void rb_dpdk_stack_count(struct rb_dpdk_stats *stats);
+void rb_dpdk_stack_count(struct rb_port_stats *stats);
 struct rb_env *rb_dpdk_stack_env(void);
 /* Unpredictable from outside. */
 uint64_t rb_dpdk_secret_hash(struct dpdk_ends ends, uint64_t word);
@@ -76,4 +76,4 @@ bool rb_dpdk_interface_flush(void);
 /* memory.c */
 void rb_dpdk_memory_start(struct rb_budget *budget);
 void rb_dpdk_memory_stop(void);
-void rb_dpdk_memory_count(struct rb_dpdk_stats *stats);
+void rb_dpdk_memory_count(struct rb_port_stats *stats);

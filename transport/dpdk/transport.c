@@ -231,7 +231,7 @@ enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, uint32_t shard,
     return RB_OK;
 }
 
-void rb_dpdk_stats(const struct rb_transport *base, struct rb_dpdk_stats *ret_stats)
+void rb_dpdk_stats(const struct rb_transport *base, struct rb_port_stats *ret_stats)
 {
     const struct dpdk_transport *t = (const struct dpdk_transport *)base;
     rb_dpdk_queue_count(t->queue, ret_stats);

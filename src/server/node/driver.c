@@ -164,27 +164,7 @@ bool rb_driver_port_stats(const struct rb_driver *driver, uint32_t shard,
     if (driver->homes[shard].port_side == NULL) {
         return false;
     }
-    struct rb_dpdk_stats stats;
-    rb_dpdk_stats(driver->homes[shard].port_side, &stats);
-    *ret_stats = (struct rb_port_stats){
-        .frames_in = stats.frames_in,
-        .frames_out = stats.frames_out,
-        .frames_handed = stats.frames_handed,
-        .frames_dropped = stats.frames_dropped,
-        .bytes_in = stats.bytes_in,
-        .bytes_out = stats.bytes_out,
-        .polls = stats.polls,
-        .polls_empty = stats.polls_empty,
-        .conns = stats.conns,
-        .mbufs_used = stats.mbufs_used,
-        .pbufs_used = stats.pbufs_used,
-        .segments_used = stats.segments_used,
-        .retransmits = stats.retransmits,
-        .syn_cookies = stats.syn_cookies,
-        .links_up = stats.links_up,
-        .link_losses = stats.link_losses,
-        .resets = stats.resets,
-    };
+    rb_dpdk_stats(driver->homes[shard].port_side, ret_stats);
     return true;
 }
 

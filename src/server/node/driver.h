@@ -61,11 +61,6 @@ RB_MUST_CHECK enum rb_err rb_driver_capture(struct rb_driver *driver,
                                             const struct rb_config_dpdk *config,
                                             char why[RB_DRIVER_WHY_MAX]);
 /** A shard's counters of the DPDK port, on its thread. False: there is none. */
-struct rb_port_stats {
-    uint64_t frames_in, frames_out, frames_handed, frames_dropped, bytes_in, bytes_out;
-    uint64_t polls, polls_empty, conns, mbufs_used, pbufs_used, segments_used, retransmits;
-    uint64_t syn_cookies, links_up, link_losses, resets;
-};
 bool rb_driver_port_stats(const struct rb_driver *driver, uint32_t shard,
                           struct rb_port_stats *ret_stats);
 /** Makes the poll() of a shard return, now or the next time. Any thread. */

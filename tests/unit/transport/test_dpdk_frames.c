@@ -231,7 +231,7 @@ TEST(any_frame_does_no_harm)
         }
     }
     dial(cable); /* still serves */
-    struct rb_dpdk_stats stats;
+    struct rb_port_stats stats;
     rb_dpdk_stats(cable->t, &stats);
     assert_true(stats.frames_in > FRAME_COUNT / 2);
 }

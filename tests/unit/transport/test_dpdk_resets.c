@@ -211,7 +211,7 @@ static void shut_rig(struct rig *rig)
 TEST(a_connection_outlasts_resets)
 {
     struct rig rig;
-    struct rb_dpdk_stats stats;
+    struct rb_port_stats stats;
     open_rig(&rig, RB_BOND_NONE);
     for (uint32_t i = 1; i <= 2; i++) {
         device.failing_resets = i - 1;

@@ -392,7 +392,7 @@ TEST(bytes_without_a_reader_do_not_stop_the_port)
 {
     enum { COUNT = 40 };
     struct solo solo;
-    struct rb_dpdk_stats stats;
+    struct rb_port_stats stats;
     static uint8_t block[1 << 20];
     int fds[COUNT];
     open_solo(&solo);
@@ -427,7 +427,7 @@ TEST(nothing_is_left_of_those_who_are_gone)
     static const struct linger at_once = { .l_onoff = 1 };
     static const uint8_t block[30000];
     struct solo solo;
-    struct rb_dpdk_stats stats;
+    struct rb_port_stats stats;
     open_solo(&solo);
     for (uint32_t i = 0; i < 300; i++) {
         int fd = dial(&solo, 0);

@@ -19,7 +19,7 @@ struct dpdk_queue {
 
     _Alignas(RTE_CACHE_LINE_SIZE) struct rb_dpdk_port *port;
     uint32_t shard;
-    struct rb_dpdk_stats counts;
+    struct rb_port_stats counts;
     struct dpdk_offloads ipv4, ipv6; /* the plan's, less what the driver has refused since */
     struct rte_mbuf *begun;
     struct dpdk_frame open; /* the last of `tx` while segments may join it; else `first` is NULL */
@@ -117,7 +117,7 @@ int rb_dpdk_port_restart(const struct rb_dpdk_port *port);
 enum rb_err rb_dpdk_watch_start(struct rb_dpdk_port *port, char why[RB_DPDK_WHY_MAX]);
 void rb_dpdk_watch_stop(struct rb_dpdk_port *port);
 /* Adds what concerns the whole port. Any thread. */
-void rb_dpdk_watch_count(const struct rb_dpdk_port *port, struct rb_dpdk_stats *stats);
+void rb_dpdk_watch_count(const struct rb_dpdk_port *port, struct rb_port_stats *stats);
 
 /* ---- capture.c ---- */
 

@@ -276,7 +276,7 @@ void rb_dpdk_queue_detach(struct dpdk_queue *queue)
     atomic_store(&queue->attached, false);
 }
 
-void rb_dpdk_queue_count(const struct dpdk_queue *queue, struct rb_dpdk_stats *ret_stats)
+void rb_dpdk_queue_count(const struct dpdk_queue *queue, struct rb_port_stats *ret_stats)
 {
     *ret_stats = queue->counts;
     if (queue->shard == 0) {

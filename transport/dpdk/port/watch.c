@@ -195,7 +195,7 @@ static void look_at_card(struct dpdk_watch *watch, struct watched_card *watched)
     }
 }
 
-void rb_dpdk_watch_count(const struct rb_dpdk_port *port, struct rb_dpdk_stats *stats)
+void rb_dpdk_watch_count(const struct rb_dpdk_port *port, struct rb_port_stats *stats)
 {
     stats->frames_dropped += atomic_load(&port->watch->dropped_count);
     stats->links_up = atomic_load(&port->watch->link_count);
