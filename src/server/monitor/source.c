@@ -23,13 +23,9 @@
 /* The part of a shard that only its own thread can read. */
 struct glance {
     struct rb_top top;
-    uint64_t memory_used_bytes, memory_limit_bytes;
-    struct rb_wal_stats log; /* these two of the shard's homes together */
-    struct rb_msgstore_home_stats stores;
+    struct rb_monitor_shard figures; /* a copy, since the shard may answer too late */
     struct rb_node *node;
     uint32_t index;
-    bool has_port;
-    struct rb_port_stats port;
 };
 
 struct source {
@@ -47,7 +43,7 @@ struct source {
     char host[RB_CONFIG_TEXT_MAX];
 };
 
-static void glance_at_stores(const struct rb_js *js, struct rb_msgstore_home_stats *sum)
+static void glance_at_stores(const struct rb_js *js, struct rb_monitor_shard *sum)
 {
     struct rb_msgstore_home_stats stats;
     rb_msgstore_home_stats(js->store_home, &stats);
@@ -58,30 +54,30 @@ static void glance_at_stores(const struct rb_js *js, struct rb_msgstore_home_sta
     sum->index_loads += stats.index_loads;
 }
 
-static void glance_at_homes(const struct rb_jetstream_part *part, struct rb_wal_stats *sum,
-                            struct rb_msgstore_home_stats *stores)
+static void glance_at_homes(const struct rb_jetstream_part *part, struct rb_monitor_shard *sum)
 {
     struct rb_js *js;
     for (uint32_t i = 0; part != NULL && (js = rb_jetstream_part_js(part, i)) != NULL; i++) {
         struct rb_wal_stats stats;
         rb_wal_stats(js->log, &stats);
-        sum->batches += stats.batches;
-        sum->records += stats.records;
-        sum->bytes += stats.bytes;
-        sum->carried += stats.carried;
-        sum->file_count += stats.file_count;
-        glance_at_stores(js, stores);
+        sum->log_batches += stats.batches;
+        sum->log_records += stats.records;
+        sum->log_bytes += stats.bytes;
+        sum->log_carried += stats.carried;
+        sum->log_files += stats.file_count;
+        glance_at_stores(js, sum);
     }
 }
 
 static void glance_at(void *shard, void *arg)
 {
     struct glance *glance = arg;
+    struct rb_monitor_shard *const figures = &glance->figures;
     const struct rb_core *core = rb_shard_core(shard);
     glance->top = core->top;
-    rb_budget_figures(core->budget, &glance->memory_used_bytes, &glance->memory_limit_bytes);
-    glance_at_homes(rb_shard_jetstream(shard), &glance->log, &glance->stores);
-    glance->has_port = rb_node_port_stats(glance->node, glance->index, &glance->port);
+    rb_budget_figures(core->budget, &figures->memory_used_bytes, &figures->memory_limit_bytes);
+    glance_at_homes(rb_shard_jetstream(shard), figures);
+    figures->has_port = rb_node_port_stats(glance->node, glance->index, &figures->port);
 }
 
 static int by_messages(const void *left, const void *right)
@@ -178,6 +174,7 @@ static enum rb_err fill_shard(struct source *source, uint32_t index)
     if (glance == NULL) {
         return RB_ERR_MEMORY;
     }
+    glance->figures = *out;
     glance->node = source->node;
     glance->index = index;
     enum rb_err err = rb_node_ask(source->node, index, glance_at, glance, free, ASK_NS);
@@ -188,20 +185,7 @@ static enum rb_err fill_shard(struct source *source, uint32_t index)
         return err == RB_ERR_TIMEOUT ? RB_OK : err;
     }
     source->glances[index] = glance;
-    out->memory_used_bytes = glance->memory_used_bytes;
-    out->memory_limit_bytes = glance->memory_limit_bytes;
-    out->log_batches = glance->log.batches;
-    out->log_records = glance->log.records;
-    out->log_bytes = glance->log.bytes;
-    out->log_carried = glance->log.carried;
-    out->log_files = glance->log.file_count;
-    out->cache_bytes = glance->stores.cache_bytes;
-    out->load_bytes = glance->stores.load_bytes;
-    out->index_bytes = glance->stores.index_bytes;
-    out->index_limit_bytes = glance->stores.index_limit_bytes;
-    out->index_loads = glance->stores.index_loads;
-    out->has_port = glance->has_port;
-    out->port = glance->port;
+    *out = glance->figures;
     fill_top(source, index);
     return RB_OK;
 }
