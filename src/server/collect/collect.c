@@ -1,5 +1,4 @@
 /* collect.c - copies the state of one shard into a report (report.h), in slices. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/steps.h"
@@ -385,8 +384,7 @@ bool rb_shard_report(void *shard, void *arg, uint32_t steps)
     struct rb_core *core = rb_shard_core(shard);
     struct rb_collect *collect = report->collect;
     if (collect == NULL) {
-        collect = report->collect = calloc(1, sizeof(*collect));
-        report->incomplete |= collect == NULL || report->arena == NULL;
+        collect = report->collect = rb_report_take(report, sizeof(*collect));
         if (collect == NULL) {
             return false;
         }
@@ -403,10 +401,6 @@ bool rb_shard_report(void *shard, void *arg, uint32_t steps)
     }
     rb_visit_end(core, &collect->visit);
     rb_map_walk_end(&collect->leafs);
-    rb_shard_report_gateways_end(collect->gateways);
-    free(collect->js);
-    rb_shard_report_routes_end(collect->routes);
-    free(collect);
     report->collect = NULL;
     return false;
 }

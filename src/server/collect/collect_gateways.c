@@ -1,6 +1,5 @@
 /* collect_gateways.c - copies the gateway connections of one shard into a report, each outbound one
  * with the other cluster's interest, account by account. */
-#include <stdlib.h>
 
 #include "base/steps.h"
 #include "cluster/gateway/report.h"
@@ -101,8 +100,8 @@ bool rb_shard_report_gateways(void *shard, struct rb_report *report,
     if (gateways == NULL) {
         return false;
     }
-    if (*ret_collect == NULL && (*ret_collect = calloc(1, sizeof(**ret_collect))) == NULL) {
-        report->incomplete = true;
+    if (*ret_collect == NULL &&
+        (*ret_collect = rb_report_take(report, sizeof(**ret_collect))) == NULL) {
         return false;
     }
     struct rb_gateway_collect *collect = *ret_collect;
@@ -124,9 +123,4 @@ bool rb_shard_report_gateways(void *shard, struct rb_report *report,
         rb_steps_take(before - *steps);
     }
     return true;
-}
-
-void rb_shard_report_gateways_end(struct rb_gateway_collect *collect)
-{
-    free(collect);
 }

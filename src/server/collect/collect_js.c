@@ -1,5 +1,4 @@
 /* collect_js.c - copies the state of a shard's JetStream for monitoring, in slices. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/steps.h"
@@ -485,8 +484,7 @@ bool rb_shard_report_js(void *shard, struct rb_report *report, struct rb_js_coll
     uint32_t documents =
         report->request.js_documents || report->request.js_raft ? DOCUMENT_STEPS : 0;
     if (collect == NULL) {
-        collect = *ret_js = calloc(1, sizeof(*collect));
-        report->incomplete |= collect == NULL;
+        collect = *ret_js = rb_report_take(report, sizeof(*collect));
     }
     while (!report->incomplete && *steps > 0) {
         uint32_t taken = 1;

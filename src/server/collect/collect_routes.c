@@ -186,9 +186,8 @@ bool rb_shard_report_routes(void *shard, struct rb_report *report,
         return false;
     }
     if (collect == NULL) {
-        collect = *ret_collect = calloc(1, sizeof(*collect));
+        collect = *ret_collect = rb_report_take(report, sizeof(*collect));
         if (collect == NULL) {
-            report->incomplete = true;
             return false;
         }
         collect->first = report->route_count;
@@ -212,9 +211,4 @@ bool rb_shard_report_routes(void *shard, struct rb_report *report,
         rb_steps_take(before - *steps);
     }
     return true;
-}
-
-void rb_shard_report_routes_end(struct rb_route_collect *collect)
-{
-    free(collect);
 }

@@ -238,11 +238,9 @@ bool rb_shard_report_js(void *shard, struct rb_report *report, struct rb_js_coll
 /** Collects the part about routes, likewise. */
 bool rb_shard_report_routes(void *shard, struct rb_report *report,
                             struct rb_route_collect **collect, uint32_t *steps);
-void rb_shard_report_routes_end(struct rb_route_collect *collect); /* NULL is allowed */
 /** Collects the part about gateways, likewise. */
 bool rb_shard_report_gateways(void *shard, struct rb_report *report,
                               struct rb_gateway_collect **collect, uint32_t *steps);
-void rb_shard_report_gateways_end(struct rb_gateway_collect *collect); /* NULL is allowed */
 void rb_report_init(struct rb_report *report, const struct rb_report_request *request);
 /**
  * Call after the last shard: makes one entry of those that several homes have added for an account,
