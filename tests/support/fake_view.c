@@ -350,17 +350,16 @@ static void fill_accounts(struct rb_report *report)
             struct rb_report_account *account = rb_report_add_account(report);
             *account = (struct rb_report_account){
                 .id = id,
-                .name = accounts[id].name,
                 .conns = id == 2   ? 1 - shard
                          : id == 3 ? shard
                                    : 0,
-                .subs = id == 2   ? 2 - shard
-                        : id == 3 ? shard
-                                  : 0,
-                .in_msgs = id * 10,
-                .in_bytes = id * 100,
-                .out_msgs = id,
-                .out_bytes = id * 7,
+                .stats.subs = id == 2   ? 2 - shard
+                              : id == 3 ? shard
+                                        : 0,
+                .stats.in_msgs = id * 10,
+                .stats.in_bytes = id * 100,
+                .stats.out_msgs = id,
+                .stats.out_bytes = id * 7,
                 .insert_count = 9,
                 .remove_count = 1,
                 .match_count = 7,

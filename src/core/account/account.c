@@ -71,9 +71,9 @@ static void reset_traffic(struct rb_traffic *traffic)
 /* An account that returns with its old id goes on counting; another one begins anew. */
 static void reset_counters(struct rb_account *account)
 {
-    struct rb_counter *const counters[] = { &account->conns_total, &account->in_msgs,
-                                            &account->in_bytes,    &account->out_msgs,
-                                            &account->out_bytes,   &account->slow_consumers };
+    struct rb_counter *const counters[] = { &account->in_msgs, &account->in_bytes,
+                                            &account->out_msgs, &account->out_bytes,
+                                            &account->slow_consumers };
     reset_traffic(&account->routes);
     reset_traffic(&account->leafs);
     reset_traffic(&account->gateways);
@@ -151,7 +151,6 @@ void rb_account_sum(const struct rb_account_record *record, struct rb_account_su
     *ret_sum = (struct rb_account_sum){ .subs = atomic_load(&record->interest.routed_count) };
     for (const struct rb_account *part = atomic_load_explicit(&record->parts, memory_order_acquire);
          part != NULL; part = part->next_part) {
-        ret_sum->conns_total += rb_counter_get(&part->conns_total);
         ret_sum->subs += rb_counter_get(&part->sub_count);
         ret_sum->in_msgs += rb_counter_get(&part->in_msgs);
         ret_sum->in_bytes += rb_counter_get(&part->in_bytes);

@@ -82,8 +82,7 @@ struct rb_account {
     struct rb_account *next_part; /* the same account on another shard; set before it is seen */
     uint32_t counted_id;          /* whose counters these are */
     /* Single writer; any thread may read. */
-    struct rb_counter conn_count, conns_total, sub_count, in_msgs, in_bytes, out_msgs, out_bytes,
-        slow_consumers;
+    struct rb_counter conn_count, sub_count, in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers;
     struct rb_traffic routes, leafs, gateways; /* parts of the above */
 };
 
@@ -99,7 +98,7 @@ struct rb_account *rb_account_get(struct rb_core *core, uint32_t id);
 struct rb_account *rb_account_named(struct rb_core *core, struct rb_slice name, uint32_t slots_max);
 /** Sums of the counters that an account's parts on all shards keep. */
 struct rb_account_sum {
-    uint64_t conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers;
+    uint64_t subs, in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers;
     struct rb_traffic_sum {
         uint64_t in_msgs, in_bytes, out_msgs, out_bytes;
     } routes, leafs, gateways; /* parts of the above */

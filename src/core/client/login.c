@@ -80,7 +80,6 @@ static bool join_account(struct rb_conn *conn, struct rb_account *account)
     rb_account_serve(account);
     conn->account_counted = true;
     rb_counter_add(&account->conn_count, 1);
-    rb_counter_add(&account->conns_total, 1);
     return true;
 }
 

@@ -116,22 +116,20 @@ static void copy_account(struct rb_report *report, const struct rb_account *acco
     }
     *out = (struct rb_report_account){
         .id = account->id,
-        .name = rb_report_text(report, account->name),
         .conns = rb_counter_get(&account->conn_count),
-        .total_conns = rb_counter_get(&account->conns_total),
-        .subs = rb_counter_get(&account->sub_count),
-        .in_msgs = rb_counter_get(&account->in_msgs),
-        .in_bytes = rb_counter_get(&account->in_bytes),
-        .out_msgs = rb_counter_get(&account->out_msgs),
-        .out_bytes = rb_counter_get(&account->out_bytes),
-        .slow_consumers = rb_counter_get(&account->slow_consumers),
+        .stats.subs = rb_counter_get(&account->sub_count),
+        .stats.in_msgs = rb_counter_get(&account->in_msgs),
+        .stats.in_bytes = rb_counter_get(&account->in_bytes),
+        .stats.out_msgs = rb_counter_get(&account->out_msgs),
+        .stats.out_bytes = rb_counter_get(&account->out_bytes),
+        .stats.slow_consumers = rb_counter_get(&account->slow_consumers),
     };
-    rb_traffic_add(&out->routes, &account->routes);
-    rb_traffic_add(&out->leafs, &account->leafs);
-    rb_traffic_add(&out->gateways, &account->gateways);
+    rb_traffic_add(&out->stats.routes, &account->routes);
+    rb_traffic_add(&out->stats.leafs, &account->leafs);
+    rb_traffic_add(&out->stats.gateways, &account->gateways);
     if (account->core->options.shard_index == 0) { /* the record counts those of all shards */
         out->leafnodes = (uint64_t)atomic_load(&account->record->leafnodes);
-        out->subs += atomic_load(&account->record->interest.routed_count);
+        out->stats.subs += atomic_load(&account->record->interest.routed_count);
     }
     if (account->sublist == NULL) {
         return;

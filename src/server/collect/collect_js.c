@@ -235,8 +235,6 @@ static void copy_js_account(struct rb_report *report, struct rb_js_account *acco
         .max_storage = account->limits.max_storage,
         .api_total = account->ledger->api_total,
         .api_errors = account->ledger->api_errors,
-        .stream_count = (uint64_t)account->ledger->streams,
-        .consumer_count = (uint64_t)account->ledger->consumers,
     };
 }
 

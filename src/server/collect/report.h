@@ -66,10 +66,8 @@ struct rb_report_lane {
 
 struct rb_report_account {
     uint32_t id;
-    struct rb_slice name;
-    uint64_t conns, total_conns, leafnodes, subs;
-    uint64_t in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers; /* in: from clients */
-    struct rb_traffic_sum routes, leafs, gateways;                   /* parts of the above */
+    uint64_t conns, leafnodes;
+    struct rb_account_sum stats; /* in: from clients */
     uint64_t cache_count, insert_count, remove_count, match_count, cache_hit_count;
     uint32_t max_fanout;
     uint64_t fanout_sum, fanout_count; /* over cached results */
@@ -134,7 +132,7 @@ struct rb_report_stream {
 struct rb_report_js_account {
     struct rb_slice name, label; /* label: rb_account_label() */
     int64_t memory, storage, max_memory, max_storage;
-    uint64_t api_total, api_errors, stream_count, consumer_count;
+    uint64_t api_total, api_errors;
     uint64_t led_streams, led_consumers;
     struct rb_report_stream *streams; /* only when asked for */
     uint32_t listed_count;            /* of `streams` */

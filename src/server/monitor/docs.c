@@ -121,20 +121,17 @@ struct rb_slice rb_doc_account_name(const struct rb_monitor_view *view, uint32_t
 
 static void add_part(struct rb_report_account *sum, const struct rb_report_account *part)
 {
-    sum->id = part->id;
-    sum->name = part->name.len > 0 ? part->name : sum->name;
     sum->conns += part->conns;
-    sum->total_conns += part->total_conns;
     sum->leafnodes += part->leafnodes;
-    sum->subs += part->subs;
-    sum->in_msgs += part->in_msgs;
-    sum->in_bytes += part->in_bytes;
-    sum->out_msgs += part->out_msgs;
-    sum->out_bytes += part->out_bytes;
-    sum->slow_consumers += part->slow_consumers;
-    add_traffic(&sum->routes, &part->routes);
-    add_traffic(&sum->leafs, &part->leafs);
-    add_traffic(&sum->gateways, &part->gateways);
+    sum->stats.subs += part->stats.subs;
+    sum->stats.in_msgs += part->stats.in_msgs;
+    sum->stats.in_bytes += part->stats.in_bytes;
+    sum->stats.out_msgs += part->stats.out_msgs;
+    sum->stats.out_bytes += part->stats.out_bytes;
+    sum->stats.slow_consumers += part->stats.slow_consumers;
+    add_traffic(&sum->stats.routes, &part->stats.routes);
+    add_traffic(&sum->stats.leafs, &part->stats.leafs);
+    add_traffic(&sum->stats.gateways, &part->stats.gateways);
     sum->cache_count += part->cache_count;
     sum->insert_count += part->insert_count;
     sum->remove_count += part->remove_count;
@@ -187,7 +184,7 @@ struct rb_report_account *rb_doc_account_sums(const struct rb_monitor_view *view
 
 void rb_doc_sublist_stats(struct rb_out *json, const struct rb_report_account *sum)
 {
-    rb_json_set_uint(json, "num_subscriptions", sum->subs);
+    rb_json_set_uint(json, "num_subscriptions", sum->stats.subs);
     rb_json_set_uint(json, "num_cache", sum->cache_count);
     rb_json_set_uint(json, "num_inserts", sum->insert_count);
     rb_json_set_uint(json, "num_removes", sum->remove_count);

@@ -287,7 +287,7 @@ static void write_detail(const struct rb_monitor_view *view,
     rb_json_set_bool(json, "jetstream_enabled", has_jetstream(view, account));
     rb_json_set_uint(json, "leafnode_connections", sum.leafnodes);
     rb_json_set_uint(json, "client_connections", sum.conns);
-    rb_json_set_uint(json, "subscriptions", sum.subs);
+    rb_json_set_uint(json, "subscriptions", sum.stats.subs);
     set_mappings(account, json);
     if (account->export_count > 0) {
         rb_json_set_array(json, "exports");
@@ -394,15 +394,7 @@ bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_opt
         rb_json_set_uint(json, "conns", sum.conns);
         rb_json_set_uint(json, "leafnodes", sum.leafnodes);
         rb_json_set_uint(json, "total_conns", sum.conns + sum.leafnodes);
-        rb_doc_account_stats(json, &(struct rb_account_sum){ .subs = sum.subs,
-                                                             .in_msgs = sum.in_msgs,
-                                                             .in_bytes = sum.in_bytes,
-                                                             .out_msgs = sum.out_msgs,
-                                                             .out_bytes = sum.out_bytes,
-                                                             .slow_consumers = sum.slow_consumers,
-                                                             .routes = sum.routes,
-                                                             .leafs = sum.leafs,
-                                                             .gateways = sum.gateways });
+        rb_doc_account_stats(json, &sum.stats);
         rb_json_object_end(json);
     }
     rb_json_array_end(json);

@@ -350,7 +350,7 @@ static void set_counters(const struct rb_monitor_view *view, struct rb_out *json
     rb_json_set_uint(json, "stale_connections", sum.stale.all);
     rb_json_set_uint(json, "stalled_clients", sum.stalled);
     rb_json_opt_uint(json, "pinned_account_fails", sum.unpinned_logins);
-    rb_json_set_uint(json, "subscriptions", known ? accounts.subs : sum.subs);
+    rb_json_set_uint(json, "subscriptions", known ? accounts.stats.subs : sum.subs);
 }
 
 static void set_requests(const struct rb_monitor_view *view, struct rb_out *json)

@@ -256,11 +256,9 @@ static void add_connz(const struct rb_monitor_view *view, struct rb_out *out)
 static uint64_t account_value(const struct rb_report_account *sum, size_t which)
 {
     const uint64_t values[] = {
-        sum->conns,          sum->conns + sum->leafnodes,
-        sum->subs,           sum->leafnodes,
-        sum->out_msgs,       sum->out_bytes,
-        sum->in_msgs,        sum->in_bytes,
-        sum->slow_consumers,
+        sum->conns,         sum->conns + sum->leafnodes, sum->stats.subs,
+        sum->leafnodes,     sum->stats.out_msgs,         sum->stats.out_bytes,
+        sum->stats.in_msgs, sum->stats.in_bytes,         sum->stats.slow_consumers,
     };
     return values[which];
 }
