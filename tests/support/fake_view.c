@@ -553,6 +553,7 @@ static enum rb_err collect(void *ctx, const struct rb_report_request *request,
             }
         }
     }
+    rb_report_finish(&fake->report);
     *ret_snapshot = &fake->report;
     return RB_OK;
 }

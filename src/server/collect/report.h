@@ -242,7 +242,7 @@ bool rb_shard_report_gateways(void *shard, struct rb_report *report,
 void rb_report_init(struct rb_report *report, const struct rb_report_request *request);
 /**
  * Call after the last shard: makes one entry of those that several homes have added for an account,
- * and sorts the leaf nodes by cid and the gateways by name.
+ * and sorts the leaf nodes by cid and these entries and the gateways by name.
  */
 void rb_report_finish(struct rb_report *report);
 /** Call after rb_report_finish. NULL: that connection's cluster has none in the account. */

@@ -1,8 +1,8 @@
 /* docs_js.c - /jsz, /raftz, /ipqueuesz, and the JetStream parts of other documents. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "js/stream/stream.h"
 #include "proto/node_hash.h"
 #include "server/monitor/docs.h"
@@ -258,67 +258,42 @@ static void add_account(const struct rb_doc_options *options,
     rb_json_object_end(json);
 }
 
-static int by_name(const void *left, const void *right)
+/* NULL: the report has no account of that name. */
+static const struct rb_report_js_account *find_account(const struct rb_monitor_view *view,
+                                                       const char *name)
 {
-    struct rb_slice a = (*(const struct rb_report_js_account *const *)left)->name;
-    struct rb_slice b = (*(const struct rb_report_js_account *const *)right)->name;
-    return rb_slice_order(a, b);
-}
-
-/* Returns the accounts that the options select, sorted; the caller frees it. NULL: no memory. */
-static const struct rb_report_js_account **choose_accounts(const struct rb_monitor_view *view,
-                                                           const struct rb_doc_options *options,
-                                                           uint32_t *ret_count)
-{
-    const struct rb_report *report = view->report;
-    const struct rb_report_js_account **chosen =
-        calloc((size_t)account_count(view) + 1, sizeof(struct rb_report_js_account *));
-    bool all = options->accounts ||
-               ((options->streams || options->consumers) && options->account[0] == '\0');
-    uint32_t count = 0;
-    for (uint32_t i = 0; chosen != NULL && i < account_count(view); i++) {
-        const struct rb_report_js_account *account = &report->js_accounts[i];
-        if (options->account[0] != '\0' &&
-            rb_slice_equal(account->name, rb_slice_text(options->account))) {
-            chosen[0] = account; /* takes precedence */
-            *ret_count = 1;
-            return chosen;
-        }
-        if (all) {
-            chosen[count++] = account;
+    for (uint32_t i = 0; i < account_count(view); i++) {
+        if (rb_slice_equal(view->report->js_accounts[i].name, rb_slice_text(name))) {
+            return &view->report->js_accounts[i];
         }
     }
-    if (chosen != NULL) {
-        qsort(chosen, count, sizeof(chosen[0]), by_name);
-        uint64_t offset = options->offset < 0 ? 0 : (uint64_t)options->offset;
-        uint64_t limit = options->limit == 0  ? RB_DOC_LIMIT_DEFAULT
-                         : options->limit < 0 ? UINT64_MAX
-                                              : (uint64_t)options->limit;
-        offset = options->limit < 0 ? 0 : offset > count ? count : offset;
-        count = (uint32_t)(count - offset < limit ? count - offset : limit);
-        memmove(chosen, chosen + offset, count * sizeof(chosen[0]));
-    }
-    *ret_count = count;
-    return chosen;
+    return NULL;
 }
 
-static bool add_accounts(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+/* In the report's order, which is by name. A named account takes precedence. */
+static void add_accounts(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                          struct rb_out *json)
 {
-    uint32_t count = 0;
-    const struct rb_report_js_account **chosen = choose_accounts(view, options, &count);
-    if (chosen == NULL) {
-        return false;
+    const struct rb_report_js_account *chosen = find_account(view, options->account);
+    const bool all = options->accounts ||
+                     ((options->streams || options->consumers) && options->account[0] == '\0');
+    const uint64_t offset =
+        options->offset < 0 || options->limit < 0 ? 0 : (uint64_t)options->offset;
+    const uint64_t limit = options->limit == 0  ? RB_DOC_LIMIT_DEFAULT
+                           : options->limit < 0 ? UINT64_MAX
+                                                : (uint64_t)options->limit;
+    uint64_t count = 1;
+    if (chosen == NULL && all && offset < account_count(view)) {
+        chosen = &view->report->js_accounts[offset];
+        count = rb_min(account_count(view) - offset, limit);
     }
-    if (count > 0) {
+    if (chosen != NULL) {
         rb_json_set_array(json, "account_details");
-        for (uint32_t i = 0; i < count; i++) {
-            add_account(options, chosen[i], json);
+        for (uint64_t i = 0; i < count; i++) {
+            add_account(options, &chosen[i], json);
         }
         rb_json_array_end(json);
     }
-    free(chosen);
-    return true;
 }
 
 /* Streams, or consumers, that this server leads: outside a cluster all. */
@@ -364,9 +339,7 @@ bool rb_doc_jsz(const struct rb_monitor_view *view, const struct rb_doc_options 
     rb_json_set_uint(json, "messages", js->messages);
     rb_json_set_uint(json, "bytes", js->memory + js->storage);
     add_meta(&js->meta, "meta_cluster", true, json);
-    if (!add_accounts(view, options, json)) {
-        return rb_doc_fail(error, 500, "out of memory");
-    }
+    add_accounts(view, options, json);
     rb_json_set_uint(json, "total", js->accounts);
     rb_json_object_end(json);
     return true;
@@ -375,12 +348,10 @@ bool rb_doc_jsz(const struct rb_monitor_view *view, const struct rb_doc_options 
 bool rb_doc_jsz_account(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                         struct rb_out *json, struct rb_doc_error *error)
 {
-    for (uint32_t i = 0; i < account_count(view); i++) {
-        const struct rb_report_js_account *account = &view->report->js_accounts[i];
-        if (rb_slice_equal(account->name, rb_slice_text(options->account))) {
-            add_account(options, account, json);
-            return true;
-        }
+    const struct rb_report_js_account *const account = find_account(view, options->account);
+    if (account != NULL) {
+        add_account(options, account, json);
+        return true;
     }
     if (!view->jetstream.enabled) {
         return rb_doc_fail(error, 500, "jetstream not enabled");
