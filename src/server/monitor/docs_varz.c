@@ -12,32 +12,6 @@
 
 #define TLS_TIMEOUT_S 2.0 /* of routes, unless configured; shown without TLS, too */
 
-static const char *const page_paths[RB_PAGE_COUNT] = {
-    [RB_PAGE_ROOT] = "/",
-    [RB_PAGE_ACCOUNTZ] = "/accountz",
-    [RB_PAGE_ACCSTATZ] = "/accstatz",
-    [RB_PAGE_CONNZ] = "/connz",
-    [RB_PAGE_DASHBOARD] = "/dashboard",
-    [RB_PAGE_GATEWAYZ] = "/gatewayz",
-    [RB_PAGE_HEALTHZ] = "/healthz",
-    [RB_PAGE_JSZ] = "/jsz",
-    [RB_PAGE_LEAFZ] = "/leafz",
-    [RB_PAGE_METRICS] = "/metrics",
-    [RB_PAGE_ROUTEZ] = "/routez",
-    [RB_PAGE_SUBSZ] = "/subsz",
-    [RB_PAGE_VARZ] = "/varz",
-    [RB_PAGE_DASHBOARDZ] = "/dashboardz",
-    [RB_PAGE_DEBUG_VARS] = "/debug/vars",
-    [RB_PAGE_IPQUEUESZ] = "/ipqueuesz",
-    [RB_PAGE_RAFTZ] = "/raftz",
-    [RB_PAGE_STACKSZ] = "/stacksz",
-};
-
-const char *rb_page_path(enum rb_monitor_page page)
-{
-    return page_paths[page];
-}
-
 static const char *host_of(const struct rb_config *config)
 {
     return config->host[0] == '\0' ? "0.0.0.0" : config->host;

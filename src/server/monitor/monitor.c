@@ -45,7 +45,7 @@ struct page_maker {
 /* A request for the second thread. */
 struct job {
     struct rb_list link;
-    const struct monitor_page *page;
+    enum rb_monitor_page page;
     struct rb_http_response response;
     struct rb_peer_pages *peers; /* invariant 5; NULL: the page is of this server alone */
     uint64_t peers_by_ns;
@@ -76,52 +76,57 @@ struct rb_monitor {
 /* Pages */
 
 struct monitor_page {
-    enum rb_monitor_page page;
+    const char *path;
     int doc; /* enum rb_monitor_doc; -1: not a JSON document */
     uint32_t indent;
 };
 
-static const struct monitor_page page_table[] = {
-    { RB_PAGE_ROOT, -1, 0 },
-    { RB_PAGE_VARZ, RB_DOC_VARZ, 2 },
-    { RB_PAGE_CONNZ, RB_DOC_CONNZ, 2 },
-    { RB_PAGE_ROUTEZ, RB_DOC_ROUTEZ, 2 },
-    { RB_PAGE_GATEWAYZ, RB_DOC_GATEWAYZ, 2 },
-    { RB_PAGE_LEAFZ, RB_DOC_LEAFZ, 2 },
-    { RB_PAGE_SUBSZ, RB_DOC_SUBSZ, 2 },
-    { RB_PAGE_ACCOUNTZ, RB_DOC_ACCOUNTZ, 2 },
-    { RB_PAGE_ACCSTATZ, RB_DOC_ACCSTATZ, 2 },
-    { RB_PAGE_JSZ, RB_DOC_JSZ, 2 },
-    { RB_PAGE_HEALTHZ, RB_DOC_HEALTHZ, 0 },
-    { RB_PAGE_IPQUEUESZ, RB_DOC_IPQUEUESZ, 3 },
-    { RB_PAGE_RAFTZ, RB_DOC_RAFTZ, 3 },
-    { RB_PAGE_DEBUG_VARS, RB_DOC_EXPVARZ, 2 },
-    { RB_PAGE_DASHBOARDZ, RB_DOC_DASHBOARDZ, 2 },
-    { RB_PAGE_DASHBOARD, -1, 0 },
-    { RB_PAGE_METRICS, -1, 0 },
-    { RB_PAGE_STACKSZ, -1, 0 },
+static const struct monitor_page page_table[RB_PAGE_COUNT] = {
+    [RB_PAGE_ROOT] = { "/", -1, 0 },
+    [RB_PAGE_VARZ] = { "/varz", RB_DOC_VARZ, 2 },
+    [RB_PAGE_CONNZ] = { "/connz", RB_DOC_CONNZ, 2 },
+    [RB_PAGE_ROUTEZ] = { "/routez", RB_DOC_ROUTEZ, 2 },
+    [RB_PAGE_GATEWAYZ] = { "/gatewayz", RB_DOC_GATEWAYZ, 2 },
+    [RB_PAGE_LEAFZ] = { "/leafz", RB_DOC_LEAFZ, 2 },
+    [RB_PAGE_SUBSZ] = { "/subsz", RB_DOC_SUBSZ, 2 },
+    [RB_PAGE_ACCOUNTZ] = { "/accountz", RB_DOC_ACCOUNTZ, 2 },
+    [RB_PAGE_ACCSTATZ] = { "/accstatz", RB_DOC_ACCSTATZ, 2 },
+    [RB_PAGE_JSZ] = { "/jsz", RB_DOC_JSZ, 2 },
+    [RB_PAGE_HEALTHZ] = { "/healthz", RB_DOC_HEALTHZ, 0 },
+    [RB_PAGE_IPQUEUESZ] = { "/ipqueuesz", RB_DOC_IPQUEUESZ, 3 },
+    [RB_PAGE_RAFTZ] = { "/raftz", RB_DOC_RAFTZ, 3 },
+    [RB_PAGE_DEBUG_VARS] = { "/debug/vars", RB_DOC_EXPVARZ, 2 },
+    [RB_PAGE_DASHBOARDZ] = { "/dashboardz", RB_DOC_DASHBOARDZ, 2 },
+    [RB_PAGE_DASHBOARD] = { "/dashboard", -1, 0 },
+    [RB_PAGE_METRICS] = { "/metrics", -1, 0 },
+    [RB_PAGE_STACKSZ] = { "/stacksz", -1, 0 },
 };
 
-/* Returns the page at `path`, or NULL. */
-static const struct monitor_page *find_page(const struct rb_monitor *monitor, const char *path)
+const char *rb_page_path(enum rb_monitor_page page)
+{
+    return page_table[page].path;
+}
+
+/* Returns the page at `path`, or RB_PAGE_COUNT. */
+static enum rb_monitor_page find_page(const struct rb_monitor *monitor, const char *path)
 {
     size_t base_len = strlen(monitor->base); /* "" or "/base" */
     if (strncmp(path, monitor->base, base_len) != 0) {
-        return NULL;
+        return RB_PAGE_COUNT;
     }
     const char *rest = path + base_len;
     if (strcmp(rest, base_len == 0 ? "/" : "") == 0) {
-        return &page_table[0];
+        return RB_PAGE_ROOT;
     }
     if (strcmp(rest, "/subscriptionsz") == 0) {
-        rest = rb_page_path(RB_PAGE_SUBSZ);
+        return RB_PAGE_SUBSZ;
     }
-    for (size_t i = 1; i < sizeof(page_table) / sizeof(page_table[0]); i++) {
-        if (strcmp(rest, rb_page_path(page_table[i].page)) == 0) {
-            return &page_table[i];
+    for (enum rb_monitor_page page = RB_PAGE_ROOT + 1; page < RB_PAGE_COUNT; page++) {
+        if (strcmp(rest, page_table[page].path) == 0) {
+            return page;
         }
     }
-    return NULL;
+    return RB_PAGE_COUNT;
 }
 
 static void plain(struct rb_http_response *response, int status, const char *text)
@@ -179,11 +184,11 @@ static void log_health(struct rb_monitor *monitor, const struct rb_doc_options *
     }
 }
 
-static void serve_doc(const struct page_maker *reader, const struct monitor_page *page,
+static void serve_doc(const struct page_maker *reader, enum rb_monitor_page page,
                       struct rb_slice query, struct rb_monitor_view *view,
                       struct rb_http_response *response)
 {
-    enum rb_monitor_doc kind = (enum rb_monitor_doc)page->doc;
+    enum rb_monitor_doc kind = (enum rb_monitor_doc)page_table[page].doc;
     struct rb_doc_options options;
     struct rb_doc_error error;
     struct rb_report_request wanted;
@@ -194,7 +199,7 @@ static void serve_doc(const struct page_maker *reader, const struct monitor_page
     if (rb_doc_plan(kind, view, &options, &wanted) && !collect(reader, view, &wanted, response)) {
         return;
     }
-    response->body.indent = options.of_cluster ? 0 : page->indent;
+    response->body.indent = options.of_cluster ? 0 : page_table[page].indent;
     response->content_type = "application/json";
     response->any_origin = !options.of_cluster; /* no other site's script reads a whole cluster */
     if (options.of_cluster) {                   /* end_cluster_page() closes these */
@@ -219,10 +224,10 @@ static void serve_doc(const struct page_maker *reader, const struct monitor_page
     }
 }
 
-static void serve_page(const struct page_maker *reader, const struct monitor_page *page,
+static void serve_page(const struct page_maker *reader, enum rb_monitor_page page,
                        struct rb_monitor_view *view, struct rb_http_response *response)
 {
-    switch (page->page) {
+    switch (page) {
     case RB_PAGE_ROOT:
         response->content_type = "text/html; charset=utf-8";
         rb_page_root(view, reader->monitor->base, &response->body);
@@ -258,15 +263,15 @@ static void serve_page(const struct page_maker *reader, const struct monitor_pag
     }
 }
 
-static void make_page(struct page_maker *reader, const struct monitor_page *page,
-                      struct rb_slice query, struct rb_http_response *response)
+static void make_page(struct page_maker *reader, enum rb_monitor_page page, struct rb_slice query,
+                      struct rb_http_response *response)
 {
     struct rb_monitor_view view;
     uint64_t counts[RB_PAGE_COUNTED];
     if (!open_view(reader, &view, counts, response)) {
         return;
     }
-    if (page->doc >= 0) {
+    if (page_table[page].doc >= 0) {
         serve_doc(reader, page, query, &view, response);
     } else {
         serve_page(reader, page, &view, response);
@@ -289,7 +294,7 @@ static bool begin_cluster_page(struct rb_monitor *monitor, struct job *job, stru
 {
     struct rb_doc_options options;
     struct rb_doc_error error;
-    if (job->page->page != RB_PAGE_DASHBOARDZ ||
+    if (job->page != RB_PAGE_DASHBOARDZ ||
         !rb_doc_from_query(RB_DOC_DASHBOARDZ, query, &options, &error) || !options.of_cluster) {
         return false;
     }
@@ -389,7 +394,7 @@ static void *make_pages(void *arg)
 
 /* Queues a request for the second thread. Clients that went may have left requests behind, so the
  * limit of connections does not bound their number. */
-static void ask_for_page(struct rb_monitor *monitor, const struct monitor_page *page,
+static void ask_for_page(struct rb_monitor *monitor, enum rb_monitor_page page,
                          struct rb_slice query, struct rb_http_response *response)
 {
     struct job *job = malloc(sizeof(*job) + query.len);
@@ -430,19 +435,19 @@ static void handle(void *ctx, const struct rb_http_request *request,
 {
     struct rb_monitor *monitor = ctx;
     char path[PATH_MAX_BYTES];
-    const struct monitor_page *page = NULL;
+    enum rb_monitor_page page = RB_PAGE_COUNT;
     if (rb_http_unescape(request->path, path, sizeof(path))) {
         page = find_page(monitor, path);
     }
-    if (page == NULL) {
+    if (page == RB_PAGE_COUNT) {
         plain(response, 404, "404 page not found\n");
         response->no_sniff = true;
         return;
     }
-    if (page->page < RB_PAGE_COUNTED) {
-        rb_counter_add(&monitor->options.requests[page->page], 1);
+    if (page < RB_PAGE_COUNTED) {
+        rb_counter_add(&monitor->options.requests[page], 1);
     }
-    if (page->page == RB_PAGE_HEALTHZ && monitor->health.source.open != NULL) {
+    if (page == RB_PAGE_HEALTHZ && monitor->health.source.open != NULL) {
         make_page(&monitor->health, page, request->query, response);
     } else {
         ask_for_page(monitor, page, request->query, response);
