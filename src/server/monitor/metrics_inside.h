@@ -21,6 +21,9 @@ static inline unsigned long long rb_metric_value(const struct rb_metric_field *f
 void rb_metric_label(struct rb_out *out, const char *name, struct rb_slice value, bool first);
 void rb_metric_family(struct rb_out *out, const char *name, const char *type, const char *unit,
                       const char *help);
+/** Begins a sample of the exporter's gnatsd_PAGE_NAME up to its first label; with `first` its family, too. */
+void rb_metric_begin(const struct rb_monitor_view *view, struct rb_out *out, const char *page,
+                     const char *name, const char *type, bool first);
 /** ringbus_route_*: the routes to other servers of the cluster. */
 void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_out *out);
 /** The exporter's families of each leaf node and gateway connection, and ringbus_*_up. */

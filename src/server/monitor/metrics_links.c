@@ -1,6 +1,5 @@
 /* metrics_links.c - leaf nodes and gateways in /metrics: the exporter's gnatsd_leafz_* and
  * gnatsd_gatewayz_* for each connection, and whether each configured link is up. */
-#include <stdio.h>
 
 #include "base/duration.h"
 #include "server/monitor/metrics_inside.h"
@@ -8,19 +7,6 @@
 static void add_label(struct rb_out *out, const char *name, const char *value)
 {
     rb_metric_label(out, name, rb_slice_text(value), false);
-}
-
-/* Begins a sample up to its first label; with `first` its family, too. */
-static void begin_link_sample(const struct rb_monitor_view *view, struct rb_out *out,
-                              const char *prefix, const char *name, bool first)
-{
-    char whole[128];
-    (void)snprintf(whole, sizeof(whole), "%s_%s", prefix, name);
-    if (first) {
-        rb_metric_family(out, whole, "gauge", NULL, name);
-    }
-    rb_out_printf(out, "%s{", whole);
-    rb_metric_label(out, "server_id", rb_slice_text(view->server_id), true);
 }
 
 static void end_sample(struct rb_out *out, double value)
@@ -50,7 +36,7 @@ static void add_leafs(const struct rb_monitor_view *view, struct rb_out *out)
                                       (double)conn->in_bytes,
                                       (double)conn->out_bytes,
                                       conn->sub_count };
-            begin_link_sample(view, out, "gnatsd_leafz", names[n], i == 0);
+            rb_metric_begin(view, out, "leafz", names[n], "gauge", i == 0);
             rb_metric_label(out, "account", conn->account_name, false);
             rb_metric_label(out, "account_id", conn->account_name, false);
             add_label(out, "ip", rb_addr_format_ip(&conn->peer, ip));
@@ -81,8 +67,7 @@ static void add_gateways(const struct rb_monitor_view *view, struct rb_out *out,
                                          "conn_in_bytes",
                                          "conn_out_bytes",
                                          "conn_subscriptions" };
-    const char *prefix =
-        outbound ? "gnatsd_gatewayz_outbound_gateway" : "gnatsd_gatewayz_inbound_gateway";
+    const char *prefix = outbound ? "gatewayz_outbound_gateway" : "gatewayz_inbound_gateway";
     for (size_t n = 0; n < COUNT(names); n++) {
         bool first = true;
         for (uint32_t i = 0; i < view->report->gateway_count; i++) {
@@ -103,7 +88,7 @@ static void add_gateways(const struct rb_monitor_view *view, struct rb_out *out,
                                       (double)conn->in_bytes,
                                       (double)conn->out_bytes,
                                       conn->sub_count };
-            begin_link_sample(view, out, prefix, names[n], first);
+            rb_metric_begin(view, out, prefix, names[n], "gauge", first);
             add_label(out, "gateway_name", view->config->lists->gateway->options.name);
             rb_out_printf(out, ",cid=\"%llu\"", (unsigned long long)conn->cid);
             rb_metric_label(out, "remote_gateway_name", gateway->name, false);

@@ -137,13 +137,15 @@ static bool is_new(struct flat *flat, const char *name)
     return true;
 }
 
-/* Begins a family of one sample, up to its first label. */
-static void begin_sample(const struct flat *flat, const char *name, const char *type)
+void rb_metric_begin(const struct rb_monitor_view *view, struct rb_out *out, const char *page,
+                     const char *name, const char *type, bool first)
 {
-    rb_out_printf(flat->out, "# HELP gnatsd_%s_%s %s\n# TYPE gnatsd_%s_%s %s\n", flat->page, name,
-                  name, flat->page, name, type);
-    rb_out_printf(flat->out, "gnatsd_%s_%s{", flat->page, name);
-    rb_metric_label(flat->out, "server_id", rb_slice_text(flat->view->server_id), true);
+    if (first) {
+        rb_out_printf(out, "# HELP gnatsd_%s_%s %s\n# TYPE gnatsd_%s_%s %s\n", page, name, name,
+                      page, name, type);
+    }
+    rb_out_printf(out, "gnatsd_%s_%s{", page, name);
+    rb_metric_label(out, "server_id", rb_slice_text(view->server_id), true);
 }
 
 /* Milliseconds since 1970 of a UTC time as rb_time_text writes it; false for other strings. */
@@ -164,10 +166,10 @@ static void flat_value(struct flat *flat, const char *name, const char *key, con
     uint64_t ms;
     char text[40];
     if (json_is_number(value) && is_new(flat, name)) {
-        begin_sample(flat, name, "gauge");
+        rb_metric_begin(flat->view, flat->out, flat->page, name, "gauge", true);
         rb_out_printf(flat->out, "} %s\n", rb_float_text(json_number_value(value), text));
     } else if (json_is_string(value) && is_shown_string(key) && is_new(flat, name)) {
-        begin_sample(flat, name, "gauge");
+        rb_metric_begin(flat->view, flat->out, flat->page, name, "gauge", true);
         if (parse_time(json_string_value(value), &ms)) {
             rb_out_printf(flat->out, "} %llu\n", (unsigned long long)ms);
         } else {
@@ -222,7 +224,7 @@ static void add_page(const struct rb_monitor_view *view, struct rb_out *out, con
 static void add_server_sample(const struct rb_monitor_view *view, struct rb_out *out,
                               const char *page, const char *name, const char *type, uint64_t value)
 {
-    begin_sample(&(struct flat){ .view = view, .out = out, .page = page }, name, type);
+    rb_metric_begin(view, out, page, name, type, true);
     rb_out_printf(out, "} %llu\n", (unsigned long long)value);
 }
 
@@ -276,13 +278,10 @@ static void add_accstatz(const struct rb_monitor_view *view, struct rb_out *out)
         out->failed = true;
         return;
     }
-    for (size_t n = 0; n < COUNT(names) && policy->account_count > 0; n++) {
-        rb_out_printf(out, "# HELP gnatsd_accstatz_%s %s\n# TYPE gnatsd_accstatz_%s gauge\n",
-                      names[n], names[n], names[n]);
+    for (size_t n = 0; n < COUNT(names); n++) {
         for (uint32_t i = 0; i < policy->account_count && !out->failed; i++) {
             struct rb_slice name = policy->accounts[i].name;
-            rb_out_printf(out, "gnatsd_accstatz_%s{", names[n]);
-            rb_metric_label(out, "server_id", rb_slice_text(view->server_id), true);
+            rb_metric_begin(view, out, "accstatz", names[n], "gauge", i == 0);
             rb_metric_label(out, "account", name, false);
             rb_metric_label(out, "account_id", name, false);
             rb_metric_label(out, "account_name", name, false);
