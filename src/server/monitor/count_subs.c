@@ -39,26 +39,11 @@ static bool keep(char out[RB_COUNT_SUBJECT_MAX], struct rb_slice text)
 bool rb_count_from_text(struct rb_slice body, uint32_t account, struct rb_count_question *question)
 {
     *question = (struct rb_count_question){ .account = account };
-    while (body.len > 0 && rb_is_space(body.ptr[0])) {
-        body = rb_slice_of(body.ptr + 1, body.len - 1);
-    }
-    while (body.len > 0 && rb_is_space(body.ptr[body.len - 1])) {
-        body.len--;
-    }
-    const uint8_t *space = body.len == 0 ? NULL : memchr(body.ptr, ' ', body.len);
-    struct rb_slice subject =
-        space == NULL ? body : rb_slice_of(body.ptr, (size_t)(space - body.ptr));
-    if (space != NULL) {
-        struct rb_slice rest = rb_slice_of(space + 1, body.len - subject.len - 1);
-        const uint8_t *end = memchr(rest.ptr, ' ', rest.len);
-        question->queued = true;
-        if (!keep(question->queue,
-                  end == NULL ? rest : rb_slice_of(rest.ptr, (size_t)(end - rest.ptr)))) {
-            return false;
-        }
-    }
+    struct rb_slice rest = rb_slice_trim(body, rb_is_space), subject = RB_S(""), queue = RB_S("");
+    (void)rb_slice_next_part(&rest, ' ', &subject);
+    question->queued = rb_slice_next_part(&rest, ' ', &queue);
     question->wildcard = rb_subject_has_wildcard(subject);
-    return keep(question->subject, subject);
+    return keep(question->subject, subject) && keep(question->queue, queue);
 }
 
 static bool take_queue(const char *base64, struct rb_count_question *question)

@@ -141,8 +141,8 @@ void rb_doc_js_varz(const struct rb_jetstream_totals *js, const struct rb_config
 /** Member "replicas": the other members of the meta group; nothing if there are none. */
 void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_out *json);
 
-/** Returns the result of /healthz without options: true is 200. */
-bool rb_doc_health_check(const struct rb_monitor_view *view);
+/** Returns the result of /healthz: true is 200. */
+bool rb_doc_health_check(const struct rb_monitor_view *view, const struct rb_doc_options *options);
 bool rb_doc_ipqueuesz(struct rb_out *json);
 bool rb_doc_raftz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                   bool system, struct rb_out *json, struct rb_doc_error *error);
@@ -184,6 +184,8 @@ void rb_doc_account_stats(struct rb_out *json, const struct rb_account_sum *sum)
 /** One connection as /connz shows it. */
 void rb_doc_conn(const struct rb_monitor_view *view, struct rb_out *json,
                  const struct rb_report_conn *conn, const struct rb_doc_options *options);
+/** Members "start" to "idle". */
+void rb_doc_times(struct rb_out *json, const struct rb_report_conn *conn, uint64_t now_ns);
 /** Member "proxy", if the connection came through one. */
 void rb_doc_proxy(struct rb_out *json, const struct rb_report_conn *conn);
 /**

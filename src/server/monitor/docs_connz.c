@@ -132,7 +132,7 @@ static void set_certs(struct rb_out *json, const struct rb_report_conn *conn)
     rb_json_array_end(json);
 }
 
-static void set_times(struct rb_out *json, const struct rb_report_conn *conn, uint64_t now_ns)
+void rb_doc_times(struct rb_out *json, const struct rb_report_conn *conn, uint64_t now_ns)
 {
     char text[RB_UPTIME_TEXT_MAX];
     uint64_t stop_ns = stop_of(conn, now_ns);
@@ -176,7 +176,7 @@ void rb_doc_conn(const struct rb_monitor_view *view, struct rb_out *json,
     rb_json_opt_text(json, "type", type);
     rb_json_set_text(json, "ip", ip);
     rb_json_set_uint(json, "port", conn->peer.port);
-    set_times(json, conn, view->now_wall_ns);
+    rb_doc_times(json, conn, view->now_wall_ns);
     rb_json_set_uint(json, "pending_bytes", conn->pending_bytes);
     rb_json_set_uint(json, "in_msgs", conn->in_msgs);
     rb_json_set_uint(json, "out_msgs", conn->out_msgs);

@@ -228,10 +228,9 @@ static void add_details(const struct examination *e, struct rb_out *json)
     rb_json_array_end(json);
 }
 
-bool rb_doc_health_check(const struct rb_monitor_view *view)
+bool rb_doc_health_check(const struct rb_monitor_view *view, const struct rb_doc_options *options)
 {
-    static const struct rb_doc_options plain;
-    struct examination e = { .view = view, .options = &plain };
+    struct examination e = { .view = view, .options = options };
     if (examine_server(&e) && examine_meta(&e)) {
         examine_jetstream(&e);
     }

@@ -23,7 +23,7 @@ static void add_route(const struct rb_monitor_view *view, struct rb_out *json,
                       const struct rb_report_route *route, const struct rb_doc_options *options)
 {
     const struct rb_report_conn *conn = &route->conn;
-    char ip[RB_ADDR_TEXT_MAX], text[RB_UPTIME_TEXT_MAX];
+    char ip[RB_ADDR_TEXT_MAX];
     rb_json_object(json);
     rb_json_set_uint(json, "rid", conn->cid);
     rb_json_set_string(json, "remote_id", route->peer_id);
@@ -32,13 +32,7 @@ static void add_route(const struct rb_monitor_view *view, struct rb_out *json,
     rb_json_set_bool(json, "is_configured", route->configured);
     rb_json_set_text(json, "ip", rb_addr_format_ip(&conn->peer, ip));
     rb_json_set_uint(json, "port", conn->peer.port);
-    rb_json_set_local_time(json, "start", conn->start_wall_ns);
-    rb_json_set_time(json, "last_activity", conn->last_wall_ns);
-    rb_json_set_text(json, "rtt", rb_rtt_text(conn->rtt_ns, text));
-    rb_json_set_text(json, "uptime",
-                     rb_uptime_text(rb_doc_since(view->now_wall_ns, conn->start_wall_ns), text));
-    rb_json_set_text(json, "idle",
-                     rb_uptime_text(rb_doc_since(view->now_wall_ns, conn->last_wall_ns), text));
+    rb_doc_times(json, conn, view->now_wall_ns);
     rb_json_opt_raw(json, "import", route->import_json);
     rb_json_opt_raw(json, "export", route->export_json);
     rb_json_set_uint(json, "pending_size", conn->pending_bytes);

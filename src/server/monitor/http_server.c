@@ -243,19 +243,25 @@ static void format_head(struct rb_http_server *server, struct conn *conn,
     conn->head_len = (size_t)len;
 }
 
+void rb_http_plain(struct rb_http_response *response, int status, const char *text)
+{
+    response->status = status;
+    response->content_type = "text/plain; charset=utf-8";
+    response->any_origin = false;
+    rb_out_puts(&response->body, text);
+}
+
 /* Takes the body of `response`. */
 static void answer(struct rb_http_server *server, struct conn *conn,
                    struct rb_http_response *response)
 {
     if (response->body.failed || server->body_bytes + response->body.len > RB_HTTP_BODIES_MAX) {
-        response->status = response->body.failed ? 500 : 503;
         bool too_much = response->body.failed;
         rb_out_deinit(&response->body);
         response->body = (struct rb_out){ .max = HEAD_BYTES };
-        rb_out_puts(&response->body, too_much ? "the answer is too large: use limit and offset\n"
-                                              : "too many answers are being sent: try later\n");
-        response->content_type = "text/plain; charset=utf-8";
-        response->any_origin = false;
+        rb_http_plain(response, too_much ? 500 : 503,
+                      too_much ? "the answer is too large: use limit and offset\n"
+                               : "too many answers are being sent: try later\n");
     }
     conn->body = response->body;
     conn->body_sent = 0;

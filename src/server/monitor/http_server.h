@@ -37,6 +37,8 @@ struct rb_http_response {
     bool later;               /* rb_http_server_answer() follows */
 };
 
+/** Makes `response` plain text, and appends `text` to its body. */
+void rb_http_plain(struct rb_http_response *response, int status, const char *text);
 /** Fills `response`, whose body is initialised and empty; or sets `later`, and nothing else. */
 typedef void (*rb_http_handler)(void *ctx, const struct rb_http_request *request,
                                 struct rb_http_response *response);

@@ -293,7 +293,7 @@ static void add_accstatz(const struct rb_monitor_view *view, struct rb_out *out)
 
 static void add_healthz(const struct rb_monitor_view *view, struct rb_out *out)
 {
-    bool ok = rb_doc_health_check(view);
+    bool ok = rb_doc_health_check(view, &(const struct rb_doc_options){ 0 });
     add_server_sample(view, out, "healthz", "status", "gauge", ok ? 0 : 1);
     rb_out_puts(out, "# HELP gnatsd_healthz_status_value status\n"
                      "# TYPE gnatsd_healthz_status_value gauge\ngnatsd_healthz_status_value{");

@@ -129,14 +129,6 @@ static enum rb_monitor_page find_page(const struct rb_monitor *monitor, const ch
     return RB_PAGE_COUNT;
 }
 
-static void plain(struct rb_http_response *response, int status, const char *text)
-{
-    response->status = status;
-    response->content_type = "text/plain; charset=utf-8";
-    response->any_origin = false;
-    rb_out_puts(&response->body, text);
-}
-
 /* Opens a view and adds the monitor's own facts. */
 static bool open_view(struct page_maker *reader, struct rb_monitor_view *view,
                       uint64_t counts[RB_PAGE_COUNTED], struct rb_http_response *response)
@@ -144,7 +136,7 @@ static bool open_view(struct page_maker *reader, struct rb_monitor_view *view,
     struct rb_monitor *monitor = reader->monitor;
     *view = (struct rb_monitor_view){ 0 };
     if (reader->source.open(reader->source.ctx, view) != RB_OK) {
-        plain(response, 503, "the server is not ready");
+        rb_http_plain(response, 503, "the server is not ready");
         return false;
     }
     rb_process_usage_read(&reader->usage, rb_env_now(&monitor->env));
@@ -168,7 +160,7 @@ static bool collect(const struct page_maker *reader, struct rb_monitor_view *vie
     if (err != RB_OK) {
         char text[128];
         (void)snprintf(text, sizeof(text), "the shards could not be asked: %s", rb_err_text(err));
-        plain(response, 503, text);
+        rb_http_plain(response, 503, text);
     }
     return err == RB_OK;
 }
@@ -193,7 +185,7 @@ static void serve_doc(const struct page_maker *reader, enum rb_monitor_page page
     struct rb_doc_error error;
     struct rb_report_request wanted;
     if (!rb_doc_from_query(kind, query, &options, &error)) {
-        plain(response, error.status, error.text);
+        rb_http_plain(response, error.status, error.text);
         return;
     }
     if (rb_doc_plan(kind, view, &options, &wanted) && !collect(reader, view, &wanted, response)) {
@@ -212,7 +204,7 @@ static void serve_doc(const struct page_maker *reader, enum rb_monitor_page page
     }
     if (!rb_doc_build(kind, view, &options, false, &response->body, &error)) {
         response->body.len = 0;
-        plain(response, error.status, error.text);
+        rb_http_plain(response, error.status, error.text);
         return;
     }
     response->status = error.status;
@@ -402,7 +394,7 @@ static void ask_for_page(struct rb_monitor *monitor, enum rb_monitor_page page,
     if (job == NULL || monitor->asked_count >= RB_HTTP_CONNS_MAX) {
         pthread_mutex_unlock(&monitor->lock);
         free(job);
-        plain(response, 503, "too many requests wait: try later\n");
+        rb_http_plain(response, 503, "too many requests wait: try later\n");
         return;
     }
     *job = (struct job){ .page = page, .response = *response, .query_len = query.len };
@@ -440,7 +432,7 @@ static void handle(void *ctx, const struct rb_http_request *request,
         page = find_page(monitor, path);
     }
     if (page == RB_PAGE_COUNT) {
-        plain(response, 404, "404 page not found\n");
+        rb_http_plain(response, 404, "404 page not found\n");
         response->no_sniff = true;
         return;
     }

@@ -10,7 +10,6 @@
 #include "server/monitor/http_host.h"
 
 #define FRESH_NS UINT64_C(1000000000)
-#define TEXT_BYTES 65536 /* of the document whose status becomes the answer */
 
 /* The questions that probes may ask. Those about one account or stream would tell a stranger which
  * exist. */
@@ -46,12 +45,7 @@ static bool examine(struct rb_probe *probe, struct rb_slice query)
     bool healthy =
         !rb_doc_plan(RB_DOC_HEALTHZ, &view, &options, &wanted) ||
         (source->collect(source->ctx, &wanted, &view.report) == RB_OK && !view.report->incomplete);
-    if (healthy) {
-        struct rb_out text = { .max = TEXT_BYTES };
-        healthy = rb_doc_build(RB_DOC_HEALTHZ, &view, &options, false, &text, &error) &&
-                  error.status == 200;
-        rb_out_deinit(&text);
-    }
+    healthy = healthy && rb_doc_health_check(&view, &options);
     source->close(source->ctx, &view);
     return healthy;
 }
@@ -66,13 +60,6 @@ static bool is_healthy(struct rb_probe *probe, size_t query)
     return probe->results[query].healthy;
 }
 
-static void say(struct rb_http_response *response, int status, const char *word)
-{
-    response->status = status;
-    response->content_type = "text/plain; charset=utf-8";
-    rb_out_puts(&response->body, word);
-}
-
 static void handle_probe(void *ctx, const struct rb_http_request *request,
                          struct rb_http_response *response)
 {
@@ -81,13 +68,13 @@ static void handle_probe(void *ctx, const struct rb_http_request *request,
         query++;
     }
     if (!rb_slice_equal(request->path, RB_S("/healthz"))) {
-        say(response, 404, "unknown\n");
+        rb_http_plain(response, 404, "unknown\n");
     } else if (query == QUERIES) {
-        say(response, 400, "invalid\n");
+        rb_http_plain(response, 400, "invalid\n");
     } else if (is_healthy(ctx, query)) {
-        say(response, 200, "ok\n");
+        rb_http_plain(response, 200, "ok\n");
     } else {
-        say(response, 503, "unavailable\n");
+        rb_http_plain(response, 503, "unavailable\n");
     }
 }
 
