@@ -314,7 +314,7 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         view->port = (uint16_t)atomic_load(&rb_node_shared(node)->port);
     }
     view->ws_port = (uint16_t)atomic_load(&rb_node_shared(node)->ws_port);
-    view->mqtt_port = rb_node_mqtt_addr(node)->port;
+    view->mqtt_port = rb_node_addrs(node)->mqtt.port;
     if (source->config->policy->trust != NULL) {
         view->resolved = source->resolved = rb_node_accounts_hold(node);
     }

@@ -145,15 +145,11 @@ RB_MUST_CHECK enum rb_err rb_node_send_away(struct rb_node *node, uint64_t cid,
  */
 RB_MUST_CHECK enum rb_err rb_node_connect(struct rb_node *node, struct rb_pipe **ret_pipe);
 
-/** The address that the WebSocket listener is bound to; port 0: none. */
-const struct rb_addr *rb_node_ws_addr(const struct rb_node *node);
-/** The same for MQTT. */
-const struct rb_addr *rb_node_mqtt_addr(const struct rb_node *node);
-/** The address that the listener for routes is bound to; port 0: there is no cluster. */
-const struct rb_addr *rb_node_route_addr(const struct rb_node *node);
-/** The same for leaf nodes, and for gateways. */
-const struct rb_addr *rb_node_leaf_addr(const struct rb_node *node);
-const struct rb_addr *rb_node_gateway_addr(const struct rb_node *node);
+/** The addresses that the listeners are bound to; port 0: there is no such listener. */
+struct rb_node_addrs {
+    struct rb_addr client, ws, mqtt, route, leaf, gateway;
+};
+const struct rb_node_addrs *rb_node_addrs(const struct rb_node *node);
 /**
  * Waits until clients are let in, but only during the first two seconds of a start: who has an answer
  * from the monitor can connect, unless there is much to recover. Any thread but a shard's.
@@ -191,8 +187,6 @@ const struct rb_policy *rb_node_accounts_hold(struct rb_node *node);
 uint32_t rb_node_resolved_with_jetstream(const struct rb_node *node);
 /** Returns when each shard has taken what the others had sent before. Thread: any but a shard's. */
 void rb_node_flush(struct rb_node *node);
-/** The address that the client listener is bound to. */
-const struct rb_addr *rb_node_addr(const struct rb_node *node);
 /** The server's id ("N" and 55 base32 characters). */
 const char *rb_node_id(const struct rb_node *node);
 const char *rb_node_name(const struct rb_node *node);

@@ -64,7 +64,7 @@ struct rb_node {
     const struct rb_config *jetstream_config; /* the configuration at start, held */
     uint64_t jetstream_ns;                    /* time at which its start began */
     bool have_mail;
-    struct rb_addr bound, ws_bound, mqtt_bound, route_bound, leaf_bound, gateway_bound;
+    struct rb_node_addrs bound;
     struct timespec quick_start; /* a start that ends before this time is waited for */
     struct node_shard *shards;
     pthread_mutex_t lock;

@@ -15,31 +15,6 @@ const struct rb_core_settings *rb_node_settings_hold(struct rb_node *node)
     return settings;
 }
 
-const struct rb_addr *rb_node_ws_addr(const struct rb_node *node)
-{
-    return &node->ws_bound;
-}
-
-const struct rb_addr *rb_node_mqtt_addr(const struct rb_node *node)
-{
-    return &node->mqtt_bound;
-}
-
-const struct rb_addr *rb_node_route_addr(const struct rb_node *node)
-{
-    return &node->route_bound;
-}
-
-const struct rb_addr *rb_node_leaf_addr(const struct rb_node *node)
-{
-    return &node->leaf_bound;
-}
-
-const struct rb_addr *rb_node_gateway_addr(const struct rb_node *node)
-{
-    return &node->gateway_bound;
-}
-
 struct rb_node_shared *rb_node_shared(struct rb_node *node)
 {
     return &node->shared;
@@ -135,7 +110,7 @@ const struct rb_jetstream_part *rb_node_jetstream(const struct rb_node *node, ui
     return node->shards[shard].jetstream;
 }
 
-const struct rb_addr *rb_node_addr(const struct rb_node *node)
+const struct rb_node_addrs *rb_node_addrs(const struct rb_node *node)
 {
     return &node->bound;
 }

@@ -212,11 +212,11 @@ static enum rb_err listen_gateways(struct node_shard *s, const struct rb_gateway
     struct rb_node *node = s->node;
     char text[RB_ADDR_TEXT_MAX];
     enum rb_err err =
-        listen_at(s, options->host, options->port, RB_TYPE_GATEWAY, &node->gateway_bound);
+        listen_at(s, options->host, options->port, RB_TYPE_GATEWAY, &node->bound.gateway);
     if (err == RB_OK) {
         rb_log_inf(node->log, "Gateway name is %s", options->name);
         rb_log_inf(node->log, "Listening for gateways connections on %s",
-                   rb_addr_format(&node->gateway_bound, text));
+                   rb_addr_format(&node->bound.gateway, text));
         if (options->advertise != NULL) {
             rb_log_inf(node->log, "Advertise address for gateway \"%s\" is set to %s",
                        options->name, options->advertise);
@@ -232,10 +232,10 @@ static enum rb_err listen_leafs(struct node_shard *s, const struct rb_leaf_optio
     struct rb_node *node = s->node;
     char text[RB_ADDR_TEXT_MAX];
     enum rb_err err =
-        listen_at(s, options->host, options->port, RB_TYPE_LEAFNODE, &node->leaf_bound);
+        listen_at(s, options->host, options->port, RB_TYPE_LEAFNODE, &node->bound.leaf);
     if (err == RB_OK) {
         rb_log_inf(node->log, "Listening for leafnode connections on %s",
-                   rb_addr_format(&node->leaf_bound, text));
+                   rb_addr_format(&node->bound.leaf, text));
         if (options->advertise != NULL) {
             rb_log_inf(node->log, "Advertise address for leafnode is set to %s",
                        options->advertise);
@@ -250,7 +250,7 @@ static enum rb_err listen_routes(struct node_shard *s)
     const struct rb_cluster_options *options = node->current->config.lists->cluster;
     struct rb_cluster_name name;
     char text[RB_ADDR_TEXT_MAX];
-    enum rb_err err = listen_at(s, options->host, options->port, RB_TYPE_ROUTE, &node->route_bound);
+    enum rb_err err = listen_at(s, options->host, options->port, RB_TYPE_ROUTE, &node->bound.route);
     if (err == RB_OK) {
         rb_members_name(node->shared.members, &name);
         rb_log_inf(node->log, "Cluster name is %s", name.text);
@@ -258,7 +258,7 @@ static enum rb_err listen_routes(struct node_shard *s)
             rb_log_wrn(node->log, "Cluster name was dynamically generated, consider setting one");
         }
         rb_log_inf(node->log, "Listening for route connections on %s",
-                   rb_addr_format(&node->route_bound, text));
+                   rb_addr_format(&node->bound.route, text));
     }
     return err;
 }
@@ -269,17 +269,17 @@ static void listen_first(struct node_shard *s)
     const struct rb_config *config = &node->current->config;
     enum rb_err err = RB_OK;
     if (config->ws_set && config->ws_port != 0) {
-        err = listen_at(s, config->ws_host, config->ws_port, RB_TYPE_WEBSOCKET, &node->ws_bound);
+        err = listen_at(s, config->ws_host, config->ws_port, RB_TYPE_WEBSOCKET, &node->bound.ws);
     }
     const struct rb_config_mqtt *mqtt = &config->lists->mqtt;
     if (err == RB_OK && mqtt->port != 0) {
-        err = listen_at(s, mqtt->host, mqtt->port, RB_TYPE_MQTT, &node->mqtt_bound);
+        err = listen_at(s, mqtt->host, mqtt->port, RB_TYPE_MQTT, &node->bound.mqtt);
     }
     if (err == RB_OK && config->unix_socket[0] != '\0') {
         err = listen_unix(s, config->unix_socket);
     }
     if (err == RB_OK) {
-        err = listen_at(s, config->host, config->port, RB_TYPE_STANDARD, &node->bound);
+        err = listen_at(s, config->host, config->port, RB_TYPE_STANDARD, &node->bound.client);
     }
     if (err == RB_OK && config->lists->gateway != NULL) {
         err = listen_gateways(s, &config->lists->gateway->options);

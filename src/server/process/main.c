@@ -172,7 +172,7 @@ static void notify_ready(struct program *program, struct rb_node *node)
 {
     char addr[RB_ADDR_TEXT_MAX], status[RB_ADDR_TEXT_MAX + 32];
     int len = snprintf(status, sizeof(status), "serving clients on %s",
-                       rb_addr_format(rb_node_addr(node), addr));
+                       rb_addr_format(&rb_node_addrs(node)->client, addr));
     rb_log_unheard(&program->log,
                    rb_sdnotify_ready(program->signals.manager, rb_slice_of(status, (size_t)len)));
 }

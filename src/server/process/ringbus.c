@@ -204,13 +204,13 @@ static void make_url(char *url, const char *scheme, struct rb_addr addr)
 
 static void make_urls(struct rb_server *server, const struct rb_config *config)
 {
-    const struct rb_addr *ws = rb_node_ws_addr(server->node);
+    const struct rb_addr *ws = &rb_node_addrs(server->node)->ws;
     bool tls = config->lists->tls.set && !config->allow_non_tls;
-    make_url(server->url, tls ? "tls" : "nats", *rb_node_addr(server->node));
+    make_url(server->url, tls ? "tls" : "nats", rb_node_addrs(server->node)->client);
     if (ws->port != 0) {
         make_url(server->ws_url, config->lists->websocket_tls.set ? "wss" : "ws", *ws);
     }
-    const struct rb_addr *mqtt = rb_node_mqtt_addr(server->node);
+    const struct rb_addr *mqtt = &rb_node_addrs(server->node)->mqtt;
     if (mqtt->port != 0) {
         make_url(server->mqtt_url, config->lists->mqtt.tls.set ? "mqtts" : "mqtt", *mqtt);
     }
@@ -486,7 +486,7 @@ const char *rb_server_client_url(const struct rb_server *server)
 
 uint16_t rb_server_port(const struct rb_server *server)
 {
-    return rb_node_addr(server->node)->port;
+    return rb_node_addrs(server->node)->client.port;
 }
 
 uint16_t rb_server_cluster_port(const struct rb_server *server)

@@ -66,28 +66,29 @@ static size_t list_ports(struct rb_running *running, const struct rb_config *con
                          struct rb_port ports[RB_PORT_KINDS])
 {
     size_t count = 0;
-    const struct rb_addr *ws = rb_node_ws_addr(running->node);
+    const struct rb_node_addrs *const bound = rb_node_addrs(running->node);
     bool tls = config->lists->tls.set && !config->allow_non_tls;
-    ports[count++] = listener_port(RB_PORT_NATS, tls, rb_node_addr(running->node));
+    ports[count++] = listener_port(RB_PORT_NATS, tls, &bound->client);
     uint16_t monitor = rb_running_monitor_port(running);
     if (monitor != 0) {
         struct rb_addr addr = { .family = 4, .ip = { 127, 0, 0, 1 }, .port = monitor };
         ports[count++] = listener_port(RB_PORT_MONITORING, config->https_port != 0, &addr);
     }
-    const struct rb_addr *routes = rb_node_route_addr(running->node);
-    if (routes->port != 0) {
-        ports[count++] = listener_port(RB_PORT_CLUSTER, config->lists->cluster_tls.set, routes);
+    if (bound->route.port != 0) {
+        ports[count++] =
+            listener_port(RB_PORT_CLUSTER, config->lists->cluster_tls.set, &bound->route);
     }
-    if (ws->port != 0) {
-        ports[count++] = listener_port(RB_PORT_WEBSOCKET, config->lists->websocket_tls.set, ws);
+    if (bound->ws.port != 0) {
+        ports[count++] =
+            listener_port(RB_PORT_WEBSOCKET, config->lists->websocket_tls.set, &bound->ws);
     }
-    const struct rb_addr *leafs = rb_node_leaf_addr(running->node);
-    if (leafs->port != 0) {
-        ports[count++] = listener_port(RB_PORT_LEAFNODES, config->lists->leaf->tls.set, leafs);
+    if (bound->leaf.port != 0) {
+        ports[count++] =
+            listener_port(RB_PORT_LEAFNODES, config->lists->leaf->tls.set, &bound->leaf);
     }
-    const struct rb_addr *gateways = rb_node_gateway_addr(running->node);
-    if (gateways->port != 0) {
-        ports[count++] = listener_port(RB_PORT_GATEWAY, config->lists->gateway->tls.set, gateways);
+    if (bound->gateway.port != 0) {
+        ports[count++] =
+            listener_port(RB_PORT_GATEWAY, config->lists->gateway->tls.set, &bound->gateway);
     }
     return count;
 }
@@ -272,7 +273,7 @@ static void log_listeners(struct rb_running *running, const struct rb_config *co
 {
     struct rb_log *log = running->log;
     char addr[RB_ADDR_TEXT_MAX];
-    const struct rb_addr *ws = rb_node_ws_addr(running->node);
+    const struct rb_addr *ws = &rb_node_addrs(running->node)->ws;
     if (ws->port != 0) {
         bool tls = config->lists->websocket_tls.set;
         rb_log_inf(log, "Listening for websocket clients on %s://%s", tls ? "wss" : "ws",
@@ -281,7 +282,7 @@ static void log_listeners(struct rb_running *running, const struct rb_config *co
             rb_log_wrn(log, "Websocket not configured with TLS. DO NOT USE IN PRODUCTION!");
         }
     }
-    const struct rb_addr *mqtt = rb_node_mqtt_addr(running->node);
+    const struct rb_addr *mqtt = &rb_node_addrs(running->node)->mqtt;
     if (mqtt->port != 0) {
         rb_log_inf(log, "Listening for MQTT clients on %s://%s",
                    config->lists->mqtt.tls.set ? "tls" : "mqtt", rb_addr_format(mqtt, addr));
@@ -290,7 +291,7 @@ static void log_listeners(struct rb_running *running, const struct rb_config *co
         rb_log_inf(log, "Listening for client connections on unix:%s", config->unix_socket);
     }
     rb_log_inf(log, "Listening for client connections on %s",
-               rb_addr_format(rb_node_addr(running->node), addr));
+               rb_addr_format(&rb_node_addrs(running->node)->client, addr));
     if (config->proxy_protocol) {
         rb_log_inf(log, "PROXY protocol enabled for client connections");
     }
