@@ -199,15 +199,12 @@ bool rb_node_port_stats(const struct rb_node *node, uint32_t shard,
 uint64_t rb_node_start_wall_ns(const struct rb_node *node);
 uint32_t rb_node_shard_count(const struct rb_node *node);
 
-/** Sums over all shards. */
 struct rb_jetstream_part;
 /** JetStream of a shard; NULL: off. Any thread may read its counters as long as the node lives. */
 const struct rb_jetstream_part *rb_node_jetstream(const struct rb_node *node, uint32_t shard);
-struct rb_node_stats {
-    uint64_t conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers,
-        stale_conns;
-};
-void rb_node_stats(const struct rb_node *node, struct rb_node_stats *ret_stats);
+struct rb_server_metrics;
+/** Sums over all shards. */
+void rb_node_stats(const struct rb_node *node, struct rb_server_metrics *ret_stats);
 
 /** Counters of one shard, which any thread may read as long as the node lives. */
 const struct rb_core_stats *rb_node_shard_stats(const struct rb_node *node, uint32_t shard);

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "ringbus/ringbus.h"
 #include "server/node/node.h"
 #include "server/node/settings.h"
 
@@ -130,19 +131,19 @@ uint32_t rb_node_shard_count(const struct rb_node *node)
     return node->shared.shard_count;
 }
 
-void rb_node_stats(const struct rb_node *node, struct rb_node_stats *ret_stats)
+void rb_node_stats(const struct rb_node *node, struct rb_server_metrics *ret_stats)
 {
-    *ret_stats = (struct rb_node_stats){ 0 };
+    *ret_stats = (struct rb_server_metrics){ 0 };
     for (uint32_t i = 0; i < node->shared.shard_count; i++) {
         const struct rb_core_stats *stats = rb_shard_stats(node->shards[i].shard);
-        ret_stats->conns += rb_counter_get(&stats->conns);
-        ret_stats->conns_total += rb_counter_get(&stats->conns_total);
-        ret_stats->subs += rb_counter_get(&stats->subs);
-        ret_stats->in_msgs += rb_counter_get(&stats->in_msgs);
+        ret_stats->connections += rb_counter_get(&stats->conns);
+        ret_stats->connections_total += rb_counter_get(&stats->conns_total);
+        ret_stats->subscriptions += rb_counter_get(&stats->subs);
+        ret_stats->in_messages += rb_counter_get(&stats->in_msgs);
         ret_stats->in_bytes += rb_counter_get(&stats->in_bytes);
-        ret_stats->out_msgs += rb_counter_get(&stats->out_msgs);
+        ret_stats->out_messages += rb_counter_get(&stats->out_msgs);
         ret_stats->out_bytes += rb_counter_get(&stats->out_bytes);
         ret_stats->slow_consumers += rb_counter_get(&stats->slow_consumers);
-        ret_stats->stale_conns += rb_counter_get(&stats->stale_conns);
+        ret_stats->stale_connections += rb_counter_get(&stats->stale_conns);
     }
 }

@@ -545,17 +545,8 @@ const char *rb_server_version(void)
 void rb_server_metrics(const struct rb_server *server, struct rb_server_metrics *metrics,
                        size_t metrics_bytes)
 {
-    struct rb_node_stats stats;
-    rb_node_stats(server->node, &stats);
-    struct rb_server_metrics now = { .connections = stats.conns,
-                                     .connections_total = stats.conns_total,
-                                     .subscriptions = stats.subs,
-                                     .in_messages = stats.in_msgs,
-                                     .in_bytes = stats.in_bytes,
-                                     .out_messages = stats.out_msgs,
-                                     .out_bytes = stats.out_bytes,
-                                     .slow_consumers = stats.slow_consumers,
-                                     .stale_connections = stats.stale_conns };
+    struct rb_server_metrics now;
+    rb_node_stats(server->node, &now);
     memset(metrics, 0, metrics_bytes);
     memcpy(metrics, &now, metrics_bytes < sizeof(now) ? metrics_bytes : sizeof(now));
 }

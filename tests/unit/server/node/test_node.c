@@ -6,6 +6,7 @@
 #include "core/account/account.h"
 #include "limit.h"
 #include "ringbus/check.h"
+#include "ringbus/ringbus.h"
 #include "server/node/node.h"
 #include "server/collect/report.h"
 #include "server/shard/shard.h"
@@ -189,7 +190,7 @@ TEST(ended)
     assert_true(rb_node_accepting(f->node));
     assert_int_equal(rb_node_kick(f->node, 1, error), RB_OK);
     assert_false(hears(f->pipe, "-ERR"));
-    for (struct rb_node_stats stats = { .conns = 1 }; stats.conns > 0;) {
+    for (struct rb_server_metrics stats = { .connections = 1 }; stats.connections > 0;) {
         rb_node_stats(f->node, &stats);
     }
     assert_int_equal(rb_node_wait(f->node, 0), RB_ERR_TIMEOUT);
@@ -200,9 +201,9 @@ TEST(ended)
     assert_int_equal(rb_node_connect(f->node, &pipe), RB_ERR_CANCELED);
     assert_int_equal(rb_node_reload(f->node, &f->config, error), RB_ERR_CANCELED);
     assert_false(rb_node_lame_duck(f->node));
-    struct rb_node_stats stats;
+    struct rb_server_metrics stats;
     rb_node_stats(f->node, &stats);
-    assert_int_equal(stats.conns_total, 1);
+    assert_int_equal(stats.connections_total, 1);
 }
 
 /* A node that is made and never opened. */
