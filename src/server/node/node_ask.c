@@ -107,10 +107,14 @@ static bool wait_for_answer(struct shard_question *question, int64_t timeout_ns)
     return question->done;
 }
 
-/* Takes `question`. */
-static enum rb_err ask(struct rb_node *node, uint32_t index, struct shard_question *question,
+static enum rb_err ask(struct rb_node *node, uint32_t index, const struct shard_question *model,
                        int64_t timeout_ns)
 {
+    struct shard_question *const question = malloc(sizeof(*question));
+    if (question == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    *question = *model;
     question->task.run = answer;
     question->node = node;
     rb_cond_init(&question->answered);
@@ -133,27 +137,15 @@ static enum rb_err ask(struct rb_node *node, uint32_t index, struct shard_questi
 enum rb_err rb_node_ask(struct rb_node *node, uint32_t index, rb_ask function, void *arg,
                         void (*arg_free)(void *arg), int64_t timeout_ns)
 {
-    struct shard_question *question = calloc(1, sizeof(*question));
-    if (question == NULL) {
-        return RB_ERR_MEMORY;
-    }
-    question->ask = function;
-    question->arg = arg;
-    question->arg_free = arg_free;
-    return ask(node, index, question, timeout_ns);
+    const struct shard_question model = { .ask = function, .arg = arg, .arg_free = arg_free };
+    return ask(node, index, &model, timeout_ns);
 }
 
 enum rb_err rb_node_ask_some(struct rb_node *node, uint32_t index, rb_ask_some some, void *arg,
                              void (*arg_free)(void *arg), int64_t timeout_ns)
 {
-    struct shard_question *question = calloc(1, sizeof(*question));
-    if (question == NULL) {
-        return RB_ERR_MEMORY;
-    }
-    question->some = some;
-    question->arg = arg;
-    question->arg_free = arg_free;
-    return ask(node, index, question, timeout_ns);
+    const struct shard_question model = { .some = some, .arg = arg, .arg_free = arg_free };
+    return ask(node, index, &model, timeout_ns);
 }
 
 /* One client */

@@ -64,12 +64,6 @@ static void notify(void *ctx)
     pthread_mutex_unlock(&memory->lock);
 }
 
-static void wake(void *ctx, uint32_t shard)
-{
-    const struct rb_node *const node = ctx;
-    rb_driver_wake(node->driver, shard);
-}
-
 enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes)
 {
     struct node_memory *const memory = aligned_alloc(_Alignof(struct node_memory), sizeof(*memory));
@@ -78,7 +72,7 @@ enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes)
     }
     const struct rb_budget_pool_options options = { .total_bytes = budget_bytes,
                                                     .shard_count = node->shared.shard_count,
-                                                    .wake = wake,
+                                                    .wake = node->shared.wake,
                                                     .notify = notify,
                                                     .ctx = node };
     rb_budget_pool_init(&memory->pool, &options);

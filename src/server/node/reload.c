@@ -208,10 +208,8 @@ static enum rb_err reload_locked(struct rb_node *node, struct node_config *fresh
 
 static enum rb_err reload(struct rb_node *node, const struct rb_config *wanted, char *error)
 {
-    struct rb_env env;
-    rb_env_init_system(&env);
     error[0] = '\0';
-    struct node_config *fresh = rb_node_config_make(wanted, env.wall_ns(env.ctx));
+    struct node_config *fresh = rb_node_config_make(wanted, rb_node_wall_ns());
     if (fresh == NULL) {
         (void)snprintf(error, RB_CONFIG_ERROR_MAX, "%s", rb_err_text(RB_ERR_MEMORY));
         return RB_ERR_MEMORY;
