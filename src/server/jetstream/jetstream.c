@@ -114,7 +114,7 @@ static bool limits_of(void *ctx, uint32_t id, struct rb_js_limits ret_limits[1 +
 static uint32_t batch_bytes_for(uint32_t max_payload)
 {
     uint64_t body = max_payload > RB_WAL_BODY_MAX ? RB_WAL_BODY_MAX : max_payload;
-    uint64_t bytes = (body + BATCH_SLACK + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
+    uint64_t bytes = rb_disk_pad(body + BATCH_SLACK);
     return bytes < BATCH_BYTES_MIN ? BATCH_BYTES_MIN : (uint32_t)bytes;
 }
 

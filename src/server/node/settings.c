@@ -29,11 +29,6 @@ static enum rb_err make_tls(const struct rb_tls_config *config, struct rb_tls_co
         return RB_OK;
     }
     struct rb_tls_options options;
-    if (config->cert_count > RB_TLS_CERTS_MAX) {
-        (void)snprintf(error, RB_CONFIG_ERROR_MAX, "more than %d certificates in one tls block",
-                       RB_TLS_CERTS_MAX);
-        return RB_ERR_INVALID;
-    }
     rb_config_tls_options(config, &options);
     return rb_tls_context_create(&options, ret_context, error, RB_CONFIG_ERROR_MAX);
 }

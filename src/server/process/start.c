@@ -57,8 +57,7 @@ static enum rb_err write_pid(const struct rb_config *config, char error[RB_NODE_
 
 static struct rb_port listener_port(enum rb_port_kind kind, bool tls, const struct rb_addr *addr)
 {
-    static const uint8_t any[4];
-    bool both = addr->family == 4 && memcmp(addr->ip, any, sizeof(any)) == 0;
+    const bool both = addr->family == 4 && rb_addr_is_any(addr);
     return (struct rb_port){ .kind = kind, .tls = tls, .addr = *addr, .both = both };
 }
 
@@ -308,17 +307,6 @@ static void log_listeners(struct rb_running *running, const struct rb_config *co
 
 /* Start and end */
 
-static enum rb_err check_monitor(const struct rb_config *config, char error[RB_NODE_ERROR_MAX])
-{
-    if (config->http_port == 0 || config->https_port == 0) {
-        return RB_OK;
-    }
-    (void)snprintf(error, RB_NODE_ERROR_MAX,
-                   "Can't start monitoring: can't specify both HTTP (%d) and HTTPs (%d) ports",
-                   config->http_port, config->https_port);
-    return RB_ERR_INVALID;
-}
-
 static enum rb_err start_monitor(struct rb_running *running, const struct rb_config *config,
                                  char error[RB_NODE_ERROR_MAX])
 {
@@ -409,10 +397,7 @@ static enum rb_err open_node(struct rb_running *running, const struct rb_config 
                              char error[RB_NODE_ERROR_MAX])
 {
     log_name(running, config);
-    enum rb_err err = check_monitor(config, error);
-    if (err == RB_OK) {
-        err = rb_node_open(running->node, error); /* and the monitor, see up() */
-    }
+    enum rb_err err = rb_node_open(running->node, error); /* and the monitor, see up() */
     if (err == RB_OK) {
         log_listeners(running, config);
         err = write_ports(running, config, running->ports_path, error);

@@ -14,7 +14,7 @@ struct rb_logout;
 struct rb_running;
 
 struct rb_start_options {
-    const struct rb_config *config; /* sealed; copied */
+    const struct rb_config *config; /* sealed and checked; copied */
     struct rb_log *log;             /* must outlive the server */
     /** The target of `log`, for reloads; NULL: known to the caller only. */
     struct rb_logout *logout;
@@ -34,8 +34,7 @@ struct rb_start_options {
 /**
  * Starts the server and logs it, in nats-server's order. `error` is the text of nats-server's FTL
  * line; nothing is left behind then, except the pid file.
- * Errors: as rb_node_create and rb_node_open (RB_ERR_CANCELED); RB_ERR_IO (pid or ports file),
- * RB_ERR_INVALID (http and https).
+ * Errors: as rb_node_create and rb_node_open (RB_ERR_CANCELED); RB_ERR_IO (pid or ports file).
  */
 RB_MUST_CHECK enum rb_err rb_running_start(const struct rb_start_options *options,
                                            struct rb_running **ret_running,
