@@ -18,17 +18,11 @@ struct cluster_block {
 
 #define CLUSTER_OPTIONS(base) (&((struct cluster_block *)(base))->options)
 
-/* ------------------------------------------------------------------ name and address */
+/* ------------------------------------------------------------------ name */
 
 static void set_cluster_name(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     rb_load_cluster_name(load, entry, "cluster", &CLUSTER_OPTIONS(base)->name);
-}
-
-static void set_cluster_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct cluster_block *block = base;
-    (void)rb_load_listen(load, entry, block->host, sizeof(block->host), &block->options.port);
 }
 
 /* ------------------------------------------------------------------ permissions */
@@ -231,7 +225,7 @@ static bool same_cluster_tls(const struct rb_diff *diff)
 #define BLOCK struct cluster_block
 
 static const struct rb_option cluster_options[] = {
-    { "listen", ELSEWHERE, CALL(set_cluster_listen) },
+    { "listen", ELSEWHERE, LISTEN(host, options.port) },
     { "host net", RESTART, READ(TEXT, host), OF(options.host) },
     { "port", RESTART, FIELD(PORT, options.port) },
     { "name", RESTART, CALL(set_cluster_name), OF(options.name) },

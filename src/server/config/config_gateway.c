@@ -144,13 +144,6 @@ static void set_gateway_name(struct rb_load *load, const struct rb_conf_entry *e
     rb_load_cluster_name(load, entry, "gateway", &GATEWAY_OPTIONS(base)->name);
 }
 
-static void set_gateway_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct gateway_block *block = base;
-    (void)rb_load_listen(load, entry, block->host, sizeof(block->host),
-                         &GATEWAY_OPTIONS(base)->port);
-}
-
 static void set_gateway_authorization(struct rb_load *load, const struct rb_conf_entry *entry,
                                       void *base)
 {
@@ -231,7 +224,7 @@ static void note_gateways(struct rb_load *load, const struct rb_conf_entry *entr
 static const struct rb_option gateway_options[] = {
     { "port", RESTART, FIELD(PORT, gateway.options.port) },
     { "name", RESTART, CALL(set_gateway_name), OF(gateway.options.name) },
-    { "listen", ELSEWHERE, CALL(set_gateway_listen) },
+    { "listen", ELSEWHERE, LISTEN(host, gateway.options.port) },
     { "host net", RESTART, READ(TEXT, host), OF(gateway.options.host) },
     { "authorization", COMPARED(compare_gateway_authorization), CALL(set_gateway_authorization) },
     { "tls", LIVE_AS("Reloaded: gateway TLS"), READ(CALL, gateway.tls), .set = set_listener_tls,

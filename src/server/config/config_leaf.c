@@ -171,12 +171,6 @@ static void set_leaf_authorization(struct rb_load *load, const struct rb_conf_en
 
 /* ------------------------------------------------------------------ the listener */
 
-static void set_leaf_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct leaf_block *block = base;
-    (void)rb_load_listen(load, entry, block->host, sizeof(block->host), &LEAF_OPTIONS(base)->port);
-}
-
 static void set_leaf_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct leaf_block *block = base;
@@ -255,7 +249,7 @@ static void note_remotes(struct rb_load *load, const struct rb_conf_entry *entry
 #define BLOCK struct leaf_block
 
 static const struct rb_option leaf_options[] = {
-    { "listen", ELSEWHERE, CALL(set_leaf_listen) },
+    { "listen", ELSEWHERE, LISTEN(host, leaf.options.port) },
     { "port", RESTART, FIELD(PORT, leaf.options.port) },
     { "host net", RESTART, READ(TEXT, host), OF(leaf.options.host) },
     { "authorization", COMPARED(compare_leaf_authorization), CALL(set_leaf_authorization) },

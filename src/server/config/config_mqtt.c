@@ -5,12 +5,6 @@
 
 #define REPLICAS_MAX 5
 
-static void set_mqtt_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_config_mqtt *mqtt = base;
-    (void)rb_load_listen(load, entry, mqtt->host, sizeof(mqtt->host), &mqtt->port);
-}
-
 static void set_mqtt_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     const uint32_t errors = load->errors.count;
@@ -88,7 +82,7 @@ static bool same_mqtt_no_auth_user(const struct rb_diff *diff)
 }
 
 static const struct rb_option mqtt_options[] = {
-    { "listen", ELSEWHERE, CALL(set_mqtt_listen) },
+    { "listen", ELSEWHERE, LISTEN(host, port) },
     { "port", RESTART, FIELD(PORT, port) },
     { "host net", RESTART, FIELD(TEXT, host), .preset_text = "0.0.0.0" },
     { "tls", COMPARED(compare_mqtt_tls), READ(CALL, tls), .set = set_mqtt_tls },

@@ -43,13 +43,6 @@ static void set_http(struct rb_load *load, const struct rb_conf_entry *entry, vo
                          secure ? &config->https_port : &config->http_port);
 }
 
-static void set_health(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_config *config = base;
-    (void)rb_load_listen(load, entry, config->health_host, sizeof(config->health_host),
-                         &config->health_port);
-}
-
 /** Turns "base", "/base" and "/base/" into "/base". */
 static void set_http_base_path(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
@@ -320,7 +313,7 @@ const struct rb_option rb_top_options[] = {
     { "https_port", RESTART_AS("HTTPSPort"), FIELD(PORT, https_port) },
     { "http_base_path", RESTART_AS("HTTPBasePath"), CALL_ON(set_http_base_path, http_base_path),
       .preset_text = "/" },
-    { "health", RESTART, CALL(set_health), OF(health_port), AND(health_host) },
+    { "health", RESTART, LISTEN(health_host, health_port), OF(health_port), AND(health_host) },
     { "max_connections max_conn", LIVE, CALL_ON(set_max_connections, max_connections),
       .preset = RB_CONFIG_CONNECTIONS, .action = RB_CHANGE_CONNECTIONS },
     { "max_subscriptions max_subs", RESTART_AS("MaxSubs"), FIELD(LIMIT, max_subscriptions),

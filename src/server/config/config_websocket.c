@@ -5,12 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-static void set_ws_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_config *config = base;
-    (void)rb_load_listen(load, entry, config->ws_host, sizeof(config->ws_host), &config->ws_port);
-}
-
 static void set_ws_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     uint32_t errors = load->errors.count;
@@ -172,7 +166,7 @@ static bool same_no_auth_user(const struct rb_diff *diff)
 }
 
 const struct rb_option rb_websocket_options[] = {
-    { "listen", ELSEWHERE, CALL(set_ws_listen) },
+    { "listen", ELSEWHERE, LISTEN(ws_host, ws_port) },
     { "port", RESTART, FIELD(PORT, ws_port), AND(ws_set) },
     { "host net", RESTART, FIELD(TEXT, ws_host) },
     { "advertise", RESTART, FIELD(TEXT, ws_advertise) },

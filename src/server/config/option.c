@@ -138,6 +138,10 @@ static void read_option(struct rb_load *load, const struct rb_conf_entry *entry,
             put_number(option, field, option->preset);
         }
         break;
+    case RB_OPTION_LISTEN:
+        (void)rb_load_listen(load, entry, field, option->cap,
+                             (int32_t *)((char *)base + option->port_offset));
+        break;
     case RB_OPTION_COUNT:
     case RB_OPTION_LIMIT:
     case RB_OPTION_RANGE:

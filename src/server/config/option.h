@@ -65,6 +65,7 @@ enum rb_option_kind {
     RB_OPTION_SLICE,    /* struct rb_slice, in the arena */
     RB_OPTION_INT,      /* int64_t */
     RB_OPTION_PORT,     /* int32_t; 0 gives `preset` */
+    RB_OPTION_LISTEN,   /* a port or "host:port": char[cap], and an int32_t at `port_offset` */
     RB_OPTION_COUNT,    /* from `min` to `max`, or to INT32_MAX without one; 0 gives `preset` */
     RB_OPTION_LIMIT,    /* the same, but a negative number is as 0 */
     RB_OPTION_RANGE,    /* from `min` to `max`, or 0 unless it is `nonzero`; the error names both */
@@ -105,6 +106,7 @@ struct rb_option {
     struct rb_reload_rule reload;
     enum rb_option_kind kind;
     size_t offset, cap; /* of the member that is read */
+    size_t port_offset;
     rb_load_setter *set;
     int64_t min, max, preset;
     const char *preset_text; /* of a TEXT; an empty one gives it, too */
@@ -144,6 +146,7 @@ struct rb_option {
 #define READ(kind, member)                                                                         \
     RB_OPTION_##kind, offsetof(BLOCK, member), sizeof(RB_MEMBER(BLOCK, member))
 #define FIELD(kind, member) READ(kind, member), OF(member)
+#define LISTEN(host, port) READ(LISTEN, host), .port_offset = offsetof(BLOCK, port)
 #define CALL(function) RB_OPTION_CALL, .set = function
 #define CALL_ON(function, member) FIELD(CALL, member), .set = function
 #define PARTS(table, error) RB_OPTION_BLOCK, .parts = (table), .expects = (error)
