@@ -13,7 +13,6 @@
 struct gateway_block {
     struct rb_config_gateway gateway;
     char host[RB_CONFIG_TEXT_MAX];
-    const struct rb_conf_entry *remotes;
 };
 
 #define GATEWAY_OPTIONS(base) (&((struct gateway_block *)(base))->gateway.options)
@@ -212,12 +211,6 @@ static bool same_remotes(const struct rb_diff *diff)
     return same;
 }
 
-/* The list needs the name, the login and the tls block, which may come after it. */
-static void note_gateways(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    ((struct gateway_block *)base)->remotes = entry;
-}
-
 #undef BLOCK
 #define BLOCK struct gateway_block
 
@@ -232,7 +225,8 @@ static const struct rb_option gateway_options[] = {
     { "advertise", RESTART, CALL_ON(rb_load_set_advertise, gateway.options.advertise) },
     { "connect_retries", RESTART, FIELD(COUNT, gateway.options.connect_retries) },
     { "connect_backoff", RESTART, FIELD(BOOL, gateway.options.connect_backoff) },
-    { "gateways", LIVE_AS("Reloaded: gateways"), CALL(note_gateways), .same = same_remotes },
+    /* The list needs the name, the login and the tls block, which may come after it. */
+    { "gateways", LIVE_AS("Reloaded: gateways"), LATER(gateways), .same = same_remotes },
     { "reject_unknown_cluster reject_unknown", RESTART,
       FIELD(BOOL, gateway.options.reject_unknown) },
     { "write_deadline", RESTART, FIELD(DURATION, gateway.options.write_deadline_ns) },
@@ -294,8 +288,8 @@ void rb_load_gateway(struct rb_load *load, const struct rb_conf_entry *entry)
         return;
     }
     rb_load_options(load, entry->value, gateway_options, &block);
-    if (block.remotes != NULL) {
-        read_remotes(load, block.remotes, &block.gateway);
+    if (load->blocks.gateways != NULL) {
+        read_remotes(load, load->blocks.gateways, &block.gateway);
     }
     if (load->errors.count > errors || !check_block(load, entry, &block.gateway.options)) {
         return;

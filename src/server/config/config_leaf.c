@@ -12,7 +12,7 @@ struct leaf_block {
     struct rb_config_leaf leaf;
     char host[RB_CONFIG_TEXT_MAX];
     uint64_t dial_timeout_ns;
-    const struct rb_conf_entry *remotes, *tls;
+    const struct rb_conf_entry *tls;
 };
 
 #define LEAF_OPTIONS(base) (&((struct leaf_block *)(base))->leaf.options)
@@ -239,12 +239,6 @@ static bool same_leaf_tls(const struct rb_diff *diff)
     return rb_same_tls(&diff->running->lists->leaf->tls, &diff->wanted->lists->leaf->tls);
 }
 
-/* The remotes need dial_timeout, which may come after them. */
-static void note_remotes(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    ((struct leaf_block *)base)->remotes = entry;
-}
-
 #undef BLOCK
 #define BLOCK struct leaf_block
 
@@ -253,7 +247,8 @@ static const struct rb_option leaf_options[] = {
     { "port", RESTART, FIELD(PORT, leaf.options.port) },
     { "host net", RESTART, READ(TEXT, host), OF(leaf.options.host) },
     { "authorization", COMPARED(compare_leaf_authorization), CALL(set_leaf_authorization) },
-    { "remotes", COMPARED(rb_diff_remotes), CALL(note_remotes) },
+    /* The remotes need dial_timeout, which may come after them. */
+    { "remotes", COMPARED(rb_diff_remotes), LATER(remotes) },
     { "reconnect reconnect_delay reconnect_interval", RESTART,
       FIELD(DURATION, leaf.options.reconnect_ns) },
     { "dial_timeout", ELSEWHERE, FIELD(DURATION, dial_timeout_ns) },
@@ -322,8 +317,8 @@ void rb_load_leafnodes(struct rb_load *load)
     } else if (block.tls != NULL && !options->listens && block.leaf.tls.pinned_count == 0) {
         rb_load_no_effect(load, block.tls, "leafnodes has no port, and a remote has its own block");
     }
-    if (block.remotes != NULL) {
-        rb_load_remotes(load, block.remotes, block.dial_timeout_ns, &block.leaf);
+    if (load->blocks.remotes != NULL) {
+        rb_load_remotes(load, load->blocks.remotes, block.dial_timeout_ns, &block.leaf);
     }
     if (!options->listens && options->remote_count == 0) {
         return;

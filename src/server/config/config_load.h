@@ -33,11 +33,12 @@ struct rb_load_messages {
     uint32_t count, left_out;
 };
 
-/** Blocks of the top level that are read after all other keys. */
+/** Entries that are read after the other keys of their block, or of the file. */
 struct rb_load_blocks {
     const struct rb_conf_entry *accounts, *authorization, *mappings, *no_auth_user;
     const struct rb_conf_entry *websocket_no_auth_user, *mqtt_no_auth_user, *system_account;
     const struct rb_conf_entry *leafnodes, *leaf, *gateway, *default_js_domain;
+    const struct rb_conf_entry *remotes, *gateways;
     const struct rb_conf_entry *operators, *trusted_keys, *default_sentinel, *jwt_cookie;
     const struct rb_conf_entry *resolver, *resolver_tls, *preload, *pinned_accounts;
     const struct rb_conf_entry *tls_without_cert; /* needs allow_non_tls */

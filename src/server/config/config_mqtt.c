@@ -27,13 +27,6 @@ static void set_mqtt_authorization(struct rb_load *load, const struct rb_conf_en
     rb_load_listener_login(load, entry, set_auth_timeout, &load->policy->mqtt_login);
 }
 
-static void set_no_auth_user(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    if (rb_load_kind(load, entry, RB_CONF_TEXT)) {
-        load->blocks.mqtt_no_auth_user = entry;
-    }
-}
-
 static void set_max_ack_pending(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     int64_t value;
@@ -88,7 +81,7 @@ static const struct rb_option mqtt_options[] = {
     { "tls", COMPARED(compare_mqtt_tls), READ(CALL, tls), .set = set_mqtt_tls },
     { "authorization authentication", RESTART, CALL(set_mqtt_authorization),
       .same = same_mqtt_login },
-    { "no_auth_user", RESTART, CALL(set_no_auth_user), .same = same_mqtt_no_auth_user },
+    { "no_auth_user", RESTART, LATER_TEXT(mqtt_no_auth_user), .same = same_mqtt_no_auth_user },
     { "ack_wait ackwait", LIVE_AS("Reloaded: MQTT ack_wait ="),
       FIELD(DURATION, options.ack_wait_ns) },
     { "js_api_timeout api_timeout", LIVE_AS("Reloaded: MQTT js_api_timeout ="),

@@ -190,13 +190,6 @@ static void set_lame_duck_grace(struct rb_load *load, const struct rb_conf_entry
 
 /* ------------------------------------------------------------------ the rest */
 
-static void note_no_auth_user(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    if (rb_load_kind(load, entry, RB_CONF_TEXT)) {
-        load->blocks.no_auth_user = entry;
-    }
-}
-
 static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     uint32_t errors = load->errors.count;
@@ -265,8 +258,6 @@ static void set_allowed_algorithms(struct rb_load *load, const struct rb_conf_en
         }
     }
 }
-
-#define LATER(block) RB_OPTION_ENTRY, offsetof(struct rb_load_blocks, block)
 
 static void note_stalls(const struct rb_diff *diff)
 {
@@ -359,7 +350,7 @@ const struct rb_option rb_top_options[] = {
     { "authorization", COMPARED(rb_diff_authorization), LATER(authorization) },
     { "accounts", POLICY, LATER(accounts) },
     { "mappings maps", POLICY, LATER(mappings) },
-    { "no_auth_user", COMPARED(rb_diff_no_auth_user), CALL(note_no_auth_user) },
+    { "no_auth_user", COMPARED(rb_diff_no_auth_user), LATER_TEXT(no_auth_user) },
     { "websocket ws", COMPARED(rb_diff_websocket), CALL(rb_load_websocket) },
     { "mqtt", COMPARED(rb_diff_mqtt), CALL(rb_load_mqtt) },
     { "jetstream", COMPARED(rb_diff_jetstream), CALL(rb_load_jetstream) },

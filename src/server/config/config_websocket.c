@@ -72,13 +72,6 @@ static void set_ws_authorization(struct rb_load *load, const struct rb_conf_entr
     rb_load_listener_login(load, entry, set_ws_auth_timeout, &load->policy->websocket_login);
 }
 
-static void set_ws_no_auth_user(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    if (rb_load_kind(load, entry, RB_CONF_TEXT)) {
-        load->blocks.websocket_no_auth_user = entry;
-    }
-}
-
 /** True if the header may be sent in the upgrade's answer. */
 static bool is_header(struct rb_load *load, const struct rb_conf_entry *e)
 {
@@ -179,7 +172,7 @@ const struct rb_option rb_websocket_options[] = {
       .preset = 2 * RB_SECOND_NS },
     { "compression compress", RESTART, FIELD(BOOL, ws_compression) },
     { "authorization authentication", RESTART, CALL(set_ws_authorization), .same = same_login },
-    { "no_auth_user", RESTART, CALL(set_ws_no_auth_user), .same = same_no_auth_user },
+    { "no_auth_user", RESTART, LATER_TEXT(websocket_no_auth_user), .same = same_no_auth_user },
     { "jwt_cookie", RESTART, CALL(set_ws_cookie), OF_LISTS(ws_jwt_cookie) },
     { "user_cookie", RESTART, CALL(set_ws_cookie), OF_LISTS(ws_user_cookie) },
     { "pass_cookie", RESTART, CALL(set_ws_cookie), OF_LISTS(ws_pass_cookie) },

@@ -159,7 +159,9 @@ static void read_option(struct rb_load *load, const struct rb_conf_entry *entry,
         }
         break;
     case RB_OPTION_ENTRY:
-        *(const struct rb_conf_entry **)((char *)&load->blocks + option->offset) = entry;
+        if (option->takes != RB_CONF_TEXT || rb_load_kind(load, entry, RB_CONF_TEXT)) {
+            *(const struct rb_conf_entry **)((char *)&load->blocks + option->offset) = entry;
+        }
         break;
     case RB_OPTION_TUNING:
         if (rb_load_kind(load, entry, option->takes) && !rb_load_is_nothing(value)) {

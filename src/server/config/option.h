@@ -149,6 +149,8 @@ struct rb_option {
 #define LISTEN(host, port) READ(LISTEN, host), .port_offset = offsetof(BLOCK, port)
 #define CALL(function) RB_OPTION_CALL, .set = function
 #define CALL_ON(function, member) FIELD(CALL, member), .set = function
+#define LATER(block) RB_OPTION_ENTRY, offsetof(struct rb_load_blocks, block)
+#define LATER_TEXT(block) LATER(block), .takes = RB_CONF_TEXT
 #define PARTS(table, error) RB_OPTION_BLOCK, .parts = (table), .expects = (error)
 #define TUNING(kind) RB_OPTION_TUNING, .takes = RB_CONF_##kind
 
