@@ -180,9 +180,9 @@ bool rb_config_tls_has_cert(const struct rb_tls_config *tls);
 
 /* config_websocket.c, config_mqtt.c */
 rb_load_setter rb_load_websocket, rb_load_mqtt;
-/** Reads the `authorization` of a listener. `timeout` reads that key into the login. */
+/** Reads the `authorization` of a listener. `what` begins the error of its timeout. */
 void rb_load_listener_login(struct rb_load *load, const struct rb_conf_entry *entry,
-                            rb_load_setter *timeout, struct rb_policy_login *login);
+                            const char *what, struct rb_policy_login *login);
 
 /* config_accounts.c, config_auth.c: blocks that need the whole top level, in this order */
 /** Makes the policy's accounts from the names. False: no memory. */

@@ -14,17 +14,11 @@ static void set_mqtt_tls(struct rb_load *load, const struct rb_conf_entry *entry
     }
 }
 
-static void set_auth_timeout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_policy_login *login = base;
-    (void)rb_load_timeout(load, entry, "error parsing mqtt authorization config", true,
-                          &login->timeout_ns);
-}
-
 static void set_mqtt_authorization(struct rb_load *load, const struct rb_conf_entry *entry,
                                    void *base)
 {
-    rb_load_listener_login(load, entry, set_auth_timeout, &load->policy->mqtt_login);
+    rb_load_listener_login(load, entry, "error parsing mqtt authorization config",
+                           &load->policy->mqtt_login);
 }
 
 static void set_max_ack_pending(struct rb_load *load, const struct rb_conf_entry *entry, void *base)

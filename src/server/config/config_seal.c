@@ -100,9 +100,7 @@ static enum rb_err seal_logins(struct rb_config *config, struct rb_policy *polic
     if (!lists->auth_timeout_set) { /* the TLS handshake counts, too */
         lists->auth_timeout_follows |= config->auth_timeout_ns == RB_AUTH_TIMEOUT_DEFAULT_NS;
         if (lists->auth_timeout_follows) {
-            config->auth_timeout_ns = lists->tls.set
-                                          ? (uint64_t)lists->tls.timeout_ns + RB_SECOND_NS
-                                          : RB_AUTH_TIMEOUT_DEFAULT_NS;
+            config->auth_timeout_ns = auth_timeout_of(&lists->tls);
         }
     }
     login->timeout_ns = (int64_t)config->auth_timeout_ns;
@@ -111,9 +109,7 @@ static enum rb_err seal_logins(struct rb_config *config, struct rb_policy *polic
     struct rb_policy_login *mqtt = &policy->mqtt_login;
     mqtt->overrides = mqtt->user.len > 0 || mqtt->token.len > 0 || mqtt->no_auth_user >= 0;
     if (websocket->timeout_ns == 0) {
-        websocket->timeout_ns = lists->websocket_tls.set
-                                    ? lists->websocket_tls.timeout_ns + RB_SECOND_NS
-                                    : (int64_t)RB_AUTH_TIMEOUT_DEFAULT_NS;
+        websocket->timeout_ns = (int64_t)auth_timeout_of(&lists->websocket_tls);
     }
     return RB_OK;
 }

@@ -40,27 +40,25 @@ static void set_ws_handshake_timeout(struct rb_load *load, const struct rb_conf_
     }
 }
 
-static void set_ws_auth_timeout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    struct rb_policy_login *login = base;
-    (void)rb_load_timeout(load, entry, "error parsing websocket authorization config", true,
-                          &login->timeout_ns);
-}
-
 void rb_load_listener_login(struct rb_load *load, const struct rb_conf_entry *entry,
-                            rb_load_setter *timeout, struct rb_policy_login *login)
+                            const char *what, struct rb_policy_login *login)
 {
-    const struct rb_option options[] = {
+    static const struct rb_option options[] = {
         { "user username", ELSEWHERE, RB_OPTION_SLICE, offsetof(struct rb_policy_login, user) },
         { "pass password", ELSEWHERE, RB_OPTION_SLICE, offsetof(struct rb_policy_login, pass) },
         { "token", ELSEWHERE, RB_OPTION_SLICE, offsetof(struct rb_policy_login, token) },
-        { "timeout", ELSEWHERE, CALL(timeout) },
         { NULL },
     };
     if (!rb_load_kind(load, entry, RB_CONF_MAP)) {
         return;
     }
-    rb_load_options(load, entry->value, options, login);
+    RB_CONF_EACH (e, entry->value) {
+        if (rb_load_is_key(e, "timeout")) {
+            (void)rb_load_timeout(load, e, what, true, &login->timeout_ns);
+        } else if (!rb_load_option(load, e, options, login)) {
+            rb_load_unknown(load, e);
+        }
+    }
     if ((login->user.len > 0 || login->pass.len > 0) && login->token.len > 0) {
         rb_load_error(load, entry, "Cannot have a user/pass and token");
     }
@@ -69,7 +67,8 @@ void rb_load_listener_login(struct rb_load *load, const struct rb_conf_entry *en
 static void set_ws_authorization(struct rb_load *load, const struct rb_conf_entry *entry,
                                  void *base)
 {
-    rb_load_listener_login(load, entry, set_ws_auth_timeout, &load->policy->websocket_login);
+    rb_load_listener_login(load, entry, "error parsing websocket authorization config",
+                           &load->policy->websocket_login);
 }
 
 /** True if the header may be sent in the upgrade's answer. */
