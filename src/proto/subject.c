@@ -35,6 +35,16 @@ bool rb_tokens_next(struct rb_tokens *tokens, struct rb_slice *ret_token)
     return true;
 }
 
+struct rb_slice rb_subject_token(struct rb_slice subject, uint64_t position)
+{
+    struct rb_tokens tokens = rb_tokens_over(subject);
+    struct rb_slice token = RB_S("");
+    while (position > 0 && rb_tokens_next(&tokens, &token)) {
+        position--;
+    }
+    return position == 0 ? token : RB_S("");
+}
+
 bool rb_subject_valid_sub(struct rb_slice subject)
 {
     struct rb_tokens tokens = rb_tokens_over(subject);

@@ -16,6 +16,8 @@ bool rb_subject_valid(struct rb_slice subject);
 bool rb_subject_has_wildcard(struct rb_slice subject);
 /** Number of tokens (dots + 1; 0 for the empty subject). */
 uint32_t rb_subject_token_count(struct rb_slice subject);
+/** The token at `position`, from 1; empty if there is none. */
+struct rb_slice rb_subject_token(struct rb_slice subject, uint64_t position);
 /** Does literal `subject` match `pattern`? Empty tokens in `subject` match nothing. */
 bool rb_subject_match(struct rb_slice pattern, struct rb_slice subject);
 /** Could one literal subject match both patterns? */

@@ -29,13 +29,8 @@ static bool lets_in(const struct rb_export *export, const struct rb_policy_accou
         return true;
     }
     if (export->account_token_position > 0) {
-        struct rb_tokens tokens = rb_tokens_over(subject);
-        struct rb_slice token = { 0 };
-        uint32_t at = 0;
-        while (at < export->account_token_position && rb_tokens_next(&tokens, &token)) {
-            at++;
-        }
-        return at == export->account_token_position && rb_slice_equal(token, importer->name);
+        return rb_slice_equal(rb_subject_token(subject, export->account_token_position),
+                              importer->name);
     }
     for (uint32_t i = 0; i < export->account_count; i++) {
         if (export->accounts[i] == importer_index) {

@@ -194,13 +194,8 @@ static void read_token_position(struct rb_load *load, const struct rb_conf_entry
     if (!rb_load_int(load, entry, &position)) {
         return;
     }
-    struct rb_tokens tokens = rb_tokens_over(export->subject);
-    struct rb_slice token = { 0 };
-    int64_t at = 0;
-    while (at < position && rb_tokens_next(&tokens, &token)) {
-        at++;
-    }
-    if (position < 0 || (position > 0 && (at != position || !rb_slice_equal(token, RB_S("*"))))) {
+    if (position < 0 || (position > 0 && !rb_token_is_star(rb_subject_token(export->subject,
+                                                                            (uint64_t)position)))) {
         rb_load_error(load, load->blocks.accounts,
                       "Error adding %s export \"%.*s\": sublist: invalid subject",
                       export->service ? "service" : "stream", RB_S_ARG(export->subject));

@@ -116,11 +116,7 @@ static void answer_statsz(struct rb_events *events, struct rb_account *account,
 /* Returns the token that names the account in "$SYS.REQ.ACCOUNT.<account>.X". */
 static struct rb_slice account_token(struct rb_slice subject)
 {
-    struct rb_tokens tokens = rb_tokens_over(subject);
-    struct rb_slice token = { NULL, 0 };
-    for (int i = 0; i < 4 && rb_tokens_next(&tokens, &token); i++) {
-    }
-    return token;
+    return rb_subject_token(subject, 4);
 }
 
 static void answer_conns(struct rb_events *events, struct rb_account *account,

@@ -281,10 +281,7 @@ static bool take_report(struct rb_account *account, void *ctx, const struct rb_m
 /* Returns the sender of "$SYS.SERVER.<id>.X"; NULL: this server, or an unknown one. */
 static struct far_server *sender_of(struct rb_events *events, const struct rb_msg *msg)
 {
-    struct rb_tokens tokens = rb_tokens_over(msg->subject);
-    struct rb_slice id = { NULL, 0 };
-    for (int i = 0; i < 3 && rb_tokens_next(&tokens, &id); i++) {
-    }
+    const struct rb_slice id = rb_subject_token(msg->subject, 3);
     return is_of_other_server(msg) ? need_server(events, id, false) : NULL;
 }
 
