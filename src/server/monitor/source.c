@@ -298,7 +298,7 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         .runtime = RB_RUNTIME,
         .host = source->host,
         .now_wall_ns = source->env.wall_ns(source->env.ctx),
-        .start_wall_ns = rb_node_start_wall_ns(node),
+        .start_wall_ns = rb_node_shared(node)->start_wall_ns,
         .config_load_wall_ns = load_wall_ns,
         .port = info->port,
         .accepting = rb_node_accepting(node),

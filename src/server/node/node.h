@@ -196,7 +196,6 @@ struct rb_port_stats;
 /** A shard's counters of the DPDK port. False: there is none. Thread: that shard's. */
 bool rb_node_port_stats(const struct rb_node *node, uint32_t shard,
                         struct rb_port_stats *ret_stats);
-uint64_t rb_node_start_wall_ns(const struct rb_node *node);
 uint32_t rb_node_shard_count(const struct rb_node *node);
 
 struct rb_jetstream_part;

@@ -96,11 +96,6 @@ bool rb_node_port_stats(const struct rb_node *node, uint32_t shard, struct rb_po
     return rb_driver_port_stats(node->driver, shard, ret_stats);
 }
 
-uint64_t rb_node_start_wall_ns(const struct rb_node *node)
-{
-    return node->shared.start_wall_ns;
-}
-
 const struct rb_core_stats *rb_node_shard_stats(const struct rb_node *node, uint32_t shard)
 {
     return rb_shard_stats(node->shards[shard].shard);

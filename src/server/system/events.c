@@ -363,7 +363,7 @@ static void announce(struct rb_events *events, enum rb_node_event event)
                  event == RB_NODE_SHUTDOWN ? "SHUTDOWN" : "LAMEDUCK");
     if (system != NULL) {
         struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
-        rb_event_bye(&text, RB_ORIGIN(events), env->wall_ns(env->ctx));
+        rb_event_server(&text, RB_ORIGIN(events), env->wall_ns(env->ctx));
         rb_events_send(system, at, &text);
     }
 }

@@ -103,11 +103,6 @@ void rb_event_id(struct rb_out *out, const struct rb_event_origin *origin)
     rb_json_object_end(out);
 }
 
-void rb_event_bye(struct rb_out *out, const struct rb_event_origin *origin, uint64_t wall_ns)
-{
-    rb_event_server(out, origin, wall_ns);
-}
-
 void rb_event_error(struct rb_out *out, const struct rb_event_origin *origin, uint64_t wall_ns,
                     int code, const char *description, bool null_data)
 {

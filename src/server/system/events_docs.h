@@ -51,8 +51,6 @@ void rb_event_account(struct rb_out *out, const struct rb_event_origin *origin, 
 /** Counters of the node. `foreign_count`: known servers outside its cluster. */
 void rb_event_statsz(struct rb_out *out, const struct rb_event_origin *origin, struct rb_core *core,
                      const struct rb_process_usage *usage, uint32_t foreign_count);
-/** Writes only the server's own object: SHUTDOWN, LAMEDUCK. */
-void rb_event_bye(struct rb_out *out, const struct rb_event_origin *origin, uint64_t wall_ns);
 /**
  * {"server":...,"error":{...}}; with `null_data` a "data":null in between, as nats-server has it
  * for typed results.
