@@ -433,67 +433,24 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
 
 static void conn_ended(void *ctx, struct rb_conn *conn)
 {
-    struct rb_shard *shard = ctx;
+    struct rb_shard *shard = RB_CONTAINER(conn->core, struct rb_shard, core);
     if (!shard->stopping) {
         rb_closed_add(&shard->closed, conn);
-        shard->system->conn_ended(shard->events, conn);
+        shard->system->core.conn_ended(ctx, conn);
     }
-}
-
-static void conn_up(void *ctx, struct rb_conn *conn)
-{
-    struct rb_shard *shard = ctx;
-    shard->system->conn_up(shard->events, conn);
 }
 
 static void conn_down(void *ctx, struct rb_conn *conn)
 {
-    struct rb_shard *shard = ctx;
+    struct rb_shard *shard = RB_CONTAINER(conn->core, struct rb_shard, core);
     if (!shard->stopping) {
-        shard->system->conn_down(shard->events, conn);
+        shard->system->core.conn_down(ctx, conn);
     }
-}
-
-static void auth_failed(void *ctx, struct rb_conn *conn)
-{
-    struct rb_shard *shard = ctx;
-    shard->system->auth_failed(shard->events, conn);
-}
-
-static void callout_failed(void *ctx, struct rb_conn *conn, struct rb_account *account,
-                           const char *why)
-{
-    struct rb_shard *shard = ctx;
-    shard->system->callout_failed(shard->events, conn, account, why);
-}
-
-static bool want_account(void *ctx, struct rb_slice name, uint64_t cid)
-{
-    struct rb_shard *shard = ctx;
-    return shard->system->want_account(shard->events, name, cid);
-}
-
-static void account_up(void *ctx, struct rb_account *account)
-{
-    struct rb_shard *shard = ctx;
-    shard->system->account_up(shard->events, account);
-}
-
-static void serve_account(void *ctx, struct rb_account *account)
-{
-    struct rb_shard *shard = ctx;
-    shard->system->serve_account(shard->events, account);
-}
-
-static void account_down(void *ctx, struct rb_account *account)
-{
-    struct rb_shard *shard = ctx;
-    shard->system->account_down(account);
 }
 
 static void account_settled(void *ctx, struct rb_account *account)
 {
-    struct rb_shard *shard = ctx;
+    struct rb_shard *shard = RB_CONTAINER(account->core, struct rb_shard, core);
     if (shard->jetstream != NULL) {
         rb_jetstream_part_account(shard->jetstream, account);
     }
@@ -501,22 +458,10 @@ static void account_settled(void *ctx, struct rb_account *account)
 
 static void interest(void *ctx, struct rb_account *account, struct rb_slice subject)
 {
-    struct rb_shard *shard = ctx;
+    struct rb_shard *shard = RB_CONTAINER(account->core, struct rb_shard, core);
     if (shard->jetstream != NULL) {
         rb_jetstream_part_interest(shard->jetstream, account, subject);
     }
-}
-
-static void peers_changed(void *ctx)
-{
-    struct rb_shard *shard = ctx;
-    shard->system->peers(shard->events);
-}
-
-static void traced(void *ctx, const struct rb_trace_document *document)
-{
-    struct rb_shard *shard = ctx;
-    shard->system->traced(shard->events, document);
 }
 
 /* A reload may add the first remote. */
@@ -547,20 +492,6 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     core->work = options->shared->work;
     rb_closed_init(&shard->closed, options->budget,
                    options->shared->config->max_closed_clients / shard->count);
-    core->hooks = (struct rb_core_hooks){ .conn_up = conn_up,
-                                          .conn_down = conn_down,
-                                          .auth_failed = auth_failed,
-                                          .callout_failed = callout_failed,
-                                          .want_account = want_account,
-                                          .account_up = account_up,
-                                          .serve_account = serve_account,
-                                          .account_down = account_down,
-                                          .account_settled = account_settled,
-                                          .conn_ended = conn_ended,
-                                          .traced = traced,
-                                          .peers = peers_changed,
-                                          .interest = interest,
-                                          .ctx = shard };
     core->auth_hook = options->shared->auth_hook;
     core->account_table = options->shared->accounts;
     core->tls_rate = &options->shared->tls_rate;
@@ -581,6 +512,12 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
         free(shard);
         return err;
     }
+    core->hooks = shard->system->core;
+    core->hooks.ctx = shard->events;
+    core->hooks.conn_down = conn_down;
+    core->hooks.conn_ended = conn_ended;
+    core->hooks.account_settled = account_settled;
+    core->hooks.interest = interest;
     err = rb_core_init(core);
     if (err == RB_OK && options->shared->members != NULL) {
         err = rb_cluster_create(core, options->shared->members, &shard->cluster);

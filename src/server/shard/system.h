@@ -6,17 +6,15 @@
  */
 #pragma once
 
+#include "core/seams.h"
 #include "ringbus/errors.h"
 #include "ringbus/slice.h"
 
-struct rb_account;
-struct rb_conn;
 struct rb_events;
 struct rb_node;
 struct rb_node_shared;
 struct rb_services;
 struct rb_shard;
-struct rb_trace_document;
 
 enum rb_node_event { RB_NODE_SHUTDOWN, RB_NODE_LAME_DUCK };
 
@@ -37,26 +35,10 @@ struct rb_system_hooks {
     enum rb_err (*start)(struct rb_events *events);
     /** After rb_core_deinit. */
     void (*destroy)(struct rb_events *events);
-    void (*conn_up)(struct rb_events *events, struct rb_conn *conn);
-    void (*conn_down)(struct rb_events *events, struct rb_conn *conn);
-    void (*conn_ended)(struct rb_events *events, struct rb_conn *conn);
-    void (*auth_failed)(struct rb_events *events, struct rb_conn *conn);
-    void (*callout_failed)(struct rb_events *events, struct rb_conn *conn,
-                           struct rb_account *account, const char *why);
-    /** See rb_core_hooks. */
-    bool (*want_account)(struct rb_events *events, struct rb_slice name, uint64_t cid);
-    void (*account_up)(struct rb_events *events, struct rb_account *account);
-    void (*serve_account)(struct rb_events *events, struct rb_account *account);
-    void (*account_down)(struct rb_account *account);
-    /** Other servers joined or left the cluster. */
-    void (*peers)(struct rb_events *events);
+    /** For the shard's core, with the struct rb_events as `ctx`. The shard adds those of JetStream. */
+    struct rb_core_hooks core;
     /** Remotes have bound other accounts (core/account/bindings.h). */
     void (*rebound)(struct rb_events *events);
-    /**
-     * Publishes a finished message trace. Without a system account there are no traces, as in
-     * nats-server.
-     */
-    void (*traced)(struct rb_events *events, const struct rb_trace_document *document);
     /** Publishes an event of the node. On shard 0. */
     void (*announce)(struct rb_events *events, enum rb_node_event event);
     void (*advise)(struct rb_events *events, const struct rb_node_advisory *advisory);

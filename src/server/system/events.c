@@ -147,8 +147,9 @@ static void leaf_up(struct rb_events *events, const struct rb_conn *conn)
     }
 }
 
-static void conn_up(struct rb_events *events, struct rb_conn *conn)
+static void conn_up(void *ctx, struct rb_conn *conn)
 {
+    struct rb_events *const events = ctx;
     char subject[SUBJECT_MAX];
     struct rb_slice at;
     count_changed(events, conn->account);
@@ -164,7 +165,7 @@ static void conn_up(struct rb_events *events, struct rb_conn *conn)
     }
 }
 
-static void conn_down(struct rb_events *events, struct rb_conn *conn)
+static void conn_down(void *events, struct rb_conn *conn)
 {
     count_changed(events, conn->account);
 }
@@ -178,8 +179,9 @@ static void send_disconnect(struct rb_events *events, const struct rb_conn *conn
     rb_events_send(system, subject, &text);
 }
 
-static void conn_ended(struct rb_events *events, struct rb_conn *conn)
+static void conn_ended(void *ctx, struct rb_conn *conn)
 {
+    struct rb_events *const events = ctx;
     char subject[SUBJECT_MAX];
     struct rb_slice at;
     struct rb_account *system = listener(events, subject, &at, "$SYS.ACCOUNT.%.*s.DISCONNECT",
@@ -189,8 +191,9 @@ static void conn_ended(struct rb_events *events, struct rb_conn *conn)
     }
 }
 
-static void auth_failed(struct rb_events *events, struct rb_conn *conn)
+static void auth_failed(void *ctx, struct rb_conn *conn)
 {
+    struct rb_events *const events = ctx;
     char subject[SUBJECT_MAX];
     struct rb_slice at;
     struct rb_account *system =
@@ -200,9 +203,10 @@ static void auth_failed(struct rb_events *events, struct rb_conn *conn)
     }
 }
 
-static void callout_failed(struct rb_events *events, struct rb_conn *conn,
-                           struct rb_account *account, const char *why)
+static void callout_failed(void *ctx, struct rb_conn *conn, struct rb_account *account,
+                           const char *why)
 {
+    struct rb_events *const events = ctx;
     const struct rb_slice subject = RB_S("$SYS.ACCOUNT.CLIENT.AUTH.ERR");
     if (rb_account_system(events->core) != NULL && !stopping(events) &&
         rb_account_wanted(account, subject)) {
@@ -212,8 +216,9 @@ static void callout_failed(struct rb_events *events, struct rb_conn *conn,
     }
 }
 
-static bool want_account(struct rb_events *events, struct rb_slice name, uint64_t cid)
+static bool want_account(void *ctx, struct rb_slice name, uint64_t cid)
 {
+    struct rb_events *const events = ctx;
     struct rb_resolver *resolver = rb_services_resolver(events->shared->services);
     return resolver != NULL &&
            rb_resolver_want(resolver, name, events->core->options.shard_index, cid);
@@ -303,7 +308,7 @@ static void beat_accounts(struct rb_events *events)
 
 static void on_timer(struct rb_core *core, struct rb_timer *timer)
 {
-    struct rb_events *events = rb_shard_events(core->hooks.ctx);
+    struct rb_events *events = core->hooks.ctx;
     if (stopping(events)) {
         return;
     }
@@ -316,8 +321,10 @@ static void on_timer(struct rb_core *core, struct rb_timer *timer)
     }
 }
 
-static void traced(struct rb_events *events, const struct rb_trace_document *document)
+/* Without a system account there are no traces, as in nats-server. */
+static void traced(void *ctx, const struct rb_trace_document *document)
 {
+    struct rb_events *const events = ctx;
     struct rb_out text, packed;
     struct rb_env *env = events->core->env;
     if (rb_account_system(events->core) == NULL) {
@@ -404,8 +411,9 @@ static enum rb_err create(struct rb_shard *shard, struct rb_node_shared *shared,
     return RB_OK;
 }
 
-static void serve_account(struct rb_events *events, struct rb_account *account)
+static void serve_account(void *ctx, struct rb_account *account)
 {
+    struct rb_events *const events = ctx;
     enum rb_err err = rb_events_serve(events, account);
     if (err != RB_OK) {
         events->err = err;
@@ -415,8 +423,9 @@ static void serve_account(struct rb_events *events, struct rb_account *account)
     }
 }
 
-static void account_up(struct rb_events *events, struct rb_account *account)
+static void account_up(void *ctx, struct rb_account *account)
 {
+    struct rb_events *const events = ctx;
     if (rb_account_claims(account) == NULL) {
         rb_far_conns_account(events);
     } else if (events->far != NULL) {
@@ -447,18 +456,18 @@ const struct rb_system_hooks rb_system_account = {
     .create = create,
     .start = start,
     .destroy = destroy,
-    .conn_up = conn_up,
-    .conn_down = conn_down,
-    .conn_ended = conn_ended,
-    .auth_failed = auth_failed,
-    .callout_failed = callout_failed,
-    .want_account = want_account,
-    .account_up = account_up,
-    .serve_account = serve_account,
-    .account_down = rb_events_stop_serving,
-    .peers = rb_far_conns_peers,
+    .core = { .conn_up = conn_up,
+              .conn_down = conn_down,
+              .conn_ended = conn_ended,
+              .auth_failed = auth_failed,
+              .callout_failed = callout_failed,
+              .want_account = want_account,
+              .account_up = account_up,
+              .serve_account = serve_account,
+              .account_down = rb_events_stop_serving,
+              .peers = rb_far_conns_peers,
+              .traced = traced },
     .rebound = rb_far_conns_account,
-    .traced = traced,
     .announce = announce,
     .advise = advise,
     .create_services = rb_services_create,

@@ -102,7 +102,7 @@ void rb_far_conns_free(struct rb_far_conns *far); /* NULL is allowed */
 /** Returns the number of known servers outside the cluster. NULL is allowed. */
 uint32_t rb_far_conns_foreign_count(const struct rb_far_conns *far);
 /** Handles a change of the cluster's servers. */
-void rb_far_conns_peers(struct rb_events *events);
+void rb_far_conns_peers(void *ctx);
 /** Handles an account that came up. */
 void rb_far_conns_account(struct rb_events *events);
 /** Handles accounts_timer: forgets silent servers. True: ask a new one about accounts that have a limit. */
@@ -112,7 +112,7 @@ void rb_far_conns_ask(struct rb_events *events, struct rb_account *account);
 
 /** Makes the account's services, and the system's if it is the system account. */
 enum rb_err rb_events_serve(struct rb_events *events, struct rb_account *account);
-void rb_events_stop_serving(struct rb_account *account);
+void rb_events_stop_serving(void *ctx, struct rb_account *account);
 /** Publishes a STATSZ document, if it has a subscriber. */
 void rb_events_statsz(struct rb_events *events, struct rb_account *account,
                       struct rb_slice subject);

@@ -370,7 +370,7 @@ enum rb_err rb_events_serve(struct rb_events *events, struct rb_account *account
     return err == RB_OK ? add_account_services(events, account, account == system) : err;
 }
 
-void rb_events_stop_serving(struct rb_account *account)
+void rb_events_stop_serving(void *ctx, struct rb_account *account)
 {
     struct rb_service *services = account->services;
     for (size_t i = 0; services != NULL && i < RB_IMPORTED_SERVICES && services[i].events != NULL;

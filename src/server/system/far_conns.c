@@ -350,8 +350,9 @@ void rb_far_conns_account(struct rb_events *events)
     }
 }
 
-void rb_far_conns_peers(struct rb_events *events)
+void rb_far_conns_peers(void *ctx)
 {
+    struct rb_events *const events = ctx;
     struct rb_far_conns *far = events->far;
     struct rb_core *core = events->core;
     if (far == NULL) {
