@@ -140,10 +140,7 @@ static int64_t wait_ns(struct rb_shard *shard, int64_t max_ns)
     if (shard->stopping && !shard->ends) {
         wait = earlier(wait, shard->all_closed || shard->closes_on ? 0 : CLOSE_POLL_NS);
     }
-    if (wait < 0 || (max_ns >= 0 && max_ns < wait)) {
-        wait = max_ns;
-    }
-    return wait;
+    return earlier(wait, max_ns);
 }
 
 /* Blocks in the transport unless mail is there; see the sleep protocol in mailbox.c. */
@@ -473,6 +470,18 @@ static enum rb_err need_leafs(struct rb_shard *shard)
                : rb_leafs_create(&shard->core, shared->leaf_table, shared->members, &shard->leafs);
 }
 
+static void free_shard(struct rb_shard *shard)
+{
+    rb_mqtt_destroy(shard->mqtt);
+    rb_gateways_destroy(shard->gateways);
+    rb_leafs_destroy(shard->leafs);
+    rb_cluster_destroy(shard->cluster);
+    rb_core_deinit(&shard->core);
+    shard->system->destroy(shard->events);
+    (void)pthread_mutex_destroy(&shard->task_lock);
+    free(shard);
+}
+
 enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_shard **ret_shard)
 {
     struct rb_shard *shard = calloc(1, sizeof(*shard));
@@ -537,14 +546,7 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
         err = shard->system->start(shard->events);
     }
     if (err != RB_OK) {
-        rb_mqtt_destroy(shard->mqtt);
-        rb_leafs_destroy(shard->leafs);
-        rb_gateways_destroy(shard->gateways);
-        rb_cluster_destroy(shard->cluster);
-        rb_core_deinit(core);
-        shard->system->destroy(shard->events);
-        (void)pthread_mutex_destroy(&shard->task_lock);
-        free(shard);
+        free_shard(shard);
         return err;
     }
     (void)rb_bindings_refresh(core);
@@ -571,14 +573,7 @@ void rb_shard_destroy(struct rb_shard *shard)
     (void)take_jobs(shard);
     rb_closed_deinit(&shard->closed);
     atomic_store(&shard->options.shared->stats[shard->index], NULL);
-    rb_mqtt_destroy(shard->mqtt);
-    rb_gateways_destroy(shard->gateways);
-    rb_leafs_destroy(shard->leafs);
-    rb_cluster_destroy(shard->cluster);
-    rb_core_deinit(&shard->core);
-    shard->system->destroy(shard->events);
-    (void)pthread_mutex_destroy(&shard->task_lock);
-    free(shard);
+    free_shard(shard);
 }
 
 enum rb_err rb_shard_bind(struct rb_shard *shard, const struct rb_addr *addr, const char *unix_path,
