@@ -48,6 +48,7 @@ struct rb_js_stream;
 struct rb_replication_user;
 
 #define RB_JS_CONSUMERS_MAX 1000
+#define RB_JS_BATCH_MSGS_MAX 1000u /* a stream checks an atomic batch in one step */
 /** The meta group's stream (meta/meta.h). Its group's number has this bit, that of no other has. */
 #define RB_JS_META_ACCOUNT "$SYS"
 

@@ -10,7 +10,6 @@
 #include "proto/header.h"
 
 #define ID_MAX 64u
-#define MSGS_MAX 1000u
 #define PER_STREAM 50u
 #define TOTAL 1000u
 #define TIMEOUT_NS UINT64_C(10000000000)
@@ -341,7 +340,7 @@ static struct rb_js_batch *batch_for(struct rb_js_stream *stream, struct rb_slic
         return batch;
     }
     if (sequence != 1) {
-        uint32_t most = (uint32_t)rb_or_default(js->settings->batch_msgs, MSGS_MAX);
+        uint32_t most = (uint32_t)rb_or_default(js->settings->batch_msgs, RB_JS_BATCH_MSGS_MAX);
         if (sequence - marker > most) {
             refuse_size(stream, reply, most);
         } else {
@@ -368,7 +367,8 @@ static bool goes_on(struct rb_js_batch *batch, struct rb_slice reply, uint64_t s
                     enum commit_kind kind, const struct rb_js_headers *headers)
 {
     struct rb_js_stream *stream = batch->stream;
-    uint32_t most = (uint32_t)rb_or_default(stream->account->js->settings->batch_msgs, MSGS_MAX);
+    uint32_t most =
+        (uint32_t)rb_or_default(stream->account->js->settings->batch_msgs, RB_JS_BATCH_MSGS_MAX);
     if (kind == COMMIT_INVALID) {
         drop_batch(batch);
         rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_COMMIT, NULL);

@@ -7,8 +7,6 @@
 
 #include <string.h>
 
-#define MSGS_MAX 1000u
-
 #define ARENA_BYTES 4096
 #define SLICE_BYTES (2u << 20)
 
@@ -246,7 +244,10 @@ static bool check_all(struct rb_js_stream *stream, struct rb_slice commands,
     struct rb_js_headers headers;
     rb_msgstore_state(stream->store, &state);
     while (reader.at < reader.end) {
-        if (!next_command(&reader, &command) || view->count == MSGS_MAX) {
+        if (view->count == RB_JS_BATCH_MSGS_MAX) { /* a leader before 0.5.0 has proposed it */
+            return rb_js_error_format(&outcome->error, RB_JS_E_ATOMIC_TOO_LARGE, "%u", view->count);
+        }
+        if (!next_command(&reader, &command)) {
             rb_js_stream_go_offline(stream, "a batch in its log is not known to this version");
             return rb_js_refuse(outcome, RB_JS_E_STORE, "batch cannot be read");
         }
@@ -335,7 +336,7 @@ void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command_ba
     if (!begin(stream, outcome)) {
         return;
     }
-    uint64_t subjects[MSGS_MAX], ids[MSGS_MAX];
+    uint64_t subjects[RB_JS_BATCH_MSGS_MAX], ids[RB_JS_BATCH_MSGS_MAX];
     struct batch_view view = { .staged = { .strict = true }, .subjects = subjects, .ids = ids };
     bool good = check_all(stream, command->messages, &view, outcome);
     if (view.arena != NULL) {

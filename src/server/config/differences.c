@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/members/options.h"
+#include "js/js.h"
 #include "server/config/config_extension.h"
 
 #define STOPS "what-could-stop-a-swap"
@@ -83,6 +84,8 @@ size_t rb_config_differences(const struct rb_config *config, char *out, size_t c
           "a client whose id is taken over leaves its will; blanks and wildcards in topics are "
           "escaped",
           "mqtt" },
+        { js->batch_msgs > RB_JS_BATCH_MSGS_MAX, "max_msgs",
+          "an atomic batch has at most 1000 messages", "jetstream" },
         { js->key[0] != '\0' || js->prev_key[0] != '\0', "key",
           "a wrong key stops the start, and a new one rewrites the store", "jetstream" },
     };

@@ -284,7 +284,9 @@ static void set_limits(struct rb_js_settings *settings, const struct rb_config_j
         config->batch_inflight_per_stream > 0 ? (uint32_t)config->batch_inflight_per_stream : 0;
     settings->batch_inflight_total =
         config->batch_inflight_total > 0 ? (uint32_t)config->batch_inflight_total : 0;
-    settings->batch_msgs = config->batch_msgs > 0 ? (uint32_t)config->batch_msgs : 0;
+    settings->batch_msgs = config->batch_msgs > 0 && config->batch_msgs < RB_JS_BATCH_MSGS_MAX
+                               ? (uint32_t)config->batch_msgs
+                               : 0;
     settings->batch_timeout_ns =
         config->batch_timeout_ns > 0 ? (uint64_t)config->batch_timeout_ns : 0;
     settings->requests_max =

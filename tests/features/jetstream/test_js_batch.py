@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from harness.jetstream import masked, scenario, wait_for
+from harness.jetstream import CONFIG, Js, masked, scenario, wait_for
+from harness.server import Server
 
 pytestmark = pytest.mark.replicated
 
@@ -129,6 +130,14 @@ def test_configured_limits(js, rec):
     rec("two open", [send(js, "c", 1), send(js, "d", 1)])
     rec("third", send(js, "e", 1))
     rec("abandoned", abandoned(js, events, 1))
+
+
+def test_a_higher_limit_does_not_count(binary):
+    with Server(binary, config=CONFIG % ("limits { batch { max_msgs: 2000 } }", "")) as server, Js(server) as js:
+        js.stream("S", allow_atomic=True)
+        for seq in range(1, 1001):
+            js.publish("s.x", "m", {ID: "a", SEQ: seq})
+        assert "too large: 1000" in str(send(js, "a", 1001))
 
 
 @scenario("limits { batch { max_inflight_per_stream: 2, timeout: 1s } }")

@@ -104,6 +104,24 @@ TEST(refused_at_commit)
     }
 }
 
+/* Releases before 0.5.0 give their leaders any limit that the configuration has. */
+TEST(too_long_a_batch_in_the_log_is_refused)
+{
+    struct js_rig *rig = *state;
+    js_rig_close(rig);
+    rig->settings.batch_msgs = 2000;
+    js_rig_open(rig);
+    for (unsigned i = 1; i <= 1000; i++) {
+        assert_string_equal(send(rig, "long", i, ""), "");
+        js_rig_forget(rig);
+    }
+    assert_string_equal(send(rig, "long", 1001, "Nats-Batch-Commit: 1\r\n"),
+                        ERR(400, 10199, "atomic publish batch is too large: 1000"));
+    js_rig_cut(rig, false);
+    js_rig_open(rig);
+    assert_string_equal(js_rig_request(rig, "b.a", NULL, "x"), "{\"stream\":\"B\",\"seq\":1}");
+}
+
 TEST(broken)
 {
     struct js_rig *rig = *state;
