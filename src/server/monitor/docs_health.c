@@ -22,13 +22,13 @@ struct examination {
     const struct rb_doc_options *options;
     uint32_t count;
     struct health_fault findings[FINDINGS_MAX];
+    struct health_fault spare; /* takes findings beyond the limit; never read */
 };
 
 __attribute__((format(printf, 4, 5))) static struct health_fault *
 found(struct examination *e, int status, const char *type, const char *format, ...)
 {
-    static struct health_fault spare; /* takes findings beyond the limit; never read */
-    struct health_fault *finding = e->count < FINDINGS_MAX ? &e->findings[e->count++] : &spare;
+    struct health_fault *finding = e->count < FINDINGS_MAX ? &e->findings[e->count++] : &e->spare;
     va_list args;
     va_start(args, format);
     *finding = (struct health_fault){ .status = status, .type = type, .unavailable = true };
