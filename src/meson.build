@@ -1,7 +1,7 @@
 # Makes each entry of `libraries` a static library, and lib_NAME the dependency on it. A library sees the headers of those that it uses.
 # The compiler gets each room as one generated file, so it starts and reads the headers once for all files of the room.
 
-# Messages spend no time in these rooms. Where the others have -O2, they have -O1, which compiles in 0.7 of the time.
+# No publish or delivery passes these rooms. Where the others have -O2, they have -O1, which compiles in 0.7 of the time.
 cold_rooms = ['auth', 'jwt', 'cluster-members', 'js-snapshot', 'js-meta', 'js-request', 'js-backup', 'js-natsstore',
               'js-takeover', 'js-control', 'server-text', 'server-http', 'server-grammar', 'server-config', 'server-collect',
               'server-ocsp', 'server-node', 'server-monitor', 'server-resolver', 'server-system', 'server-process']

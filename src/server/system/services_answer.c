@@ -206,7 +206,7 @@ static bool answer_profilez(struct answer *a)
 {
     struct rb_doc_options options;
     struct rb_doc_error error = { 0 };
-    /* "name" is an option of raftz's kind of document too: read as such. */
+    /* gatewayz has the option "name", too. */
     if (!rb_doc_from_json(RB_DOC_GATEWAYZ, a->request->body, &options, &error)) {
         return fail(a, error.status, error.text, false);
     }
