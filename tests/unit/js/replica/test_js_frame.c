@@ -99,6 +99,16 @@ TEST(refuses_each_flipped_bit)
 }
 
 /* This server could not apply it, and must not put it into its log. */
+TEST(refuses_a_frame_of_a_release_that_is_too_old)
+{
+    struct rb_js_frame frame;
+    const size_t len = make_frame(RB_COMMAND_PUBLISH, 1);
+    bytes[14] &= 127; /* the flag that 0.4.0 has brought */
+    struct rb_writer sum = rb_writer_over(bytes, 8);
+    rb_write_u64(&sum, rb_slice_hash(rb_slice_of(bytes + 8, RB_JS_FRAME_HEAD_BYTES - 8)));
+    assert_int_equal(rb_js_frame_read(rb_slice_of(bytes, len), &frame), RB_ERR_STALE);
+}
+
 TEST(refuses_an_unknown_command)
 {
     struct rb_js_frame frame;
