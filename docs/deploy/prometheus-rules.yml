@@ -25,6 +25,10 @@ groups:
       - alert: RingbusStorageFailed
         expr: max by (job, severity, instance, about) (ringbus_finding{kind="storage_failed"})
         annotations: {summary: "the store of {{ $labels.instance }} has failed, is full, or lacks a home"}
+      - alert: RingbusServerTooOld
+        expr: max by (job, severity, about) (ringbus_finding{kind="server_too_old"})
+        for: 1m
+        annotations: {summary: "{{ $labels.about }} runs a release that is too old for its cluster"}
       - alert: RingbusMetaLeaderless
         expr: max by (job, severity, instance) (ringbus_finding{kind="meta_leaderless"})
         for: 1m
@@ -95,10 +99,6 @@ groups:
         expr: max by (job, severity, account, stream_name, consumer_name) (ringbus_finding{kind="consumer_stuck"})
         for: 5m
         annotations: {summary: "consumer {{ $labels.consumer_name }} of stream {{ $labels.stream_name }} of {{ $labels.account }} stands still"}
-      - alert: RingbusServerTooOld
-        expr: max by (job, severity, about) (ringbus_finding{kind="server_too_old"})
-        for: 1m
-        annotations: {summary: "{{ $labels.about }} runs a release that is too old for its cluster"}
       - alert: RingbusVersionHeldBack
         expr: max by (job, severity, about) (ringbus_finding{kind="version_held_back"})
         for: 1h
