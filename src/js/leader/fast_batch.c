@@ -583,8 +583,8 @@ static bool check_plain(struct rb_js_stream *stream, const struct rb_command_pub
     if (stream->config->sealed) {
         return rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
     }
-    if (!rb_js_check_room_flags(command, RB_PUBLISH_NO_SPACE, outcome) ||
-        !rb_js_check_room_flags(command, RB_PUBLISH_OVER_ACCOUNT, outcome) ||
+    if (!rb_js_check_space_flags(command, RB_PUBLISH_NO_SPACE, outcome) ||
+        !rb_js_check_space_flags(command, RB_PUBLISH_OVER_ACCOUNT, outcome) ||
         !rb_js_check_size(stream, command->payload.len, outcome)) {
         return false;
     }

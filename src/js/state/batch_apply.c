@@ -205,8 +205,8 @@ static bool check_message(struct rb_js_stream *stream, struct batch_view *view,
 {
     uint64_t hash = rb_slice_hash(command->subject);
     view->staged.of_subject = count_of(view->subjects, view->count, hash);
-    if (!rb_js_check_room_flags(command, RB_PUBLISH_NO_SPACE, outcome) ||
-        !rb_js_check_room_flags(command, RB_PUBLISH_OVER_ACCOUNT, outcome) ||
+    if (!rb_js_check_space_flags(command, RB_PUBLISH_NO_SPACE, outcome) ||
+        !rb_js_check_space_flags(command, RB_PUBLISH_OVER_ACCOUNT, outcome) ||
         !rb_js_check_size(stream, command->payload.len, outcome) ||
         !rb_js_check_header(command, outcome) ||
         !check_plain(stream, view, command, headers, outcome) ||
@@ -224,8 +224,8 @@ static bool check_message(struct rb_js_stream *stream, struct batch_view *view,
         return false;
     }
     if (!check_rollup(stream, view, headers, outcome) ||
-        !rb_js_check_room(stream, command, rb_js_headers_has(headers, RB_JS_H_ROLLUP),
-                          &view->staged, outcome)) {
+        !rb_js_check_space(stream, command, rb_js_headers_has(headers, RB_JS_H_ROLLUP),
+                           &view->staged, outcome)) {
         return false;
     }
     view->subjects[view->count++] = hash;

@@ -165,9 +165,9 @@ bool rb_js_check_ttl(const struct rb_js_headers *headers, struct rb_js_outcome *
 }
 
 /* A message whose subject is full replaces the oldest one there. */
-bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command_publish *command,
-                      bool has_rollup, const struct rb_js_staged *staged,
-                      struct rb_js_outcome *outcome)
+bool rb_js_check_space(struct rb_js_stream *stream, const struct rb_command_publish *command,
+                       bool has_rollup, const struct rb_js_staged *staged,
+                       struct rb_js_outcome *outcome)
 {
     const struct rb_js_stream_config *config = stream->config;
     if (config->discard != RB_JS_DISCARD_NEW) {
@@ -222,8 +222,8 @@ static bool is_duplicate(struct rb_js_stream *stream, const struct rb_js_headers
     return outcome->duplicate;
 }
 
-bool rb_js_check_room_flags(const struct rb_command_publish *command, uint8_t flag,
-                            struct rb_js_outcome *outcome)
+bool rb_js_check_space_flags(const struct rb_command_publish *command, uint8_t flag,
+                             struct rb_js_outcome *outcome)
 {
     if ((command->flags & flag) == 0) {
         return true;
@@ -530,10 +530,10 @@ static bool check_as_kept(struct rb_js_stream *stream, const struct rb_command_p
 {
     static const struct rb_js_staged nothing = { 0 };
     bool kept = (command->flags & RB_PUBLISH_KEEP_SEQ) != 0;
-    return rb_js_check_room_flags(command, RB_PUBLISH_OVER_ACCOUNT, outcome) &&
+    return rb_js_check_space_flags(command, RB_PUBLISH_OVER_ACCOUNT, outcome) &&
            (kept || rb_js_check_ttl(headers, outcome)) &&
-           rb_js_check_room(stream, command, rb_js_headers_has(headers, RB_JS_H_ROLLUP), &nothing,
-                            outcome);
+           rb_js_check_space(stream, command, rb_js_headers_has(headers, RB_JS_H_ROLLUP), &nothing,
+                             outcome);
 }
 
 /* Checks 14 to 16. */
@@ -543,7 +543,7 @@ static bool check_as_stored(struct rb_js_stream *stream, const struct rb_command
     bool kept = (command->flags & RB_PUBLISH_KEEP_SEQ) != 0;
     return (kept || (rb_js_check_size(stream, command->payload.len, outcome) &&
                      rb_js_check_header(command, outcome))) &&
-           rb_js_check_room_flags(command, RB_PUBLISH_NO_SPACE, outcome);
+           rb_js_check_space_flags(command, RB_PUBLISH_NO_SPACE, outcome);
 }
 
 /* Continues with the message in its stored form. */

@@ -40,11 +40,11 @@ bool rb_js_check_size(const struct rb_js_stream *stream, size_t payload_bytes,
 /** Checks that the store can hold the headers. */
 bool rb_js_check_header(const struct rb_command_publish *command, struct rb_js_outcome *outcome);
 bool rb_js_check_ttl(const struct rb_js_headers *headers, struct rb_js_outcome *outcome);
-bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command_publish *command,
-                      bool has_rollup, const struct rb_js_staged *staged,
-                      struct rb_js_outcome *outcome);
-bool rb_js_check_room_flags(const struct rb_command_publish *command, uint8_t flag,
-                            struct rb_js_outcome *outcome);
+bool rb_js_check_space(struct rb_js_stream *stream, const struct rb_command_publish *command,
+                       bool has_rollup, const struct rb_js_staged *staged,
+                       struct rb_js_outcome *outcome);
+bool rb_js_check_space_flags(const struct rb_command_publish *command, uint8_t flag,
+                             struct rb_js_outcome *outcome);
 /** Result of a trial: how far a message would get. */
 struct rb_js_trial {
     bool stored; /* all checks passed; the message would be stored */

@@ -130,7 +130,7 @@ void rb_mqtt_begin_epoch(struct rb_mqtt_session *session)
 
 /* Staying the owner */
 
-/* Nothing tells an owner that was replaced while it was not reached, if all who noticed have ended. */
+/* A server that was cut off may have lost this session unnoticed, so it reads the record again. */
 bool rb_mqtt_is_in_doubt(const struct rb_mqtt_session *session)
 {
     return session->state == RB_MQTT_ACTIVE && session->accepted &&
