@@ -408,7 +408,7 @@ static enum rb_err compile_partition(struct compiler *compiler, const struct fun
     (void)rb_slice_next_part(&rest, ',', &argument);
     while (rb_slice_next_part(&rest, ',', &argument)) {
         int64_t index = 0;
-        uint16_t place;
+        uint16_t place = 0;
         (void)parse_number(rb_slice_trim(argument, is_space),
                            &index); /* parse_arguments has seen it */
         enum rb_err err = place_of(compiler, function->token, index, &place);

@@ -72,7 +72,7 @@ void rb_mqtt_fail_memory(struct rb_mqtt_session *session)
 
 void rb_mqtt_session_enter(struct rb_mqtt_session *session, enum rb_mqtt_state state)
 {
-    static const uint8_t comes_from[] = {
+    const uint8_t comes_from[] = {
         [RB_MQTT_LOAD] = 1 << RB_MQTT_HELLO | 1 << RB_MQTT_CLAIM | 1 << RB_MQTT_SLEEP,
         [RB_MQTT_CLAIM] = 1 << RB_MQTT_LOAD,
         [RB_MQTT_RESTORE] = 1 << RB_MQTT_CLAIM,
@@ -81,8 +81,7 @@ void rb_mqtt_session_enter(struct rb_mqtt_session *session, enum rb_mqtt_state s
         [RB_MQTT_SLEEP] = 1 << RB_MQTT_LOAD | 1 << RB_MQTT_LEAVE | 1 << RB_MQTT_END,
         [RB_MQTT_END] = UINT8_MAX,
     };
-    const bool allowed = (comes_from[state] >> session->state & 1) != 0;
-    rb_assert_slow(allowed);
+    rb_assert_slow((comes_from[state] >> session->state & 1) != 0);
     session->state = state;
 }
 
