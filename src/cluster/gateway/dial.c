@@ -15,6 +15,7 @@
 struct gateway_dialer {
     struct rb_dialer dialer;
     struct rb_round round;
+    uint32_t mentions; /* of the cluster, before this round */
 };
 
 static struct gateway_dialer *own_of(const struct rb_dialer *dialer)
@@ -74,6 +75,16 @@ static void dialled(struct rb_dialer *dialer)
     memcpy(gateway->link.peer_cluster, slot->about.name, sizeof(slot->about.name));
 }
 
+/* True if a peer has told of the cluster since the last call: it may have come back during the round. */
+static bool was_told_again(struct rb_dialer *dialer)
+{
+    const struct rb_gateway_slot *const slot = slot_of(dialer->port);
+    struct gateway_dialer *const own = own_of(dialer);
+    const uint32_t before = own->mentions;
+    own->mentions = rb_gateway_table_get(slot->gateways->table, slot->about.ref.number).mentions;
+    return own->mentions != before;
+}
+
 static void failed(struct rb_dialer *dialer, const char *why)
 {
     struct gateway_dialer *own = own_of(dialer);
@@ -87,7 +98,7 @@ static void failed(struct rb_dialer *dialer, const char *why)
                 rb_endpoint_format(&dialer->endpoint, text), own->round.failed_count + 1, why);
     if (rb_round_failed(&own->round, dialer, PAUSE_NS,
                         options->connect_backoff ? PAUSE_MAX_NS : PAUSE_NS) &&
-        own->round.failed_count > options->connect_retries &&
+        !was_told_again(dialer) && own->round.failed_count > options->connect_retries &&
         rb_gateway_table_forget(slot->gateways->table, slot->about.ref)) {
         rb_log_inf(dialer->port->core->log, "Gateway \"%s\" is forgotten after %u attempts",
                    slot->about.name, own->round.failed_count);
@@ -97,6 +108,7 @@ static void failed(struct rb_dialer *dialer, const char *why)
 static void begin_anew(struct rb_dialer *dialer)
 {
     own_of(dialer)->round = (struct rb_round){ 0 };
+    (void)was_told_again(dialer);
 }
 
 static void lost(struct rb_dialer *dialer, const struct rb_link *link)

@@ -306,7 +306,10 @@ void rb_gateway_table_learn(struct rb_gateway_table *table, const struct rb_info
 {
     pthread_mutex_lock(&table->lock);
     const bool ignored = table->demands_mark && rb_login_mark_differs(&table->mark, info->nonce);
-    const struct remote_cluster *remote = ignored ? NULL : learn(table, info);
+    struct remote_cluster *const remote = ignored ? NULL : learn(table, info);
+    if (remote != NULL) {
+        remote->about.mentions++;
+    }
     unlock(table, remote != NULL && remote->about.outbound.cid == 0);
 }
 

@@ -67,6 +67,7 @@ struct rb_gateway_about {
     bool configured;
     bool shared; /* this server's meta group has a server there */
     uint32_t inbound_count;
+    uint32_t mentions;       /* counts the gossip about it */
     uint32_t arrivals;       /* counts inbound connections as they begin */
     uint64_t superseded_cid; /* an outbound connection whose server has started anew */
     struct rb_gateway_outbound outbound;

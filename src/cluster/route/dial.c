@@ -47,6 +47,7 @@ static bool is_wanted(const struct rb_route_dialer *self)
 static bool prepare(struct rb_dialer *dialer)
 {
     struct rb_route_dialer *self = rb_route_dialer_of(dialer);
+    self->told_again = false;
     if (self->origin == RB_DIAL_CONFLICT && !rb_conflict_is_over(self)) {
         return false;
     }
@@ -116,7 +117,8 @@ static void failed(struct rb_dialer *dialer, const char *why)
         rb_log_err(self->routes->core->log, "Error trying to connect to route (attempt %u): %s: %s",
                    dialer->attempts, rb_endpoint_format(&dialer->endpoint, place), why);
     }
-    if (self->origin == RB_DIAL_DISCOVERED && dialer->attempts > options->connect_retries) {
+    if (self->origin == RB_DIAL_DISCOVERED && dialer->attempts > options->connect_retries &&
+        !self->told_again) {
         rb_dialer_end(dialer);
     } else {
         rb_dialer_back_off(dialer, PAUSE_NS,
@@ -216,17 +218,17 @@ void rb_dial_confirmed(const struct rb_route *route)
 
 /* Configured and discovered addresses */
 
-static bool is_dialled(const struct rb_routes *routes, enum rb_dial_origin origin,
-                       const struct rb_endpoint *to)
+static struct rb_route_dialer *find_dialer(const struct rb_routes *routes,
+                                           enum rb_dial_origin origin, const struct rb_endpoint *to)
 {
     for (struct rb_route_dialer *self = NULL; (self = rb_dial_next(routes, self)) != NULL;) {
         const struct rb_endpoint *own = &self->dialer.endpoint;
         if (!self->dialer.ended && self->origin == origin && own->port == to->port &&
             strcmp(own->host, to->host) == 0) {
-            return true;
+            return self;
         }
     }
-    return false;
+    return NULL;
 }
 
 void rb_dial_configure(struct rb_routes *routes)
@@ -245,7 +247,7 @@ void rb_dial_configure(struct rb_routes *routes)
     for (uint32_t i = core->options.shard_index; i < options->route_count;
          i += core->options.shard_count) {
         struct rb_endpoint to = rb_endpoint_of(options->routes[i].host, options->routes[i].port);
-        if (is_dialled(routes, RB_DIAL_CONFIGURED, &to)) {
+        if (find_dialer(routes, RB_DIAL_CONFIGURED, &to) != NULL) {
             continue;
         }
         if (rb_dial_add(routes, RB_DIAL_CONFIGURED, &to) == NULL) {
@@ -261,10 +263,16 @@ void rb_dial_configure(struct rb_routes *routes)
 static struct rb_route_dialer *dial_url(struct rb_routes *routes, struct rb_slice url)
 {
     struct rb_endpoint to;
-    bool is_new = rb_endpoint_parse(url, &to) &&
-                  rb_link_configured(&routes->port, to.host, to.port) == NULL &&
-                  !is_dialled(routes, RB_DIAL_DISCOVERED, &to);
-    return is_new ? rb_dial_add(routes, RB_DIAL_DISCOVERED, &to) : NULL;
+    if (!rb_endpoint_parse(url, &to) ||
+        rb_link_configured(&routes->port, to.host, to.port) != NULL) {
+        return NULL;
+    }
+    struct rb_route_dialer *const known = find_dialer(routes, RB_DIAL_DISCOVERED, &to);
+    if (known != NULL) { /* its last attempt may have begun while the server was away */
+        known->told_again = true;
+        return NULL;
+    }
+    return rb_dial_add(routes, RB_DIAL_DISCOVERED, &to);
 }
 
 void rb_dial_gossiped(struct rb_routes *routes, const struct rb_info *info)

@@ -107,6 +107,7 @@ struct rb_route_dialer {
     bool anonymous;  /* the server that told of the address said that no login is needed */
     bool by_address; /* the certificate must have the address */
     bool parked;     /* the peer is there already: dialled again when it leaves */
+    bool told_again; /* a peer has told of the address since this attempt began */
     uint32_t renews; /* attempts left to replace the routes of before a reload; 0: it does not */
     char server_id[RB_MEMBER_TEXT_MAX]; /* the server found last, or meant by RB_DIAL_POOL */
     struct rb_member_ref ref;

@@ -219,6 +219,22 @@ def test_forgotten(binary):
         settle([site.client(east), site.client(west)])
 
 
+def test_told_again_during_the_last_attempt(binary):
+    """North has come back while an attempt hangs. West will not tell of it a third time."""
+    with Site(east=1) as site, socket.create_server(("127.0.0.1", 0)) as west, socket.create_server(("127.0.0.1", 0)) as north:
+        start_gateway(site, binary, "east", 0, {"west": ["nats://127.0.0.1:%d" % west.getsockname()[1]]})
+        gossip = b'INFO {"server_id":"N","gateway":"north","gateway_cmd":1,"gateway_urls":["127.0.0.1:%d"]}\r\n' % north.getsockname()[1]
+        west.settimeout(timing.LIMIT)
+        north.settimeout(timing.LIMIT)
+        with west.accept()[0] as link, link.makefile("rb") as lines:
+            link.settimeout(timing.LIMIT)
+            link.sendall(b'INFO {"server_id":"W","gateway":"west","gateway_iom":true,"gateway_nrp":true,"headers":true}\r\n' + gossip)
+            with north.accept()[0]:
+                link.sendall(gossip + b"PING\r\n")
+                assert b"PONG\r\n" in lines
+            north.accept()[0].close()
+
+
 def test_reload(binary):
     """Gateways are added and removed; a new password counts for the next connection."""
     def terms(password):

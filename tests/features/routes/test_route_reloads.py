@@ -186,3 +186,19 @@ def test_retries(binary):
                 told.accept()[0].close()
                 times.append(time.monotonic())
         assert times[-1] - times[-2] > 5, "the attempts come at %s" % times
+
+
+def test_told_again_during_the_last_attempt(binary):
+    """The server has come back while an attempt hangs. No peer will tell of it a third time."""
+    with Cluster([binary], block="pool_size: -1") as cluster, socket.create_server(("127.0.0.1", 0)) as told:
+        cluster.start()
+        with natsclient.Client(("127.0.0.1", cluster.ports[0])) as peer:
+            port = told.getsockname()[1]
+            other = {"server_id": "TOLD", "cluster": "C", "host": "127.0.0.1", "port": port, "ip": "nats-route://127.0.0.1:%d/" % port}
+            gossip = b"INFO %s\r\n" % json.dumps(other).encode()
+            peer.send(route_rules.peer_connect() + b'INFO {"server_id":"PEER","name":"PEER","cluster":"C"}\r\n' + gossip)
+            told.settimeout(timing.LIMIT)
+            with told.accept()[0]:
+                peer.send(gossip)
+                peer.ping()
+            told.accept()[0].close()
