@@ -220,6 +220,7 @@ void rb_js_stream_close_store(struct rb_js_stream *stream, struct rb_slice line)
     rb_js_stream_close_consumers(stream, line);
     if (stream->store != NULL) {
         rb_js_stream_uncount(stream);
+        rb_js_staging_free(stream); /* the store frees the staged records */
         rb_msgstore_close(stream->store);
         stream->store = NULL;
         stream->life->step = RB_JS_LIFE_STORE_CLOSES;

@@ -192,6 +192,7 @@ static void end_store(struct rb_js_stream *stream)
         return;
     }
     rb_js_stream_uncount(stream);
+    rb_js_staging_free(stream); /* the store frees the staged records */
     if (life->err == RB_OK) {
         rb_msgstore_destroy(stream->store);
     } else { /* the log still has the stream, and the next start loads it */
