@@ -53,18 +53,26 @@ static struct rb_js_account *account_of(const struct world *w, uint32_t server)
     return account_in(w, home_of(w, server, shard));
 }
 
-struct rb_js_stream *check_replica(const struct world *w, uint32_t server, const char *name)
+struct rb_js_stream *check_any_replica(const struct world *w, uint32_t server, const char *name)
 {
     const struct node *node = &w->servers[server].node;
     struct rb_js_stream *found = NULL;
-    for (uint32_t shard = 0; node->listens && shard < node->shard_count; shard++) {
-        struct rb_js_account *account = account_in(w, home_of(w, server, shard));
+    for (uint32_t shard = 0;
+         (node->listens || node->state == NODE_ENDING) && shard < node->shard_count; shard++) {
+        struct rb_js *js = node->parts[shard] == NULL ? NULL : home_of(w, server, shard);
+        struct rb_js_account *account =
+            js != NULL && (node->listens || js->ready_to_serve) ? account_in(w, js) : NULL;
         struct rb_js_stream *replica =
             account == NULL ? NULL : rb_js_stream_any(account, rb_slice_text(name));
         rb_assert(found == NULL || replica == NULL);
         found = replica != NULL ? replica : found;
     }
     return found;
+}
+
+struct rb_js_stream *check_replica(const struct world *w, uint32_t server, const char *name)
+{
+    return w->servers[server].node.listens ? check_any_replica(w, server, name) : NULL;
 }
 
 static const struct rb_js_assignment *record_of(const struct world *w, uint32_t server,

@@ -137,8 +137,9 @@ void jobs_watch(struct world *w)
 {
     struct settings *s = &w->settings;
     for (uint32_t i = 0; i < w->server_count; i++) {
-        const struct rb_js_stream *letters = check_replica(w, i, "LETTERS");
-        while (letters != NULL && letters->phase == RB_JS_STREAM_SERVING &&
+        const struct rb_js_stream *letters = check_any_replica(w, i, "LETTERS");
+        while (letters != NULL && letters->store != NULL &&
+               letters->phase == RB_JS_STREAM_SERVING &&
                rb_msgstore_has(letters->store, s->letter_count + 1) && !w->seed.failed) {
             char subject[RB_MSGSTORE_SUBJECT_MAX + 1];
             uint32_t number;
