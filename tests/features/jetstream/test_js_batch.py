@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from harness.jetstream import CONFIG, Js, masked, scenario, wait_for
+from harness.jetstream import Js, masked, scenario, wait_for
 from harness.server import Server
 
 pytestmark = pytest.mark.replicated
@@ -132,8 +132,8 @@ def test_configured_limits(js, rec):
     rec("abandoned", abandoned(js, events, 1))
 
 
-def test_a_higher_limit_does_not_count(binary):
-    with Server(binary, config=CONFIG % ("limits { batch { max_msgs: 2000 } }", "")) as server, Js(server) as js:
+def test_a_higher_limit_does_not_count(binary, folder):
+    with Server(binary, config='jetstream { store_dir: "%s", limits { batch { max_msgs: 2000 } } }' % folder) as server, Js(server) as js:
         js.stream("S", allow_atomic=True)
         for seq in range(1, 1001):
             js.publish("s.x", "m", {ID: "a", SEQ: seq})
