@@ -25,6 +25,9 @@ groups:
       - alert: RingbusStorageFailed
         expr: max by (job, severity, instance, about) (ringbus_finding{kind="storage_failed"})
         annotations: {summary: "the store of {{ $labels.instance }} has failed, is full, or lacks a home"}
+      - alert: RingbusResourceExhausted
+        expr: max by (job, severity, instance, about) (ringbus_finding{kind="resource_exhausted"})
+        annotations: {summary: "{{ $labels.instance }} is out of {{ $labels.about }}, and refuses work"}
       - alert: RingbusServerTooOld
         expr: max by (job, severity, about) (ringbus_finding{kind="server_too_old"})
         for: 1m

@@ -12,6 +12,7 @@
 
 #include "ringbus/bounds.h"
 #include "ringbus/mem.h"
+#include "ringbus/shortage.h"
 
 /** A rank above that of everything in a cache. */
 #define RB_BUDGET_RANK_NONE UINT64_MAX
@@ -24,6 +25,7 @@ struct rb_budget_pool_options {
     /** rb_budget_pool_rests() has become false; may be NULL. Thread: a shard's. */
     void (*notify)(void *ctx);
     void *ctx;
+    struct rb_shortages *shortages; /* the server's; may be NULL */
 };
 
 /** One of a shard's caches, with its indexes. Zeroed at first; the budget writes it. */
@@ -58,6 +60,12 @@ void rb_budget_join(struct rb_budget *budget, struct rb_budget_pool *pool, uint3
 bool rb_budget_borrow(struct rb_budget *budget, uint64_t bytes);
 /** Returns unused chunks, and learns what is free and what to evict. Before and after each turn. */
 void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns);
+
+/** Where the shard reports what it refuses; NULL without a pool. `budget` may be NULL. */
+static inline struct rb_shortages *rb_budget_shortages(const struct rb_budget *budget)
+{
+    return budget == NULL || budget->pool == NULL ? NULL : budget->pool->options.shortages;
+}
 
 /** Sets a reserve aside for work that must not fail, unless there is one. */
 void rb_budget_reserve(struct rb_budget *budget);

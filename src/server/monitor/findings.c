@@ -3,6 +3,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "proto/protocol.h"
 #include "server/text/text.h"
@@ -17,6 +18,7 @@ static const struct {
     [RB_FINDING_STORAGE_FAILED] = { "storage_failed",
                                     "Free space on the disk, or repair it and restart the server. "
                                     "Its log has the details." },
+    [RB_FINDING_RESOURCE_EXHAUSTED] = { "resource_exhausted", NULL },
     [RB_FINDING_SERVER_TOO_OLD] = { "server_too_old", NULL },
     [RB_FINDING_META_LEADERLESS] = { "meta_leaderless",
                                      "Bring a majority of the servers back. If they are lost for "
@@ -172,6 +174,45 @@ static void find_ending_certificates(const struct rb_monitor_view *view,
     }
 }
 
+/* Resources */
+
+/* Lists what the server has lately refused for lack of `resource`, each behind "; ". */
+static const char *list_refusals(const struct rb_monitor_view *view, enum rb_resource resource,
+                                 char text[RB_FINDING_CAUSE_MAX])
+{
+    char user[RB_SHORTAGE_USER_MAX];
+    text[0] = '\0';
+    for (enum rb_growth growth = 0; growth < RB_GROWTHS; growth++) {
+        const size_t len = strlen(text);
+        if (rb_shortage_lasts(view->shortages, view->now_ns, resource, growth, user)) {
+            (void)snprintf(text + len, RB_FINDING_CAUSE_MAX - len, "; none for %s: %s",
+                           rb_growth_name(growth), user);
+        }
+    }
+    return text;
+}
+
+/* A full disk is a failed storage. */
+static void find_shortages(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
+{
+    static const char *const advice[RB_RESOURCES] = {
+        [RB_RESOURCE_MEMORY] = "Delete or disconnect what has grown, or give the server more "
+                               "memory (memory_budget, MemoryMax).",
+        [RB_RESOURCE_DESCRIPTORS] =
+            "Disconnect clients, or raise the limit of open files (LimitNOFILE, ulimit -n).",
+        [RB_RESOURCE_THREADS] = "Raise the limit of threads (TasksMax, ulimit -u).",
+    };
+    char refused[RB_FINDING_CAUSE_MAX];
+    for (enum rb_resource resource = RB_RESOURCE_MEMORY; resource < RB_RESOURCES; resource++) {
+        const char *const name = rb_resource_name(resource);
+        struct rb_finding finding = about(RB_FINDING_RESOURCE_EXHAUSTED, name);
+        finding.advice = advice[resource];
+        if (list_refusals(view, resource, refused)[0] != '\0') {
+            rb_finding_give(sink, finding, "the server is out of %s%s", name, refused);
+        }
+    }
+}
+
 /* JetStream */
 
 /* `finding.about` names the limit; `max_bytes` below 1: there is none. */
@@ -313,6 +354,7 @@ void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sin
     }
     find_missing_links(view, sink);
     find_ending_certificates(view, sink);
+    find_shortages(view, sink);
     find_near_limits(view, sink);
     find_bad_storage(view, sink);
     find_lost_servers(&view->jetstream.meta, sink);

@@ -25,9 +25,25 @@ static void count_finding(void *ctx, const struct rb_finding *finding)
     rb_out_puts(writing->out, "} 1\n");
 }
 
+static void write_refusals(const struct rb_shortages *shortages, struct rb_out *out)
+{
+    rb_metric_family(out, "ringbus_refusals_total", "counter", NULL,
+                     "What the server has refused, delayed or closed for lack of a resource.");
+    for (enum rb_resource resource = 0; shortages != NULL && resource < RB_RESOURCES; resource++) {
+        for (enum rb_growth growth = 0; growth < RB_GROWTHS; growth++) {
+            const unsigned long long count = shortages->of[resource][growth].count;
+            if (count > 0) {
+                rb_out_printf(out, "ringbus_refusals_total{resource=\"%s\",user=\"%s\"} %llu\n",
+                              rb_resource_name(resource), rb_growth_name(growth), count);
+            }
+        }
+    }
+}
+
 void rb_metrics_findings(const struct rb_monitor_view *view, struct rb_out *out)
 {
     struct writing writing = { .out = out };
+    write_refusals(view->shortages, out);
     rb_metric_family(out, "ringbus_finding", "gauge", NULL,
                      "1 for each fault that the dashboard shows of this server.");
     rb_findings(view, &(struct rb_finding_sink){ count_finding, &writing });

@@ -28,7 +28,7 @@ void rb_metric_begin(const struct rb_monitor_view *view, struct rb_out *out, con
 void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_out *out);
 /** The exporter's families of each leaf node and gateway connection, and ringbus_*_up. */
 void rb_metrics_links(const struct rb_monitor_view *view, struct rb_out *out);
-/** ringbus_finding and ringbus_findings. */
+/** ringbus_refusals, ringbus_finding and ringbus_findings. */
 void rb_metrics_findings(const struct rb_monitor_view *view, struct rb_out *out);
 /** The jetstream_* families of the exporter. */
 void rb_metrics_js(const struct rb_monitor_view *view, struct rb_out *out);

@@ -17,6 +17,7 @@
 #include "ringbus/errors.h"
 #include "ringbus/log.h"
 #include "ringbus/metric.h"
+#include "ringbus/shortage.h"
 #include "ringbus/transport.h"
 #include "server/config/config.h"
 #include "server/ocsp/ocsp.h"
@@ -105,7 +106,7 @@ struct rb_monitor_view {
     const char *ringbus_version; /* ringbus's own release */
     const char *runtime;         /* "go" of /varz and INFO */
     const char *host;            /* host for clients; NULL: the configured one */
-    uint64_t now_wall_ns, start_wall_ns, config_load_wall_ns;
+    uint64_t now_ns, now_wall_ns, start_wall_ns, config_load_wall_ns;
     uint16_t port;               /* bound or advertised */
     uint16_t ws_port, mqtt_port; /* bound; 0: none */
     /* The cluster */
@@ -131,6 +132,7 @@ struct rb_monitor_view {
     const struct rb_monitor_shard *shards;
     uint32_t shard_count;
     struct rb_jetstream_totals jetstream;
+    struct rb_shortages *shortages;   /* may be NULL */
     const uint64_t *http_requests;    /* RB_PAGE_COUNTED counters; NULL: no monitor runs */
     const struct rb_history *history; /* NULL: the reader has none */
     /* The report from `collect`; NULL before. Accounts are one entry per shard and account. */

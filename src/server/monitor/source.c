@@ -297,6 +297,7 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         .ringbus_version = RB_VERSION,
         .runtime = RB_RUNTIME,
         .host = source->host,
+        .now_ns = rb_env_now(&source->env),
         .now_wall_ns = source->env.wall_ns(source->env.ctx),
         .start_wall_ns = rb_node_shared(node)->start_wall_ns,
         .config_load_wall_ns = load_wall_ns,
@@ -307,6 +308,7 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         .ocsp_cache = rb_ocsp_cache_stats(rb_node_ocsp(node)),
         .mqtt_tls_not_after_s = not_after(source->settings->mqtt_tls),
         .core_count = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN),
+        .shortages = rb_node_shortages(node),
         .shards = source->shards,
         .shard_count = source->shard_count,
     };

@@ -323,6 +323,7 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     (void)pthread_mutex_init(&node->resolved_lock, NULL);
     rb_account_table_init(&node->accounts);
     rb_cond_init(&node->changed);
+    rb_shortages_init(&node->shortages, node->log);
     const struct rb_config *config = &node->current->config;
     int cpus[RB_SHARDS_MAX];
     uint32_t cpu_count = usable_cpus(cpus);

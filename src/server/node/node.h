@@ -188,6 +188,7 @@ uint32_t rb_node_resolved_with_jetstream(const struct rb_node *node);
 /** Returns when each shard has taken what the others had sent before. Thread: any but a shard's. */
 void rb_node_flush(struct rb_node *node);
 /** The server's id ("N" and 55 base32 characters). */
+struct rb_shortages *rb_node_shortages(struct rb_node *node);
 const char *rb_node_id(const struct rb_node *node);
 const char *rb_node_name(const struct rb_node *node);
 /** "uring", "epoll" or "dpdk". */

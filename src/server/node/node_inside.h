@@ -50,6 +50,7 @@ struct node_memory {
 enum node_state { NODE_SERVES, NODE_LAME_DUCK, NODE_ENDED };
 
 struct rb_node {
+    struct rb_shortages shortages;
     struct rb_log *log;
     struct rb_node_host host;
     struct rb_node_shared shared;

@@ -74,7 +74,8 @@ enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes)
                                                     .shard_count = node->shared.shard_count,
                                                     .wake = node->shared.wake,
                                                     .notify = notify,
-                                                    .ctx = node };
+                                                    .ctx = node,
+                                                    .shortages = &node->shortages };
     rb_budget_pool_init(&memory->pool, &options);
     (void)pthread_mutex_init(&memory->lock, NULL);
     rb_cond_init(&memory->changed);

@@ -111,6 +111,11 @@ const struct rb_node_addrs *rb_node_addrs(const struct rb_node *node)
     return &node->bound;
 }
 
+struct rb_shortages *rb_node_shortages(struct rb_node *node)
+{
+    return &node->shortages;
+}
+
 const char *rb_node_id(const struct rb_node *node)
 {
     return node->shared.server_id;
