@@ -57,6 +57,7 @@ GATE_SKIPS = re.compile(r": needs (Go|Node|the commit|setarch)|io_uring")
 SIMULATORS = {
     "system": ("system", "21..23", "24..80"),
     "wide": ("wide", "1..2", "3..60"),
+    "limits": ("limits", "1..4", "65..256"),
     "cluster": ("cluster", "1..6", "7..60"),
     "links": ("links", "1..6", "7..60"),
     "meta": ("meta", "1..4", "5..60"),

@@ -82,6 +82,10 @@ groups:
         expr: max by (job, severity, instance) (ringbus_finding{kind="disk_low"})
         for: 5m
         annotations: {summary: "less than a tenth of the disk of {{ $labels.instance }} is free"}
+      - alert: RingbusDiskOverbooked
+        expr: max by (job, severity, instance) (ringbus_finding{kind="disk_overbooked"})
+        for: 15m
+        annotations: {summary: "the disk of {{ $labels.instance }} will be full before its streams reach max_bytes"}
       - alert: RingbusLimitNear
         expr: max by (job, severity, instance, account, about) (ringbus_finding{kind="limit_near"})
         for: 5m

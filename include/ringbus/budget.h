@@ -78,15 +78,24 @@ static inline void rb_budget_open(struct rb_budget *budget, bool open)
     }
 }
 
-/** True while an eighth of the shard's floor is free, or one of so many `parts` of the pool. */
-static inline bool rb_budget_has_room(const struct rb_budget *budget, uint32_t parts)
+/**
+ * True while an eighth of the shard's floor is free beside `floor_bytes`, or one of so many `parts` of
+ * the pool beside `pool_bytes`.
+ */
+static inline bool rb_budget_has_room_beside(const struct rb_budget *budget, uint32_t parts,
+                                             uint64_t floor_bytes, uint64_t pool_bytes)
 {
     if (budget == NULL || budget->limit_bytes == 0) {
         return true;
     }
     const uint64_t floor = budget->limit_bytes - budget->cache_bytes - budget->borrowed_bytes;
-    return budget->used_bytes <= budget->cache_bytes + floor - floor / 8 ||
-           (budget->pool != NULL && budget->spare_bytes * parts > budget->pool->lendable_bytes);
+    return budget->used_bytes + floor_bytes <= budget->cache_bytes + floor - floor / 8 ||
+           (budget->pool != NULL &&
+            budget->spare_bytes * parts > budget->pool->lendable_bytes + pool_bytes * parts);
+}
+static inline bool rb_budget_has_room(const struct rb_budget *budget, uint32_t parts)
+{
+    return rb_budget_has_room_beside(budget, parts, 0, 0);
 }
 
 /**

@@ -61,6 +61,8 @@ enum rb_disk_kind {
 enum rb_disk_open_flags {
     RB_DISK_CREATE = 1,  /* makes the file when it is missing */
     RB_DISK_DURABLE = 2, /* rule 4 */
+    /* Only its space counts: one with holes opens as empty, and preallocate() may write any bytes. */
+    RB_DISK_BALLAST = 4,
 };
 
 /** An open file of one driver. */
@@ -260,11 +262,25 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_list(struct rb_disk *disk, struc
     return disk->ops->start(disk, op);
 }
 
-/** Result: `size`, the free bytes of the file system the disk's directory is on. */
-RB_MUST_CHECK static inline enum rb_err rb_disk_space(struct rb_disk *disk, struct rb_disk_op *op)
+/**
+ * Result: `size`, the free bytes of the file system the disk's directory is on; INT64_MAX or more if it
+ * tells no size. Completes with RB_ERR_MISSING if one of the two names is gone; each may be NULL.
+ * It also allocates `probe_bytes` and frees them, where that is cheap and a quota may hide. Result: `offset`, how many it got.
+ */
+RB_MUST_CHECK static inline enum rb_err rb_disk_check_space(struct rb_disk *disk,
+                                                            struct rb_disk_op *op,
+                                                            uint64_t probe_bytes, const char *name,
+                                                            const char *other_name)
 {
     op->kind = RB_DISK_SPACE;
+    op->name = name;
+    op->name_to = other_name;
+    op->offset = probe_bytes;
     return disk->ops->start(disk, op);
+}
+RB_MUST_CHECK static inline enum rb_err rb_disk_space(struct rb_disk *disk, struct rb_disk_op *op)
+{
+    return rb_disk_check_space(disk, op, 0, NULL, NULL);
 }
 
 /**

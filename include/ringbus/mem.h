@@ -121,6 +121,8 @@ bool rb_grow_to(struct rb_budget *budget, void *items_address, uint32_t *cap, si
 struct rb_arena;
 RB_MUST_CHECK enum rb_err rb_arena_create(size_t block_bytes, struct rb_arena **ret_arena);
 void rb_arena_destroy(struct rb_arena *arena);
+/** Counts what an arena that lasts has now against `budget`, until its end, and returns that. Cannot fail. */
+size_t rb_arena_charge(struct rb_arena *arena, struct rb_budget *budget);
 /** Zeroed, 16-byte aligned; NULL when the allocator refuses. */
 void *rb_arena_take(struct rb_arena *arena, size_t bytes);
 /** A copy of `text` with a NUL behind it; NULL when the allocator refuses. */

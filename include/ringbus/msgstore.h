@@ -144,6 +144,8 @@ bool rb_msgstore_home_pressure(const struct rb_msgstore_home *home);
 uint64_t rb_msgstore_home_behind(const struct rb_msgstore_home *home);
 /** The second of the two: it is over when a write succeeds again. */
 bool rb_msgstore_home_full(const struct rb_msgstore_home *home);
+/** Segments end at `bytes` from now on, or at the options' size if that is less. */
+void rb_msgstore_home_limit_segments(struct rb_msgstore_home *home, uint64_t bytes);
 /** The disk has told its free space: compaction whose claim was refused tries again. */
 void rb_msgstore_home_claim_again(struct rb_msgstore_home *home);
 struct rb_msgstore_home_stats {
@@ -215,6 +217,8 @@ void rb_msgstore_destroy(struct rb_msgstore *store);
 /** Log index and blob of the checkpoint that was opened: 0 and empty for a new store. The blob is
  * borrowed until the next checkpoint. */
 uint64_t rb_msgstore_restored(const struct rb_msgstore *store, struct rb_slice *ret_blob);
+/** Frees that blob earlier. */
+void rb_msgstore_forget_blob(struct rb_msgstore *store);
 /**
  * Writes a checkpoint of the store's present state and the caller's `blob`. CHECKPOINTED follows; a
  * blob above RB_MSGSTORE_BLOB_COPIED is lent until then, and is not the restored one. One at a time:

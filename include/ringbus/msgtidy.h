@@ -11,6 +11,10 @@
 
 struct rb_msgstore;
 
+/** The length of its segments together, with removed messages and holes. */
+uint64_t rb_msgtidy_segment_bytes(const struct rb_msgstore *store);
+/** What its index takes in a checkpoint, at most. */
+uint64_t rb_msgtidy_index_bytes(const struct rb_msgstore *store);
 /** The bytes that this would free, and those that it would move for that. 0 for a store in memory. */
 uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_bytes);
 /** Begins to compact sparse segments, also the open one, and to build a sparse index anew. */

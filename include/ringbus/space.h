@@ -24,6 +24,7 @@ struct rb_space_share {
     /* the home's log keeps files of this size at least, as its reserve for a full disk */
     uint64_t log_file_bytes;
     bool known; /* the disk has told its free space */
+    bool tight; /* it is nearly full, so the log keeps only one spare file */
 };
 
 /**

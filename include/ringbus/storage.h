@@ -158,6 +158,7 @@ struct rb_wal_stats {
     uint64_t file_bytes;     /* of all files that are used or ready */
     uint64_t older_bytes;    /* of those in use, without the one that is written to */
     uint64_t file_bytes_max; /* of one file, unless a record needs more */
+    uint64_t serial; /* in the name of the file that it writes to; 0: none, or a damaged one */
     uint32_t file_count, files_max;
     uint32_t body_max;   /* longest body for which this log needs no extra memory */
     enum rb_err failure; /* of an operation that is being repeated; RB_OK: none */
@@ -184,6 +185,7 @@ struct rb_wal_ops {
     void (*stats)(struct rb_wal *log, struct rb_wal_stats *ret_stats);
     void (*damage_handled)(struct rb_wal *log);
     void (*repeat_failed)(struct rb_wal *log, bool repeats);
+    void (*fail)(struct rb_wal *log, enum rb_err err);
     void (*share_space)(struct rb_wal *log, struct rb_space_share *share);
     enum rb_err (*wipe)(struct rb_wal *log);
     void (*close)(struct rb_wal *log);
@@ -400,6 +402,12 @@ static inline void rb_wal_damage_handled(struct rb_wal *log)
 static inline void rb_wal_repeat_failed(struct rb_wal *log, bool repeats)
 {
     log->ops->repeat_failed(log, repeats);
+}
+
+/** Stops the log, as a failed write does. */
+static inline void rb_wal_fail(struct rb_wal *log, enum rb_err err)
+{
+    log->ops->fail(log, err);
 }
 
 /**

@@ -156,6 +156,8 @@ struct rb_arena {
     struct arena_block *first;
     size_t block_bytes;
     size_t used_bytes; /* of the first block */
+    struct rb_budget *budget;
+    size_t charged_bytes;
 };
 
 static struct arena_block *create_arena_block(size_t cap)
@@ -193,7 +195,20 @@ void rb_arena_destroy(struct rb_arena *arena)
         free(block);
         block = next;
     }
+    rb_budget_give(arena->budget, arena->charged_bytes);
     free(arena);
+}
+
+size_t rb_arena_charge(struct rb_arena *arena, struct rb_budget *budget)
+{
+    rb_assert(arena->budget == NULL);
+    arena->budget = budget;
+    arena->charged_bytes = sizeof(*arena);
+    for (const struct arena_block *block = arena->first; block != NULL; block = block->next) {
+        arena->charged_bytes += sizeof(*block) + block->cap;
+    }
+    rb_budget_force(budget, arena->charged_bytes);
+    return arena->charged_bytes;
 }
 
 void *rb_arena_take(struct rb_arena *arena, size_t bytes)

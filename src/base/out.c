@@ -8,6 +8,7 @@
 #include "base/time_text.h"
 
 #define FIRST_BYTES 256
+#define DOUBLED_BYTES_MAX (1u << 20) /* the budget counts the unused part, too */
 
 void rb_out_init(struct rb_out *out, struct rb_budget *budget)
 {
@@ -25,7 +26,7 @@ static bool grow(struct rb_out *out, size_t more)
 {
     size_t cap = out->cap < FIRST_BYTES ? FIRST_BYTES : out->cap;
     while (cap - out->len < more) {
-        cap *= 2;
+        cap += cap < DOUBLED_BYTES_MAX ? cap : cap / 4;
     }
     uint8_t *const bytes =
         out->borrowed ? NULL : rb_realloc(out->budget, out->bytes, out->cap, cap);

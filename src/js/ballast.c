@@ -22,14 +22,17 @@ static uint64_t wanted_bytes(const struct rb_js *js)
     while (file_bytes < entry_bytes + entry_bytes / 2) {
         file_bytes *= 2;
     }
-    return file_bytes == BYTES_MIN / 2 ? BYTES_MIN : file_bytes + file_bytes / 2;
+    const uint64_t bytes = file_bytes == BYTES_MIN / 2 ? BYTES_MIN : file_bytes + file_bytes / 2;
+    const uint64_t bytes_max = js->settings->file_bytes_max;
+    return bytes_max != 0 && bytes_max < bytes ? bytes_max : bytes;
 }
 
 static void hold(struct rb_js *js, uint64_t bytes)
 {
     const uint64_t wanted = wanted_bytes(js);
+    js->shared->resources.file_bytes += bytes - js->space.ballast.held_bytes;
     js->space.ballast.held_bytes = bytes;
-    atomic_store(&js->shared->ballast_missing_bytes, bytes < wanted ? wanted - bytes : 0);
+    atomic_store(&js->shared->resources.ballast_missing_bytes, bytes < wanted ? wanted - bytes : 0);
 }
 
 static void release(struct rb_js *js)
@@ -48,17 +51,19 @@ void rb_js_ballast_turn(struct rb_js *js)
         return;
     }
     const bool never_opened = ballast->op.owner == NULL;
-    if (!never_opened && atomic_load_explicit(&shared->space.refused, memory_order_relaxed)) {
-        atomic_store(&shared->space.refused, false);
+    if (!never_opened &&
+        atomic_load_explicit(&shared->resources.disk.refused, memory_order_relaxed)) {
+        atomic_store(&shared->resources.disk.refused, false);
         ballast->retry_ns = js->now_ns + PAUSE_NS;
         if (ballast->held_bytes > 0) {
             release(js);
         }
     } else if (ballast->held_bytes < wanted_bytes(js) && js->now_ns >= ballast->retry_ns &&
-               (never_opened || rb_js_has_space(js))) {
+               (never_opened || rb_js_space_left(js, RB_JS_ORDINARY) > 0)) {
         ballast->op.owner = js;
         ballast->retry_ns = js->now_ns + PAUSE_NS;
-        (void)!rb_disk_open(js->disk, &ballast->op, NAME, RB_DISK_CREATE); /* refused: next time */
+        (void)!rb_disk_open(js->disk, &ballast->op, NAME,
+                            RB_DISK_CREATE | RB_DISK_BALLAST); /* refused: next time */
     }
 }
 
@@ -67,7 +72,7 @@ static bool opened(struct rb_js *js)
 {
     struct rb_disk_op *const op = &js->space.ballast.op;
     hold(js, op->size);
-    return op->size < wanted_bytes(js) && rb_js_has_space(js) &&
+    return op->size < wanted_bytes(js) && rb_js_space_left(js, RB_JS_ORDINARY) > 0 &&
            rb_disk_preallocate(js->disk, op, op->file, wanted_bytes(js)) == RB_OK;
 }
 

@@ -57,10 +57,13 @@ struct rb_replication_user;
 /** JetStream settings of the server; fixed while it runs. Slices live as long as the node. */
 struct rb_js_settings {
     int64_t max_memory, max_storage; /* of the server; -1: none */
-    struct rb_slice domain;          /* empty: none */
-    struct rb_slice cluster;         /* name of the server's cluster; empty: none */
-    struct rb_slice unique_tag;      /* prefix of tags that tell replicas' servers apart */
-    uint32_t replicas_max;           /* on one server, of streams with several; 0: no limit */
+    /* What small messages can take of a default max_storage; 0: all. See rb_js_storage_limit(). */
+    int64_t safe_storage;
+    uint64_t file_bytes_max;    /* under a limit of the process; 0: there is none */
+    struct rb_slice domain;     /* empty: none */
+    struct rb_slice cluster;    /* name of the server's cluster; empty: none */
+    struct rb_slice unique_tag; /* prefix of tags that tell replicas' servers apart */
+    uint32_t replicas_max;      /* on one server, of streams with several; 0: no limit */
     bool strict;
     bool acks_name_domain; /* and the account, as do subjects of flow control */
     bool lazy;      /* sync_interval was given as a duration: acknowledge before the disk has it */
@@ -79,8 +82,8 @@ struct rb_js_settings {
     uint64_t cache_bytes;          /* 0: 64 MiB */
     uint64_t index_bytes;          /* of all shards; 0: a quarter of the memory budget */
     uint64_t snapshot_bytes_per_s; /* that a home sends to other servers; 0: 120 MiB */
-    /* These three are for simulators, whose streams are small. */
-    uint32_t segment_bytes;       /* 0: 32 MiB */
+    uint32_t segment_bytes;        /* 0: 32 MiB */
+    /* These two are for simulators, whose streams are small. */
     uint32_t stage_message_bytes; /* lifecycle/staging.c; 0: 32 KiB */
     uint32_t stage_backlog_bytes; /* 0: 2 MiB */
 };
@@ -91,13 +94,20 @@ struct rb_js_shared {
     _Atomic uint64_t api_total, api_errors;
     _Atomic int64_t streams, consumers, messages;
     _Atomic uint32_t batches, fast_batches;
-    /* from when a log, a store or space.c finds the disk full until there is space */
-    _Atomic bool out_of_space;
-    struct rb_space space;
+    struct rb_js_resources resources;
     _Atomic bool replicates; /* a stream of a client has had other replicas since the start */
-    _Atomic uint64_t ballast_missing_bytes;
     _Atomic uint64_t clock_error_ns; /* this server's clock less the cluster's time, modulo 2^64 */
 };
+
+/** The limit that the server reports, and lets streams reserve. It rises to max_storage for streams that have more. */
+static inline int64_t rb_js_storage_limit(const struct rb_js_settings *settings,
+                                          const struct rb_js_shared *shared)
+{
+    const int64_t safe = settings->safe_storage;
+    return safe == 0 || shared->storage > safe || shared->reserved_storage > safe
+               ? settings->max_storage
+               : safe;
+}
 
 struct rb_js_options {
     struct rb_core *core;

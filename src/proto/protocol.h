@@ -32,6 +32,7 @@ enum rb_feature {
     /* of a stream */
     RB_FEATURE_EPOCH_COMMAND = RB_PROTOCOL_0_5,
     RB_FEATURE_SEQUENCED_COMMAND = RB_PROTOCOL_0_5,
+    RB_FEATURE_EXEMPT_PUBLISH = RB_PROTOCOL_0_5,
     RB_FEATURE_POSITION_DETAILS = RB_PROTOCOL_0_5, /* a checkpoint has them with their position */
 };
 

@@ -14,13 +14,19 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
+#include <sys/statfs.h>
 #include <unistd.h>
 
 #include "base/files.h"
+#include "base/number.h"
 #include "ringbus/check.h"
+#include "ringbus/env.h"
 
 #define ZERO_BYTES (128u << 10) /* a commit may have to wait for one such write */
+#define PROBE_STEP_BYTES (UINT64_C(2) << 20)
+#define BTRFS_TYPE 0x9123683eu
+#define EXT4_TYPE 0xef53u
+#define XFS_TYPE 0x58465342u
 #define FILE_MODE 0640
 #define DIRECTORY_MODE 0750
 
@@ -96,6 +102,11 @@ static enum rb_err run_sync(int fd)
     return fdatasync(fd) == 0 ? RB_OK : rb_disk_err(errno);
 }
 
+static bool is_sparse(const struct stat *stat)
+{
+    return stat->st_blocks * 512 < stat->st_size - stat->st_size / 8;
+}
+
 static enum rb_err run_open(struct disk_base *base, struct rb_disk_op *op)
 {
     int flags = O_RDWR | O_CLOEXEC | O_NOFOLLOW | base->open_flags;
@@ -116,25 +127,26 @@ static enum rb_err run_open(struct disk_base *base, struct rb_disk_op *op)
     }
     file->fd = fd;
     file->durable = durable;
+    file->ballast = (op->flags & RB_DISK_BALLAST) != 0;
     op->file = file;
-    op->size = (uint64_t)stat.st_size;
+    op->size = file->ballast && is_sparse(&stat) ? 0 : (uint64_t)stat.st_size;
     return RB_OK;
 }
 
-/* For file systems that reserve space in no other way. */
-static enum rb_err write_zeroes(int fd, uint64_t size)
+/* For file systems that reserve space in no other way. Some of them compress, so a ballast gets noise. */
+static enum rb_err write_filling(const struct rb_disk_file *file, uint64_t size)
 {
-    void *zeroes = NULL;
-    size_t piece = size < ZERO_BYTES ? (size_t)size : ZERO_BYTES;
-    if (posix_memalign(&zeroes, RB_DISK_ALIGN, piece) != 0) {
-        return RB_ERR_MEMORY;
+    uint64_t *const words = aligned_alloc(RB_DISK_ALIGN, ZERO_BYTES);
+    struct rb_env noise;
+    rb_env_seed(&noise, size);
+    enum rb_err err = words == NULL ? RB_ERR_MEMORY : RB_OK;
+    for (uint64_t at = 0; at < size && err == RB_OK; at += ZERO_BYTES) {
+        for (size_t i = 0; i < ZERO_BYTES / sizeof(*words); i++) {
+            words[i] = file->ballast ? rb_env_random(&noise) : 0;
+        }
+        err = write_all(file->fd, (const uint8_t *)words, rb_min(size - at, ZERO_BYTES), at);
     }
-    memset(zeroes, 0, piece);
-    enum rb_err err = RB_OK;
-    for (uint64_t at = 0; at < size && err == RB_OK; at += piece) {
-        err = write_all(fd, zeroes, size - at < piece ? (size_t)(size - at) : piece, at);
-    }
-    free(zeroes);
+    free(words);
     return err;
 }
 
@@ -145,8 +157,11 @@ static enum rb_err run_preallocate(struct rb_disk_op *op)
         return rb_disk_err(errno);
     }
     enum rb_err err = RB_OK;
+    struct stat stat;
     if (fallocate(fd, 0, 0, (off_t)op->size) != 0) {
-        err = errno == EOPNOTSUPP ? write_zeroes(fd, op->size) : rb_disk_err(errno);
+        err = errno == EOPNOTSUPP ? write_filling(op->file, op->size) : rb_disk_err(errno);
+    } else if (op->file->ballast && fstat(fd, &stat) == 0 && is_sparse(&stat)) { /* as on ZFS */
+        err = write_filling(op->file, op->size);
     }
     err = err == RB_OK && fsync(fd) != 0 ? rb_disk_err(errno) : err;
     if (err != RB_OK && ftruncate(fd, 0) != 0) {
@@ -252,14 +267,45 @@ static enum rb_err run_list(struct disk_base *base, struct rb_disk_op *op)
     return err == RB_OK ? rb_disk_sort_names(op, count) : err;
 }
 
+static bool is_gone(const struct disk_base *base, const char *name)
+{
+    struct stat stat;
+    return name != NULL && fstatat(base->root_fd, name, &stat, 0) != 0 && errno == ENOENT;
+}
+
+/* How many of `bytes` a quota allows; all, if the probe fails for another reason. */
+static uint64_t probe_space(const struct disk_base *base, uint64_t bytes)
+{
+    const int fd = openat(base->root_fd, ".", O_TMPFILE | O_WRONLY | O_CLOEXEC, FILE_MODE);
+    if (fd < 0) {
+        return errno == EDQUOT ? 0 : bytes;
+    }
+    uint64_t got = 0;
+    for (uint64_t step = bytes; got < bytes && (step == bytes || step >= PROBE_STEP_BYTES);
+         step /= 2) {
+        if (fallocate(fd, FALLOC_FL_KEEP_SIZE, (off_t)got, (off_t)step) == 0) {
+            got += step;
+        } else if (errno != EDQUOT) {
+            got = bytes;
+        }
+    }
+    close(fd);
+    return got;
+}
+
 static enum rb_err run_space(struct disk_base *base, struct rb_disk_op *op)
 {
-    struct statvfs space;
-    if (fstatvfs(base->root_fd, &space) != 0) {
+    struct statfs space;
+    if (fstatfs(base->root_fd, &space) != 0) {
         return rb_disk_err(errno);
     }
-    op->size = (uint64_t)space.f_bavail * space.f_frsize;
-    return RB_OK;
+    op->size =
+        space.f_blocks == 0 ? INT64_MAX : (uint64_t)space.f_bavail * (uint64_t)space.f_frsize;
+    const uint32_t type = (uint32_t)space.f_type;
+    if (op->offset > 0 && (type == BTRFS_TYPE || type == EXT4_TYPE || type == XFS_TYPE)) {
+        op->offset = probe_space(base, op->offset);
+    }
+    return is_gone(base, op->name) || is_gone(base, op->name_to) ? RB_ERR_MISSING : RB_OK;
 }
 
 static enum rb_err run_write(struct disk_base *base, struct rb_disk_op *op)
@@ -362,7 +408,8 @@ bool rb_disk_direct_works(struct disk_base *base, char why[128])
     if (works) {
         memset(block, 0, RB_DISK_ALIGN);
         /* A full disk reports that after it has checked the alignment of the write. */
-        works = pwrite(fd, block, RB_DISK_ALIGN, 0) == (ssize_t)RB_DISK_ALIGN || errno == ENOSPC;
+        works = pwrite(fd, block, RB_DISK_ALIGN, 0) == (ssize_t)RB_DISK_ALIGN ||
+                rb_disk_err(errno) == RB_ERR_SPACE;
         if (!works) {
             snprintf(why, 128, "direct writes of %u bytes fail: %s", RB_DISK_ALIGN,
                      strerror(errno));

@@ -12,7 +12,7 @@
 struct rb_disk_file {
     struct rb_list link;
     int fd;
-    bool durable;
+    bool durable, ballast;
     uint32_t op_count;
 };
 

@@ -13,6 +13,8 @@ struct rb_sim_disk_options {
     void *clock_ctx;
     uint64_t delay_min_ns, delay_max_ns;
     uint64_t capacity_bytes; /* limit for all files together; 0: none */
+    bool shares_capacity;    /* with the files of the joined disks */
+    bool hides_capacity;     /* it is a quota, which the free space does not show */
     /* a write needs free room for all its bytes, even where it overwrites some */
     bool copies_on_write;
     uint32_t op_max; /* operations in flight; 0: 1024 */

@@ -10,7 +10,7 @@
 #include "storage/disk/sim.h"
 
 #define SECTOR 512u
-#define FILES_MAX 512
+#define FILES_MAX 2048
 #define OPEN_MAX 512
 #define JOINED_MAX 8
 #define MOVES_MAX 64

@@ -206,11 +206,20 @@ void rb_sim_disk_sync_names(struct rb_sim_disk *d, const char *directory)
     d->journal_count = left;
 }
 
-uint64_t rb_sim_disk_used_bytes(struct rb_sim_disk *d)
+static uint64_t own_bytes(const struct rb_sim_disk *d)
 {
     uint64_t used = 0;
     for (uint32_t i = 0; i < d->now.count; i++) {
         used += d->now.item[i].inode->held_bytes;
+    }
+    return used;
+}
+
+uint64_t rb_sim_disk_used_bytes(struct rb_sim_disk *d)
+{
+    uint64_t used = own_bytes(d);
+    for (uint32_t i = 0; d->options.shares_capacity && i < JOINED_MAX; i++) {
+        used += d->joined[i] == NULL || d->joined[i] == d ? 0 : own_bytes(d->joined[i]);
     }
     return used;
 }

@@ -206,6 +206,11 @@ void rb_sim_disk_sync_inode(struct rb_sim_disk_inode *inode)
     inode->stable_size = inode->size;
 }
 
+static bool is_unnamed(const struct rb_sim_disk *d, const char *name)
+{
+    return name != NULL && rb_sim_disk_name_find(&d->now, name) == NULL;
+}
+
 enum rb_err rb_sim_disk_run_op(struct rb_sim_disk *d, struct rb_disk_op *op)
 {
     enum rb_err fault = (enum rb_err)op->driver[AT_FAULT];
@@ -247,9 +252,14 @@ enum rb_err rb_sim_disk_run_op(struct rb_sim_disk *d, struct rb_disk_op *op)
         return do_list(d, op);
     case RB_DISK_SPACE: {
         uint64_t used = rb_sim_disk_used_bytes(d);
-        uint64_t cap = d->options.capacity_bytes == 0 ? UINT64_MAX : d->options.capacity_bytes;
+        uint64_t cap = d->options.capacity_bytes == 0 || d->options.hides_capacity
+                           ? UINT64_MAX
+                           : d->options.capacity_bytes;
         op->size = cap > used ? cap - used : 0;
-        return RB_OK;
+        if (!rb_sim_disk_space_for(d, op->offset)) {
+            op->offset = d->options.capacity_bytes > used ? d->options.capacity_bytes - used : 0;
+        }
+        return is_unnamed(d, op->name) || is_unnamed(d, op->name_to) ? RB_ERR_MISSING : RB_OK;
     }
     }
     rb_unreachable("every kind is handled above");

@@ -3,14 +3,16 @@
  * 1. Copies wait in the open batch while the next state is read, so that they share blocks.
  * 2. Owners keep two copies of a state under the keys 0 and 1. These stay in different blocks.
  * 3. Files that are needed for the states themselves are left alone, or the copying would never end.
- * 4. Copies that only save space wait for the first period (sizes.c), and leave the disk to the owner's start.
+ * 4. Copies that only save space wait for the first period (sizes.c), and leave the disk to the owner's start,
+ *    unless the disk is small.
  */
 #include "storage/log/wal_inside.h"
 
 #include "base/number.h"
 
 #define READ_BYTES (32u << 10)
-#define FILES_KEPT 3u /* by a log whose files have one size */
+#define CROWDED_PARTS 16u /* of the free space */
+#define FILES_KEPT 3u     /* by a log whose files have one size */
 
 static void carry_prefixes(struct wal *w, struct wal_file *file)
 {
@@ -107,7 +109,10 @@ static bool is_worthwhile(const struct wal *w, const struct wal_file *oldest)
     if (!wal_is_elastic(w)) {
         return w->order_count > FILES_KEPT;
     }
-    return w->sizes.has_settled && rb_wal_older_bytes(w) > 3 * live_bytes; /* invariants 3, 4 */
+    const uint64_t older_bytes = rb_wal_older_bytes(w);
+    const bool crowds = w->space != NULL && w->space->known &&
+                        older_bytes > w->space->space->free_bytes / CROWDED_PARTS;
+    return (w->sizes.has_settled || crowds) && older_bytes > 3 * live_bytes; /* invariants 3, 4 */
 }
 
 void rb_wal_carry_step(struct wal *w)

@@ -146,6 +146,9 @@ void rb_wal_rotate(struct wal *w)
 /* Invariant 7. */
 uint32_t rb_wal_spares_max(struct wal *w)
 {
+    if (w->space != NULL && w->space->tight) {
+        return 1;
+    }
     return rb_wal_now(w) < w->busy_until_ns ? SPARES_BUSY_MAX : w->sizes.spare_count;
 }
 

@@ -216,8 +216,7 @@ static void remove_spare(struct wal *w)
 {
     uint32_t at = find_spare(w, false);
     const bool replaced = at < w->spare_count && find_spare(w, true) < w->spare_count;
-    if (replaced ||
-        (w->spare_count > w->sizes.spare_count && w->spare_count > rb_wal_spares_max(w))) {
+    if (replaced || (w->spare_count > 1 && w->spare_count > rb_wal_spares_max(w))) {
         at = replaced ? at : w->spare_count - 1;
         rb_wal_remove_file(w, FILES_REMOVE_SPARE, w->spares[at]);
         take_spare(w, at);

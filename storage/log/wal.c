@@ -152,13 +152,18 @@ static void wal_share_space(struct rb_wal *log, struct rb_space_share *share)
     wal_of(log)->space = share;
 }
 
+static void wal_fail(struct rb_wal *log, enum rb_err err)
+{
+    rb_wal_stop(wal_of(log), err);
+    release(wal_of(log));
+}
+
 static void wal_repeat_failed(struct rb_wal *log, bool repeats)
 {
     struct wal *w = wal_of(log);
     w->repeats = repeats;
     if (!repeats && rb_wal_failure(w) != RB_OK) {
-        rb_wal_stop(w, rb_wal_failure(w));
-        release(w);
+        wal_fail(log, rb_wal_failure(w));
     }
 }
 
@@ -190,10 +195,18 @@ static void write_stuck(struct wal *w, uint64_t now)
     w->stuck_due_ns = now + w->options.retry_ns;
 }
 
+static void note_refusal(const struct wal *w, enum rb_err err)
+{
+    if (err == RB_ERR_SPACE && w->space != NULL && w->space->known) {
+        atomic_store(&w->space->space->refused, true);
+    }
+}
+
 static void batch_complete(struct wal *w, struct wal_batch *batch)
 {
     rb_assert(batch->state == BATCH_FLYING);
     bool no_room = batch->op.err == RB_ERR_SPACE;
+    note_refusal(w, batch->op.err);
     batch->failure = RB_OK;
     if (batch->op.err != RB_OK && (no_room || w->repeats) && !w->stopped && !w->close_wanted) {
         batch->failure = no_room ? RB_OK : batch->op.err;
@@ -584,9 +597,7 @@ static enum rb_err wal_write(struct rb_wal *log, struct rb_wal_write *write,
     }
     enum rb_err err = check_write(w, record);
     err = err == RB_OK ? rb_wal_put(w, write, record) : err;
-    if (err == RB_ERR_SPACE && w->space != NULL && w->space->known) {
-        atomic_store(&w->space->space->refused, true);
-    }
+    note_refusal(w, err);
     return err;
 }
 
@@ -850,6 +861,7 @@ static const struct rb_wal_ops wal_ops = {
     .stats = rb_wal_info_stats,
     .damage_handled = rb_wal_info_damage_handled,
     .repeat_failed = wal_repeat_failed,
+    .fail = wal_fail,
     .share_space = wal_share_space,
     .wipe = rb_wal_wipe_begin,
     .close = wal_close,

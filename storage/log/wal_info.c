@@ -132,6 +132,9 @@ void rb_wal_info_stats(struct rb_wal *log, struct rb_wal_stats *ret_stats)
     }
     uint32_t body_max = w->options.batch_bytes - WAL_HEADER_BYTES - WAL_RECORD_BYTES;
     ret_stats->body_max = body_max < RB_WAL_BODY_MAX ? body_max : RB_WAL_BODY_MAX;
+    const struct wal_file *const current =
+        w->phase == WAL_OPEN && !w->stopped ? rb_wal_current(w) : NULL;
+    ret_stats->serial = current == NULL || current->damaged ? 0 : current->serial;
     ret_stats->stopped = w->stopped;
     ret_stats->wipes = w->zeroes != NULL;
     ret_stats->failure = w->stopped ? RB_OK : rb_wal_failure(w);

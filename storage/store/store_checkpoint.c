@@ -244,7 +244,7 @@ enum rb_err rb_msgstore_checkpoint(struct rb_msgstore *store, uint64_t index, st
         store->last_index = index;
         store->saved_blob_bytes = (uint32_t)blob.len;
         if (blob.ptr != store->blob.ptr) { /* else rb_msgmend_save() */
-            rb_store_forget_blob(store);
+            rb_msgstore_forget_blob(store);
         }
     }
     return err;

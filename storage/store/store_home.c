@@ -513,6 +513,15 @@ uint64_t rb_msgstore_home_behind(const struct rb_msgstore_home *home)
     return home->behind_bytes;
 }
 
+void rb_msgstore_home_limit_segments(struct rb_msgstore_home *home, uint64_t bytes)
+{
+    rb_assert(bytes >= SEGMENT_BYTES_MIN);
+    home->segment_bytes_max =
+        home->segment_bytes_max == 0 ? home->options.segment_bytes : home->segment_bytes_max;
+    home->options.segment_bytes =
+        bytes < home->segment_bytes_max ? (uint32_t)rb_disk_pad(bytes) : home->segment_bytes_max;
+}
+
 bool rb_msgstore_home_full(const struct rb_msgstore_home *home)
 {
     return home->disk_full;

@@ -383,9 +383,10 @@ struct rb_msgstore_home {
     struct store_fetch fetches[STORE_FETCHES];
     uint64_t load_total, load_bytes, write_total, write_errors, checkpoints;
     bool disk_full;
-    bool ending;       /* the simulated disk may have lost power, which closes its files */
-    uint64_t retry_ns; /* writes wait until then; 0: no wait */
-    uint64_t open_ns;  /* no segment's file is opened until then; 0: no wait */
+    uint32_t segment_bytes_max; /* options.segment_bytes without a limit; 0: there was none */
+    bool ending;                /* the simulated disk may have lost power, which closes its files */
+    uint64_t retry_ns;          /* writes wait until then; 0: no wait */
+    uint64_t open_ns;           /* no segment's file is opened until then; 0: no wait */
     uint8_t *spare[STORE_SPARE_MAX];
     uint32_t spare_count;
     struct rb_list part_loads; /* parts to be read */
@@ -834,7 +835,5 @@ bool rb_store_clear_step(struct rb_msgstore *store);
 bool rb_store_tidy_step(struct rb_msgstore *store);
 bool rb_store_end_step(struct rb_msgstore *store);
 void rb_store_end_done(struct rb_msgstore *store, struct rb_disk_op *op);
-/** Frees the blob that was restored. */
-void rb_store_forget_blob(struct rb_msgstore *store);
 /** Frees a store, which has nothing in flight. */
 void rb_store_free(struct rb_msgstore *store);

@@ -145,7 +145,7 @@ uint64_t rb_msgstore_restored(const struct rb_msgstore *store, struct rb_slice *
     return store->restored_index;
 }
 
-void rb_store_forget_blob(struct rb_msgstore *store)
+void rb_msgstore_forget_blob(struct rb_msgstore *store)
 {
     rb_msgstore_home_discard(store->home, store->blob_memory, store->blob_memory_bytes);
     store->blob_memory = NULL;
@@ -284,7 +284,7 @@ void rb_store_free(struct rb_msgstore *store)
     rb_free(home->budget, store->segments, store->segment_cap * sizeof(*store->segments));
     rb_store_mend_free(store);
     rb_free(home->budget, store->damaged, store->damaged_cap * sizeof(*store->damaged));
-    rb_store_forget_blob(store);
+    rb_msgstore_forget_blob(store);
     rb_free(home->budget, store->names, store->names_cap);
     if (store->index != NULL) {
         rb_index_destroy(store->index);

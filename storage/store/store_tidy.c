@@ -68,6 +68,23 @@ static uint64_t slots_waste(const struct rb_msgstore *store)
     return bytes;
 }
 
+uint64_t rb_msgtidy_index_bytes(const struct rb_msgstore *store)
+{
+    uint64_t free_bytes = 0;
+    const uint64_t used_bytes =
+        store->index == NULL ? 0 : rb_index_used_bytes(store->index, &free_bytes);
+    return used_bytes + free_bytes;
+}
+
+uint64_t rb_msgtidy_segment_bytes(const struct rb_msgstore *store)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < store->segment_count; i++) {
+        bytes += store->segments[i]->bytes;
+    }
+    return bytes;
+}
+
 uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_bytes)
 {
     *ret_moved_bytes = 0;

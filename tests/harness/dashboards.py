@@ -4,7 +4,7 @@ import urllib.parse
 
 from harness import prom, timing
 
-OF_THIS_MACHINE = {"disk_low"}  # a test does not choose its disk
+OF_THIS_MACHINE = {"disk_low", "disk_overbooked"}  # a test does not choose its disk
 
 
 def whole(node, **query):

@@ -1,14 +1,62 @@
 """What the tests of features/crash/test_js_disk.py share with others."""
 
 import json
+import os
+import subprocess
 import time
 
 from harness import timing
+from harness.checks import Skipped
 from harness.jetstream import Message
 from harness.js_kill import answer, read_all
 
 MB = 1 << 20
 BODY = "x" * 16000
+
+
+def run(*command):
+    try:
+        done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    except FileNotFoundError as error:
+        raise Skipped("%s is not installed" % command[0]) from error
+    if done.returncode != 0:
+        raise Skipped("%s: %s" % (" ".join(command[:2]), done.stdout.decode().strip() or done.returncode))
+    return done.stdout.decode().strip()
+
+
+class Disk:
+    """A file system in an image, mounted while the block runs."""
+
+    MAKE = {"ext4": ("mkfs.ext4", "-q", "-m", "0"), "ext2": ("mkfs.ext2", "-q", "-m", "0"), "btrfs": ("mkfs.btrfs", "-q"), "xfs": ("mkfs.xfs", "-q", "-m", "reflink=1")}
+
+    def __init__(self, directory, size, kind="ext4"):
+        self.size, self.image, self.path = size, os.path.join(directory, "image"), os.path.join(directory, "disk")
+        self.kind = kind
+
+    def __enter__(self):
+        os.mkdir(self.path)
+        with open(self.image, "wb") as image:
+            image.truncate(self.size)
+        run(*self.MAKE[self.kind], self.image)
+        run("mount", "-o", "loop", self.image, self.path)
+        return self
+
+    def __exit__(self, *unused):
+        run("umount", self.path)
+        os.remove(self.image)
+        os.rmdir(self.path)
+
+    def free(self):
+        found = os.statvfs(self.path)
+        return found.f_bavail * found.f_frsize
+
+    def usage(self):
+        """The free space and each file, in KiB."""
+        return "%d\tfree\n%s" % (self.free() // 1024, run("du", "-ak", self.path))
+
+    def device(self):
+        number = os.stat(self.path).st_dev
+        return "%d:%d" % (os.major(number), os.minor(number))
 
 
 class Ledger:

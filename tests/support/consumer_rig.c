@@ -83,6 +83,7 @@ static void take_store_event(struct store_rig *stores, const struct rb_msgstore_
 
 static void open_store(struct rig *rig)
 {
+    rig->js.store_home = rig->stores.home;
     rig->stores.on_event = take_store_event;
     assert_int_equal(store_rig_open(&rig->stores, rig->on_disk ? "S" : NULL, &rig->stream.store),
                      RB_OK);
@@ -134,6 +135,7 @@ struct rig *consumer_rig_create(void)
     rig->config.max_msg_size = -1;
     rig->stream.account = &rig->account;
     rig->stream.name = RB_S("S");
+    rb_list_init(&rig->stream.link);
     rig->stream.config = rig->stream.next_config = &rig->config;
     rig->stream.phase = RB_JS_STREAM_SERVING;
     store_rig_init_memory(&rig->stores);

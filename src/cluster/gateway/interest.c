@@ -167,7 +167,7 @@ void rb_gateway_apply_interest(struct rb_gateway *gateway, const struct rb_route
     entry->queue_count += op->queue.len > 0 ? step : 0;
     gateway->sub_count += wanted ? 1 : UINT64_MAX;
     rb_gateway_note_subject(gateway, op->subject);
-    rb_account_remote(account, &key, dest, wanted);
+    gateway->link.lacks_interest |= !rb_account_remote(account, &key, dest, wanted);
     rb_conn_count_change(&gateway->link.conn);
 }
 
@@ -177,8 +177,8 @@ static void sweep_one(void *ctx, const struct rb_interest_key *key, struct rb_de
     const uint32_t number = (uint32_t)(slot - slot->gateways->slots);
     rb_steps_take(1);
     if (key->kind == RB_OF_GATEWAYS && (dests.peers >> number & 1) != 0) {
-        rb_account_remote(slot->port.core->accounts[slot->sweep_at], key, RB_DEST_PEERS + number,
-                          0);
+        (void)rb_account_remote(slot->port.core->accounts[slot->sweep_at], key,
+                                RB_DEST_PEERS + number, 0);
     }
 }
 

@@ -6,6 +6,7 @@
 #include "core/client/client.h"
 #include "core/conn/codec.h"
 #include "proto/encode.h"
+#include "ringbus/budget.h"
 
 #define BUSY_BYTES 65536        /* of output: the transport does not take all at once */
 #define PENDING_FACTOR 4        /* of max_pending, which is meant for one client */
@@ -213,6 +214,12 @@ static void on_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
 static void on_timer(struct rb_conn *conn)
 {
     struct rb_link *link = link_of(conn);
+    if (link->lacks_interest && !rb_budget_is_short(conn->core->budget, 4)) {
+        link->lacks_interest = false;
+        rb_link_fail(link, RB_CLOSE_MEMORY,
+                     "memory was refused for its interest, which a new connection brings");
+        return;
+    }
     step(link, link->state < RB_LINK_LOGIN ? rb_link_opening_timer : link->kind->timer);
 }
 

@@ -181,7 +181,7 @@ void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *o
     const bool leafs = op->origin.len > 0;
     const struct rb_interest_key key = { op->subject, op->queue, op->origin,
                                          leafs ? RB_OF_LEAFS : RB_OF_CLUSTER, 0 };
-    rb_account_remote(account, &key, dest,
-                      leafs && weight > RB_LEAF_WEIGHT_MAX ? RB_LEAF_WEIGHT_MAX : weight);
+    route->link.lacks_interest |= !rb_account_remote(
+        account, &key, dest, leafs && weight > RB_LEAF_WEIGHT_MAX ? RB_LEAF_WEIGHT_MAX : weight);
     rb_conn_count_change(&route->link.conn);
 }

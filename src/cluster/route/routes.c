@@ -35,7 +35,7 @@ bool rb_routes_forget(struct rb_account *account, const struct rb_interest_key *
 {
     const bool has = key->kind != RB_OF_GATEWAYS && (dests.peers >> peer & 1) != 0;
     if (has) {
-        rb_account_remote(account, key, RB_DEST_PEERS + peer, 0);
+        (void)rb_account_remote(account, key, RB_DEST_PEERS + peer, 0);
     }
     return has;
 }

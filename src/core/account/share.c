@@ -5,6 +5,7 @@
 #include "core/account/leaf_interest.h"
 #include "core/account/replies.h"
 #include "proto/subject.h"
+#include "ringbus/budget.h"
 
 #define WITHDRAWALS_MAX 1024 /* that wait: their notices must find room in the mail */
 
@@ -267,20 +268,23 @@ void rb_account_say_unknown(const struct rb_account *account, const struct rb_in
 {
     struct rb_core *core = account->core;
     rb_counter_add(&core->stats.mail_dropped, 1);
-    rb_log_err(core->log, "memory budget spent: interest of %s in \"%.*s\" is not known here",
-               key->kind == RB_OF_LEAFS      ? "a leaf node"
-               : key->kind == RB_OF_GATEWAYS ? "a gateway"
-                                             : "this cluster",
-               RB_S_ARG(key->subject));
+    rb_shortage_report(rb_budget_shortages(core->budget), core->now_ns, RB_RESOURCE_MEMORY,
+                       RB_GROWTH_SUBSCRIPTIONS, "interest of %s in \"%.*s\" is not known here",
+                       key->kind == RB_OF_LEAFS      ? "a leaf node"
+                       : key->kind == RB_OF_GATEWAYS ? "a gateway"
+                                                     : "this cluster",
+                       RB_S_ARG(key->subject));
 }
 
-void rb_account_remote(struct rb_account *account, const struct rb_interest_key *key, uint32_t dest,
+bool rb_account_remote(struct rb_account *account, const struct rb_interest_key *key, uint32_t dest,
                        uint32_t weight)
 {
     account->took_peers |= key->kind != RB_OF_GATEWAYS;
     if (rb_account_share(account, key, dest, weight) != RB_OK) {
         rb_account_say_unknown(account, key);
+        return false;
     }
+    return true;
 }
 
 static void withdraw(struct rb_account *account, struct rb_slice subject, struct rb_slice queue)

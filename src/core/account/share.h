@@ -14,9 +14,9 @@
 
 /**
  * Sets the interest of a peer or gateway whose connection this shard has. Without memory it logs
- * that, and the interest stays unknown.
+ * that and returns false, and the interest stays unknown.
  */
-void rb_account_remote(struct rb_account *account, const struct rb_interest_key *key, uint32_t dest,
+bool rb_account_remote(struct rb_account *account, const struct rb_interest_key *key, uint32_t dest,
                        uint32_t weight);
 /** Takes a notice of another shard. */
 void rb_account_notice(struct rb_account *account, const struct rb_interest_notice *notice);

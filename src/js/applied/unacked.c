@@ -26,8 +26,16 @@ void rb_js_unacked_init(struct rb_js_unacked_table *table, struct rb_budget *bud
     rb_js_spent_init(&table->spent, budget);
 }
 
+static void count_entries(const struct rb_js_unacked_table *table, uint64_t before, uint64_t cap)
+{
+    if (table->state_bytes != NULL) {
+        *table->state_bytes += (cap - before) * (sizeof(*table->entries) / 2);
+    }
+}
+
 static void free_entries(struct rb_js_unacked_table *table)
 {
+    count_entries(table, table->cap, 0);
     rb_free(table->budget, table->entries, table->cap * sizeof(*table->entries));
     rb_free(table->budget, table->heap.items, table->heap.cap * sizeof(*table->heap.items));
     rb_free(table->budget, table->queue, table->queue_cap * sizeof(*table->queue));
@@ -118,7 +126,10 @@ bool rb_js_unacked_reserve(struct rb_js_unacked_table *table)
     if (table->cap >= UINT32_MAX / 2) {
         return false;
     }
-    return RB_GROW(table->budget, table->entries, table->cap, CAP_MIN);
+    const uint32_t before = table->cap;
+    const bool grown = RB_GROW(table->budget, table->entries, table->cap, CAP_MIN);
+    count_entries(table, before, table->cap);
+    return grown;
 }
 
 /* Makes space for `seq` among the entries; those behind it move up to the first that is GONE. */

@@ -58,6 +58,7 @@ uint64_t rb_js_ack_wait_ns(const struct rb_js_consumer_config *config, uint32_t 
 
 struct rb_js_unacked_table {
     struct rb_budget *budget;
+    uint64_t *state_bytes; /* of its stream, in which half of `entries` counts; may be NULL */
     struct rb_js_unacked_entry *entries;
     uint32_t begin, end, cap;
     uint32_t live;   /* entries without GONE */
@@ -80,6 +81,13 @@ struct rb_js_unacked_entry *rb_js_unacked_find(const struct rb_js_unacked_table 
                                                uint64_t seq);
 /** Makes space for one more entry; false: memory refused. */
 bool rb_js_unacked_reserve(struct rb_js_unacked_table *table);
+/** The bytes that this would add to a table that has entries. */
+static inline uint64_t rb_js_unacked_growth(const struct rb_js_unacked_table *table)
+{
+    return table->end == table->cap && table->live > table->cap / 2
+               ? table->cap * sizeof(*table->entries)
+               : 0;
+}
 /**
  * Adds a message that the log does not have yet. Space was reserved. If `seq` is not above all others, call
  * rb_js_unacked_touch() or rb_js_unacked_reorder() before the next search.

@@ -71,7 +71,7 @@ bool rb_archive_sort_ready(struct rb_archive_sort *sort, const char **ret_why)
         }
         return false;
     }
-    if (rb_msgstore_home_full(js->store_home) || !rb_js_has_space(js)) {
+    if (rb_js_space_left(js, RB_JS_ORDINARY) == 0) {
         *ret_why = "there is no room on the disk to sort its files";
         return false;
     }

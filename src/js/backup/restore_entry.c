@@ -191,6 +191,12 @@ static bool put_message(struct rb_js_restore *restore, const struct rb_archive_e
         fail_at_message(restore, entry->seq, "it stands behind one with a higher sequence");
         return false;
     }
+    const enum rb_err err = rb_js_stream_admit_own(restore->transfer.stream);
+    if (err != RB_OK) {
+        fail_at_message(restore, entry->seq, rb_err_text(err));
+        return false;
+    }
+    rb_js_space_use(restore->js, 1, entry->name.len + entry->header.len + entry->payload.len);
     struct restored_message *message = begin_message(restore, entry->seq);
     if (message == NULL) {
         return false;

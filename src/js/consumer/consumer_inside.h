@@ -13,6 +13,7 @@
 
 struct rb_js_consumer_life {
     struct rb_arena *config_arena;
+    uint64_t config_bytes;                     /* its part of the stream's usage.consumer_bytes */
     struct rb_js_consumer_config *config;      /* consumer->config, writable */
     struct rb_js_filter *filters;              /* one for each of consumer->subjects */
     struct rb_msgstore_scan *scan;             /* a query of the store that runs in slices */

@@ -15,8 +15,10 @@
 #include "js/delivery/order.h"
 #include "js/stream/tiers.h"
 #include "proto/mqtt_order.h"
+#include "js/stream/growth.h"
 
 #define NAME_RANDOM 8
+#define COMING_BYTES 2048u /* with its JSON: half of what a consumer will take (js/space.c) */
 
 static void change_done(struct rb_js_waiter *waiter, enum rb_err err, const void *given)
 {
@@ -167,7 +169,9 @@ struct plan {
     struct rb_js_consumer_config config;
     uint8_t random[NAME_RANDOM];
     enum rb_js_consumer_action action;
-    int32_t counts; /* change of the stream's consumer count */
+    bool is_new;
+    uint64_t coming_bytes; /* its part of the stream's usage.consumer_bytes */
+    int32_t counts;        /* change of the stream's consumer count */
     struct rb_js_outcome outcome;
 };
 
@@ -191,6 +195,8 @@ static void plan_done(struct rb_js_waiter *waiter, enum rb_err err, const void *
     struct plan *plan = RB_CONTAINER(waiter, struct plan, waiter);
     struct rb_js_change *change = plan->change;
     rb_list_remove(&plan->proposal.link);
+    plan->stream->usage.consumer_bytes -= plan->coming_bytes;
+    rb_js_growth_count(plan->stream);
     rb_arena_destroy(plan->arena);
     change_done(&change->waiter, err, given);
 }
@@ -199,6 +205,8 @@ static void propose_plan(struct plan *plan, const struct rb_command *command)
 {
     plan->change->stream = plan->stream;
     plan->waiter.done = plan_done;
+    plan->stream->usage.consumer_bytes += plan->coming_bytes;
+    rb_js_growth_count(plan->stream);
     rb_list_append(&plan->stream->consumers_coming, &plan->proposal.link);
     enum rb_err err = rb_js_stream_propose(plan->stream, command, &plan->waiter);
     if (err != RB_OK) {
@@ -269,6 +277,7 @@ static bool prepare(struct plan *plan, const struct rb_js_consumer_config *given
     }
     plan->proposal.name = config->name;
     plan->proposal.config = config;
+    plan->is_new = was == NULL;
     plan->counts = was == NULL && !config->direct;
     struct rb_js_consumer *existing =
         was == NULL ? NULL : rb_js_consumer_find(stream, config->name);
@@ -318,6 +327,8 @@ static void plan_create(struct rb_js_stream *stream, const struct rb_js_consumer
     rb_doc_write(&json, &rb_js_consumer_config_type, &plan->config);
     const struct rb_command command = {
         .type = RB_COMMAND_CONSUMER,
+        /* Watchers and lists of keys read through a consumer that is not durable. */
+        .urgent = !plan->is_new || plan->config.durable_name.len == 0,
         .consumer = { .created_ns = js->wall_ns,
                       .name = plan->proposal.name,
                       .json = rb_out_slice(&json),
@@ -327,10 +338,16 @@ static void plan_create(struct rb_js_stream *stream, const struct rb_js_consumer
                       .many_filters = rb_js_filters_are_many(&plan->config),
                       .shares = true },
     };
-    if (json.failed) {
+    const enum rb_err err =
+        json.failed ? RB_ERR_MEMORY
+                    : rb_js_growth_check(stream, RB_GROWTH_CONSUMERS,
+                                         command.urgent ? RB_JS_URGENT : RB_JS_ORDINARY, 0);
+    if (rb_js_growth_report(stream, RB_GROWTH_CONSUMERS, err) != RB_OK) {
         (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);
         end_plan(plan);
     } else {
+        plan->coming_bytes = COMING_BYTES + json.len;
+        rb_js_space_use(js, 1, json.len);
         propose_plan(plan, &command);
     }
     rb_out_deinit(&json);

@@ -62,6 +62,7 @@ static void free_config(struct rb_js_consumer *consumer)
                        consumer->subject_count);
     rb_msgstore_cursor_destroy(consumer->cursor);
     rb_arena_destroy(consumer->life->config_arena);
+    consumer->stream->usage.consumer_bytes -= consumer->life->config_bytes;
 }
 
 bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
@@ -102,6 +103,9 @@ bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_comi
     consumer->life->config = config;
     consumer->config = config;
     consumer->life->config_arena = coming->arena;
+    consumer->life->config_bytes =
+        rb_arena_charge(coming->arena, rb_js_consumer_js(consumer)->budget);
+    consumer->stream->usage.consumer_bytes += consumer->life->config_bytes;
     if (counted) {
         count_in_tier(consumer, 1);
         rb_js_stream_count_led(consumer->stream);
@@ -155,6 +159,7 @@ struct rb_js_consumer *rb_js_consumer_make(struct rb_js_stream *stream, struct r
     rb_js_consumer_leader_init(consumer);
     rb_js_starts_init(&consumer->applied.starts, js->budget);
     rb_js_unacked_init(&consumer->applied.unacked, js->budget);
+    consumer->applied.unacked.state_bytes = &stream->usage.consumer_bytes;
     if (!rb_js_consumer_configure(consumer, coming) ||
         rb_map_insert(&stream->consumer_map, rb_slice_hash(name), consumer) != RB_OK) {
         free_block(consumer);

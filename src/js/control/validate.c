@@ -402,12 +402,34 @@ static bool all_hear_of_setting(struct rb_js_validation *v)
     return true;
 }
 
+/* A higher max_bytes needs room on each server that keeps its replica. Placement checks the others. */
+static bool members_have_room(struct rb_js_validation *v)
+{
+    const struct rb_js_meta_record *const before = v->assignment->doc;
+    const int64_t had = before->config.max_bytes > 0 ? before->config.max_bytes : 0;
+    const bool memory = v->config->storage == RB_JS_MEMORY;
+    for (uint32_t i = 0; v->config->max_bytes > had && i < before->members.count; i++) {
+        const struct rb_slice name = before->members.items[i];
+        const struct rb_js_server *const server = rb_js_server_named(&v->servers, name);
+        if (server == NULL || server->home_count == 0 || !rb_js_is_among(&v->doc.members, name)) {
+            continue;
+        }
+        const int64_t max = memory ? server->memory_max : server->storage_max;
+        if (max >= 0 && v->config->max_bytes - had >
+                            max - (memory ? server->memory_reserved : server->storage_reserved)) {
+            return refuse(v, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE);
+        }
+    }
+    return true;
+}
+
 static void validate_update(struct rb_js_validation *v)
 {
     struct rb_js_request *request = v->request;
     bool good = rb_js_stream_change_check(request->account, v->config, request->arena,
                                           &v->assignment->doc->config, &v->error) &&
-                all_hear_of_setting(v) && compare(v) && rb_js_update_members(v);
+                all_hear_of_setting(v) && compare(v) && rb_js_update_members(v) &&
+                members_have_room(v);
     v->doc.config = *v->config;
     rb_js_validation_end(v, good, rb_js_validation_decided);
 }

@@ -18,6 +18,7 @@
 #include "js/delivery/delivery_inside.h"
 #include "js/delivery/order.h"
 #include "ringbus/check.h"
+#include "js/stream/growth.h"
 
 #define ACK_HEAD_MAX (16 + 2 * RB_JS_NAME_MAX)
 #define ACK_MAX (ACK_HEAD_MAX + RB_JS_SCOPE_MAX + 5 * 21)
@@ -414,15 +415,25 @@ static bool load(struct delivery_run *run, const struct next_delivery *choice,
     return false;
 }
 
+/* At a limit a consumer keeps the table that it has, so one whose workers acknowledge goes on. */
+static bool reserve_unacked(struct rb_js_consumer *consumer)
+{
+    const uint64_t bytes = rb_js_unacked_growth(&consumer->applied.unacked);
+    return (bytes == 0 || rb_js_growth_check(consumer->stream, RB_GROWTH_DELIVERIES, RB_JS_ORDINARY,
+                                             2 * bytes) == RB_OK) &&
+           rb_js_unacked_reserve(&consumer->applied.unacked);
+}
+
 /* Reserves memory for the delivery's state. */
 static bool reserve(struct delivery_run *run, const struct next_delivery *choice)
 {
-    struct rb_js_consumer *consumer = run->consumer;
+    struct rb_js_consumer *const consumer = run->consumer;
     if (rb_js_deliveries_reserve(consumer) &&
         (choice->entry != NULL || consumer->config->ack_policy == RB_JS_ACK_NONE ||
-         rb_js_unacked_reserve(&consumer->applied.unacked))) {
+         reserve_unacked(consumer))) {
         return true;
     }
+    (void)rb_js_growth_report(consumer->stream, RB_GROWTH_DELIVERIES, RB_ERR_MEMORY);
     rb_js_consumer_retry(consumer, RB_SECOND_NS);
     return false;
 }

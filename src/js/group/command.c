@@ -4,7 +4,7 @@
  *   0   1  flags                     8   8  time_ns
  *   1   1  1: as_memory             16   8  seq
  *   2   1  bytes of `name`          24   8  value
- *   3   1  reserved, 0              32   4  bytes of `text`
+ *   3   1  1: an exempt PUBLISH     32   4  bytes of `text`
  *   4   4  header bytes of `text`   36      name, subject, text
  *
  * `subject` has the bytes between name and text.
@@ -241,7 +241,7 @@ static uint8_t *write_head(const struct rb_command *command, uint8_t *out,
     out[0] = s.flags;
     out[RB_COMMAND_AS_MEMORY_AT] = command->as_memory;
     out[2] = (uint8_t)s.name.len;
-    out[3] = 0;
+    out[3] = command->type == RB_COMMAND_PUBLISH && command->publish.exempt;
     rb_put_le32(out + 4, s.header_len);
     rb_put_le64(out + 8, s.time_ns);
     rb_put_le64(out + 16, s.seq);
@@ -282,8 +282,8 @@ enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_comm
     const uint8_t *const head = body.ptr, *const rest = head + RB_COMMAND_HEAD_BYTES;
     const size_t left = body.len - RB_COMMAND_HEAD_BYTES, name_len = head[2];
     const uint32_t header_len = rb_get_le32(head + 4), text_len = rb_get_le32(head + 32);
-    if (head[RB_COMMAND_AS_MEMORY_AT] > 1 || head[3] != 0 || name_len > left ||
-        text_len > left - name_len || header_len > text_len ||
+    if (head[RB_COMMAND_AS_MEMORY_AT] > 1 || head[3] > (type == RB_COMMAND_PUBLISH) ||
+        name_len > left || text_len > left - name_len || header_len > text_len ||
         (has_sender(type) && name_len != SENDER_BYTES && name_len != STAMPED_BYTES)) {
         return RB_ERR_CORRUPT;
     }
@@ -305,6 +305,9 @@ enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_comm
     *ret_command =
         (struct rb_command){ .type = type, .as_memory = head[RB_COMMAND_AS_MEMORY_AT] != 0 };
     map_slots(ret_command, &slots, false);
+    if (head[3] != 0) {
+        ret_command->publish.exempt = true;
+    }
     if (has_sender(type)) {
         ret_command->letter.sender = rb_get_le64(rest);
         ret_command->letter.stamp =

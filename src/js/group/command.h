@@ -73,6 +73,9 @@ struct rb_command_publish {
     uint32_t header_len;      /* of the payload's first part */
     uint32_t total_bytes_max; /* a counter's message with its total; 0: the server's max_payload */
     uint8_t flags;
+    bool shrinks; /* it replaces messages that take more; not encoded */
+    bool
+        exempt; /* from the limits of `discard: new`, if that still holds. RB_FEATURE_EXEMPT_PUBLISH */
     bool chained; /* FAST: the message is refused if the command at `previous_index` was */
     uint64_t seq; /* KEEP_SEQ */
     union {
@@ -218,6 +221,7 @@ struct rb_command {
     /* Its messages count as in a store in memory, also in files. The group sets it. */
     bool as_memory;
     bool may_wait; /* no client waits for it to be applied; not encoded */
+    bool urgent;   /* it may use the reserve of a full disk; not encoded */
     union {
         struct rb_command_letter letter; /* the largest comes first, so that { 0 } clears all */
         struct rb_command_publish publish;
@@ -237,7 +241,8 @@ struct rb_command {
 
 /** The PUBLISH command of a `struct rb_command_publish *`; it lasts until the end of the block. */
 #define RB_COMMAND_OF(message)                                                                     \
-    (&(const struct rb_command){ .type = RB_COMMAND_PUBLISH, .publish = *(message) })
+    (&(const struct rb_command){                                                                   \
+        .type = RB_COMMAND_PUBLISH, .urgent = (message)->shrinks, .publish = *(message) })
 
 /**
  * The type of a command's record in a log of that version. A version without the command may have another type with the

@@ -38,6 +38,7 @@ struct rb_js_entry {
     uint8_t holds;        /* enum rb_js_hold */
     bool own;             /* proposed here, and counted in pending_count */
     bool may_wait;        /* rb_command.may_wait */
+    bool urgent;          /* likewise */
     bool commit_on_write; /* the engine needs no confirmation but that of the disk */
     uint8_t body[];       /* the command, then the reply subject */
 };
@@ -45,7 +46,7 @@ struct rb_js_entry {
 /** A function that is marked "optional" may be NULL. */
 struct rb_js_engine {
     /** Why it refuses such a command now; RB_OK: it does not. Optional. */
-    enum rb_err (*refuse)(struct rb_js_group *group, uint8_t type);
+    enum rb_err (*refuse)(struct rb_js_group *group, bool grows);
     /** `entry` has just joined the queue. After an error it is gone. Optional: else a turn follows. */
     enum rb_err (*submit)(struct rb_js_group *group, struct rb_js_entry *entry);
     /** True: there was work. */
@@ -109,6 +110,12 @@ static inline bool group_grows(uint8_t type)
            type == RB_COMMAND_CONSUMER;
 }
 
+/* True if the entry may use the log's reserve. */
+static inline bool group_is_urgent(const struct rb_js_entry *entry)
+{
+    return !group_grows(entry->type) || entry->urgent || entry->group->options.urgent;
+}
+
 static inline void group_tell(struct rb_js_entry *entry, enum rb_err err, const void *outcome)
 {
     struct rb_js_waiter *waiter = entry->waiter;
@@ -149,7 +156,7 @@ static inline struct rb_js_entry *group_new_entry(struct rb_js_group *group, uin
     entry->bytes = (uint32_t)bytes;
     entry->type = type;
     entry->holds = 0;
-    entry->own = entry->may_wait = entry->commit_on_write = false;
+    entry->own = entry->may_wait = entry->urgent = entry->commit_on_write = false;
     return entry;
 }
 

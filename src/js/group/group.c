@@ -171,6 +171,7 @@ static struct rb_js_entry *make_entry(struct rb_js_group *group, const struct rb
     rb_command_encode(command, entry->body);
     entry->body[RB_COMMAND_AS_MEMORY_AT] = group->options.as_memory;
     entry->may_wait = command->may_wait;
+    entry->urgent = command->urgent;
     if (reply.len > 0) {
         memcpy(entry->body + body_bytes, reply.ptr, reply.len);
     }
@@ -195,7 +196,7 @@ static bool is_full(const struct rb_js_group *group, uint8_t type, size_t bytes)
             rb_js_pace_refuses(group->options.pace, group->pending_bytes + bytes));
 }
 
-static enum rb_err admit(struct rb_js_group *group, uint8_t type, size_t bytes)
+static enum rb_err admit(struct rb_js_group *group, uint8_t type, bool urgent, size_t bytes)
 {
     if (rb_js_group_stopped(group)) {
         return RB_ERR_IO;
@@ -203,7 +204,10 @@ static enum rb_err admit(struct rb_js_group *group, uint8_t type, size_t bytes)
     if (bytes > RB_WAL_BODY_MAX) {
         return RB_ERR_LIMIT;
     }
-    enum rb_err err = group->engine->refuse == NULL ? RB_OK : group->engine->refuse(group, type);
+    enum rb_err err =
+        group->engine->refuse == NULL
+            ? RB_OK
+            : group->engine->refuse(group, group_grows(type) && !urgent && !group->options.urgent);
     return err == RB_OK && is_full(group, type, bytes) ? RB_ERR_FULL : err;
 }
 
@@ -232,7 +236,7 @@ static enum rb_err propose(struct rb_js_group *group, const struct rb_command *c
                            struct rb_slice reply, struct rb_js_entry **ret_entry)
 {
     const size_t bytes = rb_command_bytes(command);
-    enum rb_err err = admit(group, command->type, bytes);
+    enum rb_err err = admit(group, command->type, command->urgent, bytes);
     if (err != RB_OK) {
         return err;
     }
@@ -292,7 +296,7 @@ enum rb_err rb_js_group_propose_prepared(struct rb_js_group *group, struct rb_li
                                          struct rb_js_waiter *waiter)
 {
     struct rb_js_entry *entry = group_entry_of(prepared->next);
-    enum rb_err err = admit(group, entry->type, entry->body_bytes);
+    enum rb_err err = admit(group, entry->type, false, entry->body_bytes);
     while (err == RB_OK && !rb_list_empty(prepared)) {
         entry = group_entry_of(rb_list_pop(prepared));
         entry->proposed_ns = rb_env_now(group->options.env);

@@ -72,6 +72,7 @@ struct rb_js_group_options {
     struct rb_js_pace *pace; /* of the log; NULL: only the bounds below apply; needs commit_ns */
     bool lazy;
     bool as_memory; /* for its commands */
+    bool urgent;    /* all of them are, as those of the meta group: they delete streams */
     uint64_t id;
     void *owner; /* passed to `apply` */
     /** Applies a command. done() gets `*ret_outcome`, whose memory belongs to the owner. */

@@ -7,6 +7,8 @@
  */
 #include "js/group/engine.h"
 
+#define URGENT_WAIT_NS UINT64_C(3000000000) /* in which a checkpoint frees files of a full log */
+
 /* Offers the first entry of the queue to the log. RB_ERR_FULL: later. Other errors end the queue. */
 static enum rb_err send_first(struct rb_js_group *group, uint64_t now_ns)
 {
@@ -21,9 +23,13 @@ static enum rb_err send_first(struct rb_js_group *group, uint64_t now_ns)
         err = rb_js_stage_send(group, entry);
     }
     if (err == RB_ERR_MISSING) {
-        err = (group_grows(entry->type) ? rb_wal_append : rb_wal_append_urgent)(
+        err = (group_is_urgent(entry) ? rb_wal_append_urgent : rb_wal_append)(
             group->options.log, &entry->write, group->options.id, group->term, group->last + 1,
             entry->type, group_body(entry));
+    }
+    if (err == RB_ERR_SPACE && group_is_urgent(entry) &&
+        now_ns < entry->proposed_ns + URGENT_WAIT_NS) {
+        err = RB_ERR_FULL;
     }
     if (err == RB_OK) {
         group_dequeue(group)->index = ++group->last;

@@ -19,10 +19,14 @@
 #include "js/meta/meta.h"
 #include "js/snapshot/snapshots.h"
 #include "js/takeover/takeover.h"
+#include "ringbus/budget.h"
 #include "ringbus/check.h"
 
-#define BEGUN_MAX 64u /* streams whose checkpoints are written, or stores closed, at a time */
+#define BEGUN_MAX 64u      /* streams whose checkpoints are written, or stores closed, at a time */
+#define SHORT_BEGUN_MAX 2u /* the same while memory is short */
 #define LEADS_NS UINT64_C(1000000000) /* to give the leads away */
+#define ROOM_NS                                                                                    \
+    UINT64_C(3000000000) /* for writes that wait for space; nobody was told that they are durable */
 #define LINGER_NS UINT64_C(25000000)
 
 /* ---- stages ---- */
@@ -43,6 +47,7 @@ static bool run_stage(struct rb_js *js, void (*begin)(struct rb_js_stream *strea
 {
     struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
     struct rb_pass pass = rb_js_pass(js);
+    const uint32_t most = rb_budget_has_room(js->budget, 4) ? BEGUN_MAX : SHORT_BEGUN_MAX;
     uint32_t count = 0;
     RB_LIST_EACH_SAFE (struct rb_js_life, life, &own->begun, close_link) {
         if (is_busy != NULL && is_busy(life->stream)) {
@@ -52,7 +57,7 @@ static bool run_stage(struct rb_js *js, void (*begin)(struct rb_js_stream *strea
             own->progress_ns = js->now_ns;
         }
     }
-    while (count < BEGUN_MAX && !rb_list_empty(&own->left) && rb_pass_goes_on(&pass)) {
+    while (count < most && !rb_list_empty(&own->left) && rb_pass_goes_on(&pass)) {
         struct rb_js_life *const life =
             RB_CONTAINER(rb_list_pop(&own->left), struct rb_js_life, close_link);
         begin(life->stream);
@@ -61,7 +66,7 @@ static bool run_stage(struct rb_js *js, void (*begin)(struct rb_js_stream *strea
             count++;
         }
     }
-    own->goes_on = count < BEGUN_MAX && !rb_list_empty(&own->left);
+    own->goes_on = count < most && !rb_list_empty(&own->left);
     return count == 0 && rb_list_empty(&own->left);
 }
 
@@ -167,6 +172,11 @@ static void leave_others(struct rb_js_stream *stream)
 static bool end_writes(struct rb_js *js)
 {
     struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
+    struct rb_wal_stats log;
+    rb_wal_stats(js->log, &log);
+    if (log.full && js->now_ns > own->begun_ns + ROOM_NS) {
+        rb_wal_fail(js->log, RB_ERR_SPACE);
+    }
     if (rb_list_empty(&own->left)) {
         own->waits = false;
         begin_stage(js, RB_JS_CLOSE_WRITES);

@@ -35,7 +35,8 @@ static void stop_all(struct rb_js *js, enum rb_err err)
     rb_log_err(js->text_log,
                "JetStream: the log cannot be written any more (%s): publishes and "
                "changes are refused, stored messages can be read",
-               rb_err_text(err));
+               err == RB_ERR_MISSING ? "files were removed from the store directory"
+                                     : rb_err_text(err));
     RB_JS_EACH_STREAM (stream, js) {
         if (stream->group.options.log != NULL) {
             rb_js_group_stop(&stream->group, RB_ERR_IO);
@@ -124,9 +125,9 @@ static void on_log_event(struct rb_js *js, const struct rb_wal_event *event)
         break;
     case RB_WAL_STOPPED:
         stop_all(js, event->err);
+        rb_js_space_ask(js);
         break;
     case RB_WAL_ROOM:
-        atomic_store(&js->shared->out_of_space, false);
         RB_JS_EACH_STREAM (stream, js) {
             rb_js_group_retry(&stream->group);
         }
@@ -153,6 +154,9 @@ static bool turn_log(struct rb_js *js)
 
 static void on_completion(struct rb_js *js, struct rb_disk_op *op)
 {
+    if (op->err == RB_ERR_SPACE && op->owner != js) {
+        rb_js_space_refused(js);
+    }
     if (op->owner == js->log) {
         rb_wal_complete(js->log, op);
     } else if (op->owner == js->store_home) {
@@ -326,15 +330,15 @@ static const struct home_part {
     bool (*turn)(struct rb_js *js);          /* true: it did work */
     uint64_t (*due)(const struct rb_js *js); /* NULL: see rb_js_due() */
     void (*check)(struct rb_js *js);         /* never counts as work */
-    bool applies;                            /* commands, so it may use the memory reserve */
+    bool applies; /* what must not fail, so it may use the memory reserve */
 } parts[] = {
     { turn_steps }, /* those of the turns before */
     { turn_log, .applies = true },
-    { .check = rb_js_states_write_queued },
-    { rb_js_stores_turn },
+    { .check = rb_js_states_write_queued, .applies = true },
+    { rb_js_stores_turn, .applies = true },
+    { .check = begin, .applies = true },
+    { .check = rb_js_recover_turn, .applies = true },
     { .check = rb_js_space_turn },
-    { .check = begin },
-    { .check = rb_js_recover_turn },
     { turn_timers },
     { turn_consumers },
     { rb_js_meta_turn, rb_js_meta_due, .applies = true },
@@ -342,8 +346,8 @@ static const struct home_part {
     { rb_js_calls_turn },
     { turn_groups, .applies = true },
     { rb_js_others_turn, rb_js_others_due, .applies = true },
-    { .check = flush_tally },
-    { rb_js_accounts_turn },
+    { .check = flush_tally, .applies = true },
+    { rb_js_accounts_turn, .applies = true },
     { turn_barriers, rb_js_barriers_due },
     { .check = rb_js_brakes_turn, .due = rb_js_brakes_due },
     { rb_js_close_turn, rb_js_close_due },

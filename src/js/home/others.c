@@ -64,7 +64,7 @@ bool rb_js_others_turn(struct rb_js *js)
         return false;
     }
     rb_js_ballast_turn(js);
-    rb_js_peers_spent(js->peers, js->space.full);
+    rb_js_peers_spent(js->peers, js->space.full || js->space.lacks_memory);
     bool worked = rb_js_snapshots_turn(js);
     worked |= rb_js_peers_turn(js->peers); /* records of a switch are before those of its group */
     if (rb_js_home(js)->damaged && rb_js_peers_settled(js->peers)) {

@@ -13,6 +13,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "js/consumer/consumer.h"
 #include "js/group/saved.h"
 #include "js/group/stage.h"
 #include "js/home/home_inside.h"
@@ -24,6 +25,9 @@
 
 #define READ_BYTES (512u << 10)
 #define READ_BYTES_MAX (48u << 20)
+#define NO_MEMORY                                                                                  \
+    "out of memory for its message ids and consumers: start the server with a larger "             \
+    "memory_budget"
 #define STAGED_BYTES (1u << 20) /* read from segments in one turn, or one message */
 
 static bool need_bytes(struct rb_js *js, struct rb_js_piece *piece, uint32_t bytes)
@@ -55,8 +59,21 @@ void rb_js_job_free(struct rb_js_recovery *job)
     rb_free(js->budget, job, sizeof(*job));
 }
 
+/* A stream that has used up the memory must leave some to the others, and to the client that deletes it. */
+static void free_state(struct rb_js_stream *stream)
+{
+    rb_js_stream_close_consumers(stream, RB_S(""));
+    while (rb_js_state_free_some(stream, UINT32_MAX)) {
+    }
+    rb_js_state_count(stream);
+}
+
 static void end_job(struct rb_js_recovery *job)
 {
+    if (job->stream != NULL && job->stream->phase == RB_JS_STREAM_OFFLINE &&
+        !rb_js_has_memory_for_stream(job->js, RB_JS_ORDINARY)) {
+        free_state(job->stream);
+    }
     if (job->stream != NULL) {
         job->stream->recovery = NULL;
         job->stream = NULL;
@@ -83,7 +100,8 @@ __attribute__((format(printf, 2, 3))) static void end_offline(struct rb_js_recov
 
 static void end_unreadable(struct rb_js_recovery *job, uint64_t index, enum rb_err err)
 {
-    end_offline(job, "damaged: entry %llu of the log cannot be read (%s)",
+    end_offline(job, "%sentry %llu of the log cannot be read (%s)",
+                err == RB_ERR_MEMORY || err == RB_ERR_LIMIT ? "" : "damaged: ",
                 (unsigned long long)index, rb_err_text(err));
 }
 
@@ -426,8 +444,10 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
     uint64_t restored = rb_msgstore_restored(stream->store, &blob);
     if (restored > 0) {
         err = rb_js_stream_load(stream, blob);
+        rb_msgstore_forget_blob(stream->store);
         if (err != RB_OK) {
             end_offline(job, err == RB_ERR_UNSUPPORTED ? "its checkpoint is of a newer version"
+                             : err == RB_ERR_MEMORY    ? NO_MEMORY
                                                        : "damaged: its checkpoint cannot be read");
             return;
         }

@@ -167,11 +167,13 @@ bool rb_js_handover_listen(struct rb_js_stream *stream)
     struct rb_importer *const former = handover->subs;
     const uint32_t count = handover->sub_count, cap = handover->sub_cap;
     const uint32_t wanted = 3 * stream->config->subjects.count + RB_JS_ACK_FORMS;
+    rb_js_reserve_open(stream->account->js, true); /* else the leader would leave its group early */
     handover->subs = rb_alloc(stream->account->js->budget, wanted * sizeof(*handover->subs));
     handover->sub_cap = handover->subs == NULL ? 0 : wanted;
     handover->sub_count = 0;
     const bool joined =
         handover->subs != NULL && (handover->stage == RB_JS_HANDOVER_FORWARDS || join_all(stream));
+    rb_js_reserve_open(stream->account->js, false);
     leave(stream, former, count, cap);
     if (!joined) {
         rb_js_handover_end(stream);

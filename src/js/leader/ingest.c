@@ -83,7 +83,9 @@ static void admit(struct rb_js_stream *stream, struct rb_slice subject, const st
     if (atomic && !fits_batch(stream, &command, reply)) {
         return;
     }
-    enum rb_err err = rb_js_stream_may_store(stream);
+    command.shrinks =
+        headers != NULL && !fast && !atomic && rb_js_publish_shrinks(stream, &command, headers);
+    enum rb_err err = rb_js_stream_may_store(stream, command.shrinks);
     if (err == RB_OK && fast) {
         rb_js_fast_add(stream, &command, reply, headers);
     } else if (err == RB_OK && atomic) {
@@ -163,7 +165,7 @@ static bool try_traced(struct rb_js_stream *stream, struct rb_slice subject,
                                           .payload = msg->payload,
                                           .header_len = msg->header_len };
     rb_js_headers_scan(rb_slice_of(msg->payload.ptr, msg->header_len), &headers);
-    enum rb_err err = rb_js_stream_may_store(stream);
+    enum rb_err err = rb_js_stream_may_store(stream, false);
     if (err == RB_OK) {
         rb_js_stream_stamp(stream, &command);
         rb_js_publish_try(stream, &command, &outcome, &trial);
@@ -225,7 +227,7 @@ bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg)
     }
     if (rb_js_brake_refuses(stream, msg)) {
         /* Where files are copied on write, a full disk stops the log's accepted writes, too. */
-        const bool no_space = rb_js_stream_may_store(stream) == RB_ERR_SPACE;
+        const bool no_space = rb_js_stream_may_store(stream, false) == RB_ERR_SPACE;
         rb_js_stream_refuse(stream, msg->reply, no_space ? RB_ERR_SPACE : RB_ERR_FULL);
         return true;
     }

@@ -73,7 +73,9 @@ bool rb_js_stream_expire_first(struct rb_js_stream *stream,
 struct rb_slice rb_js_stream_map(struct rb_js_stream *stream, struct rb_slice subject,
                                  uint8_t out[RB_MSGSTORE_SUBJECT_MAX]);
 /** Refuses messages that apply() could not handle; errors as of rb_js_group_propose(). */
-RB_MUST_CHECK enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream);
+RB_MUST_CHECK enum rb_err rb_js_stream_may_store(const struct rb_js_stream *stream, bool shrinks);
+/** The same for a message that no client publishes; reports a refusal. */
+RB_MUST_CHECK enum rb_err rb_js_stream_admit_own(const struct rb_js_stream *stream);
 /**
  * Fills a PUBLISH command of a message with its time and the flags of account and server limits.
  */

@@ -56,8 +56,7 @@ static uint8_t excused_flags(const struct rb_js_stream *stream)
                     pending_bytes * (uint64_t)replicas)) {
         flags |= RB_PUBLISH_OVER_ACCOUNT;
     }
-    if ((stream->in_memory || !js->shared->out_of_space) &&
-        has_reserve(memory ? js->settings->max_memory : js->settings->max_storage,
+    if (has_reserve(memory ? js->settings->max_memory : js->settings->max_storage,
                     memory ? js->shared->memory : js->shared->storage, pending_bytes)) {
         flags |= RB_PUBLISH_NO_SPACE;
     }
@@ -77,7 +76,7 @@ void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
     struct rb_command_publish *const letter = &command.letter.message;
     struct rb_js_outcome outcome = { 0 };
     uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
-    enum rb_err err = rb_js_stream_may_store(stream);
+    enum rb_err err = rb_js_stream_admit_own(stream);
     if (rb_command_decode(RB_COMMAND_LETTER, body, &command) != RB_OK ||
         command.letter.stamp != 0 || !is_valid(letter)) {
         rb_js_error_set(&outcome.error, RB_JS_E_BAD_REQUEST, NULL);

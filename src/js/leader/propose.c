@@ -3,6 +3,7 @@
 #include "js/leader/leader_inside.h"
 #include "js/leader/letters.h"
 #include "js/stream/tiers.h"
+#include "js/stream/growth.h"
 
 /* An MQTT client has to store its session before it can take the messages that wait for it. So those
  * leave room for that. */
@@ -23,10 +24,8 @@ uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t ser
     uint8_t flags = 0;
     int64_t server = atomic_load_explicit(memory ? &js->shared->memory : &js->shared->storage,
                                           memory_order_relaxed);
-    bool full =
-        !stream->in_memory && atomic_load_explicit(&js->shared->out_of_space, memory_order_relaxed);
-    if (full || over(stream, memory ? js->settings->max_memory : js->settings->max_storage, server,
-                     stream->group.pending_bytes + server_bytes)) {
+    if (over(stream, memory ? js->settings->max_memory : js->settings->max_storage, server,
+             stream->group.pending_bytes + server_bytes)) {
         flags |= RB_PUBLISH_NO_SPACE;
     }
     int64_t replicas = stream->config->num_replicas,
@@ -63,6 +62,21 @@ uint8_t rb_js_header_flags(const struct rb_js_stream *stream)
                : 0;
 }
 
+/* Only where a limit may be in the way, since release 0.4.0 cannot replay such a command. */
+static bool needs_exemption(const struct rb_js_stream *stream, uint64_t bytes)
+{
+    const struct rb_js_stream_config *const config = stream->config;
+    const struct rb_js_group *const group = &stream->group;
+    const uint64_t coming_bytes = group->pending_bytes + RB_COMMAND_HEAD_BYTES + bytes;
+    return config->discard == RB_JS_DISCARD_NEW &&
+           ((config->max_bytes > 0 &&
+             stream->usage.bytes + coming_bytes > (uint64_t)config->max_bytes) ||
+            (config->max_msgs > 0 &&
+             stream->usage.messages + group->pending_count >= (uint64_t)config->max_msgs)) &&
+           (rb_js_is_alone(stream->account->js) ||
+            rb_protocol_has(group->version, RB_FEATURE_EXEMPT_PUBLISH));
+}
+
 void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command_publish *command)
 {
     struct rb_js *js = stream->account->js;
@@ -73,33 +87,31 @@ void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command_publish *
         command->flags |= rb_js_schedule_flags(stream, rb_publish_headers(command));
         command->flags |= rb_js_header_flags(stream);
     }
-    command->flags |= rb_js_stream_space_flags(stream, 0, bytes);
+    if (command->shrinks) {
+        command->exempt = needs_exemption(stream, bytes);
+    } else {
+        command->flags |= rb_js_stream_space_flags(stream, 0, bytes);
+    }
     if (!stream->in_memory) {
-        rb_js_space_use(js, bytes);
+        rb_js_space_use(js, 1, bytes);
     }
     rb_js_epoch_begin(stream); /* last, so that its command takes no room from the message */
 }
 
-enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream)
+enum rb_err rb_js_stream_may_store(const struct rb_js_stream *stream, bool shrinks)
 {
-    struct rb_js *js = stream->account->js;
-    if (stream->phase != RB_JS_STREAM_SERVING || js->closing) {
+    if (stream->phase != RB_JS_STREAM_SERVING || stream->account->js->closing) {
         return RB_ERR_CANCELED;
     }
-    if (stream->group.no_space) {
-        return RB_ERR_SPACE;
-    }
-    if (!rb_js_has_memory(js, stream->in_memory)) {
-        return RB_ERR_MEMORY;
-    }
-    if (stream->in_memory) {
-        return RB_OK;
-    }
-    if (rb_msgstore_home_full(js->store_home) || !rb_js_has_space(js)) {
-        js->space.full = true; /* so that the client notices the end */
-        return RB_ERR_SPACE;
-    }
-    return RB_OK;
+    return stream->group.no_space && !shrinks
+               ? RB_ERR_SPACE
+               : rb_js_growth_check(stream, RB_GROWTH_MESSAGES,
+                                    shrinks ? RB_JS_CRITICAL : RB_JS_ORDINARY, 0);
+}
+
+enum rb_err rb_js_stream_admit_own(const struct rb_js_stream *stream)
+{
+    return rb_js_growth_report(stream, RB_GROWTH_MESSAGES, rb_js_stream_may_store(stream, false));
 }
 
 void rb_js_change_applied(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome)

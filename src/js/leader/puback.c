@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "js/leader/leader_inside.h"
+#include "js/stream/growth.h"
 
 #define ACK_BYTES_MAX 4096u
 
@@ -86,26 +87,13 @@ void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
                       batch.len > 0 ? batch : rb_slice_of(NULL, 0), count);
 }
 
-/* Logs that the disk is full, once until the log has room again. */
-static void note_full(struct rb_js_stream *stream)
-{
-    struct rb_js *js = stream->account->js;
-    if (!atomic_exchange(&js->shared->out_of_space, true)) {
-        rb_log_err(js->text_log,
-                   "JetStream out of space: publishes to streams on disk are refused");
-        rb_js_advise_out_of_space(stream);
-    }
-}
-
 void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enum rb_err err)
 {
     rb_counter_add(&stream->account->js->stats.refused, 1);
-    /* not for the disks of other replicas: nothing here would end that state */
-    if (err == RB_ERR_SPACE && (stream->group.replica == NULL || stream->group.no_space ||
-                                stream->account->js->space.full)) {
-        note_full(stream);
-    } else if (err == RB_ERR_MEMORY) {
-        rb_js_memory_spent(stream->account->js);
+    /* Other replicas report their own disks. */
+    if (err != RB_ERR_SPACE || stream->group.replica == NULL ||
+        rb_js_stream_may_store(stream, false) == err) {
+        (void)rb_js_growth_report(stream, RB_GROWTH_MESSAGES, err);
     }
     if (reply.len == 0 || stream->config->no_ack || err == RB_ERR_IO || err == RB_ERR_CANCELED ||
         err == RB_ERR_CORRUPT || err == RB_ERR_TIMEOUT) {

@@ -248,7 +248,7 @@ static void propose_scheduled(struct rb_js_schedule *schedule, const struct rb_m
     rb_js_stream_stamp(stream, &command);
     command.flags |= RB_PUBLISH_MARKER;
     schedule->in_flight = true;
-    if (out.failed ||
+    if (out.failed || rb_js_stream_admit_own(stream) != RB_OK ||
         rb_js_group_propose_reply(&stream->group, RB_COMMAND_OF(&command), produced, stream,
                                   rb_js_schedule_subject(schedule)) != RB_OK) {
         arm(schedule, RB_SECOND_NS);

@@ -126,7 +126,7 @@ static void finish_upload(struct rb_js_upload *upload, const char *why)
     const bool has_cause = stream->leader->refusal != NULL &&
                            upload->hashed_count < upload->held.chunk_count &&
                            stream->leader->refusal_ns >= upload->begin_ns;
-    enum rb_err err = rb_js_stream_may_store(stream);
+    enum rb_err err = rb_js_stream_may_store(stream, false);
     if (why == NULL && err == RB_OK) {
         err = rb_js_ingest_propose(stream, &command, reply);
     }

@@ -2,7 +2,7 @@
  *
  * A restart applies the log's entries after the newest checkpoint, so the bytes that a stream logs
  * between two checkpoints determine the time of a restart. A stream is checkpointed
- * - when that is LOG_BYTES, but not before it is 1 / COST_PARTS of what the checkpoint writes: that
+ * - when that is log_bytes_max (js/space.h), but not before it is 1 / COST_PARTS of what the checkpoint writes: that
  *   bounds the writing;
  * - when its entries keep the log's oldest file from being reused: from the size of
  *   PINNED_FILES_CHEAP large files on when that costs little, from PINNED_FILES on in any case;
@@ -10,7 +10,8 @@
  *   within that bound: each entry takes memory in the log and in a store's index until two
  *   checkpoints have it;
  * - when it pauses while changed pages of its index take much memory, as after a filtered purge;
- * - when the disk is full, and the stream has changed or keeps files without messages;
+ *   at once if memory is short;
+ * - when disk or memory is used up, and the stream has changed or keeps files without messages;
  * - when it begins and ends to stage large messages (staging.c);
  * - when a message of its home is erased (home/erasure.c);
  * - when its store or the log keeps disk space that it does not need (reclaim.c);
@@ -25,9 +26,10 @@
 #include "js/lifecycle/outline.h"
 #include "ringbus/msgstage.h"
 #include "ringbus/msgview.h"
+#include "js/stream/growth.h"
+#include "ringbus/msgtidy.h"
 
-#define LOG_BYTES (16u << 20)
-#define LOOK_BYTES (4u << 20) /* bytes after which the cost of a checkpoint is computed again */
+#define LOOK_PARTS 4u /* of log_bytes_max, after which the cost of a checkpoint is computed again */
 #define COST_PARTS 2u
 #define PINNED_FILES_CHEAP 12u
 #define PINNED_FILES 16u
@@ -103,6 +105,7 @@ static void write_out(struct rb_js_stream *stream)
         lend(&life->saving);
         life->checkpointing = true;
         life->look_bytes = 0;
+        stream->usage.saving_bytes = rb_js_checkpoint_size(stream);
         life->log_bytes_before = stream->group.log_bytes;
         stream->group.log_bytes = 0;
     } else if (err != RB_ERR_BUSY) {
@@ -224,14 +227,25 @@ static bool failed_lately(const struct rb_js_stream *stream)
     return failed_ns != 0 && stream->account->js->now_ns < failed_ns + RETRY_NS;
 }
 
+bool rb_js_index_presses(const struct rb_js_stream *stream)
+{
+    const struct rb_js *const js = stream->account->js;
+    return js->space.index_pressed && stream->store != NULL && stream->usage.messages > 0 &&
+           rb_msgtidy_index_bytes(stream->store) >= CHEAP_BYTES &&
+           (stream->life->checkpointing ||
+            rb_msgstore_checkpoint_bytes(stream->store) >=
+                rb_budget_left(js->budget) / 2 + stream->usage.counted_state_bytes);
+}
+
 /* Called with every command, so it has to be cheap. */
 static bool is_worth_it(struct rb_js_stream *stream)
 {
     uint64_t log_bytes = stream->group.log_bytes;
-    if (log_bytes < LOG_BYTES || log_bytes < stream->life->look_bytes || failed_lately(stream)) {
+    const uint64_t bytes_max = stream->account->js->space.log_bytes_max;
+    if (log_bytes < bytes_max || log_bytes < stream->life->look_bytes || failed_lately(stream)) {
         return false;
     }
-    stream->life->look_bytes = log_bytes + LOOK_BYTES;
+    stream->life->look_bytes = log_bytes + bytes_max / LOOK_PARTS;
     return log_bytes >= rb_msgstore_checkpoint_bytes(stream->store) / COST_PARTS;
 }
 
@@ -240,7 +254,8 @@ void rb_js_checkpoint(struct rb_js_stream *stream, bool force)
     if (stream->life->saving.wanted && stream->account->js->closing) {
         rb_js_saving_stop(stream);
     }
-    if (may_begin(stream) && (force || is_worth_it(stream))) {
+    if (may_begin(stream) &&
+        (force || is_worth_it(stream) || (rb_js_index_presses(stream) && !failed_lately(stream)))) {
         begin_checkpoint(stream);
     }
 }
@@ -306,6 +321,7 @@ void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_ev
         return;
     }
     life->lacked_space = false;
+    rb_js_growth_saved(stream, stream->usage.saving_bytes);
     if (life->moving_out) {
         return;
     }
@@ -409,13 +425,15 @@ const struct rb_js_stream *rb_js_checkpoint_unpin(struct rb_js *js)
  * function seals it. */
 static void give_back(struct rb_js *js)
 {
+    const uint32_t most = js->space.lacks_memory ? 1 : PINNED_MAX;
     uint32_t begun = 0;
     RB_JS_EACH_STREAM (stream, js) {
-        if (begun == PINNED_MAX || !may_begin(stream)) {
+        if (begun == most || !may_begin(stream)) {
             continue;
         }
         rb_msgstore_compact_open(stream->store);
-        if (stream->group.log_bytes > 0 || rb_msgstore_holds_dead_files(stream->store)) {
+        if (stream->group.log_bytes > 0 || stream->usage.unsaved_bytes > 0 ||
+            rb_msgstore_holds_dead_files(stream->store)) {
             checkpoint_twice(stream);
             begun++;
         }
@@ -463,8 +481,9 @@ void rb_js_checkpoints_review(struct rb_js *js)
     struct rb_wal_stats stats;
     rb_wal_stats(js->log, &stats);
     const uint64_t file_count = stats.file_bytes / stats.file_bytes_max;
-    if (file_count >= PINNED_FILES_CHEAP || stats.full) {
-        unpin(js, file_count < PINNED_FILES && !stats.full);
+    const bool tight = stats.full || stats.older_bytes > rb_js_space_left(js, RB_JS_ORDINARY) / 2;
+    if (file_count >= PINNED_FILES_CHEAP || tight) {
+        unpin(js, file_count < PINNED_FILES && !tight);
     }
     if (stats.entry_count > ENTRIES_MAX) {
         shorten_log(js);
@@ -472,7 +491,7 @@ void rb_js_checkpoints_review(struct rb_js *js)
     if (js->now_ns >= js->streams->release_ns) {
         release_pages(js);
     }
-    if (js->space.full) {
+    if (js->space.full || js->space.lacks_memory) {
         give_back(js);
     }
 }

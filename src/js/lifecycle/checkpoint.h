@@ -53,3 +53,5 @@ static inline bool rb_js_staging_keeps(const struct rb_js_stream *stream)
 bool rb_js_staging_end(struct rb_js_stream *stream);
 /** Once a second. */
 void rb_js_stagings_timer(struct rb_js *js);
+/** True if memory is short, and the changed pages of this stream's index take much of it. */
+bool rb_js_index_presses(const struct rb_js_stream *stream);

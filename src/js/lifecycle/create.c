@@ -7,6 +7,7 @@
 #include "js/state/tables.h"
 #include "js/stream/rules.h"
 #include "ringbus/check.h"
+#include "js/stream/growth.h"
 
 #define ARENA_BYTES 1024
 
@@ -44,6 +45,9 @@ static void create(struct rb_js_account *account, const struct rb_js_admission *
     }
     /* If it existed, a purge of its account has come in between. */
     if (admission->exists ||
+        rb_js_growth_admit_stream(account, admission->config->name,
+                                  admission->config->storage == RB_JS_MEMORY,
+                                  RB_JS_ORDINARY) != RB_OK ||
         rb_js_stream_make(account, 0, account->js->wall_ns, admission->config, &stream) != RB_OK) {
         rb_js_change_refuse(change, NULL, RB_JS_E_RESOURCES, NULL);
         return;

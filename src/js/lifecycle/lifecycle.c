@@ -4,6 +4,9 @@
 #include "js/lifecycle/lifecycle_inside.h"
 #include "proto/mqtt_order.h"
 #include "ringbus/check.h"
+#include "js/stream/growth.h"
+
+#define PRESSED_COMMANDS_MAX 16u
 
 /** The parts of a stream that last as long as it does. */
 struct stream_block {
@@ -58,6 +61,8 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     rb_js_staging_free(stream);
     rb_js_state_deinit(stream);
     rb_js_consumers_deinit(stream);
+    stream->usage.table_bytes = stream->usage.consumer_bytes = 0;
+    rb_js_growth_count(stream);
     rb_transform_destroy(stream->transform);
     rb_transform_destroy(stream->republish);
     rb_slice_free(js->budget, &stream->ack_head);
@@ -74,10 +79,19 @@ static bool stores_are_behind(const struct rb_msgstore_home *home)
     return rb_msgstore_home_pressure(home) && !rb_msgstore_home_full(home);
 }
 
+/* Each command may change pages of the index, which stay in memory until two checkpoints have them. */
+static bool index_is_behind(const struct rb_js_stream *stream)
+{
+    return rb_js_index_presses(stream) &&
+           (stream->life->checkpointing ||
+            stream->group.pending_count - stream->group.unsent_count >= PRESSED_COMMANDS_MAX);
+}
+
 static bool must_wait(const void *owner)
 {
     const struct rb_js_stream *stream = owner;
-    return stores_are_behind(stream->account->js->store_home) || rb_js_staging_holds(stream);
+    return stores_are_behind(stream->account->js->store_home) || index_is_behind(stream) ||
+           rb_js_staging_holds(stream);
 }
 
 static enum rb_err locate(struct rb_js_stream *stream)
@@ -108,6 +122,7 @@ static void init_group(struct rb_js_stream *stream, uint64_t group,
         .lazy = !memory && !account->hidden &&
                 (js->settings->lazy || config->persist_mode == RB_JS_PERSIST_ASYNC),
         .as_memory = memory,
+        .urgent = account->hidden,
         .id = group,
         .owner = stream,
         .apply = rb_js_stream_apply,
@@ -175,6 +190,8 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
         return err;
     }
     rb_js_reclaim_add(js, &stream->life->waste);
+    rb_js_growth_count(stream);
+    rb_js_space_use(js, 0, stream->usage.unsaved_bytes / 2);
     *ret_stream = stream;
     return RB_OK;
 }

@@ -192,8 +192,7 @@ void rb_js_reclaim_step(struct rb_js *js)
     if (js->closing || reclaim->stream_count == 0) {
         return;
     }
-    const bool looks = !js->space.full; /* checkpoint.c frees a full disk */
-    if (looks && rb_list_empty(&reclaim->unseen) && js->now_ns >= reclaim->begun_ns + ROUND_NS) {
+    if (rb_list_empty(&reclaim->unseen) && js->now_ns >= reclaim->begun_ns + ROUND_NS) {
         begin_round(js, stores.disk_bytes);
     }
     uint32_t count = 0;
@@ -206,15 +205,14 @@ void rb_js_reclaim_step(struct rb_js *js)
         }
     }
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
-    while (looks && count < WORKING_MAX && !rb_list_empty(&reclaim->unseen) &&
-           rb_pass_goes_on(&pass)) {
+    while (count < WORKING_MAX && !rb_list_empty(&reclaim->unseen) && rb_pass_goes_on(&pass)) {
         struct rb_js_waste *const waste =
             RB_CONTAINER(reclaim->unseen.next, struct rb_js_waste, link);
         const bool works = look_at(stream_of(waste)) && work_on(stream_of(waste));
         move_to(works ? &reclaim->working : &reclaim->seen, waste);
         count += works;
     }
-    if (count > 0 || (looks && !rb_list_empty(&reclaim->unseen))) {
+    if (count > 0 || !rb_list_empty(&reclaim->unseen)) {
         rb_wheel_arm(&js->wheel, &reclaim->timer, js->now_ns + STEP_NS);
     }
 }

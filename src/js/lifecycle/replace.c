@@ -48,7 +48,9 @@ enum rb_err rb_js_stream_replace(struct rb_js_stream *stream, struct rb_msgstore
     (void)rb_msgstore_restored(store, &blob);
     *ret_old = change_store(stream, store, store_id);
     rb_js_state_forget_latest(stream);
-    return loaded(stream, rb_js_stream_load_end(stream, blob));
+    const enum rb_err err = rb_js_stream_load_end(stream, blob);
+    rb_msgstore_forget_blob(store);
+    return loaded(stream, err);
 }
 
 enum rb_err rb_js_stream_move(struct rb_js_stream *stream, struct rb_msgstore *store,

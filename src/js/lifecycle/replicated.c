@@ -12,6 +12,7 @@
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
 #include "ringbus/msgmend.h"
+#include "js/stream/growth.h"
 
 static void on_lead_change(void *owner, bool leads)
 {
@@ -70,6 +71,19 @@ static void received(void *owner, uint32_t bytes, uint64_t backlog_bytes)
     if (rb_js_staging_pays(owner, bytes, backlog_bytes)) {
         rb_js_staging_use(owner);
     }
+}
+
+static enum rb_err admit_entries(void *owner, enum rb_growth growth, uint32_t count, uint64_t bytes)
+{
+    const struct rb_js_stream *const stream = owner;
+    struct rb_js *const js = stream->account->js;
+    const enum rb_err err = rb_js_growth_check(stream, growth, RB_JS_URGENT, 0);
+    if (err == RB_ERR_MEMORY) {
+        js->space.declined_bytes = rb_js_state_bytes(stream);
+    } else if (err == RB_OK) {
+        rb_js_space_use(js, count, bytes);
+    }
+    return rb_js_growth_report(stream, growth, err);
 }
 
 static const struct rb_msgstore *store_of(const void *owner)
@@ -131,7 +145,7 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
         .leads = rb_js_stream_leads(stream),
         .passive = stream->unconfirmed,
         .hooks = { on_lead_change, want_snapshot, failed, withdraw, is_ready, hand_over, leaderless,
-                   received, store_of },
+                   received, store_of, stream->account->hidden ? NULL : admit_entries },
     };
     struct rb_slice members = rb_reader_rest(&reader);
     if (options.peers == NULL) {
@@ -186,7 +200,10 @@ static struct rb_js_stream *make(struct rb_js_account *account,
     uint8_t bytes[RB_JS_REPLICA_BYTES];
     size_t len = rb_js_group_origin_encode(replica->number, replica->first, bytes);
     *code = RB_JS_E_RESOURCES;
-    if (rb_js_stream_make(account, 0, replica->created_ns, config, &stream) != RB_OK) {
+    const bool in_memory = config->storage == RB_JS_MEMORY && replica->number == 0;
+    if ((!account->hidden &&
+         rb_js_growth_admit_stream(account, config->name, in_memory, RB_JS_URGENT) != RB_OK) ||
+        rb_js_stream_make(account, 0, replica->created_ns, config, &stream) != RB_OK) {
         return NULL;
     }
     if (replica->number != 0 && replica->incarnation != account->js->incarnation) {

@@ -146,7 +146,7 @@ enum rb_err rb_js_spill_step(struct rb_js_stream *stream)
         return spill->copy.err != RB_OK ? spill->copy.err : RB_ERR_BUSY;
     }
     if (rb_msgstore_home_pressure(js->store_home)) {
-        return rb_msgstore_home_full(js->store_home) ? RB_ERR_SPACE : RB_ERR_BUSY;
+        return js->space.full ? RB_ERR_SPACE : RB_ERR_BUSY;
     }
     enum rb_err err = copy_some(stream);
     if (err != RB_OK) {

@@ -5,6 +5,7 @@
  * files, which the next start removes (home/recover.c).
  */
 #include "js/lifecycle/lifecycle_inside.h"
+#include "js/stream/growth.h"
 
 #define STORE_TEXT "error creating store for stream"
 
@@ -131,7 +132,9 @@ static void step_making(struct rb_js_stream *stream)
     }
     if (life->err != RB_OK) {
         struct rb_js_outcome outcome = { .seq = 0 };
-        const bool full = life->err == RB_ERR_SPACE;
+        const bool full =
+            rb_js_growth_report(stream, RB_GROWTH_STREAMS, life->err) == RB_ERR_SPACE ||
+            life->err == RB_ERR_MEMORY;
         rb_js_error_set(&outcome.error, full ? RB_JS_E_RESOURCES : RB_JS_E_STREAM_CREATE,
                         full ? NULL : STORE_TEXT);
         end_waiting(stream, &outcome, true);

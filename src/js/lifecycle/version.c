@@ -20,7 +20,7 @@ bool rb_js_stream_raise(struct rb_js_stream *stream)
         return false;
     }
     /* The rest of a full disk is for commands that free space. */
-    if (!stream->life->raises && !js->closing && !js->shared->out_of_space) {
+    if (!stream->life->raises && !js->closing && !js->space.full) {
         const struct rb_command command = { .type = RB_COMMAND_VERSION, .version = { version } };
         stream->life->raises = rb_js_group_propose_reply(&stream->group, &command, on_raised,
                                                          stream, RB_S("")) == RB_OK;

@@ -449,6 +449,19 @@ static uint64_t lead_alone(struct rb_js_duty *duty, struct rb_js_stream *stream)
     return wait_ns == RB_JS_DUTY_DONE ? RB_SECOND_NS : wait_ns;
 }
 
+/* The replica's snapshot needs its space (snapshot/room.c). Invariant 2: the record loses its first members before. */
+static bool gives_way(struct rb_js_duty *duty, struct rb_js_stream *stream)
+{
+    const struct rb_js_meta_record *const doc = duty->assignment->doc;
+    const bool wanted = stream->usage.gives_way && doc->leaving.count == 0 && doc->origin == NULL &&
+                        doc->members.count > 2;
+    stream->usage.gives_way = false; /* the next snapshot decides anew */
+    if (wanted && doc->first.len > 0 && duty->js->assigning->settled != NULL) {
+        duty->js->assigning->settled(duty->assignment);
+    }
+    return wanted && doc->first.len == 0;
+}
+
 /* Returns as rb_js_duty_lead(). */
 static uint64_t carry_out(struct rb_js_duty *duty)
 {
@@ -488,6 +501,9 @@ static uint64_t carry_out(struct rb_js_duty *duty)
             rb_js_duty_answer(duty, stream, &error);
         }
         return RB_JS_DUTY_DONE;
+    }
+    if (gives_way(duty, stream)) {
+        return let_go(duty, stream, "the disk has no room for both it and its snapshot");
     }
     if (is_outgrown(duty, stream)) {
         return rejoin(duty, stream);

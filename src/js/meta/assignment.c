@@ -190,6 +190,7 @@ enum rb_err rb_js_assignment_set(struct rb_js_account *account, const struct rb_
     rb_js_claims_change(account, before, copy);
     rb_arena_destroy(assignment->arena);
     assignment->arena = arena;
+    (void)rb_arena_charge(arena, account->js->budget);
     assignment->doc = copy;
     assignment->version = version;
     assignment->known_ns = account->js->now_ns;

@@ -55,6 +55,7 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, facts->left);
     put_numbers(&writer, server->accounts, server->filter_words);
     rb_write_u32(&writer, server->version);
+    rb_write_u8(&writer, server->faults);
     rb_assert(writer.ok);
     return rb_writer_len(&writer);
 }
@@ -110,6 +111,7 @@ static bool read_additions(struct rb_reader *reader, struct rb_js_facts *facts)
     const bool fits =
         get_numbers(reader, server->accounts, RB_JS_FILTER_WORDS, &server->filter_words);
     server->version = rb_read_u32(reader);
+    server->faults = rb_read_u8(reader);
     return fits;
 }
 

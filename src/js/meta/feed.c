@@ -360,15 +360,20 @@ void rb_js_feed_read(struct rb_js_feed *feed, struct rb_js_view *view)
     }
 }
 
-/* What a server says of its replicas is late. A count that has changed here lately does not fall. */
+/* What a server says of its replicas is late. A count that has changed here lately does not fall, and a reservation stays. */
 static void keep_counts(const struct rb_js_server *known, struct rb_js_server *server,
                         uint64_t now_ns)
 {
-    server->counted_ns = 0;
+    server->counted_ns = server->reserved_ns = 0;
     if (known != NULL && known->counted_ns != 0 && now_ns < known->counted_ns + COUNTED_NS) {
         server->replicas = known->replicas > server->replicas ? known->replicas : server->replicas;
         server->streams = known->streams > server->streams ? known->streams : server->streams;
         server->counted_ns = known->counted_ns;
+    }
+    if (known != NULL && known->reserved_ns != 0 && now_ns < known->reserved_ns + COUNTED_NS) {
+        server->storage_reserved = known->storage_reserved;
+        server->memory_reserved = known->memory_reserved;
+        server->reserved_ns = known->reserved_ns;
     }
 }
 
@@ -407,15 +412,32 @@ void rb_js_feed_set_status(struct rb_js_feed *feed, struct rb_js_view *view,
     }
 }
 
-static void count_replicas(struct rb_js_view *view, const struct rb_doc_strings *before,
-                           const struct rb_doc_strings *members, uint64_t now_ns)
+/* What a stream reserves on each of its servers. */
+static int64_t reserved_by(const struct rb_js_meta_record *doc)
+{
+    return doc->config.max_bytes > 0 ? doc->config.max_bytes : 0;
+}
+
+static void count_replicas(struct rb_js_view *view, const struct rb_js_meta_record *before,
+                           const struct rb_js_meta_record *doc, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < view->servers.count; i++) {
-        struct rb_js_server *server = &view->items[i];
-        struct rb_slice name = rb_slice_text(server->name);
-        bool had = before != NULL && rb_js_is_among(before, name);
-        bool has = members != NULL && rb_js_is_among(members, name);
-        bool shared = had && before->count > 1, shares = has && members->count > 1;
+        struct rb_js_server *const server = &view->items[i];
+        const struct rb_slice name = rb_slice_text(server->name);
+        const bool had = before != NULL && rb_js_is_among(&before->members, name);
+        const bool has = doc != NULL && rb_js_is_among(&doc->members, name);
+        const bool shared = had && before->members.count > 1,
+                   shares = has && doc->members.count > 1;
+        const int64_t more = (has ? reserved_by(doc) : 0) - (had ? reserved_by(before) : 0);
+        if (more != 0) {
+            int64_t *const reserved = (has ? doc : before)->config.storage == RB_JS_MEMORY
+                                          ? &server->memory_reserved
+                                          : &server->storage_reserved;
+            *reserved = more < -*reserved              ? 0
+                        : more > INT64_MAX - *reserved ? INT64_MAX
+                                                       : *reserved + more;
+            server->reserved_ns = now_ns;
+        }
         if (had != has || shared != shares) {
             server->streams = server->streams + has - (had && server->streams > 0);
             server->replicas = server->replicas + shares - (shared && server->replicas > 0);
@@ -426,14 +448,14 @@ static void count_replicas(struct rb_js_view *view, const struct rb_doc_strings 
 
 /* The caller's copy is not read anew, since names in it may be in use. */
 void rb_js_feed_count(struct rb_js_feed *feed, struct rb_js_view *view,
-                      const struct rb_doc_strings *before, const struct rb_doc_strings *members,
+                      const struct rb_js_meta_record *before, const struct rb_js_meta_record *doc,
                       uint64_t now_ns)
 {
     (void)pthread_mutex_lock(&feed->lock);
-    count_replicas(&feed->view, before, members, now_ns);
+    count_replicas(&feed->view, before, doc, now_ns);
     feed->version++;
     (void)pthread_mutex_unlock(&feed->lock);
-    count_replicas(view, before, members, now_ns);
+    count_replicas(view, before, doc, now_ns);
 }
 
 uint32_t rb_js_feed_servers(struct rb_js_feed *feed, struct rb_js_server *out, uint32_t max)

@@ -12,6 +12,7 @@
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
 #include "ringbus/check.h"
+#include "ringbus/budget.h"
 
 #define PERIOD_NS UINT64_C(1000000000)
 #define REMEMBERED_MAX 32u /* other servers; beyond that, new ones displace those that are gone */
@@ -118,12 +119,34 @@ static int64_t count_of(const _Atomic int64_t *value)
     return atomic_load_explicit(value, memory_order_relaxed);
 }
 
+static uint8_t own_faults(const struct rb_js *js)
+{
+    const struct rb_js_resources *const all = &js->shared->resources;
+    return (all->full_homes != 0 ? RB_JS_FAULT_DISK_FULL : 0) |
+           (all->short_homes != 0 || !rb_js_has_memory_for_stream(js, RB_JS_ORDINARY)
+                ? RB_JS_FAULT_NO_MEMORY
+                : 0) |
+           (all->failed_homes != 0 ? RB_JS_FAULT_LOG_FAILED : 0);
+}
+
+/* Another server may be the one that refuses them. */
+static void report_faults(const struct rb_js *js, uint32_t new_faults)
+{
+    if ((new_faults & (RB_JS_FAULT_DISK_FULL | RB_JS_FAULT_NO_MEMORY)) != 0) {
+        rb_shortage_report(
+            rb_budget_shortages(js->budget), js->now_ns,
+            (new_faults & RB_JS_FAULT_DISK_FULL) != 0 ? RB_RESOURCE_DISK : RB_RESOURCE_MEMORY,
+            RB_GROWTH_STREAMS, "the cluster places new ones on other servers, or refuses them");
+    }
+}
+
 static void learn_own(struct rb_js_meta *meta)
 {
     const struct rb_js_feed_options *options = rb_js_feed_options(meta->feed);
     const struct rb_js *js = meta->js;
     struct rb_js_facts *own = &meta->form->own;
     struct rb_js_server *server = &own->server;
+    const uint32_t known_faults = server->faults;
     own->founders.count = 0;
     own->stake = rb_js_found_stake(meta);
     own->complete = rb_js_feed_self(meta->feed, server) &&
@@ -138,7 +161,7 @@ static void learn_own(struct rb_js_meta *meta)
                    RB_S_ARG(js->settings->cluster));
     server->takes_over = js->homes->takes_over;
     server->is_edge = options->is_edge != NULL && options->is_edge(options->ctx);
-    server->storage_max = js->settings->max_storage;
+    server->storage_max = rb_js_storage_limit(js->settings, js->shared);
     server->storage_used = count_of(&js->shared->storage);
     server->storage_reserved = count_of(&js->shared->reserved_storage);
     server->memory_max = js->settings->max_memory;
@@ -146,6 +169,8 @@ static void learn_own(struct rb_js_meta *meta)
     server->memory_reserved = count_of(&js->shared->reserved_memory);
     server->heard_ns = js->now_ns;
     server->lame_duck = rb_js_leaves(js);
+    server->faults = own_faults(js);
+    report_faults(js, server->faults & ~known_faults);
     server->protocol = rb_js_version_known(meta);
     /* A higher one counts when it is durable. That of a cluster which it has just left does not. */
     server->version =
@@ -356,6 +381,7 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
                 other->facts.rescues != facts.rescues || other->facts.stake != facts.stake ||
                 other->facts.server.version != facts.server.version ||
                 other->facts.server.lame_duck != facts.server.lame_duck ||
+                other->facts.server.faults != facts.server.faults ||
                 other->facts.server.filter_words != facts.server.filter_words ||
                 memcmp(other->facts.server.accounts, facts.server.accounts,
                        sizeof(facts.server.accounts)) != 0 ||
@@ -492,6 +518,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     struct rb_js_meta_form *form = meta->form;
     uint64_t now_ns = meta->js->now_ns;
     if (now_ns < form->due_ns && form->own.server.lame_duck == rb_js_leaves(meta->js) &&
+        form->own.server.faults == own_faults(meta->js) &&
         form->own.server.takes_over == meta->js->homes->takes_over &&
         meta->view.gone.version == meta->members.gone.version) {
         return false;

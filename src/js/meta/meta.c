@@ -426,8 +426,8 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
     }
     rb_list_append(&meta->pending, &pending->link);
     rb_js_feed_count(meta->feed, &meta->view,
-                     assignment == NULL || pending->doc->deleted ? NULL : &pending->doc->members,
-                     doc.deleted ? NULL : &doc.members, account->js->now_ns);
+                     assignment == NULL || pending->doc->deleted ? NULL : pending->doc,
+                     doc.deleted ? NULL : &doc, account->js->now_ns);
     return RB_OK;
 }
 

@@ -20,6 +20,12 @@ struct rb_js_feed;
 #define RB_JS_TAGS_MAX 1024
 #define RB_JS_FILTER_WORDS 32u
 
+enum rb_js_server_fault {
+    RB_JS_FAULT_DISK_FULL = 1,
+    RB_JS_FAULT_NO_MEMORY = 2,
+    RB_JS_FAULT_LOG_FAILED = 4,
+};
+
 /** What a server says of itself, for placement and monitoring. */
 struct rb_js_server {
     char name[256];
@@ -30,6 +36,7 @@ struct rb_js_server {
     bool online;               /* heard of lately, and not about to end */
     bool empties;              /* it gets no new replicas: rb_js_meta_empty() */
     bool lame_duck;  /* it gets no leads, and new replicas only as one that is offline does */
+    uint8_t faults;  /* enum rb_js_server_fault; likewise */
     bool takes_over; /* it has streams of nats-server that the meta group may lack */
     bool is_edge;    /* it extends its hub's JetStream, and does not vote in the hub's meta group */
     bool too_old;    /* for the cluster's version, or for this release; it gets no new replicas */
@@ -40,10 +47,11 @@ struct rb_js_server {
     uint64_t heard_ns;                                   /* core's clock */
     int64_t storage_max, storage_used, storage_reserved; /* used: at least what streams have */
     int64_t memory_max, memory_used, memory_reserved;
-    uint32_t replicas;   /* of streams with several */
-    uint32_t streams;    /* with a replica there, also those with one */
-    uint32_t incomplete; /* groups that it leads and that lack a current follower */
-    uint64_t counted_ns; /* when this server last proposed a change of those two; core's clock */
+    uint32_t replicas;    /* of streams with several */
+    uint32_t streams;     /* with a replica there, also those with one */
+    uint32_t incomplete;  /* groups that it leads and that lack a current follower */
+    uint64_t counted_ns;  /* when this server last proposed a change of those two; core's clock */
+    uint64_t reserved_ns; /* the same for the reserved bytes */
     /** What each home drew when its log was made (replica/peers.h). */
     uint32_t home_count;
     uint32_t protocol; /* the highest version that it knows; 0: it has not been heard */

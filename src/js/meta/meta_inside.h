@@ -152,7 +152,7 @@ void rb_js_feed_set_status(struct rb_js_feed *feed, struct rb_js_view *view,
                            const struct rb_js_meta_status *status);
 /** A stream gets other servers; counted until they say so themselves. NULL: it has none. */
 void rb_js_feed_count(struct rb_js_feed *feed, struct rb_js_view *view,
-                      const struct rb_doc_strings *before, const struct rb_doc_strings *members,
+                      const struct rb_js_meta_record *before, const struct rb_js_meta_record *doc,
                       uint64_t now_ns);
 /** True if another server has seen the log of some home longer than it is. */
 bool rb_js_feed_outdated(struct rb_js_feed *feed);

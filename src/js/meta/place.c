@@ -1,6 +1,6 @@
 /* place.c - chooses servers: first those that may have a replica, then the best of them.
  *
- * May: heard of, tags, the account, room for max_bytes, max_ha_assets. Best: online and no lame duck, then
+ * May: heard of, tags, the account, room for max_bytes, max_ha_assets. Best: online, no lame duck, and with disk and memory, then
  * with all records of the meta group, then with few replicas of streams that have several (if this
  * one has), then with much free room (roughly), then with few streams. Servers that are equal in all that get
  * their turn by a hash with the stream's name, so that streams are spread. Of those with the same unique tag, only the best counts. */
@@ -19,6 +19,7 @@
 struct candidate {
     const struct rb_js_server *server;
     uint64_t free_bytes, lot;
+    bool faulty;
 };
 
 /* Why servers were left out. */
@@ -181,7 +182,10 @@ static void look_at(struct placement_choice *c, const struct rb_js_server *serve
         return;
     }
     uint64_t lot = (rb_slice_hash(config->name) ^ server->number) * UINT64_C(0x9E3779B97F4A7C15);
-    c->candidates[c->count++] = (struct candidate){ server, room, lot ^ lot >> 32 };
+    const bool needs_disk = config->storage != RB_JS_MEMORY || c->wanted > 1;
+    const bool faulty = (server->faults & ~(needs_disk ? 0 : RB_JS_FAULT_DISK_FULL)) != 0;
+    c->reasons->full |= faulty;
+    c->candidates[c->count++] = (struct candidate){ server, room, lot ^ lot >> 32, faulty };
 }
 
 /* The highest four bits: servers with nearly the same room get streams in turn, instead of one that has some
@@ -192,20 +196,20 @@ static uint64_t roughly(uint64_t bytes)
     return bytes >> low << low;
 }
 
-static bool serves(const struct rb_js_server *server)
+static bool serves(const struct candidate *candidate)
 {
-    return server->online && !server->lame_duck;
+    return candidate->server->online && !candidate->server->lame_duck && !candidate->faulty;
 }
 
-static int rank(const struct rb_js_server *server)
+static int rank(const struct candidate *candidate)
 {
-    return !serves(server) ? 2 : !server->current;
+    return !serves(candidate) ? 2 : !candidate->server->current;
 }
 
 static bool is_better(const struct candidate *a, const struct candidate *b, bool several)
 {
-    if (rank(a->server) != rank(b->server)) {
-        return rank(a->server) < rank(b->server);
+    if (rank(a) != rank(b)) {
+        return rank(a) < rank(b);
     }
     if (several && a->server->replicas != b->server->replicas) {
         return a->server->replicas < b->server->replicas;
@@ -235,7 +239,7 @@ static void keep_unique(struct placement_choice *c)
     uint32_t count = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         if (take_unique(c, c->candidates[i].server)) {
-            c->online += serves(c->candidates[i].server);
+            c->online += serves(&c->candidates[i]);
             c->candidates[count++] = c->candidates[i];
         } else {
             c->reasons->not_unique = true;
@@ -347,7 +351,9 @@ static bool place_in(const struct rb_js_placement_request *place,
     bool too_few = c.count < c.wanted - c.kept;
     bool no_majority = c.online + c.kept < c.wanted / 2 + 1;
     if (too_few || no_majority) {
-        reasons->offline |= !too_few;
+        for (uint32_t i = 0; !too_few && i < c.count; i++) {
+            reasons->offline |= !serves(&c.candidates[i]) && !c.candidates[i].faulty;
+        }
         explain(reasons, member_count == 0, error);
         return false;
     }

@@ -132,6 +132,12 @@ static bool has_to_drop(const struct rb_js_assignment *assignment, struct rb_sli
 
 /* ---- the home that validates ---- */
 
+/* A replica that gives way to its snapshot needs a record without first members (assign.c). */
+static bool is_unsettled(const struct rb_js_meta_record *doc)
+{
+    return rb_js_assignment_moves(doc) || (doc->members.count > 1 && doc->first.len > 0);
+}
+
 static void take_settled(struct rb_js_assignment *assignment)
 {
     struct rb_js_meta_record doc = *assignment->doc;
@@ -219,7 +225,7 @@ static void on_report(struct rb_js_assignment *assignment, enum rb_js_meta_note 
     if (assignment->version != version || version == 0) {
         return; /* invariant 1 */
     }
-    if (kind == RB_JS_META_SETTLED && rb_js_assignment_moves(assignment->doc)) {
+    if (kind == RB_JS_META_SETTLED && is_unsettled(assignment->doc)) {
         take_settled(assignment);
     } else if (kind == RB_JS_META_DROPPED && rb_js_assignment_answered(assignment)) {
         rb_js_drops_forget(assignment, node);
@@ -381,7 +387,7 @@ void rb_js_report_answered(struct rb_js_assignment *assignment)
 void rb_js_meta_settled(struct rb_js_assignment *assignment)
 {
     struct rb_js_meta *meta = assignment->account->js->meta;
-    if (assignment->version != 0 && rb_js_assignment_moves(assignment->doc)) {
+    if (assignment->version != 0 && is_unsettled(assignment->doc)) {
         report(meta, assignment, RB_JS_META_SETTLED);
     }
 }

@@ -105,7 +105,7 @@ struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number
 /** For whoever has the replication links. */
 struct rb_replication_user rb_js_peers_user(struct rb_js_peers *peers);
 /**
- * True: the owner refuses messages because the disk has only its reserve left. The home counts as
+ * True: the owner refuses messages because disk or memory has only its reserve left. The home counts as
  * full then, although its log still accepts entries.
  */
 void rb_js_peers_spent(struct rb_js_peers *peers, bool spent);

@@ -7,6 +7,7 @@
  * when writes are STUCK or FAILING. */
 #include "js/replica/replica_inside.h"
 
+#define SPENT_FILES_MAX 5u /* of a log that followers hold on a full disk */
 #define DISK_PATIENCE_NS UINT64_C(1000000000)
 
 static bool is_healthy(const struct rb_js_disk *disk)
@@ -27,11 +28,13 @@ static void log_change(const struct rb_js_peers *p, const struct rb_js_disk *bef
             rb_err_text(stats->failure));
     } else if (is_healthy(disk) != is_healthy(before) && !stats->stopped &&
                (p->groups.count > 0 || failed)) {
-        rb_log_wrn(p->options.text_log, "JetStream cluster: the disk %s",
-                   is_healthy(disk) ? "takes writes again"
-                   : disk->writes == RB_JS_DISK_STUCK
-                       ? "has not ended a write for a second: other servers get the leads"
-                       : "is full: other servers that have room get the leads");
+        rb_log_wrn(
+            p->options.text_log, "JetStream cluster: %s",
+            is_healthy(disk) ? before->writes == RB_JS_DISK_WORKS ? "this server has room again"
+                                                                  : "the disk takes writes again"
+            : disk->writes == RB_JS_DISK_STUCK
+                ? "the disk has not ended a write for a second: other servers get the leads"
+                : "disk space or memory is used up: other servers that have room get the leads");
     }
 }
 
@@ -73,7 +76,8 @@ bool rb_js_disk_is_tight(const struct rb_js_peers *p)
 {
     struct rb_wal_stats stats;
     rb_wal_stats(p->options.log, &stats);
-    return 2 * stats.file_count > stats.files_max;
+    return (p->disk.spent && stats.file_count > SPENT_FILES_MAX) ||
+           2 * stats.file_count > stats.files_max;
 }
 
 void rb_js_peers_spent(struct rb_js_peers *p, bool spent)

@@ -93,11 +93,12 @@ void rb_js_replica_depose(struct rb_js_replica *r)
 
 /* Whether a majority of the voters has space for what makes a stream larger: a purge behind an entry
  * that nobody can store would never be committed. */
-static bool majority_has_space(struct rb_js_replica *r)
+bool rb_js_replica_majority_has_room(const struct rb_js_group *group)
 {
+    struct rb_js_replica *const r = group->replica;
     struct rb_raft_progress member;
     uint32_t voters = 0;
-    uint32_t full = 0;
+    uint32_t full = 0, away = 0;
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
         bool self = member.member.id.node == r->self.node;
         const struct rb_js_remote *remote =
@@ -105,24 +106,26 @@ static bool majority_has_space(struct rb_js_replica *r)
         voters += member.member.voter;
         full += member.member.voter &&
                 (self ? r->peers->disk.space != RB_JS_DISK_FREE : remote != NULL && remote->full);
+        away +=
+            member.member.voter && !self && (remote == NULL || (remote->silent && !remote->full));
     }
-    return voters - full > voters / 2;
+    return full == 0 || voters - full - away > voters / 2;
 }
 
-static enum rb_err refuse(struct rb_js_group *group, uint8_t type)
+static enum rb_err refuse(struct rb_js_group *group, bool grows)
 {
     struct rb_js_replica *r = group->replica;
     if (!replica_leads(r)) {
         return RB_ERR_LEADER;
     }
     bool some_full = r->peers->full_remotes > 0 || r->peers->disk.space != RB_JS_DISK_FREE;
-    if (group_grows(type) && some_full && !majority_has_space(r)) {
-        rb_js_peers_complain(r->peers,
-                             "group %llu takes no messages: the disks of a majority are full",
-                             (unsigned long long)r->number);
+    if (grows && some_full && !rb_js_replica_majority_has_room(group)) {
+        rb_js_peers_complain(
+            r->peers, "group %llu takes no messages: a majority is out of disk space or memory",
+            (unsigned long long)r->number);
         return RB_ERR_SPACE;
     }
-    return group_grows(type) && group->no_space ? RB_ERR_SPACE : RB_OK;
+    return grows && group->no_space ? RB_ERR_SPACE : RB_OK;
 }
 
 /* The commands that go to raft together; they stay in the queue until raft has accepted them. */

@@ -18,6 +18,7 @@
 
 #include "js/group/group.h"
 #include "raft/raft.h"
+#include "ringbus/shortage.h"
 
 struct rb_js_peers;
 
@@ -51,6 +52,8 @@ struct rb_js_replica_hooks {
     void (*received)(void *owner, uint32_t bytes, uint64_t backlog_bytes);
     /** The store in which entries name places. Needed only by an owner that stages. */
     const struct rb_msgstore *(*store)(const void *owner);
+    /** The leader has sent `count` entries, of which some enlarge the state. Not RB_OK: there is no room. May be NULL. */
+    enum rb_err (*admit)(void *owner, enum rb_growth growth, uint32_t count, uint64_t bytes);
 };
 
 struct rb_js_replica_options {
@@ -208,3 +211,5 @@ void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica
  * log is half full. 0: none does.
  */
 void rb_js_replica_keep(struct rb_js_group *group, uint64_t index);
+/** False if some voters are out of disk space or memory, and no majority is left without them. */
+bool rb_js_replica_majority_has_room(const struct rb_js_group *group);

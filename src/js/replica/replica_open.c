@@ -196,8 +196,12 @@ static uint64_t draw(struct rb_js_replica *r)
 /* False: no memory. */
 static bool begin_opening(struct rb_js_replica *r)
 {
-    r->opening =
-        rb_js_replica_grow(r) ? rb_alloc(r->peers->options.budget, sizeof(*r->opening)) : NULL;
+    struct rb_budget *const budget = r->peers->options.budget;
+    if (r->raft == NULL) { /* without room for members, since a start opens all replicas at once */
+        r->raft = rb_alloc(budget, rb_raft_bytes(0));
+        r->raft_bytes = r->raft == NULL ? 0 : rb_raft_bytes(0);
+    }
+    r->opening = r->raft == NULL ? NULL : rb_alloc(budget, sizeof(*r->opening));
     return r->opening != NULL;
 }
 
@@ -385,7 +389,7 @@ static void validate_log(struct rb_js_replica *r)
             r->renewed_index = info.last;
         }
         write_identity(r);
-    } else {
+    } else if (rb_js_replica_grow(r)) { /* else a later turn validates again */
         start_raft(r);
     }
 }
@@ -473,7 +477,7 @@ void rb_js_replica_go_on_opening(struct rb_js_replica *r)
         read_next(r);
     }
     if (r->state == RB_JS_REPLICA_WRITING && rb_js_tail_write(r) == RB_OK &&
-        r->group->io_count == 0) {
+        r->group->io_count == 0 && rb_js_replica_grow(r)) {
         start_raft(r);
     }
     if (r->opening != NULL) {

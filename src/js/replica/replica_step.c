@@ -276,6 +276,43 @@ static void set_goal(struct rb_js_replica *r, const struct rb_raft_message *mess
     }
 }
 
+/* RB_GROWTHS: nothing. */
+static enum rb_growth growth_of(uint8_t type)
+{
+    return rb_command_stores(type)       ? RB_GROWTH_MESSAGES
+           : type == RB_COMMAND_CONSUMER ? RB_GROWTH_CONSUMERS
+           : type == RB_COMMAND_DELIVERED || type == RB_COMMAND_DELIVERED_BY_KEY
+               ? RB_GROWTH_DELIVERIES
+               : RB_GROWTHS;
+}
+
+/* Returns how many of the entries a follower takes. One without room stays behind, and asks for a snapshot, which
+ * comes when the stream has shrunk. But it takes entries that cannot commit without it: the leader admits no further ones
+ * then, and a purge may wait behind them. */
+static uint32_t count_admitted(struct rb_js_replica *r, const struct rb_js_message *message)
+{
+    const struct rb_raft_message *const raft = &message->raft;
+    enum rb_growth growth = RB_GROWTHS;
+    uint32_t first = raft->entry_count;
+    uint64_t bytes = 0;
+    for (uint32_t i = raft->entry_count; i-- > 0 && raft->index + i >= r->group->last;) {
+        const enum rb_growth own = growth_of(message->types[i]);
+        growth = own < growth ? own : growth;
+        first = own == RB_GROWTHS ? first : i;
+        bytes += message->entries[i].body.len;
+    }
+    if (growth == RB_GROWTHS || r->hooks.admit == NULL || raft->index > r->group->last ||
+        r->hooks.admit(r->group->options.owner, growth, raft->entry_count, bytes) == RB_OK) {
+        return raft->entry_count;
+    }
+    if (raft->commit_index <= raft->index + first) {
+        return rb_js_replica_majority_has_room(r->group) ? first : raft->entry_count;
+    }
+    r->snapshot_index =
+        r->snapshot_index == RB_JS_NO_SNAPSHOT ? r->group->applied : r->snapshot_index;
+    return first;
+}
+
 /* A message that is dropped here counts as lost on the way. */
 void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *message)
 {
@@ -309,7 +346,11 @@ void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *messag
     }
     set_goal(r, raft);
     bool behind = group->last - r->tail.given > BEHIND_MAX || (group->no_space && group->log_busy);
-    if (raft->entry_count == 0 || !behind) {
-        step_message(r, message);
+    if (raft->entry_count > 0) {
+        message->raft.entry_count = behind ? 0 : count_admitted(r, message);
+        if (raft->entry_count == 0) {
+            return;
+        }
     }
+    step_message(r, message);
 }

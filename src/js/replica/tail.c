@@ -414,8 +414,8 @@ static enum rb_err write_entry(struct rb_js_replica *r, uint64_t index)
             return err;
         }
     }
-    struct rb_wal_record record = { RB_WAL_ENTRY, entry->type, r->group->options.id,     slot->term,
-                                    index,        body,        !group_grows(entry->type) };
+    struct rb_wal_record record = { RB_WAL_ENTRY, entry->type, r->group->options.id,  slot->term,
+                                    index,        body,        group_is_urgent(entry) };
     uint8_t place[RB_JS_STAGE_ENTRY_MAX];
     enum rb_err err =
         entry->staged == NULL ? RB_ERR_MISSING : rb_js_tail_place(r, entry, place, &record.body);

@@ -1,6 +1,8 @@
 /* frame.c - the bytes of a frame on the channel of snapshots:
  *
  *   version (1), kind (1), 0 (2), file (4), count (4), ends_bytes (4), cluster, number, view, offset, bytes (8 each)
+ *   ASK:   for a view: in `bytes` and in 8 more, the most that the stream may have (room.c)
+ *   IDLE:  without a view: it has more; `count` 1: in memory
  *   VIEW:  index, term (8 each), ends of terms if they were asked for, members as in the entry that names them
  *   PIECE: name, with zeroes to 32 bytes; pages (16); the pages that are not all zero
  *   TEXT:  a piece of it

@@ -171,6 +171,7 @@ struct rb_js_receiving {
     struct rb_js_replica_point point;
     struct rb_js_term_ends ends;
     uint64_t id;       /* of its directory; 0: none yet */
+    bool fits_alone;   /* the disk has room for it without the present store */
     bool marked;       /* the log says that it is to be removed */
     bool done;         /* the view is not needed any more */
     uint32_t rounds;   /* for what changed meanwhile */
@@ -281,3 +282,13 @@ bool rb_js_read_step(struct rb_js_receiving *receiving);
 bool rb_js_save_step(struct rb_js_receiving *receiving);
 /** The store is open: the stream moves there as soon as it can. True: there was work. */
 bool rb_js_install_step(struct rb_js_receiving *receiving);
+
+/* room.c */
+/** Adds the most that the stream may have to a frame that asks for a view. */
+void rb_js_room_ask(const struct rb_js_stream *stream, struct frame *frame, uint8_t rest[8]);
+/** At the sender. RB_ERR_SPACE, RB_ERR_MEMORY: the stream has more. */
+enum rb_err rb_js_room_compare(const struct rb_js_stream *stream, const struct frame *asked);
+/** Ends a snapshot for one of those two errors. */
+void rb_js_room_refuse(struct rb_js_receiving *receiving, enum rb_err err);
+/** Does so if the view, or its next piece, does not fit on the disk. */
+void rb_js_room_check(struct rb_js_receiving *receiving);

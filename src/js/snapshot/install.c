@@ -46,6 +46,7 @@ static void switch_store(struct rb_js_receiving *receiving)
         js->api.rebuild_meta(js);
     }
     stream->life->snapshot_ns = js->now_ns;
+    stream->usage.no_room_until_ns = 0;
     stream->life->snapshot_repaired = receiving->repaired;
     if (err == RB_OK) {
         rb_log_inf(js->text_log,

@@ -30,7 +30,7 @@ static struct rb_slice server(const struct rb_js_receiving *receiving)
 void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t index)
 {
     struct rb_js *js = stream->account->js;
-    if (js->snapshots == NULL || js->closing) {
+    if (js->snapshots == NULL || js->closing || js->now_ns < stream->usage.no_room_until_ns) {
         return;
     }
     size_t count = rb_list_count(&js->snapshots->receivings);
@@ -54,6 +54,9 @@ void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t i
     receiving->owner.receiving = receiving;
     receiving->begun_ns = receiving->heard_ns = js->now_ns;
     rb_list_append(&js->snapshots->receivings, &receiving->link);
+    if (stream->usage.no_room_until_ns != 0 || js->space.full || js->space.short_ns != 0) {
+        return; /* it may ask many times, and the log has the shortage */
+    }
     if (rb_js_group_status(&stream->group).damaged) {
         rb_log_wrn(js->text_log,
                    RB_JS_STREAM_TEXT " lost messages to damage: it gets a snapshot from server "
@@ -162,6 +165,10 @@ static void ask_view(struct rb_js_receiving *receiving)
                            .file = 1, /* release 0.4.0 then sends the ends of terms */
                            .count = receiving->view != 0 || rb_js_receiving_hurries(receiving),
                            .offset = receiving->view };
+    uint8_t rest[8];
+    if (receiving->view == 0) {
+        rb_js_room_ask(receiving->stream, &frame, rest);
+    }
     receiving->asked_ns = receiving->js->now_ns;
     send(receiving, &frame);
 }
@@ -233,6 +240,7 @@ static void accept_view(struct rb_js_receiving *receiving, const struct frame *f
     receiving->offset = 0;
     receiving->all_here = false;
     receiving->told_ns = receiving->js->now_ns;
+    rb_js_room_check(receiving);
 }
 
 static void buffer_piece(struct rb_js_receiving *receiving, const struct frame *frame)
@@ -270,6 +278,8 @@ static void buffer_piece(struct rb_js_receiving *receiving, const struct frame *
         receiving->offset = 0;
         receiving->file++;
     }
+    rb_js_space_use(receiving->js, 0, frame->rest.len / 2); /* it passes no log */
+    rb_js_room_check(receiving);
 }
 
 static void note_last(struct rb_js_receiving *receiving, const struct frame *frame)
@@ -296,6 +306,9 @@ void rb_js_receiving_heard(struct rb_js *js, struct rb_home_id from, const struc
         buffer_piece(receiving, frame);
     } else if (frame->kind == FRAME_LAST) {
         note_last(receiving, frame);
+    } else if (frame->kind == FRAME_IDLE && receiving->state == RECEIVING_ASKS &&
+               receiving->stream != NULL) {
+        rb_js_room_refuse(receiving, frame->count == 0 ? RB_ERR_SPACE : RB_ERR_MEMORY);
     } else if (frame->kind == FRAME_IDLE) {
         receiving->left = frame->bytes == receiving->asks ? 0 : receiving->left;
     } else if (receiving->state == RECEIVING_FILES) {

@@ -173,11 +173,28 @@ static void tell_gone(struct rb_js *js, struct rb_home_id to, const struct frame
     (void)!rb_js_copy_frame_send(js, to, &frame);
 }
 
+/* True: the one that asks has no room for the stream, and is told so. */
+static bool refuse_view(struct rb_js *js, struct rb_home_id to, const struct frame *asked)
+{
+    const struct rb_js_group *const group = rb_js_peers_group(js->peers, asked->number);
+    const enum rb_err err = group == NULL ? RB_OK : rb_js_room_compare(group->options.owner, asked);
+    if (err != RB_OK) {
+        const struct frame frame = { .kind = FRAME_IDLE,
+                                     .number = asked->number,
+                                     .count = err == RB_ERR_MEMORY };
+        (void)!rb_js_copy_frame_send(js, to, &frame); /* it asks again */
+    }
+    return err != RB_OK;
+}
+
 void rb_js_sending_asked(struct rb_js *js, struct rb_home_id from, const struct frame *frame)
 {
     struct sending *sending = find_sending(js, frame->number);
     if (frame->view != 0 && (sending == NULL || sending->view != frame->view)) {
         tell_gone(js, from, frame);
+        return;
+    }
+    if (frame->view == 0 && refuse_view(js, from, frame)) {
         return;
     }
     if (sending != NULL && frame->view == 0 && is_old(sending) &&

@@ -236,9 +236,11 @@ static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arr
     source->owes_epochs = false;
     const bool waits = stream->config->storage == RB_JS_FILE &&
                        rb_msgstore_home_pressure(rb_js_source_js(source)->store_home);
-    enum rb_err err = waits ? RB_ERR_FULL
-                            : rb_js_group_propose_reply(&stream->group, RB_COMMAND_OF(&command),
-                                                        applied, source, rb_slice_of(NULL, 0));
+    enum rb_err err = rb_js_stream_admit_own(stream);
+    err = err != RB_OK ? err
+          : waits      ? RB_ERR_FULL
+                       : rb_js_group_propose_reply(&stream->group, RB_COMMAND_OF(&command), applied,
+                                                   source, rb_slice_of(NULL, 0));
     rb_js_pools_give(pools, bytes, cap);
     if (err != RB_OK) {
         not_proposed(source, err);

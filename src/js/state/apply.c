@@ -256,5 +256,6 @@ void rb_js_stream_settle(struct rb_js_stream *stream)
         forget_lifetimes(stream);
         rb_js_consumers_settle(stream);
         rb_js_stream_count(stream);
+        rb_js_state_count(stream);
     }
 }

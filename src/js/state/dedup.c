@@ -31,6 +31,7 @@ static uint64_t seen_hash(const void *item)
 void rb_js_dedup_init(struct rb_js_dedup *dedup, struct rb_js_pools *pools)
 {
     dedup->pools = pools;
+    dedup->id_bytes = 0;
     rb_list_init(&dedup->order);
     rb_map_init(&dedup->map, pools->budget, 0, seen_equal, seen_hash);
 }
@@ -40,6 +41,7 @@ static void drop_seen(struct rb_js_dedup *dedup, struct seen *seen)
     rb_list_remove(&seen->link);
     bool found = rb_map_remove(&dedup->map, seen_hash(seen), seen);
     rb_assert(found);
+    dedup->id_bytes -= seen->len;
     rb_js_pools_give(dedup->pools, seen, sizeof(*seen) + seen->len);
 }
 
@@ -79,6 +81,7 @@ bool rb_js_dedup_add(struct rb_js_dedup *dedup, struct rb_slice id, uint64_t seq
         return false;
     }
     rb_list_append(&dedup->order, &seen->link);
+    dedup->id_bytes += id.len;
     return true;
 }
 

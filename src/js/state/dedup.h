@@ -11,6 +11,7 @@ struct rb_js_dedup {
     struct rb_js_pools *pools;
     struct rb_map map;
     struct rb_list order; /* by time, oldest first */
+    uint64_t id_bytes;    /* of all together */
     uint64_t since_ns;    /* ids seen by then are forgotten */
 };
 

@@ -32,6 +32,7 @@
 #include "ringbus/check.h"
 
 #define RECORD_MAX (32u << 20)
+#define REPLACED_MAX 64u /* messages that count for a rollup: the longest history of a key */
 
 static bool wrong_sequence(struct rb_js_outcome *outcome, uint64_t actual)
 {
@@ -162,6 +163,36 @@ bool rb_js_check_ttl(const struct rb_js_headers *headers, struct rb_js_outcome *
     return !rb_js_headers_has(headers, RB_JS_H_TTL) ||
            rb_js_ttl_parse(headers->value[RB_JS_H_TTL], &ttl) ||
            rb_js_refuse(outcome, RB_JS_E_TTL, NULL);
+}
+
+bool rb_js_publish_shrinks(struct rb_js_stream *stream, const struct rb_command_publish *command,
+                           const struct rb_js_headers *headers)
+{
+    const struct rb_js_stream_config *const config = stream->config;
+    const enum rb_js_rollup rollup =
+        permits_rollup(config) ? rb_js_rollup_of(headers) : RB_JS_ROLLUP_NONE;
+    const bool deletes_key = config->max_msgs_per_subject == 1 &&
+                             !config->discard_new_per_subject &&
+                             rb_js_headers_has(headers, RB_JS_H_KV_OPERATION);
+    if ((rollup == RB_JS_ROLLUP_NONE && !deletes_key) || stream->store == NULL ||
+        rb_subject_has_wildcard(command->subject)) {
+        return false;
+    }
+    const uint64_t bytes = rb_js_message_bytes(stream, command->subject.len, command->payload.len,
+                                               command->header_len);
+    struct rb_msgstore_state state;
+    struct rb_msgstore_entry entry;
+    rb_msgstore_state(stream->store, &state);
+    uint64_t freed_bytes = rollup == RB_JS_ROLLUP_ALL ? state.bytes : 0, seq = UINT64_MAX;
+    for (uint32_t i = 0; i < REPLACED_MAX && rollup != RB_JS_ROLLUP_ALL && freed_bytes <= bytes;
+         i++) {
+        seq = rb_msgstore_last(stream->store, &command->subject, 1, seq - 1);
+        if (seq == 0 || !rb_msgstore_find(stream->store, seq, &entry)) {
+            break;
+        }
+        freed_bytes += entry.bytes;
+    }
+    return freed_bytes > bytes;
 }
 
 /* A message whose subject is full replaces the oldest one there. */
@@ -532,8 +563,9 @@ static bool check_as_kept(struct rb_js_stream *stream, const struct rb_command_p
     bool kept = (command->flags & RB_PUBLISH_KEEP_SEQ) != 0;
     return rb_js_check_space_flags(command, RB_PUBLISH_OVER_ACCOUNT, outcome) &&
            (kept || rb_js_check_ttl(headers, outcome)) &&
-           rb_js_check_space(stream, command, rb_js_headers_has(headers, RB_JS_H_ROLLUP), &nothing,
-                             outcome);
+           ((command->exempt && rb_js_publish_shrinks(stream, command, headers)) ||
+            rb_js_check_space(stream, command, rb_js_headers_has(headers, RB_JS_H_ROLLUP), &nothing,
+                              outcome));
 }
 
 /* Checks 14 to 16. */

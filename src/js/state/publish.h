@@ -88,3 +88,6 @@ void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command_pub
 /** Applies a message of a source. A command of release 0.3.0 has no times, and passes a message that is refused for good. */
 void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome);
+/** True for a rollup, or the delete marker of a key, that replaces more bytes than it takes. */
+bool rb_js_publish_shrinks(struct rb_js_stream *stream, const struct rb_command_publish *command,
+                           const struct rb_js_headers *headers);

@@ -17,6 +17,7 @@
 #include "js/state/state_inside.h"
 #include "js/state/tables.h"
 #include "js/states.h"
+#include "js/stream/growth.h"
 
 #define VERSION 3u
 #define VERSION_WITH_SETTINGS 4u /* only where it is needed: release 0.2.0 refuses it */
@@ -232,6 +233,17 @@ enum rb_err rb_js_stream_load_consumers(struct rb_js_stream *stream, struct rb_r
     return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
 }
 
+/* By their usual sizes in a checkpoint. */
+void rb_js_state_count(struct rb_js_stream *stream)
+{
+    const struct rb_js_state *const state = stream->state;
+    stream->usage.table_bytes =
+        state->dedup.id_bytes + UINT64_C(24) * state->dedup.map.count +
+        UINT64_C(16) * state->expiry.heap.len +
+        UINT64_C(80) * (state->counters.map.count + state->schedules.map.count);
+    rb_js_growth_count(stream);
+}
+
 struct saved_head {
     uint64_t version, clock_ns;
     struct rb_slice id, config, rest;
@@ -282,7 +294,12 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
     if (err == RB_OK && head.version >= VERSION_WITH_SETTINGS) {
         err = rb_js_senders_load(&stream->state->senders, stream->account->js->budget, &reader);
     }
-    return err == RB_OK ? rb_js_stream_load_consumers(stream, &reader) : err;
+    err = err == RB_OK ? rb_js_stream_load_consumers(stream, &reader) : err;
+    rb_js_state_count(stream);
+    const uint64_t bytes = rb_js_checkpoint_size(stream);
+    rb_js_growth_saved(stream, rb_msgstore_durable_index(stream->store) > 0 ? bytes : 0);
+    rb_js_growth_saved(stream, bytes);
+    return err;
 }
 
 enum rb_err rb_js_stream_load(struct rb_js_stream *stream, struct rb_slice blob)

@@ -97,6 +97,8 @@ void rb_js_state_init(struct rb_js_state *state, struct rb_js *js);
 /** A state may have millions of ids, totals and schedules. True: there are more to free. */
 bool rb_js_state_free_some(struct rb_js_stream *stream, uint32_t steps);
 void rb_js_state_deinit(struct rb_js_stream *stream);
+/** Tells stream/growth.h what its tables take. */
+void rb_js_state_count(struct rb_js_stream *stream);
 
 /* Commands */
 

@@ -19,14 +19,13 @@ void rb_js_send_advisory(struct rb_js *js, struct rb_js_account *account, const 
     rb_out_deinit(members);
 }
 
-void rb_js_advise_out_of_space(struct rb_js_stream *stream)
+void rb_js_advise_out_of_space(struct rb_js *js, struct rb_slice stream)
 {
-    struct rb_js *js = stream->account->js;
     struct rb_out members;
     rb_out_init(&members, js->budget);
     rb_json_set_string(&members, "server", js->settings->server_name);
     rb_json_set_string(&members, "server_id", js->settings->server_id);
-    rb_json_set_string(&members, "stream", stream->name);
+    rb_json_set_string(&members, "stream", stream);
     rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.SERVER.OUT_OF_STORAGE", "server_out_of_space",
                         &members);
 }

@@ -124,6 +124,14 @@ enum rb_js_origin_state { RB_JS_ORIGIN_ALONE, RB_JS_ORIGIN_SHARED, RB_JS_ORIGIN_
 struct rb_js_stream_usage {
     int64_t reserved_bytes;
     uint64_t bytes, replicated_bytes, messages;
+    /* growth.h */
+    uint64_t table_bytes, consumer_bytes, counted_state_bytes;
+    uint64_t saved_bytes[2],
+        saving_bytes;       /* its last two checkpoints, older first; one under way */
+    uint64_t unsaved_bytes; /* what those two lack */
+    /* snapshot/room.c */
+    bool gives_way; /* the replica is to be removed, since its snapshot needs that space */
+    uint64_t no_room_until_ns; /* it asks for no snapshot before then; 0: none was too large */
 };
 
 /** A walk over the messages that consumers may need no more. */
@@ -289,7 +297,7 @@ void rb_js_advise_stream(struct rb_js_stream *stream, const char *action);
 void rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice name,
                            const char *action);
 /** Tells the system account that the disk has no room for messages published to `stream`. */
-void rb_js_advise_out_of_space(struct rb_js_stream *stream);
+void rb_js_advise_out_of_space(struct rb_js *js, struct rb_slice stream);
 /**
  * Publishes an advisory in `account` (NULL: in the system account), and frees `members`. `type`:
  * without io.nats.jetstream.advisory.v1.

@@ -574,7 +574,8 @@ bool rb_js_stream_room_check(const struct rb_js_account *account,
         more = 1; /* a stream without a limit needs some room */
     }
     int64_t account_limit = rb_js_bytes_limit(account, config->num_replicas, memory);
-    int64_t server_limit = memory ? js->settings->max_memory : js->settings->max_storage;
+    int64_t server_limit =
+        memory ? js->settings->max_memory : rb_js_storage_limit(js->settings, js->shared);
     int64_t server_now =
         atomic_load_explicit(memory ? &js->shared->reserved_memory : &js->shared->reserved_storage,
                              memory_order_relaxed);

@@ -9,6 +9,7 @@
 #include "server/jetstream/jetstream.h"
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
+#include "ringbus/shortage.h"
 
 /* Copies the output of the API's writers into the report's arena; empty, and incomplete, when
  * memory was refused. */
@@ -151,6 +152,8 @@ static void copy_replica(struct rb_report *report, const struct rb_js_stream *st
     rb_js_replica_view(stream, &view);
     to->leads = view.leads;
     to->stranded = view.stranded;
+    to->lacks_room = js->now_ns < stream->usage.no_room_until_ns + RB_SHORTAGE_LASTS_NS &&
+                     stream->usage.no_room_until_ns != 0;
     to->raft = copy_raft(report, stream);
     to->leader = rb_report_text(report, rb_slice_text(view.leader));
     to->group = rb_report_text(report, rb_slice_text(view.group));
@@ -243,12 +246,12 @@ static void note_failure(struct rb_report *report, const struct rb_js *js)
     struct rb_wal_stats stats;
     rb_wal_stats(js->log, &stats);
     if (stats.stopped) {
-        report->js_failure = RB_S("the log has stopped after a failed write");
+        report->js_failure =
+            RB_S("the log has stopped after a failed write, or its files were removed");
     } else if (stats.failure != RB_OK) {
         report->js_failure = RB_S("writes to the disk fail");
-    } else if (report->js_failure.len == 0 && stats.full) {
-        report->js_failure = RB_S("no space left on the disk");
     }
+    report->js_log_full |= stats.full;
 }
 
 /* Collects in slices. Accounts stay as long as the server. Streams and consumers may be deleted

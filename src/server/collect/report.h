@@ -106,6 +106,7 @@ struct rb_report_replica {
  * not requested.
  */
 struct rb_report_stream {
+    bool lacks_room; /* for its snapshot */
     struct rb_slice name, config, state, cluster, origins;
     /** In a cluster: the server that leads, as far as it is known; the name of its group; the
      * reason why the replica here does not have everything. */
@@ -199,6 +200,7 @@ struct rb_report {
     uint32_t js_account_count, js_account_cap, absent_count, absent_cap;
     /** Reason: the log has stopped, or the disk is full; empty: all is well. */
     struct rb_slice js_failure;
+    bool js_log_full;
     struct rb_slice js_meta_raft; /* as rb_report_stream.raft */
     uint32_t conn_count, conn_cap, account_count, account_cap, sub_count, sub_cap;
     uint32_t route_count, route_cap, lane_count, lane_cap;

@@ -138,6 +138,8 @@ static enum rb_err open_log(struct home *home, char why[128])
         file /= 2; /* as large on the disk as without a key, and as soon filled with zeroes */
         quiet /= 2;
     }
+    const uint64_t file_max = rb_jetstream_settings(home->part->jetstream).file_bytes_max;
+    file = file_max != 0 && file_max < file ? file_max : file;
     struct rb_wal_options options = { .disk = home->disk,
                                       .budget = core->budget,
                                       .env = core->env,

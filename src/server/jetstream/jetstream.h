@@ -105,15 +105,22 @@ struct rb_jetstream_meta {
 #define RB_JETSTREAM_PROGRESS_MAX 256
 /** With a home's number: a file in the store directory, which says that the home was missing. */
 #define RB_JETSTREAM_MISSING_HOME "missing-home-"
+/** What files take for messages of 100 bytes, in percent of what limits count. */
+#define RB_JETSTREAM_FILE_PERCENT 145u
 /** JetStream of the server, as monitoring shows it. */
 struct rb_jetstream_totals {
     struct rb_jetstream_meta meta;
     bool enabled;
     const char *directory;
     int64_t max_memory, max_storage;
+    int64_t max_stored; /* to which a default max_storage rises */
     uint64_t memory, storage, reserved_memory, reserved_storage, api_total, api_errors;
     uint64_t accounts, streams, consumers, messages; /* accounts: those that may use JetStream */
     uint64_t disk_bytes, disk_free_bytes;            /* of the file system; size 0: not known */
+    uint64_t store_bytes;                            /* in the files of streams */
+    uint64_t quota_bytes;                            /* that the server has met; 0: none */
+    uint64_t disk_full_until_ns;                     /* after a refusal */
+    bool disk_full, lacks_memory;                    /* it refuses growth */
     uint64_t missing_homes;                          /* as bits */
     char progress[RB_JETSTREAM_PROGRESS_MAX];        /* of a long start; else empty */
 };

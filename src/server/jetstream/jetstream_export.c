@@ -9,7 +9,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -240,23 +239,10 @@ static bool export_stream(void *ctx, struct rb_inspection *inspection, struct rb
     return good;
 }
 
-/* True if the directory, or the one in which it would be made, is the store or lies in it. */
-static bool lies_in(const char *target, const char *store)
-{
-    char parent[PATH_MAX], real[PATH_MAX], real_store[PATH_MAX];
-    (void)snprintf(parent, sizeof(parent), "%s", target);
-    if (realpath(store, real_store) == NULL ||
-        (realpath(target, real) == NULL && realpath(dirname(parent), real) == NULL)) {
-        return false;
-    }
-    const size_t len = strlen(real_store);
-    return strncmp(real, real_store, len) == 0 && (real[len] == '\0' || real[len] == '/');
-}
-
 /* -1: `error` says why. */
 static int open_target(const char *target, const char *store, char error[RB_JETSTREAM_ERROR_MAX])
 {
-    const char *why = lies_in(target, store) ? "it lies in the store" : NULL;
+    const char *why = rb_jetstream_lies_in(target, store) ? "it lies in the store" : NULL;
     DIR *const directory =
         why != NULL || (mkdir(target, 0700) != 0 && errno != EEXIST) ? NULL : opendir(target);
     why = why == NULL && directory == NULL ? strerror(errno) : why;

@@ -22,6 +22,7 @@ struct rb_jetstream {
     struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */
     int lock_fd;
     uint64_t disk_bytes; /* the size of its file system at the start; 0: not known */
+    uint64_t free_bytes; /* on the disk, at the start */
     uint32_t home_count;
     _Atomic uint64_t missing_homes; /* as bits */
     struct rb_js_shared shared;
@@ -42,6 +43,10 @@ struct rb_jetstream {
     bool progress_is_new;
 };
 
+/** True if the directory, or the one in which it would be made, is `above` or lies in it. `above` may be NULL. */
+bool rb_jetstream_lies_in(const char *target, const char *above);
+/** Sets the default limit and the sizes of files in `settings`, and warns of a store that may not last. */
+void rb_jetstream_measure_volume(struct rb_jetstream *jetstream);
 /** Removes the directory of a home that is closed, unless it has files of streams. */
 void rb_jetstream_remove_home(const struct rb_jetstream *jetstream, uint32_t home);
 

@@ -11,7 +11,6 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/files.h"
@@ -256,25 +255,9 @@ static int64_t memory_of_machine(void)
     return (int64_t)(rb_machine_memory("") / 4 * 3);
 }
 
-static int64_t free_on_disk(const char *directory)
+static void set_limits(struct rb_jetstream *jetstream, const struct rb_config_jetstream *config)
 {
-    struct statvfs found;
-    if (statvfs(directory, &found) != 0) {
-        return -1;
-    }
-    return (int64_t)((uint64_t)found.f_bavail * (uint64_t)found.f_frsize / 4 * 3);
-}
-
-static uint64_t size_of_disk(const char *directory)
-{
-    struct statvfs found;
-    return statvfs(directory, &found) != 0
-               ? 0
-               : ((uint64_t)found.f_blocks - found.f_bfree + found.f_bavail) * found.f_frsize;
-}
-
-static void set_limits(struct rb_js_settings *settings, const struct rb_config_jetstream *config)
-{
+    struct rb_js_settings *const settings = &jetstream->settings;
     settings->acks_name_domain = config->acks_name_domain;
     settings->max_ack_pending = config->max_ack_pending;
     settings->max_request_batch = config->max_request_batch;
@@ -300,7 +283,11 @@ static void set_limits(struct rb_js_settings *settings, const struct rb_config_j
                                  ? (uint32_t)config->max_ha_assets
                                  : 0;
     settings->max_memory = config->max_memory >= 0 ? config->max_memory : settings->max_memory;
-    settings->max_storage = config->max_storage >= 0 ? config->max_storage : settings->max_storage;
+    if (config->max_storage >= 0) {
+        settings->max_storage = config->max_storage;
+        settings->safe_storage = 0;
+        jetstream->counts_disk = false;
+    }
 }
 
 static void set_settings(struct rb_jetstream *jetstream)
@@ -311,7 +298,7 @@ static void set_settings(struct rb_jetstream *jetstream)
     uint64_t cache = (uint64_t)memory_of_machine() / 16 / shards;
     jetstream->settings = (struct rb_js_settings){
         .max_memory = memory_of_machine(),
-        .max_storage = free_on_disk(jetstream->directory),
+        .max_storage = -1,
         .domain = rb_slice_text(config->domain),
         .strict = !config->lenient,
         .lazy = config->lazy,
@@ -328,24 +315,14 @@ static void set_settings(struct rb_jetstream *jetstream)
                        : cache > CACHE_BYTES_MAX ? CACHE_BYTES_MAX
                                                  : cache,
     };
-    set_limits(&jetstream->settings, config);
-    jetstream->counts_disk = config->max_storage < 0 && jetstream->settings.max_storage >= 0;
-}
-
-/* Else the limit would shrink with each start. The files of nats-server are there for a while only. */
-void rb_jetstream_count_stored(struct rb_jetstream *jetstream)
-{
-    const int64_t bytes = atomic_load(&jetstream->shared.storage) +
-                          (int64_t)rb_js_takeover_bytes(jetstream->takeover);
-    pthread_mutex_lock(&jetstream->lock);
-    jetstream->settings.max_storage += jetstream->counts_disk && bytes > 0 ? bytes / 4 * 3 : 0;
-    pthread_mutex_unlock(&jetstream->lock);
+    rb_jetstream_measure_volume(jetstream);
+    set_limits(jetstream, config);
 }
 
 void rb_jetstream_reload(struct rb_jetstream *jetstream, const struct rb_config *config)
 {
     pthread_mutex_lock(&jetstream->lock);
-    set_limits(&jetstream->settings, &config->jetstream);
+    set_limits(jetstream, &config->jetstream);
     pthread_mutex_unlock(&jetstream->lock);
     rb_jetstream_set_tags(jetstream, config->lists);
 }
@@ -378,7 +355,8 @@ void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_pol
         .enabled = true,
         .directory = jetstream->directory,
         .max_memory = settings.max_memory,
-        .max_storage = settings.max_storage,
+        .max_storage = rb_js_storage_limit(&settings, shared),
+        .max_stored = settings.max_storage,
         .memory = count_of(&shared->memory),
         .storage = count_of(&shared->storage),
         .reserved_memory = count_of(&shared->reserved_memory),
@@ -387,7 +365,12 @@ void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_pol
         .api_errors = atomic_load(&shared->api_errors),
         .accounts = accounts,
         .disk_bytes = rb_jetstream_ready(jetstream) ? jetstream->disk_bytes : 0,
-        .disk_free_bytes = atomic_load(&shared->space.free_bytes),
+        .disk_free_bytes = shared->resources.disk.free_bytes,
+        .store_bytes = shared->resources.store_bytes,
+        .quota_bytes = shared->resources.quota_bytes,
+        .disk_full_until_ns = shared->resources.full_until_ns,
+        .disk_full = shared->resources.full_homes != 0,
+        .lacks_memory = shared->resources.short_homes != 0,
         .missing_homes = jetstream->missing_homes,
         .streams = count_of(&shared->streams),
         .consumers = count_of(&shared->consumers),
@@ -414,7 +397,8 @@ static void log_block(const struct rb_jetstream *jetstream)
         rb_log_inf(log, "  Strict:          true");
     }
     rb_log_inf(log, "  Max Memory:      %s", rb_text_bytes(jetstream->settings.max_memory, text));
-    rb_log_inf(log, "  Max Storage:     %s", rb_text_bytes(jetstream->settings.max_storage, text));
+    rb_log_inf(log, "  Max Storage:     %s",
+               rb_text_bytes(rb_js_storage_limit(&jetstream->settings, &jetstream->shared), text));
     rb_log_inf(log, "  Store Directory: \"%s\"", jetstream->directory);
     if (config->domain[0] != '\0') {
         rb_log_inf(log, "  Domain:          %s", config->domain);
@@ -447,7 +431,6 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
         return err;
     }
     rb_jetstream_miss_homes(jetstream);
-    jetstream->disk_bytes = options->simulated ? 0 : size_of_disk(jetstream->directory);
     set_settings(jetstream);
     const struct rb_js_homes_options homes = { .shard_count = options->shard_count,
                                                .home_count = jetstream->home_count,

@@ -179,7 +179,10 @@ void rb_dashboard_glance(const struct rb_monitor_view *view, bool tables, struct
     rb_json_set_uint(json, "led_streams", glance.led_streams);
     rb_json_set_uint(json, "led_consumers", glance.led_consumers);
     rb_json_set_uint(json, "led_messages", glance.led_messages);
-    rb_json_opt_string(json, "failure", view->report->js_failure);
+    rb_json_opt_string(json, "failure",
+                       view->report->js_failure.len == 0 && rb_view_disk_full(view)
+                           ? RB_S("no space left on the disk")
+                           : view->report->js_failure);
     add_meta_view(&js->meta, json);
     if (tables) {
         add_table_rows(view, &glance.streams, "largest", json);

@@ -1,5 +1,5 @@
 /* docs_health.c - /healthz: 200 while clients can connect, the server knows what its cluster agreed on, and
- * every stream is served and takes messages. */
+ * every stream is served. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -80,11 +80,18 @@ static struct rb_slice word_of(struct rb_slice name, const char *placeholder)
     return memchr(name.ptr, '\'', name.len) == NULL ? name : rb_slice_text(placeholder);
 }
 
+/* Such a server may fall behind. It fails no probe for that, or no client could reach it and make room. */
+static bool is_at_limit(const struct rb_monitor_view *view)
+{
+    return rb_view_disk_full(view) || view->jetstream.lacks_memory;
+}
+
 static void examine_stream(struct examination *e, const struct rb_report_js_account *account,
                            const struct rb_report_stream *stream)
 {
     struct health_fault *finding;
-    if (stream->why.len == 0 && stream->behind.len == 0) {
+    if (stream->why.len == 0 && (stream->behind.len == 0 || stream->lacks_room ||
+                                 (is_at_limit(e->view) && !stream->stranded))) {
         return;
     }
     finding =
@@ -157,7 +164,8 @@ static bool examine_meta(struct examination *e)
                     meta->taking_over);
         return false;
     }
-    if (meta->cluster == NULL || (meta->leader[0] != '\0' && meta->current)) {
+    if (meta->cluster == NULL ||
+        (meta->leader[0] != '\0' && (meta->current || is_at_limit(e->view)))) {
         return true;
     }
     if (meta->set_aside) {

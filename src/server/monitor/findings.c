@@ -5,19 +5,20 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "proto/protocol.h"
 #include "server/text/text.h"
 
 /* Tools that renew certificates do so 30 days before their end. */
 #define CERTIFICATE_NEAR_S (21 * 86400)
-#define NEAR_TENTHS 9 /* of a disk or a limit */
+#define NEAR_TENTHS 9                     /* of a disk or a limit */
+#define SAMPLE_BYTES (UINT64_C(64) << 20) /* so many stored bytes show what files take for them */
 
 static const struct {
     const char *name, *advice;
 } kinds[RB_FINDING_KINDS] = {
-    [RB_FINDING_STORAGE_FAILED] = { "storage_failed",
-                                    "Free space on the disk, or repair it and restart the server. "
-                                    "Its log has the details." },
+    [RB_FINDING_STORAGE_FAILED] = { "storage_failed", "Repair the disk, and restart the server. "
+                                                      "Its log has the details." },
     [RB_FINDING_RESOURCE_EXHAUSTED] = { "resource_exhausted", NULL },
     [RB_FINDING_SERVER_TOO_OLD] = { "server_too_old", NULL },
     [RB_FINDING_META_LEADERLESS] = { "meta_leaderless",
@@ -55,6 +56,9 @@ static const struct {
                                                     "lame duck mode, start it again." },
     [RB_FINDING_DISK_LOW] = { "disk_low", "Free space, enlarge the disk, or lower the limits of "
                                           "streams. A full disk refuses publishes." },
+    [RB_FINDING_DISK_OVERBOOKED] = { "disk_overbooked",
+                                     "Lower max_bytes, or enlarge the disk. On a full disk streams "
+                                     "refuse messages instead of discarding old ones." },
     [RB_FINDING_LIMIT_NEAR] = { "limit_near", "Raise the limit, or remove messages. At the limit, "
                                               "publishes are refused." },
     [RB_FINDING_CERTIFICATE_EXPIRING] = { "certificate_expiring",
@@ -207,7 +211,8 @@ static void find_shortages(const struct rb_monitor_view *view, const struct rb_f
         const char *const name = rb_resource_name(resource);
         struct rb_finding finding = about(RB_FINDING_RESOURCE_EXHAUSTED, name);
         finding.advice = advice[resource];
-        if (list_refusals(view, resource, refused)[0] != '\0') {
+        if (list_refusals(view, resource, refused)[0] != '\0' ||
+            (resource == RB_RESOURCE_MEMORY && view->jetstream.lacks_memory)) {
             rb_finding_give(sink, finding, "the server is out of %s%s", name, refused);
         }
     }
@@ -237,7 +242,7 @@ static void find_near_limits(const struct rb_monitor_view *view, const struct rb
     find_near_limit(sink, about(RB_FINDING_LIMIT_NEAR, "memory_budget"), (int64_t)used_bytes,
                     (int64_t)budget_bytes);
     find_near_limit(sink, about(RB_FINDING_LIMIT_NEAR, "max_file_store"), (int64_t)js->storage,
-                    js->max_storage);
+                    js->max_stored);
     find_near_limit(sink, about(RB_FINDING_LIMIT_NEAR, "max_memory_store"), (int64_t)js->memory,
                     js->max_memory);
     for (uint32_t i = 0; view->report != NULL && i < view->report->js_account_count; i++) {
@@ -252,13 +257,79 @@ static void find_near_limits(const struct rb_monitor_view *view, const struct rb
     }
 }
 
+struct disk_users {
+    struct rb_report_js_item largest;
+    uint64_t unused_bytes; /* of max_bytes */
+};
+
+static void count_disk_user(void *ctx, const struct rb_report_js_item *place)
+{
+    struct disk_users *const users = ctx;
+    const struct rb_report_stream *const stream = place->stream;
+    if (stream->absent || stream->in_memory) {
+        return;
+    }
+    if (users->largest.stream == NULL || stream->bytes > users->largest.stream->bytes) {
+        users->largest = *place;
+    }
+    if (stream->max_bytes > (int64_t)stream->bytes) {
+        users->unused_bytes = rb_min(
+            users->unused_bytes + (uint64_t)stream->max_bytes - stream->bytes, INT64_MAX / 2);
+    }
+}
+
+static void give_full_disk(const struct rb_monitor_view *view,
+                           const struct rb_report_js_item *largest,
+                           const struct rb_finding_sink *sink)
+{
+    struct rb_finding finding = about(RB_FINDING_STORAGE_FAILED, "disk");
+    char user[RB_FINDING_CAUSE_MAX] = "", refused[RB_FINDING_CAUSE_MAX], bytes[RB_BYTES_TEXT_MAX];
+    if (largest->stream != NULL) {
+        (void)snprintf(user, sizeof(user), "; the largest stream is %.*s of account %.*s, with %s",
+                       RB_S_ARG(largest->stream->name), RB_S_ARG(largest->account),
+                       rb_text_bytes((int64_t)largest->stream->bytes, bytes));
+    }
+    finding.advice = "Purge or delete streams, or enlarge the disk. The server resumes by itself.";
+    rb_finding_give(sink, finding, "no space left on the disk%s%s%s",
+                    view->jetstream.quota_bytes != 0 ? " under its quota" : "", user,
+                    list_refusals(view, RB_RESOURCE_DISK, refused));
+}
+
+/* One of three: the disk is full, nearly full, or will be. */
+static void find_short_disk(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
+{
+    const struct rb_jetstream_totals *const js = &view->jetstream;
+    const uint64_t disk_bytes = js->quota_bytes != 0 ? js->quota_bytes : js->disk_bytes;
+    struct disk_users users = { 0 };
+    char left[RB_BYTES_TEXT_MAX], all[RB_BYTES_TEXT_MAX];
+    rb_report_each_stream(view->report, count_disk_user, &users);
+    const uint64_t percent =
+        rb_min(js->store_bytes * 100 / (js->storage + 1), RB_JETSTREAM_FILE_PERCENT);
+    const uint64_t needed_bytes =
+        users.unused_bytes / 100 *
+        (js->storage < SAMPLE_BYTES ? RB_JETSTREAM_FILE_PERCENT : percent);
+    (void)rb_text_bytes((int64_t)js->disk_free_bytes, left);
+    if (rb_view_disk_full(view)) {
+        give_full_disk(view, &users.largest, sink);
+    } else if (js->disk_free_bytes < disk_bytes / 10 * (10 - NEAR_TENTHS)) {
+        rb_finding_give(sink, about(RB_FINDING_DISK_LOW, ""), "the disk of %s has %s of %s left",
+                        js->directory, left, rb_text_bytes((int64_t)disk_bytes, all));
+    } else if (disk_bytes != 0 && needed_bytes > js->disk_free_bytes) {
+        rb_finding_give(
+            sink, about(RB_FINDING_DISK_OVERBOOKED, ""),
+            "streams need about %s more to reach their max_bytes, and the disk of %s has %s left",
+            rb_text_bytes((int64_t)needed_bytes, all), js->directory, left);
+    }
+}
+
 static void find_bad_storage(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
 {
     const struct rb_jetstream_totals *js = &view->jetstream;
-    char left[RB_BYTES_TEXT_MAX], all[RB_BYTES_TEXT_MAX];
     if (view->report != NULL && view->report->js_failure.len > 0) {
         rb_finding_give(sink, about(RB_FINDING_STORAGE_FAILED, "disk"), "%.*s",
                         RB_S_ARG(view->report->js_failure));
+    } else {
+        find_short_disk(view, sink);
     }
     if (js->missing_homes != 0) {
         struct rb_finding finding = about(RB_FINDING_STORAGE_FAILED, "home");
@@ -266,11 +337,6 @@ static void find_bad_storage(const struct rb_monitor_view *view, const struct rb
                          "remove the file " RB_JETSTREAM_MISSING_HOME "N (operations.md).";
         rb_finding_give(sink, finding, "home %d of the store was missing, in whole or in part",
                         __builtin_ctzll(js->missing_homes));
-    }
-    if (js->disk_free_bytes < js->disk_bytes / 10 * (10 - NEAR_TENTHS)) {
-        rb_finding_give(sink, about(RB_FINDING_DISK_LOW, ""), "the disk of %s has %s of %s left",
-                        js->directory, rb_text_bytes((int64_t)js->disk_free_bytes, left),
-                        rb_text_bytes((int64_t)js->disk_bytes, all));
     }
 }
 

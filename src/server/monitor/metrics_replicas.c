@@ -128,7 +128,7 @@ void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_out *out)
     }
     add_gauge(out, "ringbus_jetstream_storage_failed",
               "1: a write of a log has failed, or the disk is full.",
-              view->report->js_failure.len > 0);
+              view->report->js_failure.len > 0 || rb_view_disk_full(view));
     for (size_t i = 0; i < COUNT(replica_families); i++) {
         add_family(view, &replica_families[i], out);
     }

@@ -145,6 +145,12 @@ static inline const struct rb_policy *rb_view_accounts(const struct rb_monitor_v
     return view->resolved != NULL ? view->resolved : view->config->policy;
 }
 
+static inline bool rb_view_disk_full(const struct rb_monitor_view *view)
+{
+    return view->jetstream.disk_full || view->now_ns < view->jetstream.disk_full_until_ns ||
+           (view->report != NULL && view->report->js_log_full);
+}
+
 /** The origin of views: the node, or a test. All calls on one thread at a time. */
 struct rb_monitor_source {
     void *ctx;

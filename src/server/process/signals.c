@@ -32,6 +32,7 @@ enum rb_err rb_signals_init(struct rb_signals *signals, const char *manager, con
     }
     (void)pthread_sigmask(SIG_BLOCK, &set, NULL);
     (void)signal(SIGPIPE, SIG_IGN);
+    (void)signal(SIGXFSZ, SIG_IGN); /* the write gets EFBIG */
     signals->manager = manager;
     signals->runtime = runtime;
     signals->reload_fd = rb_reload_socket_open(runtime);

@@ -30,7 +30,7 @@ from harness import server as servers
 from harness import timing
 from harness.checks import Skipped
 from harness.jetstream import Js
-from harness.js_disk import BODY, MB, Ledger, expect_refusal, make, until_refused, until_taken
+from harness.js_disk import BODY, MB, Disk, Ledger, expect_refusal, make, run, until_refused, until_taken
 from harness.js_kill import answer
 
 pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
@@ -38,51 +38,6 @@ pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
 ANSWER_SECONDS = 15  # a publish that waits longer for its answer is printed
 SLOW_BYTES = 8 * MB  # per second
 CGROUP = "/sys/fs/cgroup/blkio"
-
-
-def run(*command):
-    try:
-        done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
-    except FileNotFoundError as error:
-        raise Skipped("%s is not installed" % command[0]) from error
-    if done.returncode != 0:
-        raise Skipped("%s: %s" % (" ".join(command[:2]), done.stdout.decode().strip() or done.returncode))
-    return done.stdout.decode().strip()
-
-
-class Disk:
-    """A file system in an image, mounted while the block runs."""
-
-    MAKE = {"ext4": ("mkfs.ext4", "-q", "-m", "0"), "ext2": ("mkfs.ext2", "-q", "-m", "0"), "btrfs": ("mkfs.btrfs", "-q"), "xfs": ("mkfs.xfs", "-q", "-m", "reflink=1")}
-
-    def __init__(self, directory, size, kind="ext4"):
-        self.size, self.image, self.path = size, os.path.join(directory, "image"), os.path.join(directory, "disk")
-        self.kind = kind
-
-    def __enter__(self):
-        os.mkdir(self.path)
-        with open(self.image, "wb") as image:
-            image.truncate(self.size)
-        run(*self.MAKE[self.kind], self.image)
-        run("mount", "-o", "loop", self.image, self.path)
-        return self
-
-    def __exit__(self, *unused):
-        run("umount", self.path)
-        os.remove(self.image)
-        os.rmdir(self.path)
-
-    def free(self):
-        found = os.statvfs(self.path)
-        return found.f_bavail * found.f_frsize
-
-    def usage(self):
-        """The free space and each file, in KiB."""
-        return "%d\tfree\n%s" % (self.free() // 1024, run("du", "-ak", self.path))
-
-    def device(self):
-        number = os.stat(self.path).st_dev
-        return "%d:%d" % (os.major(number), os.minor(number))
 
 
 def fetch_and_ack(js, stream, consumer, count):

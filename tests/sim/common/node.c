@@ -77,6 +77,21 @@ static bool share_links(struct node *node)
     return rb_leaf_table_create(wake, node, &shared->leaf_table) == RB_OK;
 }
 
+static void share_budget(struct node *node)
+{
+    const struct rb_budget_pool_options options = { .total_bytes = node->budget_bytes,
+                                                    .shard_count = node->shard_count,
+                                                    .wake = wake,
+                                                    .ctx = node,
+                                                    .shortages = &node->shortages };
+    node->pool = aligned_alloc(_Alignof(struct rb_budget_pool), sizeof(*node->pool));
+    rb_shortages_init(&node->shortages, &node->log);
+    rb_budget_pool_init(node->pool, &options);
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        rb_budget_join(&node->budgets[i], node->pool, i);
+    }
+}
+
 static bool share(struct node *node)
 {
     struct rb_node_shared *shared = &node->shared;
@@ -258,6 +273,9 @@ bool node_start(struct node *node, const char *config)
     node->log = (struct rb_log){ .fd = -1, .sink = log_sink, .sink_ctx = node };
     node->log.debug = node->seed->trace || node->log_all;
     node->log.trace = node->log_all;
+    if (node->budget_bytes != 0) {
+        share_budget(node);
+    }
     bool good = (node->preset != NULL || load_config(node, config, &node->config)) && share(node) &&
                 start_jetstream(node);
     for (uint32_t i = 0; i < node->shard_count && good; i++) {
@@ -395,6 +413,8 @@ void node_destroy(struct node *node)
                       node->index, (unsigned long long)node->budgets[i].used_bytes, i);
         }
     }
+    free(node->pool);
+    node->pool = NULL;
     node->state = NODE_DOWN;
     seed_trace(node->seed, "n%u is down", node->index);
 }

@@ -4,6 +4,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "ringbus/budget.h"
 #include "ringbus/env.h"
 #include "ringbus/log.h"
 #include "seed.h"
@@ -42,6 +43,7 @@ struct node {
     uint32_t index, shard_count;
     uint32_t listen_shard; /* it accepts all connections */
     uint32_t protocol;     /* the highest version that its JetStream knows; 0: the newest */
+    uint64_t budget_bytes; /* of memory; 0: no limit, and no reports of shortages */
     bool log_all;
     bool misnamed; /* JetStream has to refuse the start; the node then ends */
     void (*logged)(struct node *node, const char *line); /* NULL: lines are only traced */
@@ -73,6 +75,8 @@ struct node {
     struct rb_work *work;
     struct rb_log log;
     struct rb_env net_env, envs[RB_SHARDS_MAX];
+    struct rb_budget_pool *pool;
+    struct rb_shortages shortages;
     struct rb_budget budgets[RB_SHARDS_MAX];
     struct rb_transport *transports[RB_SHARDS_MAX];
     struct rb_shard *shards[RB_SHARDS_MAX];

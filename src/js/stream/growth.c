@@ -1,0 +1,98 @@
+/* growth.c - see growth.h. */
+#include "js/stream/growth.h"
+
+#include "base/number.h"
+#include "ringbus/budget.h"
+#include "ringbus/msgtidy.h"
+
+#define STATE_STEP_BYTES UINT64_C(4096) /* smaller changes do not touch what the homes share */
+#define CHECKPOINT_BYTES (UINT64_C(24) << 10) /* beside index and state */
+#define FULL_NS UINT64_C(5000000000)
+#define READERS_BYTES                                                                              \
+    (UINT64_C(64) << 10) /* a stream with less in consumers can be read on any disk */
+
+enum rb_err rb_js_growth_check(const struct rb_js_stream *stream, enum rb_growth growth,
+                               enum rb_js_urgency urgency, uint64_t more_bytes)
+{
+    const struct rb_js *const js = stream->account->js;
+    const bool reads = growth == RB_GROWTH_DELIVERIES ||
+                       (growth == RB_GROWTH_CONSUMERS && urgency != RB_JS_ORDINARY &&
+                        stream->usage.consumer_bytes < READERS_BYTES);
+    if (!stream->in_memory && !reads && rb_js_space_left(js, urgency) == 0) {
+        return RB_ERR_SPACE;
+    }
+    return rb_js_has_memory(js, urgency, stream->in_memory && growth == RB_GROWTH_MESSAGES,
+                            rb_js_state_bytes(stream) + more_bytes)
+               ? RB_OK
+               : RB_ERR_MEMORY;
+}
+
+static enum rb_err report_refusal(const struct rb_js_account *account, struct rb_slice name,
+                                  enum rb_growth growth, enum rb_err err)
+{
+    struct rb_js *const js = account->js;
+    if (err == RB_ERR_SPACE || err == RB_ERR_MEMORY) {
+        rb_shortage_report(rb_budget_shortages(js->budget), js->now_ns,
+                           err == RB_ERR_SPACE ? RB_RESOURCE_DISK : RB_RESOURCE_MEMORY, growth,
+                           "stream \"%.*s\" of account \"%.*s\"", RB_S_ARG(name),
+                           RB_S_ARG(account->ledger->name));
+    }
+    if (err == RB_ERR_SPACE &&
+        js->now_ns >= atomic_exchange(&js->shared->resources.full_until_ns, js->now_ns + FULL_NS)) {
+        rb_js_advise_out_of_space(js, name);
+    }
+    return err;
+}
+
+enum rb_err rb_js_growth_report(const struct rb_js_stream *stream, enum rb_growth growth,
+                                enum rb_err err)
+{
+    return report_refusal(stream->account, stream->name, growth, err);
+}
+
+/* A home without streams does not ask the disk, so the word of the others counts, too. */
+enum rb_err rb_js_growth_admit_stream(const struct rb_js_account *account, struct rb_slice name,
+                                      bool in_memory, enum rb_js_urgency urgency)
+{
+    const struct rb_js *const js = account->js;
+    const bool full = rb_js_space_left(js, urgency) == 0 ||
+                      (urgency == RB_JS_ORDINARY && js->shared->resources.full_homes != 0);
+    const enum rb_err err = !in_memory && full                         ? RB_ERR_SPACE
+                            : rb_js_has_memory_for_stream(js, urgency) ? RB_OK
+                                                                       : RB_ERR_MEMORY;
+    return report_refusal(account, name, RB_GROWTH_STREAMS, err);
+}
+
+uint64_t rb_js_checkpoint_size(const struct rb_js_stream *stream)
+{
+    return stream->in_memory || rb_list_empty(&stream->link)
+               ? 0
+               : CHECKPOINT_BYTES + rb_js_state_bytes(stream) +
+                     (stream->store == NULL ? 0 : rb_msgtidy_index_bytes(stream->store));
+}
+
+void rb_js_growth_count(struct rb_js_stream *stream)
+{
+    struct rb_js *const js = stream->account->js;
+    struct rb_js_stream_usage *const usage = &stream->usage;
+    const uint64_t state_bytes = rb_js_state_bytes(stream) & ~(STATE_STEP_BYTES - 1);
+    if (state_bytes != usage->counted_state_bytes) {
+        js->shared->resources.state_bytes += state_bytes - usage->counted_state_bytes;
+        usage->counted_state_bytes = state_bytes;
+    }
+    const uint64_t size = rb_js_checkpoint_size(stream);
+    /* A start copies the bodies that were staged since the last checkpoint. */
+    const uint64_t staged_bytes =
+        size == 0 || stream->group.stage == NULL ? 0 : stream->group.log_bytes;
+    const uint64_t unsaved_bytes = staged_bytes + 2 * size - rb_min(size, usage->saved_bytes[0]) -
+                                   rb_min(size, usage->saved_bytes[1]);
+    js->space.unsaved_bytes += unsaved_bytes - usage->unsaved_bytes;
+    usage->unsaved_bytes = unsaved_bytes;
+}
+
+void rb_js_growth_saved(struct rb_js_stream *stream, uint64_t bytes)
+{
+    stream->usage.saved_bytes[0] = stream->usage.saved_bytes[1];
+    stream->usage.saved_bytes[1] = bytes;
+    rb_js_growth_count(stream);
+}

@@ -1,0 +1,29 @@
+/* growth.h - asks the owner of disk and memory (js/space.h) whether a stream may grow, and reports refusals. */
+#pragma once
+
+#include "js/stream/stream.h"
+#include "ringbus/shortage.h"
+
+/** RB_ERR_SPACE, RB_ERR_MEMORY. `more_bytes`: memory that it would take at once. */
+RB_MUST_CHECK enum rb_err rb_js_growth_check(const struct rb_js_stream *stream,
+                                             enum rb_growth growth, enum rb_js_urgency urgency,
+                                             uint64_t more_bytes);
+/** The same for a stream that does not exist yet; reports a refusal. */
+RB_MUST_CHECK enum rb_err rb_js_growth_admit_stream(const struct rb_js_account *account,
+                                                    struct rb_slice name, bool in_memory,
+                                                    enum rb_js_urgency urgency);
+/** Tells operators if `err` is one of those two. Returns `err`. */
+enum rb_err rb_js_growth_report(const struct rb_js_stream *stream, enum rb_growth growth,
+                                enum rb_err err);
+
+/** About what the stream's checkpoint has beside its index. */
+static inline uint64_t rb_js_state_bytes(const struct rb_js_stream *stream)
+{
+    return stream->usage.table_bytes + stream->usage.consumer_bytes;
+}
+/** About what its next checkpoint takes on the disk. */
+uint64_t rb_js_checkpoint_size(const struct rb_js_stream *stream);
+/** Adds the changes of those figures to the sums of the server and the home. */
+void rb_js_growth_count(struct rb_js_stream *stream);
+/** A checkpoint of that size has replaced the older one. */
+void rb_js_growth_saved(struct rb_js_stream *stream, uint64_t bytes);
