@@ -24,6 +24,7 @@ enum rb_feature {
     /* of a link's peer */
     RB_FEATURE_HANDOVER_QUEUES = RB_PROTOCOL_0_3, /* it knows RB_REFUSING_QUEUE */
     RB_FEATURE_MARKED_REPEATS = RB_PROTOCOL_0_5,  /* core/deliver/repeats.h */
+    RB_FEATURE_ONLY_QUEUE = RB_PROTOCOL_0_5,      /* it knows RB_ONLY_QUEUE */
     RB_FEATURE_LAG_IN_PONG = RB_PROTOCOL_0_5,     /* for the watermark */
     RB_FEATURE_BINDINGS = RB_PROTOCOL_0_5,        /* it translates the names of accounts */
     /* of a cluster */

@@ -58,7 +58,7 @@ static bool is_past(const struct rb_route *route, const struct rb_account *accou
                               account->id) != 0);
 }
 
-/* Sends a message with the flags of a change of leader, as the last of its queue groups (core/account/sub.h). */
+/* Sends a message with its flag as the last of its queue groups (core/account/sub.h). */
 __attribute__((noinline)) static bool send_flagged(struct rb_route *route,
                                                    struct rb_account *account,
                                                    const struct rb_msg *msg,
@@ -74,6 +74,10 @@ __attribute__((noinline)) static bool send_flagged(struct rb_route *route,
     rb_counter_add(&account->core->stats.queue_dropped, line.queue_count - count);
     if ((msg->flags & RB_MSG_REFUSED) != 0) {
         queues[count++] = RB_REFUSING_QUEUE;
+    } else if ((msg->flags & RB_MSG_HANDOVER) == 0) {
+        if (rb_protocol_has(route->peer.protocol, RB_FEATURE_ONLY_QUEUE)) {
+            queues[count++] = RB_ONLY_QUEUE;
+        }
     } else if (!to_leader || (msg->flags & RB_MSG_CONTESTED) != 0) {
         queues[count++] = RB_LEADING_QUEUE;
     }
@@ -97,7 +101,7 @@ static bool send_msg(struct rb_route *route, struct rb_account *account, const s
          !rb_routes_may_send(route->routes, msg->subject))) {
         return false;
     }
-    return (msg->flags & RB_MSG_HANDOVER) != 0 &&
+    return (msg->flags & (RB_MSG_HANDOVER | RB_MSG_QUEUES_ONLY)) != 0 &&
                    rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES)
                ? send_flagged(route, account, msg, line)
                : rb_link_send_msg(&route->link, account, &line, msg);
@@ -257,6 +261,11 @@ void rb_route_deliver(struct rb_route *route, const struct rb_route_op *op)
         msg.flags |= rb_slice_equal(op->queues[i], RB_REFUSING_QUEUE)  ? RB_MSG_REFUSED
                      : rb_slice_equal(op->queues[i], RB_LEADING_QUEUE) ? RB_MSG_CONTESTED
                                                                        : 0;
+    }
+    if (op->queue_count > 1 && rb_protocol_has(route->peer.protocol, RB_FEATURE_ONLY_QUEUE) &&
+        rb_slice_equal(op->queues[op->queue_count - 1], RB_ONLY_QUEUE)) {
+        msg.flags |= RB_MSG_QUEUES_ONLY;
+        way.queue_count--;
     }
     rb_deliver_inbound(&route->link.conn, route->link.peer_name, account, &msg, &way);
 }

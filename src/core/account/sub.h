@@ -103,6 +103,7 @@ static inline enum rb_queue_kind rb_queue_kind(struct rb_slice queue)
  */
 #define RB_REFUSING_QUEUE RB_S("_rb_refusing_")
 #define RB_LEADING_QUEUE RB_S("_rb_leading_")
+#define RB_ONLY_QUEUE RB_S("_rb_only_")     /* has no members; stands last for RB_MSG_QUEUES_ONLY */
 #define RB_REFUSING_NS UINT64_C(2000000000) /* so long a member on another shard or server counts */
 /**
  * The queue group of one lead has this prefix and a random number; all kinds of link
@@ -120,7 +121,8 @@ static inline bool rb_queue_is_internal(struct rb_slice queue)
 
 static inline bool rb_queue_is_handover(struct rb_slice queue)
 {
-    return rb_slice_equal(queue, RB_REFUSING_QUEUE) || rb_slice_equal(queue, RB_LEADING_QUEUE);
+    return rb_slice_equal(queue, RB_REFUSING_QUEUE) || rb_slice_equal(queue, RB_LEADING_QUEUE) ||
+           rb_slice_equal(queue, RB_ONLY_QUEUE);
 }
 
 static inline bool rb_queue_is_lead(struct rb_slice queue)

@@ -151,7 +151,13 @@ void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
     routed.count = 1;
     routed.dest[0] = (uint8_t)dest;
     routed.queue[0] = group->queue;
+    const struct rb_msg *const msg = d->msg;
+    struct rb_msg onward = *msg;
+    onward.flags |=
+        RB_MSG_QUEUES_ONLY; /* a subscription that is being made there would get it late */
+    d->msg = &onward;
     if (dest == DEST_NONE || !rb_delivery_send_to_peers(d, routed.dests.peers, &routed)) {
         rb_delivery_drop_for(d, group->queue);
     }
+    d->msg = msg;
 }

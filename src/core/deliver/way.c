@@ -157,6 +157,8 @@ void rb_deliver_inbound(struct rb_conn *conn, const char *name, struct rb_accoun
     if (msg->header_len >= RB_TRACE_HEADER_MIN &&
         rb_trace_mentioned(rb_slice_of(msg->payload.ptr, msg->header_len))) {
         deliver_traced(conn, name, account, msg, way);
+    } else if ((msg->flags & RB_MSG_QUEUES_ONLY) != 0) {
+        rb_deliver_mail(account, msg, way->queues, way->queue_count);
     } else {
         deliver_by_way(account, msg, way);
     }
