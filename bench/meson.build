@@ -4,7 +4,7 @@ executable('ringbus_load',
   'load/startup.c', 'load/storm.c', 'load/stream.c', 'load/variant.c', 'load/net.c', 'load/feed.c',
   'load/probe.c', 'load/js_link.c', 'load/js_flow.c', 'load/js_scale.c', 'load/waits.c',
   'load/cluster_scale.c', 'load/relay.c', 'load/cli.c', 'load/paced.c', 'load/js_heavy.c', 'load/hub.c', 'load/tenants.c',
-  'load/mqtt.c',
+  'load/mqtt.c', 'load/js_space.c',
   dependencies: [dep_threads, dep_zlib, lib_tls, lib_auth])
 
 if dep_dpdk.found()

@@ -6,6 +6,7 @@ BEGIN {
     PLAIN = "plain"
     CONTEXT = "context"
     RELAY_TARGET = 1.3
+    SPACE_TARGET = 1.25
 }
 
 function add_name(list, seen, name,    n) {
@@ -102,6 +103,9 @@ function stored_target(scenario, key) {
     if (scenario ~ /^js_kv_always_[0-9][0-9]/) {
         return 0.1
     }
+    if (key == "quiet_mib") {
+        return SPACE_TARGET
+    }
     return scenario == "js_filter" ? 0.02 : 1.0
 }
 
@@ -121,6 +125,9 @@ function cluster_target(scenario, key) {
     }
     if (scenario == "cluster_join" || key == "create_s") {
         return 0.5
+    }
+    if (key == "quiet_mib") {
+        return SPACE_TARGET
     }
     if (key == "restart_s") {
         return 0.2
@@ -382,6 +389,10 @@ function print_rows(server, scenario) {
         print_both(server, scenario, "p99_us", "p99, us")
         print_both(server, scenario, "p999_us", "p99.9, us")
         print_row(server, scenario, "gen_late_p99_us", "the generator's own delay, p99, us", CONTEXT)
+    } else if (scenario ~ /js_space_/) {
+        print_row(server, scenario, "quiet_mib", "disk space of a quiet store, MiB")
+        print_row(server, scenario, "minute_mib", "a minute after the last message, MiB", CONTEXT)
+        print_row(server, scenario, "busy_mib", "at the last message, MiB", CONTEXT)
     } else if (scenario ~ /js_streams$/) {
         print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, on 4 shards, ns", PLAIN)
         print_row(server, scenario, "msgs_per_s", "messages per s", PLAIN)

@@ -37,6 +37,7 @@ users="cli_pubsub cli_request cli_js_pub_sync cli_js_pub_async cli_js_consume cl
 paced_request_1000 paced_js_pub_1000"
 users="$users $(for one in $users; do echo "cluster_$one"; done)"
 heavy="js_streams cluster_js_streams cluster_js_large_16k_100 cluster_js_large_256k_16"
+space="js_space_keys js_space_streams"
 links="hub_mem hub_out_128 hub_in1_128 hub_in10_128 hub_fan_128 hub_wait_leafz hub_wait_subs hub_wait_leave
 hub_wait_join hub_mem_shared
 leaf_1to1_16 leaf_1to1_128 leaf_1to1_16k leaf_latency
@@ -45,7 +46,7 @@ operator="jwt_directory jwt_preload login_jwt"
 mqtt="mqtt_qos0_128 mqtt_qos1_128 mqtt_mem_clean_qos0 mqtt_mem_kept_qos1"
 apps="app_subscribe app_service app_inboxes app_js_sync app_js_jobs app_js_entity app_js_object app_kv_get app_kv_keys
 cluster_app_js_sync cluster_app_js_jobs"
-scenarios="core jetstream waits cluster links operator users heavy mqtt apps"
+scenarios="core jetstream waits cluster links operator users heavy space mqtt apps"
 count=
 store=
 beside=
@@ -56,7 +57,8 @@ usage() {
 usage: bench/run.sh [options]
   -s, --scenarios LIST  names, separated by commas or blanks (default: all);
                         "core", "jetstream", "waits", "cluster", "links", "operator", "users", "heavy",
-                        "mqtt", "apps": all of these; only when named: cluster_js_idle, cluster_js_scale
+                        "space", "mqtt", "apps": all of these; only when named: cluster_js_idle, cluster_js_scale,
+                        cluster_js_space_keys, cluster_js_space_streams
   -r, --rounds N        rounds; the servers take turns in each (default $rounds)
   -d, --seconds S       how long each flow is measured (default $seconds)
   -t, --threads N       receiving threads of the generator (default $threads)
@@ -121,6 +123,7 @@ scenarios=$(for one in $scenarios; do
     operator) echo "$operator" ;;
     users) echo "$users" ;;
     heavy) echo "$heavy" ;;
+    space) echo "$space" ;;
     mqtt) echo "$mqtt" ;;
     apps) echo "$apps" ;;
     *) echo "$one" ;;
@@ -496,7 +499,9 @@ round=0
 while [ $round -lt "$rounds" ]; do
     round=$((round + 1))
     for scenario in $scenarios; do
-        [ "$scenario" != hub_all ] || [ $round -eq 1 ] || continue
+        case $scenario in
+        hub_all|*js_space_*) [ $round -eq 1 ] || continue ;;
+        esac
         echo "round $round of $rounds: $scenario" >&2
         case $scenario in
         *cli_*) ! lacks "$tool" "needs the nats tool (go install github.com/nats-io/natscli/nats@v0.5.0)" || continue ;;

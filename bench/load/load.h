@@ -93,6 +93,9 @@ void rb_load_js_depth(const struct rb_load *load);
 void rb_load_js_mem_subjects(const struct rb_load *load);
 void rb_load_js_idle_consumers(const struct rb_load *load);
 void rb_load_js_restart(const struct rb_load *load);
+/* js_space.c */
+void rb_load_js_space_keys(const struct rb_load *load);
+void rb_load_js_space_streams(const struct rb_load *load);
 /* js_heavy.c */
 void rb_load_js_streams(const struct rb_load *load);
 void rb_load_js_large(const struct rb_load *load);

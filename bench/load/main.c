@@ -16,6 +16,7 @@
 #define LIMIT_SECONDS 60
 #define FILLED_PER_SECOND_MIN 50000 /* messages: what many of them add to the limit */
 #define JS_LIMIT_SECONDS 240
+#define SPACE_LIMIT_SECONDS 1200
 #define CLUSTER_LIMIT_SECONDS 1200
 
 static const char usage_text[] =
@@ -57,6 +58,7 @@ static const char usage_text[] =
     "(as startup, with -- COMMAND).\n"
     "wait_leave wait_large js_wait_purge js_wait_purge_filter js_wait_subject_limit js_wait_limit\n"
     "js_wait_subjects js_wait_watch js_wait_interest js_wait_filters: how long others wait\n"
+    "js_space_keys js_space_streams (with -D)\n"
     "js_streams js_large_<size>k_<in flight> paced_request_<per s> paced_js_pub_<per s>, and with\n"
     "-- PATH of the nats tool: cli_pubsub cli_request cli_js_pub_sync cli_js_pub_async\n"
     "cli_js_consume cli_kv_put cli_kv_get; each also behind cluster_\n"
@@ -130,6 +132,8 @@ static void choose_js(struct rb_load *load)
         { "js_restart", 500000, 50000 },
         { "js_idle_consumers", 10000, 500 },
         { "js_object", 8192, 512 },
+        { "js_space_keys", 2000000, 200000 },
+        { "js_space_streams", 5000, 500 },
         { "js_idle", 3000, 100 },
         { "js_scale", 1000, 50 },
         { "hub_mem_shared", 500, 100 },
@@ -140,6 +144,9 @@ static void choose_js(struct rb_load *load)
     if (hub || strcmp(load->shape, "tenants") == 0 ||
         (load->node_count > 1 && load->command != NULL && strncmp(load->shape, "cli_", 4) != 0)) {
         load->limit_s = CLUSTER_LIMIT_SECONDS;
+    }
+    if (strncmp(load->shape, "js_space_", 9) == 0) {
+        load->limit_s = SPACE_LIMIT_SECONDS;
     }
     load->count = load->count_given;
     if (load->count == 0 && !hub && strstr(load->shape, "wait_") != NULL) {
@@ -191,6 +198,8 @@ static void run_scenario(struct rb_load *load, const char *name)
         { "js_scale", rb_load_cluster_scale },
         { "js_failover", rb_load_cluster_failover },
         { "js_streams", rb_load_js_streams },
+        { "js_space_keys", rb_load_js_space_keys },
+        { "js_space_streams", rb_load_js_space_streams },
         { "js_pub_", rb_load_js_pub },
         { "js_large_", rb_load_js_large },
         { "paced_", rb_load_paced },
