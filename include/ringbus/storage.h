@@ -84,6 +84,7 @@ struct rb_wal_read {
     uint32_t len;
     struct rb_wal_record *records;
     uint32_t record_max, record_count;
+    uint64_t passed; /* no reader needs an entry before this position soon; 0: not known */
     enum rb_wal_record_kind kind; /* the rest is the log's */
     uint8_t type;
     bool internal;
@@ -95,7 +96,7 @@ struct rb_wal_read {
 enum rb_wal_event_kind {
     RB_WAL_OPENED,   /* err: RB_OK, or why the log cannot be used (then only close() is left) */
     RB_WAL_WRITTEN,  /* write, err */
-    RB_WAL_WAS_READ, /* read; read->err: RB_ERR_CORRUPT, RB_ERR_STALE (dropped), RB_ERR_IO */
+    RB_WAL_WAS_READ, /* read; read->err: RB_ERR_CORRUPT, RB_ERR_STALE (ask again), RB_ERR_IO */
     RB_WAL_DAMAGED,  /* damage */
     RB_WAL_STOPPED,  /* err: rule 4; once */
     RB_WAL_ROOM,     /* rule 5 */
@@ -144,8 +145,10 @@ struct rb_wal_stats {
     uint64_t torn_batches;            /* cut from the tail when it was opened: never acknowledged */
     uint64_t damages;                 /* damaged places found since open */
     uint64_t scanned_bytes;
-    uint64_t log_bytes; /* to be scanned, once that is known; changes until the log is open */
-    uint64_t carried;   /* states written again so that their file could be reused */
+    uint64_t read_bytes;      /* from the disk, since it is open */
+    uint64_t cache_bytes_max; /* so much of the log stays in memory for readers of other groups */
+    uint64_t log_bytes;       /* to be scanned, once that is known; changes until the log is open */
+    uint64_t carried;         /* states written again so that their file could be reused */
     uint64_t recycled, created; /* files */
     uint64_t waiting;           /* writes without their event */
     uint64_t durable; /* number of the last batch with records that is durable: only grows... */
@@ -180,6 +183,7 @@ struct rb_wal_ops {
     bool (*group_next)(struct rb_wal *log, uint32_t *at, struct rb_wal_group_info *ret_info);
     enum rb_err (*term)(struct rb_wal *log, uint64_t group, uint64_t index, uint64_t *ret_term);
     bool (*lost)(struct rb_wal *log, uint64_t group, uint64_t index, uint8_t *ret_type);
+    uint64_t (*position)(struct rb_wal *log, uint64_t group, uint64_t index);
     bool (*state_next)(struct rb_wal *log, uint64_t group, struct rb_wal_state_at *at);
     uint32_t (*pinned_by)(struct rb_wal *log, uint64_t *ret_groups, uint32_t max);
     void (*stats)(struct rb_wal *log, struct rb_wal_stats *ret_stats);
@@ -272,8 +276,8 @@ rb_wal_drop_group(struct rb_wal *log, struct rb_wal_write *write, uint64_t group
 }
 
 /**
- * Reads entries from `index` on, as many as lie in one span of read->len bytes of the log, at least
- * one.
+ * Reads entries from `index` on, at least one: those that lie close together or are in the log's
+ * cache, and fit into read->len bytes.
  * Errors: RB_ERR_MISSING (not an entry of the group), RB_ERR_CORRUPT (lost to damage), RB_ERR_BUSY
  * (not durable yet), RB_ERR_INVALID (read->len is too short for it: rb_wal_read_bytes),
  * RB_ERR_FULL, RB_ERR_IO (its write failed).
@@ -365,6 +369,12 @@ static inline bool rb_wal_lost(struct rb_wal *log, uint64_t group, uint64_t inde
                                uint8_t *ret_type)
 {
     return log->ops->lost(log, group, index, ret_type);
+}
+
+/** Where an entry is: positions ascend with the log, and count bytes within a file. 0: it is missing or lost. */
+static inline uint64_t rb_wal_position(struct rb_wal *log, uint64_t group, uint64_t index)
+{
+    return log->ops->position(log, group, index);
 }
 
 /** The states of a group: `at` starts zeroed. No write meanwhile. */

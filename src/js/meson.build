@@ -41,6 +41,6 @@ libraries += {'src/js': {
     'api': ['api.c', 'api_account.c', 'api_consumer.c', 'api_info.c', 'api_list.c', 'api_message.c', 'api_stream.c', 'direct.c',
       'direct_confirm.c', 'direct_listen.c', 'direct_multi.c', 'endpoints.c', 'follow.c'],
     'home': ['accounts.c', 'arrive.c', 'close.c', 'erasure.c', 'js.c', 'move.c', 'others.c', 'rebind.c', 'recover.c', 'recover_find.c',
-      'recover_job.c', 'salvage.c', 'siblings.c', 'stores.c', 'upkeep.c'],
+      'recover_job.c', 'recover_rounds.c', 'salvage.c', 'siblings.c', 'stores.c', 'upkeep.c'],
   },
 }}

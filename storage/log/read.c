@@ -4,10 +4,17 @@
  * 2. A file with a read in flight is not reused (wal_file.read_count).
  * 3. A returned record has a valid checksum and is current by the index: one that was dropped or
  *    replaced during the read gives RB_ERR_STALE.
+ * 4. A group reads for itself only where it has one of DENSE_PARTS of the bytes. Elsewhere the groups share
+ *    their reads (cache.c); without memory for that, each skips the long gaps between its entries.
  */
+#include <string.h>
+
 #include "ringbus/check.h"
 #include "base/number.h"
 #include "storage/log/wal_inside.h"
+
+#define DENSE_PARTS 3u
+#define GAP_BYTES (8u << 10)
 
 bool rb_wal_is_released(const struct wal *w, wal_place place)
 {
@@ -39,61 +46,150 @@ static enum rb_err find_place(struct wal *w, const struct rb_wal_read *read, wal
     return wal_place_lost(*ret_place) ? RB_ERR_CORRUPT : RB_OK;
 }
 
-/* The end of the readable part of the file of `place` (invariant 1). */
-static uint64_t readable_end(const struct wal *w, wal_place place)
+/* Invariant 1. */
+uint64_t rb_wal_readable_end(const struct wal *w, wal_place place)
 {
     const struct wal_file *file = &w->files[wal_place_slot(place)];
     uint64_t end = file->size / RB_DISK_ALIGN * RB_DISK_ALIGN;
     return file->serial == w->released_serial && w->released_end < end ? w->released_end : end;
 }
 
-/* The end of the last requested entry in the same file; entries in other files are not read now. */
-static uint64_t wanted_end(struct wal *w, const struct rb_wal_read *read, wal_place place)
+/* How many bytes to read for the entries from `place` on, from the start of its block. */
+struct read_reach {
+    uint64_t dense_bytes; /* invariant 4 */
+    uint64_t near_bytes;  /* no gap between them is worth another operation */
+    bool fills;           /* the dense ones are as many as the reader takes */
+};
+
+static struct read_reach reach_of(struct wal *w, const struct rb_wal_read *read, wal_place place)
 {
-    const struct wal_group *g = rb_wal_group_find(w, read->group);
-    uint64_t left = g->last - read->index;
-    uint64_t index = read->index + (left < read->record_max ? left : read->record_max - 1);
-    wal_place last = rb_wal_index_place(g, index);
-    if (wal_place_slot(last) != wal_place_slot(place) ||
-        wal_place_offset(last) < wal_place_offset(place)) {
-        return UINT64_MAX; /* also if that entry is lost */
+    const struct wal_group *const g = rb_wal_group_find(w, read->group);
+    const uint64_t from = wal_place_offset(place) / RB_DISK_ALIGN * RB_DISK_ALIGN;
+    const uint64_t room =
+        rb_min(rb_wal_readable_end(w, place) - from, read->len - read->len % RB_DISK_ALIGN);
+    const uint64_t last = rb_min(g->last, read->index + read->record_max - 1);
+    uint64_t own_bytes = wal_place_offset(place) - from + wal_place_bytes(place);
+    struct read_reach reach = { own_bytes, own_bytes, read->record_max == 1 };
+    for (uint64_t index = read->index + 1; index <= last; index++) {
+        const wal_place next = rb_wal_index_place(g, index);
+        if (wal_place_slot(next) != wal_place_slot(place) || next < place) {
+            break; /* also if that entry is lost */
+        }
+        const uint64_t at = wal_place_offset(next) - from, end = at + wal_place_bytes(next);
+        if (end > room) {
+            break;
+        }
+        own_bytes += wal_place_bytes(next);
+        reach.dense_bytes = own_bytes * DENSE_PARTS >= end ? end : reach.dense_bytes;
+        reach.fills = reach.dense_bytes == end && index + 1 == read->index + read->record_max;
+        reach.near_bytes = at <= reach.near_bytes + GAP_BYTES ? end : reach.near_bytes;
     }
-    return rb_disk_pad(wal_place_offset(last) + WAL_RECORD_BYTES + wal_place_body(last));
+    return reach;
+}
+
+static enum rb_err read_from_disk(struct wal *w, struct rb_wal_read *read, uint64_t bytes)
+{
+    struct wal_file *const file = &w->files[wal_place_slot(read->place)];
+    const uint64_t from = wal_place_offset(read->place) / RB_DISK_ALIGN * RB_DISK_ALIGN;
+    const uint32_t len = (uint32_t)rb_disk_pad(bytes);
+    read->op.owner = w;
+    read->op.tag = TAG_READ;
+    const enum rb_err err =
+        rb_disk_read(w->options.disk, &read->op, file->file, from, read->bytes, len);
+    if (err == RB_OK) {
+        file->read_count++;
+        w->read_count++;
+        w->stats.read_bytes += len;
+    }
+    return err;
+}
+
+/* `bytes` are those at `place`. False: they are not the intact record with this index. */
+static bool decode_bytes(const struct wal *w, const struct rb_wal_read *read, const uint8_t *bytes,
+                         wal_place place, uint64_t index, struct rb_wal_record *ret_record)
+{
+    struct wal_record found;
+    const enum rb_err err = rb_wal_decode_record(
+        rb_slice_of(bytes, wal_place_bytes(place)), w->log_seed,
+        w->files[wal_place_slot(place)].serial, wal_place_offset(place), &found);
+    if (err != RB_OK || found.record.kind != read->kind || found.record.group != read->group ||
+        found.record.index != index ||
+        (read->kind == RB_WAL_STATE && found.record.type != read->type)) {
+        return false;
+    }
+    *ret_record = found.record;
+    return true;
+}
+
+static void report_read(struct wal *w, struct rb_wal_read *read, enum rb_err err)
+{
+    read->err = err;
+    read->next = NULL;
+    if (w->read_first == NULL) {
+        w->read_first = read;
+    } else {
+        w->read_last->next = read;
+    }
+    w->read_last = read;
+}
+
+/* Ends the read with copies of the entries that the cache has. False: it lacks the first one. */
+static bool read_from_cache(struct wal *w, struct rb_wal_read *read)
+{
+    const struct wal_group *const g = rb_wal_group_find(w, read->group);
+    const uint64_t last = rb_min(g->last, read->index + read->record_max - 1);
+    size_t used = 0;
+    for (uint64_t index = read->index; index <= last; index++) {
+        const wal_place place = rb_wal_index_place(g, index);
+        const uint32_t len = wal_place_bytes(place);
+        const uint8_t *const bytes =
+            wal_place_lost(place) || used + len > read->len ? NULL : rb_wal_cache_find(w, place);
+        if (bytes == NULL || !decode_bytes(w, read, memcpy(read->bytes + used, bytes, len), place,
+                                           index, &read->records[read->record_count])) {
+            break;
+        }
+        used += len;
+        read->record_count++;
+    }
+    if (read->record_count > 0) {
+        report_read(w, read, RB_OK);
+    }
+    return read->record_count > 0;
+}
+
+static enum rb_err read_entries(struct wal *w, struct rb_wal_read *read, bool may_await)
+{
+    if (read_from_cache(w, read)) {
+        return RB_OK;
+    }
+    const struct read_reach reach = reach_of(w, read, read->place);
+    if (reach.fills || reach.dense_bytes > WAL_SHARED_BYTES) {
+        return read_from_disk(w, read, reach.dense_bytes);
+    }
+    return may_await && rb_wal_cache_await(w, read, read->place)
+               ? RB_OK
+               : read_from_disk(w, read, reach.near_bytes);
 }
 
 enum rb_err rb_wal_read_at(struct wal *w, struct rb_wal_read *read, wal_place place)
 {
-    struct wal_file *file = &w->files[wal_place_slot(place)];
-    uint64_t offset = wal_place_offset(place);
-    uint64_t from = offset / RB_DISK_ALIGN * RB_DISK_ALIGN;
-    uint64_t need = rb_disk_pad(offset - from + WAL_RECORD_BYTES + wal_place_body(place));
-    uint64_t len = readable_end(w, place) - from;
+    const uint64_t from = wal_place_offset(place) / RB_DISK_ALIGN * RB_DISK_ALIGN;
+    const uint64_t need = rb_disk_pad(wal_place_offset(place) - from + wal_place_bytes(place));
     if (need > read->len || read->record_max == 0) {
         return RB_ERR_INVALID;
     }
-    if (w->read_count == READS_MAX) {
+    if (w->read_count >= READS_MAX) {
         return RB_ERR_FULL;
-    }
-    if (read->kind == RB_WAL_STATE) {
-        /* carry.c takes the next ones too, unless a bad block among them has failed its last read */
-        len = read->internal && read->op.err == RB_OK ? rb_min(len, read->len) : need;
-    } else {
-        uint64_t wanted = wanted_end(w, read, place) - from;
-        uint64_t room = read->len / RB_DISK_ALIGN * RB_DISK_ALIGN;
-        len = len < wanted ? len : wanted;
-        len = len < room ? len : room;
     }
     read->place = place;
     read->record_count = 0;
-    read->op.owner = w;
-    read->op.tag = TAG_READ;
-    enum rb_err err =
-        rb_disk_read(w->options.disk, &read->op, file->file, from, read->bytes, (uint32_t)len);
-    if (err == RB_OK) {
-        read->in_flight = true;
-        file->read_count++;
-        w->read_count++;
-    }
+    /* carry.c takes the next states too, unless a bad block among them has failed its last read */
+    const uint64_t len = read->internal && read->op.err == RB_OK
+                             ? rb_min(rb_wal_readable_end(w, place) - from, read->len)
+                             : need;
+    const enum rb_err err =
+        read->kind == RB_WAL_ENTRY ? read_entries(w, read, true) : read_from_disk(w, read, len);
+    read->in_flight = err == RB_OK;
     return err;
 }
 
@@ -119,23 +215,14 @@ enum rb_err rb_wal_read(struct rb_wal *log, struct rb_wal_read *read)
 static enum rb_err decode_at(struct wal *w, const struct rb_wal_read *read, wal_place place,
                              uint64_t index, struct rb_wal_record *ret_record)
 {
-    const struct wal_file *file = &w->files[wal_place_slot(place)];
-    uint64_t offset = wal_place_offset(place);
-    uint64_t need = WAL_RECORD_BYTES + wal_place_body(place);
-    if (offset < read->op.offset || offset + need > read->op.offset + read->op.size) {
+    const uint64_t offset = wal_place_offset(place);
+    if (offset < read->op.offset ||
+        offset + wal_place_bytes(place) > read->op.offset + read->op.size) {
         return RB_ERR_FULL;
     }
-    struct wal_record found;
-    struct rb_slice bytes =
-        rb_slice_of(read->bytes + (offset - read->op.offset), (size_t)wal_align8(need));
-    enum rb_err err = rb_wal_decode_record(bytes, w->log_seed, file->serial, offset, &found);
-    if (err != RB_OK || found.record.kind != read->kind || found.record.group != read->group ||
-        found.record.index != index ||
-        (read->kind == RB_WAL_STATE && found.record.type != read->type)) {
-        return RB_ERR_CORRUPT;
-    }
-    *ret_record = found.record;
-    return RB_OK;
+    return decode_bytes(w, read, read->bytes + (offset - read->op.offset), place, index, ret_record)
+               ? RB_OK
+               : RB_ERR_CORRUPT;
 }
 
 static void name_damage(struct wal *w, const struct rb_wal_read *read)
@@ -230,11 +317,16 @@ void rb_wal_read_complete(struct wal *w, struct rb_disk_op *op)
         }
         return;
     }
-    read->next = NULL;
-    if (w->read_first == NULL) {
-        w->read_first = read;
-    } else {
-        w->read_last->next = read;
+    report_read(w, read, read->err);
+}
+
+void rb_wal_reads_resume(struct wal *w, struct rb_wal_read *reads)
+{
+    while (reads != NULL) {
+        struct rb_wal_read *const read = reads;
+        reads = read->next;
+        if (!still_current(w, read) || read_entries(w, read, false) != RB_OK) {
+            report_read(w, read, RB_ERR_STALE);
+        }
     }
-    w->read_last = read;
 }

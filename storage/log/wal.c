@@ -701,6 +701,9 @@ static void wal_complete(struct rb_wal *log, struct rb_disk_op *op)
     case TAG_READ:
         rb_wal_read_complete(w, op);
         break;
+    case TAG_RANGE:
+        rb_wal_reads_resume(w, rb_wal_cache_complete(w, op));
+        break;
     case TAG_FILES:
         rb_wal_files_complete(w);
         break;
@@ -750,6 +753,7 @@ static uint32_t wal_poll(struct rb_wal *log, struct rb_wal_event **ret_events)
     uint32_t count = 0;
     w->wants_turn = false;
     write_stuck(w, now);
+    rb_wal_cache_step(w, now);
     if (w->phase == WAL_OPEN) {
         rb_wal_sizes_step(w, now);
         (void)switch_when_idle(w);
@@ -789,7 +793,7 @@ static uint32_t wal_poll(struct rb_wal *log, struct rb_wal_event **ret_events)
 static uint64_t wal_due(struct rb_wal *log)
 {
     struct wal *w = wal_of(log);
-    uint64_t due = UINT64_MAX;
+    uint64_t due = rb_wal_cache_due(w);
     if (w->done_first != NULL || w->read_first != NULL || w->damage_count > 0 || w->tell_opened ||
         w->tell_stopped || w->tell_room || w->tell_closed || w->wants_turn) {
         return rb_wal_now(w);
@@ -798,7 +802,7 @@ static uint64_t wal_due(struct rb_wal *log)
         return due;
     }
     if (w->full && w->files_step == FILES_IDLE && !w->close_wanted) {
-        due = w->retry_due_ns;
+        due = rb_min(due, w->retry_due_ns);
     }
     if (w->files_again_ns != 0 && w->files_again_ns < due) {
         due = w->files_again_ns;
@@ -839,6 +843,7 @@ static void wal_destroy(struct rb_wal *log)
     rb_disk_free(disk, w->carry_read.bytes, w->carry_read.len);
     rb_wal_wipe_end(w);
     rb_wal_recover_free(w);
+    rb_wal_cache_deinit(w);
     rb_wal_index_deinit(w);
     rb_free(w->options.budget, w->files, w->slot_count * sizeof(*w->files));
     rb_free(w->options.budget, w, sizeof(*w));
@@ -856,6 +861,7 @@ static const struct rb_wal_ops wal_ops = {
     .group_next = rb_wal_info_group_next,
     .term = rb_wal_info_term,
     .lost = rb_wal_info_lost,
+    .position = rb_wal_info_position,
     .state_next = rb_wal_info_state_next,
     .pinned_by = rb_wal_info_pinned_by,
     .stats = rb_wal_info_stats,
@@ -893,6 +899,7 @@ enum rb_err rb_wal_create(const struct rb_wal_options *options, struct rb_wal **
     w->carry_read.records = &w->carry_record;
     w->carry_read.record_max = 1;
     rb_wal_index_init(w);
+    rb_wal_cache_init(w);
     own(w, &w->files_op, TAG_FILES);
     while (w->batch_count <= filled.writes_max) {
         own(w, &w->batches[w->batch_count++].op, TAG_BATCH);

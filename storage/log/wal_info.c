@@ -71,6 +71,16 @@ bool rb_wal_info_lost(struct rb_wal *log, uint64_t group, uint64_t index, uint8_
     return true;
 }
 
+uint64_t rb_wal_info_position(struct rb_wal *log, uint64_t group, uint64_t index)
+{
+    const struct wal_group *const g = rb_wal_group_find(wal_of(log), group);
+    if (g == NULL || index <= g->base || index > g->last) {
+        return 0;
+    }
+    const wal_place place = rb_wal_index_place(g, index);
+    return wal_place_lost(place) ? 0 : wal_position_of(wal_of(log), place);
+}
+
 bool rb_wal_info_state_next(struct rb_wal *log, uint64_t group, struct rb_wal_state_at *at)
 {
     struct wal_group *g = rb_wal_group_find(wal_of(log), group);
@@ -115,6 +125,7 @@ void rb_wal_info_stats(struct rb_wal *log, struct rb_wal_stats *ret_stats)
 {
     struct wal *w = wal_of(log);
     *ret_stats = w->stats;
+    ret_stats->cache_bytes_max = rb_wal_cache_bytes_max(w);
     ret_stats->waiting = w->waiting;
     ret_stats->durable = w->recorded;
     ret_stats->found = w->found;

@@ -1,5 +1,5 @@
 /* wal_inside.h - declarations shared by the files of the log: wal.c (writes), wal_index.c (places
- * of records), files.c (use of files), supply.c, sizes.c, read.c, carry.c, recover.c. Only storage/log includes it. */
+ * of records), files.c (use of files), supply.c, sizes.c, read.c, cache.c, carry.c, recover.c. Only storage/log includes it. */
 #pragma once
 
 #include "base/list.h"
@@ -15,6 +15,7 @@
 #define FILES_BEYOND 8u     /* files beyond files_max, for records that are not entries */
 #define FILE_BYTES_MIN (8 * RB_DISK_ALIGN) /* has the reserve, and a record of a quarter of it */
 #define READS_MAX 256u
+#define WAL_SHARED_BYTES (16u << 10) /* a read of up to so many bytes of entries uses the cache */
 /* of the marker's name (newest.c); it sorts first, so a copy that ends early has it */
 #define NEWEST_PREFIX "0000000000000000.newest-"
 /* Added to a serial, it stands for whichever files a missing marker named. */
@@ -61,6 +62,11 @@ static inline uint64_t wal_place_offset(wal_place place)
 static inline uint32_t wal_place_body(wal_place place)
 {
     return (uint32_t)(place & ((1u << 25) - 1)) * 8;
+}
+
+static inline uint32_t wal_place_bytes(wal_place place)
+{
+    return WAL_RECORD_BYTES + wal_place_body(place);
 }
 
 /* A run of entries with one term, from `from` to the next run. */
@@ -131,7 +137,7 @@ struct wal_batch {
 enum wal_phase { WAL_OPENING, WAL_OPEN, WAL_CLOSING, WAL_CLOSED, WAL_FAILED };
 
 /* Owner of an operation, in op->tag. */
-enum wal_tag { TAG_BATCH, TAG_READ, TAG_FILES, TAG_RECOVER };
+enum wal_tag { TAG_BATCH, TAG_READ, TAG_RANGE, TAG_FILES, TAG_RECOVER };
 
 enum rb_wal_files_step {
     FILES_IDLE,
@@ -268,6 +274,11 @@ struct wal {
     uint64_t carry_pause_ns; /* no copying before this time */
     bool carry_loaded;
 
+    /* cache.c */
+    struct rb_list ranges;
+    struct rb_map range_map;
+    uint64_t range_now_ns; /* of the last poll */
+
     struct wal_recover *recover;
 
     struct rb_wal_damage damages[RB_WAL_DAMAGES_MAX], told_damages[RB_WAL_DAMAGES_MAX];
@@ -381,6 +392,24 @@ enum rb_err rb_wal_read_at(struct wal *w, struct rb_wal_read *read, wal_place pl
 /** Takes the record at `place` from the bytes that `read` has. False: they do not have it, or not intact. */
 bool rb_wal_read_again(struct wal *w, struct rb_wal_read *read, wal_place place);
 bool rb_wal_is_released(const struct wal *w, wal_place place);
+/** The end of the released part of the file of `place`. */
+uint64_t rb_wal_readable_end(const struct wal *w, wal_place place);
+/** Continues a list of reads that have waited for the cache. */
+void rb_wal_reads_resume(struct wal *w, struct rb_wal_read *reads);
+
+/* cache.c */
+void rb_wal_cache_init(struct wal *w);
+void rb_wal_cache_deinit(struct wal *w);
+/** The record's bytes, unchecked, until the next call; NULL: they are not in memory. */
+const uint8_t *rb_wal_cache_find(struct wal *w, wal_place place);
+/** Has `read` wait until the range with this released record is loaded. False: it will not be. */
+bool rb_wal_cache_await(struct wal *w, struct rb_wal_read *read, wal_place place);
+/** Returns the reads that have waited. */
+struct rb_wal_read *rb_wal_cache_complete(struct wal *w, struct rb_disk_op *op);
+/** Frees ranges that are idle, or for which memory has become short. */
+void rb_wal_cache_step(struct wal *w, uint64_t now_ns);
+uint64_t rb_wal_cache_due(const struct wal *w);
+uint64_t rb_wal_cache_bytes_max(const struct wal *w);
 
 /* carry.c */
 /** Starts to copy the states of the oldest file to the current one, if that is worthwhile. */
@@ -419,6 +448,11 @@ static inline struct wal *wal_of(struct rb_wal *log)
     return (struct wal *)log;
 }
 
+static inline uint64_t wal_position_of(const struct wal *w, wal_place place)
+{
+    return wal_position(w->files[wal_place_slot(place)].serial, wal_place_offset(place));
+}
+
 static inline bool wal_is_elastic(const struct wal *w)
 {
     return w->options.file_bytes_min < w->options.file_bytes;
@@ -430,6 +464,7 @@ bool rb_wal_info_group_next(struct rb_wal *log, uint32_t *at, struct rb_wal_grou
 enum rb_err rb_wal_info_term(struct rb_wal *log, uint64_t group, uint64_t index,
                              uint64_t *ret_term);
 bool rb_wal_info_lost(struct rb_wal *log, uint64_t group, uint64_t index, uint8_t *ret_type);
+uint64_t rb_wal_info_position(struct rb_wal *log, uint64_t group, uint64_t index);
 bool rb_wal_info_state_next(struct rb_wal *log, uint64_t group, struct rb_wal_state_at *at);
 uint32_t rb_wal_info_pinned_by(struct rb_wal *log, uint64_t *ret_groups, uint32_t max);
 void rb_wal_info_stats(struct rb_wal *log, struct rb_wal_stats *ret_stats);

@@ -141,7 +141,7 @@ struct rb_js_piece {
 };
 
 struct rb_js_recovery {
-    struct rb_list link; /* in start->jobs */
+    struct rb_list link; /* in a list of start->rounds */
     struct rb_js *js;
     struct rb_wal_group_info info;
     enum rb_js_job_stage stage;
@@ -159,12 +159,15 @@ struct rb_js_recovery {
     bool salvages;
     struct rb_js_find find;
     struct rb_js_stream *stream;
-    struct rb_js_piece pieces[2];
-    uint32_t turn; /* the piece for the next read */
+    struct rb_js_piece *pieces; /* two, while it runs */
+    uint64_t position;          /* of the entry that it needs next */
+    uint32_t turn;              /* the piece for the next read */
 };
 
 /** Starts recovery of one group of the log; its stream is linked into its account. */
 void rb_js_job_begin(struct rb_js *js, const struct rb_wal_group_info *info);
+/** Continues a job that was parked. */
+void rb_js_job_resume(struct rb_js_recovery *job);
 /** Takes a completed read. */
 void rb_js_job_was_read(struct rb_js_recovery *job, struct rb_wal_read *read);
 /** Tries again when the log or the disk was busy. */
@@ -172,6 +175,29 @@ void rb_js_job_retry(struct rb_js_recovery *job);
 /** True while the log or a store may write to the job's memory. */
 bool rb_js_job_busy(const struct rb_js_recovery *job);
 void rb_js_job_free(struct rb_js_recovery *job);
+
+/* recover_rounds.c */
+
+#define RB_JS_JOBS_MAX 8u
+
+struct rb_js_replay_rounds {
+    struct rb_list running, parked, due; /* struct rb_js_recovery */
+    uint32_t running_count, spare_count;
+    struct rb_js_piece *spares[RB_JS_JOBS_MAX];
+    uint64_t from, end; /* of this round, as positions of the log */
+};
+
+void rb_js_rounds_init(struct rb_js_replay_rounds *rounds);
+/** True: all groups that were added are recovered. */
+bool rb_js_rounds_turn(struct rb_js *js);
+/** Frees all jobs and their memory. */
+void rb_js_rounds_end(struct rb_js *js);
+/** Lets a job run that is in no list. False: the start has failed. */
+bool rb_js_rounds_enter(struct rb_js_recovery *job);
+void rb_js_rounds_leave(struct rb_js_recovery *job);
+/** True if the job may read this entry now. Otherwise it is to be parked, once it has no read in flight. */
+bool rb_js_rounds_admit(struct rb_js_recovery *job, uint64_t index);
+void rb_js_rounds_park(struct rb_js_recovery *job);
 
 /* salvage.c */
 
@@ -209,8 +235,7 @@ struct rb_js_start {
     struct rb_disk_op op;
     struct rb_wal_group_info *groups;
     uint32_t group_count, group_cap, next;
-    struct rb_list jobs;
-    uint32_t job_count;
+    struct rb_js_replay_rounds rounds;
     uint64_t total, done, started_ns;
     uint32_t damages;
     uint64_t missing[RB_WAL_DAMAGES_MAX]; /* serials of files that the log lacks */

@@ -6,7 +6,7 @@
  *   all homes are done --> streams move to other homes (move.c), and are recovered there
  *   all homes are done --> expired messages removed --> subscribed, served
  *
- * 1. Up to JOBS_MAX groups are recovered at once. Each has two reads of the log: while the entries
+ * 1. A few groups are recovered at once (recover_rounds.c). Each has two reads of the log: while the entries
  *    of one are applied, the other is in flight. A job that ends earlier is freed when its last
  *    read completes.
  * 2. Entries that the log lost do not matter if the checkpoint has their effects. Others are
@@ -31,7 +31,6 @@
 #include "js/takeover/takeover.h"
 #include "ringbus/check.h"
 
-#define JOBS_MAX 8u
 #define NAMES_BYTES_FIRST 1024u
 #define NAMES_BYTES (1u << 20)
 
@@ -131,7 +130,7 @@ static bool look_for_stores(struct rb_js *js)
 enum rb_err rb_js_recover_init(struct rb_js *js)
 {
     struct rb_js_start *const start = &rb_js_home(js)->start;
-    rb_list_init(&start->jobs);
+    rb_js_rounds_init(&start->rounds);
     rb_list_init(&start->moves.begun);
     rb_list_init(&start->arrivals);
     start->started_ns = js->now_ns;
@@ -418,19 +417,6 @@ static bool read_own(struct rb_js *js)
     return false;
 }
 
-/* True: all groups that were added are recovered. */
-static bool run_jobs(struct rb_js *js)
-{
-    struct rb_js_start *const start = &rb_js_home(js)->start;
-    RB_LIST_EACH_SAFE (struct rb_js_recovery, job, &start->jobs, link) {
-        rb_js_job_retry(job);
-    }
-    while (start->job_count < JOBS_MAX && start->next < start->group_count && !js->failed) {
-        rb_js_job_begin(js, &start->groups[start->next++]);
-    }
-    return start->job_count == 0 && start->next == start->group_count && !js->failed;
-}
-
 static bool recover_own(struct rb_js *js)
 {
     if (!rb_js_home(js)->start.listed) {
@@ -440,7 +426,7 @@ static bool recover_own(struct rb_js *js)
             return false;
         }
     }
-    if (look_for_stores(js) || !run_jobs(js) || rb_js_states_are_queued(js)) {
+    if (look_for_stores(js) || !rb_js_rounds_turn(js) || rb_js_states_are_queued(js)) {
         return false;
     }
     if (js->meta != NULL && js->options.home == 0) {
@@ -495,7 +481,7 @@ static bool run_step(struct rb_js *js)
     case RB_JS_START_SETTLES_MOVES:
         return rb_js_arrivals_settle(js);
     case RB_JS_START_RECOVERS_MOVED:
-        return run_jobs(js) && !rb_js_states_are_queued(js) && has_retired(js) &&
+        return rb_js_rounds_turn(js) && !rb_js_states_are_queued(js) && has_retired(js) &&
                rb_js_homes_reach(homes, js->options.home, RB_JS_HOME_ARRIVED);
     case RB_JS_START_RECORDS_SIBLINGS:
         return record_siblings(js);
@@ -538,7 +524,7 @@ bool rb_js_recover_idle(const struct rb_js *js)
     const struct rb_js_start *const start = &rb_js_home(js)->start;
     bool busy = start->ids_read.in_flight || start->op.in_flight || start->settling.op.in_flight ||
                 rb_js_moves_busy(js);
-    RB_LIST_EACH (const struct rb_js_recovery, job, &start->jobs, link) {
+    RB_LIST_EACH (const struct rb_js_recovery, job, &start->rounds.running, link) {
         busy |= rb_js_job_busy(job);
     }
     return !busy && rb_js_states_idle(js);
@@ -568,13 +554,7 @@ void rb_js_recover_deinit(struct rb_js *js)
 {
     struct rb_js_start *const start = &rb_js_home(js)->start;
     rb_disk_free(js->disk, start->ids_read.bytes, start->ids_read.len);
-    /* After a simulated power loss, reads of these jobs may never complete. */
-    RB_LIST_EACH_SAFE (struct rb_js_recovery, job, &start->jobs, link) {
-        if (job->stream != NULL) {
-            job->stream->recovery = NULL;
-        }
-        rb_js_job_free(job);
-    }
+    rb_js_rounds_end(js);
     rb_js_moves_end(js);
     rb_js_arrivals_end(js);
     rb_free(js->budget, start->groups, start->group_cap * sizeof(*start->groups));

@@ -49,11 +49,7 @@ static bool reading(const struct rb_js_recovery *job)
 void rb_js_job_free(struct rb_js_recovery *job)
 {
     struct rb_js *js = job->js;
-    rb_list_remove(&job->link);
-    rb_js_home(js)->start.job_count--;
-    for (uint32_t i = 0; i < 2; i++) {
-        rb_disk_free(js->disk, job->pieces[i].bytes, job->pieces[i].cap);
-    }
+    rb_js_rounds_leave(job);
     rb_out_deinit(&job->outline);
     rb_out_deinit(&job->find.record);
     rb_free(js->budget, job, sizeof(*job));
@@ -133,6 +129,7 @@ static enum rb_err try_read(struct rb_js_recovery *job, uint64_t index)
         piece->read.len = piece->cap;
         piece->read.records = piece->records;
         piece->read.record_max = RB_JS_RECORDS_MAX;
+        piece->read.passed = rb_js_home(js)->start.rounds.from;
         err = job->stage == RB_JS_JOB_STATE ? rb_wal_read_state(js->log, &piece->read, job->info.id,
                                                                 RB_JS_STATE_STREAM, job->record_key)
               : job->stage == RB_JS_JOB_OUTLINE
@@ -186,7 +183,6 @@ static void begin_read(struct rb_js_recovery *job)
 
 void rb_js_job_begin(struct rb_js *js, const struct rb_wal_group_info *info)
 {
-    struct rb_js_start *const start = &rb_js_home(js)->start;
     struct rb_js_recovery *job = rb_alloc(js->budget, sizeof(*job));
     if (job == NULL) {
         rb_js_start_fail(js, "no memory to read the log", RB_ERR_MEMORY);
@@ -195,10 +191,10 @@ void rb_js_job_begin(struct rb_js *js, const struct rb_wal_group_info *info)
     job->js = js;
     job->info = *info;
     rb_out_init(&job->outline, js->budget);
-    rb_list_append(&start->jobs, &job->link);
-    start->job_count++;
     job->offline = rb_js_has_state(job->js->log, job->info.id, RB_JS_STATE_OFFLINE, 0);
-    begin_read(job);
+    if (rb_js_rounds_enter(job)) {
+        begin_read(job);
+    }
 }
 
 /* The account by its name, created if needed; NULL: refused. */
@@ -383,8 +379,17 @@ static void go_on(struct rb_js_recovery *job)
     pass_lost(job);
     if (job->stream->group.applied >= job->info.last) {
         replayed(job);
-    } else if (!reading(job)) {
+    } else if (!reading(job) && rb_js_rounds_admit(job, job->stream->group.applied + 1)) {
         begin_read(job);
+    } else if (!reading(job)) {
+        rb_js_rounds_park(job);
+    }
+}
+
+void rb_js_job_resume(struct rb_js_recovery *job)
+{
+    if (rb_js_rounds_enter(job)) {
+        go_on(job);
     }
 }
 
@@ -479,6 +484,7 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
         stream->group.term = job->info.last_term; /* new entries have no earlier term */
     }
     job->stage = RB_JS_JOB_ENTRIES;
+    rb_out_deinit(&job->outline);
     if (restored > job->info.last && skip_log(job, restored) != RB_OK) {
         end_offline(job, "the log cannot continue after its checkpoint");
         return;
@@ -573,7 +579,7 @@ static void replay(struct rb_js_recovery *job, const struct rb_wal_read *read)
 {
     uint32_t count = count_for_turn(read);
     uint64_t next = read->index + count;
-    if (next <= job->info.last) {
+    if (next <= job->info.last && rb_js_rounds_admit(job, next)) {
         /* after an error: tried again when these are applied, and the error is handled then */
         (void)!try_read(job, next);
     }
@@ -650,8 +656,8 @@ void rb_js_job_was_read(struct rb_js_recovery *job, struct rb_wal_read *read)
         begin_read(job);
     } else if (job->stage == RB_JS_JOB_STATE) {
         find_record(job);
-    } else if (read->err == RB_ERR_CORRUPT) {
-        go_on(job); /* the log counts the entry among the lost ones */
+    } else if (read->err == RB_ERR_CORRUPT || read->err == RB_ERR_STALE) {
+        go_on(job); /* the log counts a corrupt entry among the lost ones */
     } else {
         end_unreadable(job, job->stream->group.applied + 1, read->err);
     }
