@@ -2,7 +2,7 @@
  *
  * By itself a store compacts only segments that are sealed and at least half empty, and its index keeps
  * the size that it once had. After rb_msgtidy_begin() and two checkpoints, its segments take at most
- * one and a half times their messages, and its index about twice what it needs.
+ * one and a half times their messages, and its index about twice what it needs, packed if its form says so.
  */
 #pragma once
 
@@ -15,6 +15,19 @@ struct rb_msgstore;
 uint64_t rb_msgtidy_segment_bytes(const struct rb_msgstore *store);
 /** What its index takes in a checkpoint, at most. */
 uint64_t rb_msgtidy_index_bytes(const struct rb_msgstore *store);
+
+/** How checkpoints write the pages of the index. A view is always plain. */
+enum rb_msgtidy_form {
+    RB_MSGTIDY_PLAIN, /* as release 0.4.0 reads them */
+    RB_MSGTIDY_FAST,  /* packed pages stay; changed ones are not packed, if the index has several */
+    RB_MSGTIDY_PACKED,
+};
+
+/** For the calls that follow. A new store is plain, and an opened one keeps the form of its files. */
+void rb_msgtidy_set_form(struct rb_msgstore *store, enum rb_msgtidy_form form);
+/** True if the form is plain and the files are not. Two checkpoints make them so. */
+bool rb_msgtidy_must_unpack(const struct rb_msgstore *store);
+
 /** The bytes that this would free, and those that it would move for that. 0 for a store in memory. */
 uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_bytes);
 /** Begins to compact sparse segments, also the open one, and to build a sparse index anew. */

@@ -14,7 +14,8 @@ struct rb_js_takeover;
 struct rb_js_homes_options {
     uint32_t shard_count, home_count; /* the second includes those that retire */
     bool clustered;
-    bool inspects; /* the home recovers its streams and goes no further: rb_js_inspected() */
+    bool packs_indexes; /* without a cluster; in one, its version decides */
+    bool inspects;      /* the home recovers its streams and goes no further: rb_js_inspected() */
     /** Wakes a shard; any thread. May be NULL if there is one shard. */
     void (*wake)(void *ctx, uint32_t shard);
     void *ctx;

@@ -229,7 +229,8 @@ static void on_answer(struct rb_js *js, const struct rb_msgstore_home_stats *sto
     space->used_bytes -= space->asking_bytes;
     space->reserve_bytes =
         rb_min((space->free_bytes + all->file_bytes) / RESERVE_PARTS + 1, RESERVE_MAX);
-    owe(&space->share, stores->behind_bytes + stores->moving_bytes + space->unsaved_bytes);
+    owe(&space->share, stores->behind_bytes + stores->moving_bytes + stores->index_growth_bytes +
+                           space->unsaved_bytes);
     space->others_bytes = all->disk.owed_bytes - stores->behind_bytes - space->unsaved_bytes;
 
     const uint64_t left_bytes = rb_js_space_left(js, RB_JS_ORDINARY);

@@ -30,6 +30,7 @@ enum rb_feature {
     /* of a cluster */
     RB_FEATURE_ANY_HOME = RB_PROTOCOL_0_3, /* a replica need not be in its account's home */
     RB_FEATURE_VERSION_COMMAND = RB_PROTOCOL_0_5,
+    RB_FEATURE_PACKED_INDEXES = RB_PROTOCOL_0_5, /* in checkpoints */
     /* of a stream */
     RB_FEATURE_EPOCH_COMMAND = RB_PROTOCOL_0_5,
     RB_FEATURE_SEQUENCED_COMMAND = RB_PROTOCOL_0_5,

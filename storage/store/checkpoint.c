@@ -4,16 +4,19 @@
 
 #include <string.h>
 
+#include <lz4.h>
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
 #include "ringbus/check.h"
 #include "base/number.h"
-#include "storage/index/index.h"
+#include "storage/index/columns.h"
 
 #define CHECKPOINT_HEADER_KEY UINT64_C(0x5242434B736D6831)
 #define MARK_KEY UINT64_C(0x5242434D736D6831)
-#define MARK_MAGIC 0x4D434252u /* "RBCM" */
+#define MARK_MAGIC 0x4D434252u   /* "RBCM" */
+#define PACKED_MAGIC 0x47504252u /* "RBPG"; no frame begins with its first byte */
+#define PACKED_HEADER_BYTES 8u
 #define FLAG_PACKS 1u
 #define FLAG_MARKS 2u
 #define FLAG_STAGED 4u
@@ -30,7 +33,9 @@ void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header)
     memset(out, 0, CHECKPOINT_HEADER_BYTES);
     rb_write_u32(&writer, CHECKPOINT_MAGIC);
     bool more = header->staged || header->blob_bytes > CHECKPOINT_BLOB_SHORT;
-    rb_write_u16(&writer, more ? CHECKPOINT_VERSION_MORE : CHECKPOINT_VERSION);
+    rb_write_u16(&writer, header->sparse ? CHECKPOINT_VERSION_SPARSE
+                          : more         ? CHECKPOINT_VERSION_MORE
+                                         : CHECKPOINT_VERSION);
     rb_write_u16(&writer, CHECKPOINT_HEADER_BYTES);
     rb_write_u64(&writer, header->seed);
     rb_write_u64(&writer, header->generation);
@@ -58,14 +63,16 @@ static bool header_sound(const struct checkpoint_header *h)
     uint64_t least = (uint64_t)h->page_count * CHECKPOINT_PAGE_ENTRY_BYTES +
                      (uint64_t)h->segment_count * CHECKPOINT_SEGMENT_BYTES + h->blob_bytes;
     uint64_t most = least + (uint64_t)h->segment_count * CHECKPOINT_BLOCKS_MAX * sizeof(uint16_t);
-    uint64_t pages_end = CHECKPOINT_PAGES_AT + (uint64_t)h->page_count * RB_PAGE_BYTES;
+    const uint64_t pages_end = rb_checkpoint_page_at(h->page_count);
+    const uint64_t shared = h->table_offset % RB_DISK_ALIGN;
     return h->generation > 0 && h->before_index <= h->index && h->next_serial > 0 &&
            h->first_seq > 0 && h->first_seq <= h->last_seq + 1 &&
            h->page_count <= CHECKPOINT_PAGES_MAX && h->segment_count <= CHECKPOINT_SEGMENTS_MAX &&
            h->blob_bytes <= RB_MSGSTORE_BLOB_MAX && h->table_bytes >= least &&
            h->table_bytes <= most && h->table_bytes < UINT64_C(1) << 40 &&
-           h->table_offset % RB_DISK_ALIGN == 0 && h->table_offset >= CHECKPOINT_PAGES_AT &&
-           h->table_offset <= pages_end && h->table_offset + RB_PAGE_BYTES >= pages_end;
+           (shared == 0 || (h->sparse && shared + h->table_bytes <= RB_DISK_ALIGN)) &&
+           h->table_offset >= CHECKPOINT_PAGES_AT && h->table_offset <= pages_end &&
+           h->table_offset + RB_PAGE_BYTES >= pages_end;
 }
 
 enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header *ret_header)
@@ -82,7 +89,7 @@ enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header
         return RB_ERR_CORRUPT;
     }
     uint16_t version = rb_read_u16(&reader);
-    if (version == 0 || version > CHECKPOINT_VERSION_MORE ||
+    if (version == 0 || version > CHECKPOINT_VERSION_SPARSE ||
         rb_read_u16(&reader) != CHECKPOINT_HEADER_BYTES) {
         return RB_ERR_UNSUPPORTED;
     }
@@ -102,6 +109,7 @@ enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header
     uint32_t flags = version >= CHECKPOINT_VERSION         ? rb_read_u32(&reader)
                      : version == CHECKPOINT_VERSION_PACKS ? FLAG_PACKS
                                                            : 0;
+    header.sparse = version == CHECKPOINT_VERSION_SPARSE;
     header.packs = (flags & FLAG_PACKS) != 0;
     header.marks = (flags & FLAG_MARKS) != 0;
     header.staged = (flags & FLAG_STAGED) != 0;
@@ -212,10 +220,49 @@ uint64_t rb_checkpoint_page_checksum(uint64_t seed, uint32_t number, struct rb_s
            rb_mix64(seed ^ (number + UINT64_C(1)) * UINT64_C(0x9E3779B97F4A7C15));
 }
 
+uint32_t rb_checkpoint_pack(uint8_t *page, uint32_t len, uint8_t *scratch)
+{
+    const uint32_t whole = (uint32_t)rb_disk_pad(len);
+    if (whole <= RB_DISK_ALIGN) {
+        return len;
+    }
+    rb_columns_from_page(scratch, page, whole);
+    const int bytes =
+        LZ4_compress_default((const char *)scratch, (char *)page + PACKED_HEADER_BYTES, (int)whole,
+                             (int)(whole - RB_DISK_ALIGN - PACKED_HEADER_BYTES));
+    if (bytes <= 0) {
+        rb_columns_to_page(page, scratch, whole);
+        return len;
+    }
+    struct rb_writer writer = rb_writer_over(page, PACKED_HEADER_BYTES);
+    rb_write_u32(&writer, PACKED_MAGIC);
+    rb_write_u32(&writer, (uint32_t)bytes);
+    const uint32_t end = PACKED_HEADER_BYTES + (uint32_t)bytes;
+    memset(page + end, 0, rb_disk_pad(end) - end);
+    return end;
+}
+
+bool rb_checkpoint_unpack(uint8_t *page, size_t read_bytes, uint32_t len, uint8_t *scratch)
+{
+    const uint32_t whole = (uint32_t)rb_disk_pad(len);
+    struct rb_reader reader = rb_reader_over(rb_slice_of(page, rb_min(read_bytes, whole)));
+    if (rb_read_u32(&reader) != PACKED_MAGIC) {
+        return read_bytes >= len;
+    }
+    const struct rb_slice packed = rb_read_slice(&reader, rb_read_u32(&reader));
+    if (!rb_reader_ok(&reader) || LZ4_decompress_safe((const char *)packed.ptr, (char *)scratch,
+                                                      (int)packed.len, (int)whole) != (int)whole) {
+        return false;
+    }
+    rb_columns_to_page(page, scratch, whole);
+    return true;
+}
+
 void rb_checkpoint_write_page(struct rb_writer *writer, const struct checkpoint_page *page)
 {
     rb_write_u32(writer, page->len);
-    rb_write_u32(writer, 0);
+    rb_write_u16(writer, page->hole_blocks);
+    rb_write_u16(writer, page->packed_blocks);
     rb_write_u64(writer, page->checksum);
 }
 
@@ -247,7 +294,8 @@ void rb_checkpoint_set_holes(struct rb_slice *table, uint32_t hole_bytes)
 enum rb_err rb_checkpoint_read_page(struct rb_reader *reader, struct checkpoint_page *ret_page)
 {
     ret_page->len = rb_read_u32(reader);
-    (void)rb_read_u32(reader);
+    ret_page->hole_blocks = (uint16_t)rb_min(rb_read_u16(reader), CHECKPOINT_PAGE_BLOCKS);
+    ret_page->packed_blocks = rb_read_u16(reader);
     ret_page->checksum = rb_read_u64(reader);
     return rb_reader_ok(reader) && ret_page->len <= RB_PAGE_BYTES && ret_page->len % 8 == 0
                ? RB_OK

@@ -2,7 +2,7 @@
  * rule for changes.
  *
  *   file:  header (4096) | the same again (4096) | page | page | ... | table
- *   page:  64 KiB each, the zeroes at its end left out; a hole follows, but behind the last one
+ *   page:  64 KiB each, the zeroes at its end left out, or packed; a hole follows, but behind the last one
  *   table: page entries (16 each) | segments (40 each, then 2 bytes per block) | blob
  *
  * 1. Two files take turns. Writing a checkpoint overwrites pages of the older one, which is then
@@ -10,20 +10,26 @@
  *    copy before its second.
  * 2. The header has a checksum of itself and that of the table; the table has those of the pages.
  * 3. Before pages are overwritten, a mark that names them replaces the first header (store_mark.c).
+ * 4. A packed page says so itself, and its checksum is that of its content. So either file can give
+ *    a page, whichever form the other one has.
  */
 #pragma once
 
 #include "ringbus/msgstore.h"
+#include "storage/index/index.h"
 
 #define CHECKPOINT_MAGIC 0x4B434252u /* "RBCK" */
 /* earlier versions have no flags, and no tails of postings (postings.h) */
 #define CHECKPOINT_VERSION 3
 /* like 3; only where the log may name places in files, or the blob is above CHECKPOINT_BLOB_SHORT */
 #define CHECKPOINT_VERSION_MORE 4
+/* like 4; pages may be packed, and a short table may share the block of the last one */
+#define CHECKPOINT_VERSION_SPARSE 5
 #define CHECKPOINT_VERSION_PACKS 2 /* like 1, with the first flag */
 #define CHECKPOINT_HEADER_BYTES 128u
 #define CHECKPOINT_COPY_BYTES 4096u
 #define CHECKPOINT_PAGES_AT (2 * CHECKPOINT_COPY_BYTES)
+#define CHECKPOINT_PAGE_BLOCKS (RB_PAGE_BYTES / RB_DISK_ALIGN)
 #define CHECKPOINT_PAGE_ENTRY_BYTES 16u
 #define CHECKPOINT_SEGMENT_BYTES 40u
 /** Limits: pages (64 GiB of index), segments, blocks of a segment, bytes of a blob up to version 3. */
@@ -45,6 +51,7 @@ struct checkpoint_header {
     uint64_t table_offset, table_bytes, table_checksum;
     uint32_t page_count, segment_count, blob_bytes;
     bool packs, marks;
+    bool sparse; /* CHECKPOINT_VERSION_SPARSE */
     bool staged; /* the flag of msgstage.h */
     bool unwiped,
         erased; /* msgwipe.h: a wipe is due or unfinished; the store ever erased a message */
@@ -63,6 +70,8 @@ struct checkpoint_mark {
 
 struct checkpoint_page {
     uint32_t len; /* without the zeroes at its end; a multiple of 8 */
+    /* of 4096 bytes: never written in this file; what the page needs, 0: packing was not tried */
+    uint16_t hole_blocks, packed_blocks;
     uint64_t checksum;
 };
 
@@ -73,6 +82,11 @@ struct checkpoint_segment {
     bool packs, exposed;
     struct rb_slice blocks; /* 2 bytes each: its length in units of 4096 */
 };
+
+static inline uint64_t rb_checkpoint_page_at(uint32_t page)
+{
+    return (uint64_t)page * RB_PAGE_BYTES + (uint64_t)CHECKPOINT_PAGES_AT;
+}
 
 /** Writes CHECKPOINT_HEADER_BYTES. */
 void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header);
@@ -98,6 +112,17 @@ uint64_t rb_checkpoint_sum_end(const struct checkpoint_sum *sum,
 /** Bytes of a page without the zeroes at its end. */
 uint32_t rb_checkpoint_page_len(const uint8_t *page);
 uint64_t rb_checkpoint_page_checksum(uint64_t seed, uint32_t number, struct rb_slice page);
+/**
+ * Packs a page of `len` bytes in place, unless that saves no block, and returns its new length. Zeroes
+ * fill its last block, before and after. `scratch` has RB_PAGE_BYTES.
+ */
+uint32_t rb_checkpoint_pack(uint8_t *page, uint32_t len, uint8_t *scratch);
+/**
+ * Gives a page its `len` bytes in place, from the `read_bytes` that its file had in either form; the
+ * caller checks their checksum. `page` and `scratch` have RB_PAGE_BYTES. False: it is damaged.
+ */
+RB_MUST_CHECK bool rb_checkpoint_unpack(uint8_t *page, size_t read_bytes, uint32_t len,
+                                        uint8_t *scratch);
 
 void rb_checkpoint_write_page(struct rb_writer *writer, const struct checkpoint_page *page);
 void rb_checkpoint_write_segment(struct rb_writer *writer,

@@ -1,8 +1,8 @@
 /* store_checkpoint.c - writes checkpoints, from which a store can be restored, while the store is
  * in use.
  *
- *   data -> sync of segments -> slot file -> mark -> sync -> directory -> pages -> table -> sync ->
- *   header -> sync -> second copy -> sync -> reported
+ *   data -> sync of segments -> slot file -> mark -> sync -> directory -> cut -> pages -> table ->
+ *   sync -> header -> sync -> second copy -> sync -> reported
  *
  * 1. A checkpoint holds the state at the call: the index is frozen, the table of segments copied,
  *    each block marked up to where it was filled. Later messages go to pages of 4 KiB that the
@@ -206,6 +206,9 @@ static enum rb_err begin(struct rb_msgstore *store, uint64_t index, struct rb_sl
                                             .page_count = rb_index_frozen_pages(store->index) };
     w->viewing = viewing;
     w->wipe_step = viewing || store->keeps_places ? WIPE_NONE : store->wipe.step;
+    w->header.sparse = !viewing && store->form != RB_MSGTIDY_PLAIN;
+    w->packs_pages =
+        w->header.sparse && (store->form == RB_MSGTIDY_PACKED || w->header.page_count == 1);
     w->header.erased = store->wipe.ever;
     w->header.unwiped =
         viewing ? store->wipe.ever
@@ -295,6 +298,7 @@ static void finish(struct rb_msgstore *store, struct store_writing *w)
         w->file = NULL;
     }
     if (w->viewing) {
+        rb_store_slot_count(store->home, slot);
         store->writing = NULL;
         rb_store_view_written(store, &w->header, w->listed, w->err);
         free_writing(store, w);
@@ -308,6 +312,7 @@ static void finish(struct rb_msgstore *store, struct store_writing *w)
         slot->freeze = slot->kept = w->founding ? 0 : rb_index_freeze_number(store->index);
         slot->page_count = w->header.page_count;
         slot->marks = w->header.marks;
+        slot->sparse = w->header.sparse;
         slot->table_checksum = w->header.table_checksum;
         store->newest = w->slot;
         store->founded = true;
@@ -318,6 +323,7 @@ static void finish(struct rb_msgstore *store, struct store_writing *w)
         rb_store_hold_writes(store->home, w->err);
         store->retry_ns = store->home->retry_ns;
     }
+    rb_store_slot_count(store->home, slot);
     rb_store_pages_durable(store);
     if (w->founding) {
         store->founding = NULL;
@@ -457,8 +463,7 @@ static enum rb_err begin_slot(struct rb_msgstore *store, struct store_writing *w
 {
     w->slot = w->viewing ? STORE_VIEW_SLOT : store->newest == 0 ? 1 : 0;
     struct store_slot *slot = &store->slots[w->slot];
-    w->fresh_pages = slot->freeze == 0 || w->wipe_step == WIPE_SLOTS;
-    w->since = slot->freeze;
+    rb_store_plan_pages(store, w);
     if (rb_store_room_for_pages(store, slot, w->header.page_count) != RB_OK) {
         rb_store_writing_fail(store, w, RB_ERR_MEMORY);
         return RB_ERR_MEMORY;
@@ -521,6 +526,8 @@ static enum rb_err start_step(struct rb_msgstore *store, struct store_writing *w
         return sync_names(store, &store->names_changed, store->directory);
     case WRITE_PARENT:
         return sync_names(store, &store->parent_changed, store->parent);
+    case WRITE_FIRST_CUT:
+        return rb_store_cut_pages(store, w);
     case WRITE_TABLE:
         return rb_store_write_table(store, w);
     case WRITE_CUT:
@@ -536,6 +543,7 @@ static enum rb_err start_step(struct rb_msgstore *store, struct store_writing *w
                              RB_DISK_ALIGN);
     case WRITE_DATA:
     case WRITE_SYNC:
+    case WRITE_VERIFY:
     case WRITE_PAGES:
     case WRITE_DONE:
         break;
@@ -549,9 +557,11 @@ static void leave_open(struct rb_msgstore *store, struct store_writing *w)
     struct store_slot *slot = &store->slots[w->slot];
     w->file = store->op.file;
     store->names_changed = store->names_changed || store->op.size == 0;
-    slot->file_bytes = slot->file_bytes < store->op.size ? store->op.size : slot->file_bytes;
+    slot->file_bytes = store->op.size;
+    slot->sparse = slot->sparse || w->header.sparse;
+    slot->cut_wanted = false;
     slot->generation = 0;
-    slot->kept = w->fresh_pages ? 0 : slot->freeze;
+    slot->kept = w->fresh_from == 0 || w->cut_page != STORE_NO_CUT ? 0 : slot->freeze;
     slot->freeze = 0;
 }
 
@@ -594,6 +604,11 @@ static bool step_of(struct rb_msgstore *store, struct store_writing *w)
         } else if (w->step == WRITE_SYNC) {
             if (!sync_segments(store, w, &again)) {
                 break;
+            }
+            w->step++;
+        } else if (w->step == WRITE_VERIFY) {
+            if (!rb_store_verify_pages(store, w)) {
+                return true;
             }
             w->step++;
         } else if (w->step == WRITE_PAGES) {

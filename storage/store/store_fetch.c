@@ -39,12 +39,15 @@ struct store_fetch *rb_store_fetch(struct rb_msgstore *store, uint64_t seq, bool
     return fetch;
 }
 
-struct rb_slice rb_store_fetched(const struct rb_msgstore *store, uint32_t page)
+const uint8_t *rb_store_fetched(const struct rb_msgstore *store, uint32_t page)
 {
     const struct store_fetch *fetch = fetch_of(store->home, page);
     bool there = fetch->store == store && fetch->page == page && !fetch->op.in_flight &&
                  fetch->op.kind == RB_DISK_READ && fetch->op.err == RB_OK;
-    return there ? rb_slice_of(fetch->bytes, (size_t)fetch->op.size) : rb_slice_of(NULL, 0);
+    return there && rb_store_check_page(store, page, &store->slots[store->newest].pages[page],
+                                        fetch->bytes, (size_t)fetch->op.size)
+               ? fetch->bytes
+               : NULL;
 }
 
 static bool start_read(struct rb_msgstore_home *home, struct store_fetch *fetch)
@@ -53,9 +56,8 @@ static bool start_read(struct rb_msgstore_home *home, struct store_fetch *fetch)
         fetch->bytes = rb_store_take_aligned(home, RB_PAGE_BYTES);
     }
     return fetch->bytes != NULL &&
-           rb_disk_read(home->disk, &fetch->op, fetch->file,
-                        CHECKPOINT_PAGES_AT + (uint64_t)fetch->page * RB_PAGE_BYTES, fetch->bytes,
-                        RB_PAGE_BYTES) == RB_OK;
+           rb_disk_read(home->disk, &fetch->op, fetch->file, rb_checkpoint_page_at(fetch->page),
+                        fetch->bytes, RB_PAGE_BYTES) == RB_OK;
 }
 
 void rb_store_fetch_completed(struct rb_msgstore_home *home, struct store_fetch *fetch)

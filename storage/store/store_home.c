@@ -107,7 +107,7 @@ void rb_msgstore_home_destroy(struct rb_msgstore_home *home)
     rb_store_discard_step(home, true);
     free_damages(home, &home->damages);
     free_damages(home, &home->damages_given);
-    rb_store_give_aligned(home, home->page_room, RB_PAGE_BYTES);
+    rb_store_give_aligned(home, home->page_room, (size_t)2 * RB_PAGE_BYTES);
     rb_free(home->budget, home, sizeof(*home));
 }
 
@@ -535,6 +535,7 @@ void rb_msgstore_home_stats(const struct rb_msgstore_home *home,
         .behind_bytes = home->behind_bytes,
         .index_bytes = home->index.bytes,
         .disk_bytes = home->disk_bytes,
+        .index_growth_bytes = home->slot_hole_bytes / 2,
         .moving_bytes = home->moving_bytes,
         .load_bytes = home->load_bytes,
         .loads = home->load_total,

@@ -28,36 +28,33 @@
 
 /* ---- reading ---- */
 
-/* Copies the page from `read` if that is its present content (invariant 2). */
-static bool take_copy(const struct rb_msgstore *store, uint32_t page, struct rb_slice read,
-                      uint8_t *to)
+bool rb_store_check_page(const struct rb_msgstore *store, uint32_t page,
+                         const struct checkpoint_page *entry, uint8_t *bytes, size_t read_bytes)
 {
-    const struct checkpoint_page *expected = &store->slots[store->newest].pages[page];
-    bool good = read.ptr != NULL && read.len >= expected->len &&
-                rb_checkpoint_page_checksum(
-                    store->seed, page, rb_slice_of(read.ptr, expected->len)) == expected->checksum;
-    if (good) {
-        memcpy(to, read.ptr, expected->len);
-    }
-    return good;
+    return rb_checkpoint_unpack(bytes, read_bytes, entry->len, store->home->page_scratch) &&
+           rb_checkpoint_page_checksum(store->seed, page, rb_slice_of(bytes, entry->len)) ==
+               entry->checksum;
 }
 
-static bool read_copy(struct rb_msgstore *store, int slot, uint32_t page, uint8_t *to)
+/* Invariant 2. */
+bool rb_store_read_copy(struct rb_msgstore *store, int slot, uint32_t page)
 {
     const struct checkpoint_page *expected = &store->slots[store->newest].pages[page];
     uint8_t *room = store->home->page_room;
     uint32_t len = (uint32_t)rb_disk_pad(expected->len);
+    if (len == 0) {
+        return true;
+    }
     char name[STORE_NAME_BYTES];
     rb_store_file_name(store, name, rb_store_slot_names[slot]);
     store->stalls++;
     store->home->index_stalls++;
     for (uint32_t tries = 0; tries < READ_TRIES; tries++) {
         uint64_t size = 0;
-        enum rb_err err = rb_disk_read_now(store->home->disk, name,
-                                           CHECKPOINT_PAGES_AT + (uint64_t)page * RB_PAGE_BYTES,
+        enum rb_err err = rb_disk_read_now(store->home->disk, name, rb_checkpoint_page_at(page),
                                            room, len, &size);
         if (err == RB_OK) {
-            return take_copy(store, page, rb_slice_of(room, (size_t)size), to);
+            return rb_store_check_page(store, page, expected, room, (size_t)size);
         }
     }
     return false;
@@ -68,14 +65,16 @@ enum rb_err rb_store_read_page(void *ctx, uint32_t page, uint8_t *bytes, bool *r
     struct rb_msgstore *store = ctx;
     rb_assert(store->newest >= 0 && page < store->slots[store->newest].page_count);
     if (bytes != NULL) {
-        if (store->slots[store->newest].pages[page].len == 0 ||
-            take_copy(store, page, rb_store_fetched(store, page), bytes) ||
-            read_copy(store, store->newest, page, bytes)) {
+        const uint32_t len = store->slots[store->newest].pages[page].len;
+        const uint8_t *const fetched = rb_store_fetched(store, page);
+        if (fetched != NULL || rb_store_read_copy(store, store->newest, page)) {
+            memcpy(bytes, fetched != NULL ? fetched : store->home->page_room, len);
             return RB_OK;
         }
         rb_store_damage(store, rb_store_slot_names[store->newest],
                         "page %u of the index is damaged", page);
-        if (read_copy(store, 1 - store->newest, page, bytes)) {
+        if (rb_store_read_copy(store, 1 - store->newest, page)) {
+            memcpy(bytes, store->home->page_room, len);
             *ret_again = true;
             return RB_OK;
         }

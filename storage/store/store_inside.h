@@ -16,6 +16,7 @@
  *   store_fetch.c       index pages for gets        store_wipe.c     copies of erased messages
  *   store_cache.c       what stays in memory        frames.c         memory for what is read
  *   store_head.c        messages without their body store_pin.c      removed messages for a reader
+ *   store_holes.c       space of checkpoint files   store_tidy.c     space that can be freed
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -36,6 +37,7 @@
 #include "base/list.h"
 #include "ringbus/budget.h"
 #include "ringbus/check.h"
+#include "ringbus/msgtidy.h"
 #include "storage/index/index.h"
 #include "storage/index/rest.h"
 #include "storage/store/checkpoint.h"
@@ -68,6 +70,7 @@
 #define STORE_PACK_BYTES (2u << 20)
 #define STORE_PIECE_BYTES (1u << 20)
 #define STORE_PIECES 8u
+#define STORE_NO_CUT UINT32_MAX
 
 enum store_op_tag {
     STORE_OP_BLOCK = 1,
@@ -196,8 +199,13 @@ struct store_slot {
     /* pages older than this freeze are valid even while the file is overwritten; 0: none */
     uint64_t kept;
     uint64_t file_bytes;
-    bool doubtful; /* the write of its header failed: the header may exist */
-    bool marks;    /* the other file is marked while this one is the newest (store_mark.c) */
+    uint64_t disk_bytes, hole_bytes; /* its parts, as the home counts them */
+    uint64_t waste_bytes;            /* what a cut at cut_page frees; 0: none is worth it */
+    uint32_t cut_page;
+    bool cut_wanted; /* by its next checkpoint */
+    bool sparse;     /* it may have packed pages */
+    bool doubtful;   /* the write of its header failed: the header may exist */
+    bool marks;      /* the other file is marked while this one is the newest (store_mark.c) */
     uint64_t table_checksum;
     struct checkpoint_page *pages;
     uint32_t page_count, page_cap;
@@ -276,6 +284,7 @@ struct rb_msgstore {
     /* slots that are known to have a checkpoint with the flag of msgstage.h; known to have none */
     uint8_t staged_slots, unstaged_slots;
     bool keeps_places; /* rb_msgstage_keep() */
+    enum rb_msgtidy_form form;
     enum store_state state;
     enum rb_err opened_err;
     uint32_t told;
@@ -373,12 +382,13 @@ struct rb_msgstore_home {
     uint32_t work_given; /* bytes that compaction may move in this turn */
     uint32_t work_bytes; /* what is left of them */
     uint32_t pack_bytes; /* bytes that may still be compressed in this turn */
-    uint64_t behind_bytes, moving_bytes, disk_bytes;
+    uint64_t behind_bytes, moving_bytes, disk_bytes, slot_hole_bytes;
     uint64_t cache_max, behind_max; /* those of the options, as far as the budget allows now */
     uint32_t store_count;
     uint32_t relieve_count;     /* stores that the clock has yet to visit, since the limit fell */
     struct rb_pages_home index; /* pages of all indexes */
     uint8_t *page_room;    /* aligned memory for one page, from the first store with files on */
+    uint8_t *page_scratch; /* the same, for packing and unpacking */
     uint64_t index_stalls; /* pages that were read while the shard stood still */
     struct store_fetch fetches[STORE_FETCHES];
     uint64_t load_total, load_bytes, write_total, write_errors, checkpoints;
@@ -745,9 +755,22 @@ static inline uint8_t *rb_store_block_bytes(struct rb_msgstore_home *home,
     return block->bytes;
 }
 
+/* ---- store_holes.c ---- */
+
+/** Call before so many pages are written to a slot, after its cut. */
+void rb_store_holes_begin(struct store_slot *slot, uint32_t page_count);
+/** Call when a slot's file has changed. */
+void rb_store_slot_count(struct rb_msgstore_home *home, struct store_slot *slot);
+void rb_store_slot_uncount(struct rb_msgstore_home *home, struct store_slot *slot);
+
 /* ---- store_index.c ---- */
 
 extern const char *const rb_store_slot_names[3];
+/** Unpacks what was read for a page, in its RB_PAGE_BYTES. False: that is not the page of `entry`. */
+bool rb_store_check_page(const struct rb_msgstore *store, uint32_t page,
+                         const struct checkpoint_page *entry, uint8_t *bytes, size_t read_bytes);
+/** Reads a page of the newest checkpoint from either file into home->page_room. False: it is not there. */
+bool rb_store_read_copy(struct rb_msgstore *store, int slot, uint32_t page);
 /**
  * rb_pages_read of a store's index. `bytes` NULL: there was no memory for the page, and the store
  * is lost.
@@ -771,8 +794,8 @@ uint32_t rb_store_first_page(const struct rb_msgstore_home *home, uint32_t page_
  * The fetch to wait for before `seq` is looked up; begun only with `begin`. NULL: look it up now.
  */
 struct store_fetch *rb_store_fetch(struct rb_msgstore *store, uint64_t seq, bool begin);
-/** What a fetch has just read for this page, unchecked; empty: nothing. */
-struct rb_slice rb_store_fetched(const struct rb_msgstore *store, uint32_t page);
+/** What a fetch has just read for this page, checked and unpacked; NULL: nothing good. */
+const uint8_t *rb_store_fetched(const struct rb_msgstore *store, uint32_t page);
 void rb_store_fetch_completed(struct rb_msgstore_home *home, struct store_fetch *fetch);
 /** Ends all waits for fetches, whose owners may call again. */
 void rb_store_fetches_shed(struct rb_msgstore_home *home);

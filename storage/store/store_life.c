@@ -72,7 +72,8 @@ enum rb_err rb_msgstore_open(struct rb_msgstore_home *home,
         rb_index_join(store->index, &home->index, rb_store_read_page, store);
     }
     if (err == RB_OK && !store->memory && home->page_room == NULL) {
-        home->page_room = rb_store_take_aligned(home, RB_PAGE_BYTES);
+        home->page_room = rb_store_take_aligned(home, (size_t)2 * RB_PAGE_BYTES);
+        home->page_scratch = home->page_room == NULL ? NULL : home->page_room + RB_PAGE_BYTES;
         err = home->page_room == NULL ? RB_ERR_MEMORY : RB_OK;
     }
     if (err == RB_OK && !store->memory) {
@@ -277,7 +278,7 @@ void rb_store_free(struct rb_msgstore *store)
     rb_store_stage_free(store);
     free_segments(store);
     for (int i = 0; i < 3; i++) {
-        home->disk_bytes -= store->slots[i].file_bytes;
+        rb_store_slot_uncount(home, &store->slots[i]);
         rb_free(home->budget, store->slots[i].pages,
                 store->slots[i].page_cap * sizeof(*store->slots[i].pages));
     }

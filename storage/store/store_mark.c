@@ -20,12 +20,18 @@
 
 #include "storage/store/store_opening.h"
 
-/* Both tables begin with an entry for each page. */
-static bool same_entry(const struct slot_view *a, const struct slot_view *b, uint32_t page)
+/* Replaces the newest checkpoint's `entry` by that of the other table. False: it describes another content. */
+static bool take_entry(const struct slot_view *other, uint32_t page, struct checkpoint_page *entry)
 {
-    size_t at = (size_t)page * CHECKPOINT_PAGE_ENTRY_BYTES;
-    return page < b->header.page_count &&
-           memcmp(a->table + at, b->table + at, CHECKPOINT_PAGE_ENTRY_BYTES) == 0;
+    if (page >= other->header.page_count) {
+        entry->hole_blocks = 0;
+        return false;
+    }
+    const struct checkpoint_page newest = *entry;
+    struct rb_reader reader = rb_reader_over(rb_slice_of(
+        other->table + (size_t)page * CHECKPOINT_PAGE_ENTRY_BYTES, CHECKPOINT_PAGE_ENTRY_BYTES));
+    return rb_checkpoint_read_page(&reader, entry) == RB_OK && entry->len == newest.len &&
+           entry->checksum == newest.checksum;
 }
 
 enum rb_err rb_store_know_other(struct rb_msgstore *store)
@@ -49,7 +55,11 @@ enum rb_err rb_store_know_other(struct rb_msgstore *store)
     slot->page_count = slot->page_cap = from->page_count;
     slot->freeze = from->freeze - 1;
     for (uint32_t page = 0; page < from->page_count; page++) {
-        if (marked ? rb_checkpoint_marked(&o->mark, page) : !same_entry(newest, other, page)) {
+        const bool overwritten = marked && rb_checkpoint_marked(&o->mark, page);
+        if (overwritten) {
+            slot->pages[page].hole_blocks = 0;
+        }
+        if (overwritten || (!marked && !take_entry(other, page, &slot->pages[page]))) {
             rb_index_load_changed(store->index, page);
         }
     }

@@ -353,11 +353,15 @@ static enum rb_err accept(struct rb_msgstore *store)
     slot->table_checksum = view->header.table_checksum;
     for (int i = 0; i < 2; i++) {
         store->slots[i].file_bytes = o->views[i].damaged ? 0 : o->views[i].size;
-        store->home->disk_bytes += store->slots[i].file_bytes;
+        store->slots[i].sparse = !o->views[i].damaged && o->views[i].header.sparse;
     }
+    store->form = slot->sparse ? RB_MSGTIDY_PACKED : RB_MSGTIDY_PLAIN;
     enum rb_err err = number_pages(store);
     err = err == RB_OK ? rb_store_take_blob(store, view) : err;
     err = err == RB_OK ? rb_store_know_other(store) : err;
+    for (int i = 0; i < 2; i++) {
+        rb_store_slot_count(store->home, &store->slots[i]);
+    }
     if (err == RB_OK && other->valid) {
         store->slots[1 - o->chosen].generation = other->header.generation;
         store->slots[1 - o->chosen].index = other->header.index;
@@ -498,7 +502,8 @@ static enum rb_err start_table(struct rb_msgstore *store)
     }
     uint64_t left = cap - o->table_at;
     return rb_disk_read(store->home->disk, &store->op, view->file,
-                        view->header.table_offset + o->table_at, view->table + o->table_at,
+                        view->header.table_offset / RB_DISK_ALIGN * RB_DISK_ALIGN + o->table_at,
+                        view->table + o->table_at,
                         left < TABLE_READ_BYTES ? (uint32_t)left : TABLE_READ_BYTES);
 }
 
@@ -608,6 +613,10 @@ static void after_slot_read(struct store_opening *o, const struct rb_disk_op *op
     } else {
         uint64_t left = view->header.table_bytes - o->table_at;
         memset(op->bytes + op->size, 0, op->len - op->size);
+        const size_t shared = view->header.table_offset % RB_DISK_ALIGN;
+        if (shared > 0) {
+            memmove(op->bytes, op->bytes + shared, (size_t)left);
+        }
         rb_checkpoint_sum_add(o->sum,
                               rb_slice_of(op->bytes, left < op->len ? (size_t)left : op->len));
         o->table_at += op->len;

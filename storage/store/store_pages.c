@@ -18,7 +18,7 @@ static bool read_piece(struct rb_msgstore *store, struct store_piece *piece)
 {
     struct store_opening *o = store->opening;
     if (rb_disk_read(store->home->disk, &piece->op, o->views[o->chosen].file,
-                     CHECKPOINT_PAGES_AT + (uint64_t)piece->first * RB_PAGE_BYTES, piece->bytes,
+                     rb_checkpoint_page_at(piece->first), piece->bytes,
                      run_bytes(o, piece->first, piece->count)) != RB_OK) {
         return false;
     }
@@ -79,10 +79,10 @@ void rb_store_open_piece(struct rb_msgstore *store, struct store_piece *piece)
     piece->tries = 0;
     for (uint32_t i = 0; i < piece->count && !o->bad_pages; i++) {
         const struct checkpoint_page *entry = &o->pages[piece->first + i];
-        uint8_t *from = piece->bytes + (size_t)i * RB_PAGE_BYTES;
-        if ((uint64_t)i * RB_PAGE_BYTES + entry->len > piece->op.size ||
-            rb_checkpoint_page_checksum(store->seed, piece->first + i,
-                                        rb_slice_of(from, entry->len)) != entry->checksum) {
+        const size_t at = (size_t)i * RB_PAGE_BYTES;
+        uint8_t *const from = piece->bytes + at;
+        if (!rb_store_check_page(store, piece->first + i, entry, from,
+                                 piece->op.size > at ? piece->op.size - at : 0)) {
             o->bad_pages = true;
             return;
         }

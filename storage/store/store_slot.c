@@ -1,9 +1,16 @@
 /* store_slot.c - writes the pages of the index and the table of segments into the slot file of a
- * checkpoint. */
+ * checkpoint.
+ *
+ * 1. A packed page has a write of its own, so that a hole stays behind it.
+ * 2. A sparse checkpoint always writes its last page, because the table follows what that takes.
+ * 3. A cut takes the second copy of pages that are not in memory. So their first copy is verified before.
+ * 4. A wipe leaves no old byte: it cuts the file at its first page, or writes whole pages.
+ */
 #include "storage/store/store_writing.h"
 
 #include <string.h>
 
+#include "base/number.h"
 #include "storage/store/store_inside.h"
 #include "storage/store/store_opening.h"
 
@@ -24,11 +31,63 @@ enum rb_err rb_store_room_for_pages(struct rb_msgstore *store, struct store_slot
     return RB_OK;
 }
 
+void rb_store_plan_pages(struct rb_msgstore *store, struct store_writing *w)
+{
+    const struct store_slot *const slot = &store->slots[w->slot];
+    const bool wipes = w->wipe_step == WIPE_SLOTS;
+    const bool tidies = w->header.sparse && slot->cut_wanted;
+    w->packs_pages = w->packs_pages || tidies;
+    w->cut_page = wipes && w->packs_pages ? 0 : tidies ? slot->cut_page : STORE_NO_CUT;
+    w->fresh_from =
+        slot->freeze == 0 || wipes || (slot->sparse && !w->header.sparse) ? 0 : w->cut_page;
+    w->since = slot->freeze;
+}
+
+bool rb_store_verify_pages(struct rb_msgstore *store, struct store_writing *w)
+{
+    while ((uint64_t)w->cut_page + w->verified_count < w->header.page_count) {
+        const uint32_t page = w->cut_page + w->verified_count++;
+        if (!rb_index_frozen_away(store->index, page)) {
+            continue;
+        }
+        if (!rb_store_read_copy(store, store->newest, page)) {
+            w->cut_page = STORE_NO_CUT;
+            w->packs_pages = w->wipe_step != WIPE_SLOTS;
+        }
+        return false;
+    }
+    return true;
+}
+
+static enum rb_err cut_file(struct rb_msgstore *store, struct store_writing *w, uint64_t end)
+{
+    const enum rb_err err = rb_disk_resize(store->home->disk, &store->op, w->file, end);
+    if (err == RB_OK) {
+        store->slots[w->slot].file_bytes = end;
+    }
+    return err;
+}
+
+enum rb_err rb_store_cut_pages(struct rb_msgstore *store, struct store_writing *w)
+{
+    struct store_slot *const slot = &store->slots[w->slot];
+    const uint64_t end = rb_checkpoint_page_at(w->cut_page);
+    const enum rb_err err = end < slot->file_bytes ? cut_file(store, w, end) : RB_ERR_MISSING;
+    rb_store_holes_begin(slot, w->header.page_count);
+    return err;
+}
+
 bool rb_store_page_needed(struct rb_msgstore *store, struct store_writing *w, uint32_t page)
 {
     struct store_slot *slot = &store->slots[w->slot];
-    return w->fresh_pages || page >= slot->page_count ||
+    return page >= w->fresh_from || page >= slot->page_count ||
+           (w->header.sparse && page + 1 == w->header.page_count) ||
            rb_index_frozen_changed(store->index, page, w->since);
+}
+
+static uint32_t run_pages_max(const struct store_writing *w)
+{
+    return w->packs_pages ? 1 : (uint32_t)rb_min(w->header.page_count, PIECE_PAGES);
 }
 
 static struct store_piece *free_piece(struct rb_msgstore *store, struct store_writing *w)
@@ -37,8 +96,7 @@ static struct store_piece *free_piece(struct rb_msgstore *store, struct store_wr
         struct store_piece *piece = &w->pieces[i];
         if (!piece->op.in_flight) {
             if (piece->bytes == NULL) {
-                uint32_t count = w->header.page_count;
-                piece->cap = (count < PIECE_PAGES ? count : PIECE_PAGES) * RB_PAGE_BYTES;
+                piece->cap = run_pages_max(w) * RB_PAGE_BYTES;
                 piece->bytes = rb_store_take_aligned(store->home, piece->cap);
             }
             return piece->bytes == NULL ? NULL : piece;
@@ -77,13 +135,36 @@ static bool copy_page(struct rb_msgstore *store, struct store_writing *w, uint32
     return true;
 }
 
+/* Gives a copied page its form and its entry. Returns the bytes to write. */
+static uint32_t shape_page(struct rb_msgstore *store, struct store_writing *w, uint32_t number,
+                           uint8_t *bytes, uint32_t len)
+{
+    struct checkpoint_page *const entry = &store->slots[w->slot].pages[number];
+    const bool last = number + 1 == w->header.page_count;
+    const uint32_t hole_blocks = last ? CHECKPOINT_PAGE_BLOCKS : entry->hole_blocks;
+    *entry = (struct checkpoint_page){ .len = len,
+                                       .checksum = rb_checkpoint_page_checksum(
+                                           store->seed, number, rb_slice_of(bytes, len)) };
+    if (w->packs_pages) {
+        len = rb_checkpoint_pack(bytes, len, store->home->page_scratch);
+        entry->packed_blocks = (uint16_t)(rb_disk_pad(len) / RB_DISK_ALIGN);
+        entry->hole_blocks =
+            (uint16_t)rb_min(hole_blocks, CHECKPOINT_PAGE_BLOCKS - entry->packed_blocks);
+    } else if (w->wipe_step == WIPE_SLOTS && !last) {
+        len = RB_PAGE_BYTES;
+    }
+    w->last_bytes = bytes;
+    w->last_len = len;
+    return (uint32_t)rb_disk_pad(len);
+}
+
 /* Writes successive pages with one write. False: the write could not be started. */
 static bool write_run(struct rb_msgstore *store, struct store_writing *w, struct store_piece *piece)
 {
     struct store_slot *slot = &store->slots[w->slot];
     uint32_t count = 0;
     uint32_t bytes = 0;
-    while (w->page + count < w->header.page_count && count < PIECE_PAGES &&
+    while (w->page + count < w->header.page_count && count < run_pages_max(w) &&
            rb_store_page_needed(store, w, w->page + count)) {
         uint32_t number = w->page + count;
         uint32_t len;
@@ -91,21 +172,18 @@ static bool write_run(struct rb_msgstore *store, struct store_writing *w, struct
         if (!copy_page(store, w, number, to, &len)) {
             return false;
         }
-        slot->pages[number] =
-            (struct checkpoint_page){ len, rb_checkpoint_page_checksum(store->seed, number,
-                                                                       rb_slice_of(to, len)) };
-        const bool whole = w->wipe_step == WIPE_SLOTS && number + 1 < w->header.page_count;
-        bytes = count * RB_PAGE_BYTES + (whole ? RB_PAGE_BYTES : (uint32_t)rb_disk_pad(len));
+        bytes = count * RB_PAGE_BYTES + shape_page(store, w, number, to, len);
         count++;
     }
     if (bytes > 0) {
-        uint64_t offset = CHECKPOINT_PAGES_AT + (uint64_t)w->page * RB_PAGE_BYTES;
+        const uint64_t offset = rb_checkpoint_page_at(w->page);
         if (rb_disk_write(store->home->disk, &piece->op, w->file, offset, piece->bytes, bytes) !=
             RB_OK) {
             return false;
         }
         store->op_count++;
         w->pages_in_flight++;
+        slot->file_bytes = rb_max(slot->file_bytes, offset + bytes);
     }
     w->page += count;
     return true;
@@ -140,13 +218,16 @@ void rb_store_checkpoint_piece(struct rb_msgstore *store, struct store_piece *pi
 }
 
 /* Offset of the table: after the last page, which takes only its real length. */
-static uint64_t table_offset(const struct store_slot *slot, uint32_t page_count)
+static uint64_t table_offset(const struct store_slot *slot, const struct store_writing *w)
 {
-    if (page_count == 0) {
+    const struct checkpoint_header *const h = &w->header;
+    if (h->page_count == 0) {
         return CHECKPOINT_PAGES_AT;
     }
-    return CHECKPOINT_PAGES_AT + (uint64_t)(page_count - 1) * RB_PAGE_BYTES +
-           rb_disk_pad(slot->pages[page_count - 1].len);
+    const uint32_t last = h->page_count - 1;
+    const uint64_t end =
+        rb_checkpoint_page_at(last) + (h->sparse ? w->last_len : slot->pages[last].len);
+    return h->sparse && end + h->table_bytes <= rb_disk_pad(end) ? end : rb_disk_pad(end);
 }
 
 void rb_store_complete_table(struct rb_msgstore *store, struct store_writing *w)
@@ -156,6 +237,9 @@ void rb_store_complete_table(struct rb_msgstore *store, struct store_writing *w)
     struct rb_writer writer =
         rb_writer_over(w->table, (size_t)h->page_count * CHECKPOINT_PAGE_ENTRY_BYTES);
     for (uint32_t i = 0; i < h->page_count; i++) {
+        if (!h->sparse) {
+            slot->pages[i].hole_blocks = slot->pages[i].packed_blocks = 0;
+        }
         rb_checkpoint_write_page(&writer, &slot->pages[i]);
     }
     struct rb_slice segments = rb_slice_of(writer.at, w->table_len - rb_writer_len(&writer));
@@ -163,28 +247,28 @@ void rb_store_complete_table(struct rb_msgstore *store, struct store_writing *w)
     for (uint32_t i = 0; i < h->segment_count; i++) {
         rb_checkpoint_set_holes(&segments, w->listed[i]->hole_bytes - w->listed[i]->late_holes);
     }
-    h->table_offset = table_offset(slot, h->page_count);
+    h->table_offset = table_offset(slot, w);
     h->before_index = store->newest >= 0 ? store->slots[store->newest].index : 0;
     rb_checkpoint_sum_begin(w->sum);
-    uint64_t end = h->table_offset + rb_disk_pad((size_t)h->table_bytes);
-    if (end > slot->file_bytes) {
-        store->home->disk_bytes += end - slot->file_bytes;
-        slot->file_bytes = end;
-    }
+    slot->file_bytes = rb_max(slot->file_bytes, rb_disk_pad(h->table_offset + h->table_bytes));
 }
 
-/* Copies the next `len` bytes of the table into the piece. */
-static void fill_piece(struct store_writing *w, size_t len)
+/* Copies the next `len` bytes of the table into the piece, behind the `shared` end of the last page. */
+static void fill_piece(struct store_writing *w, size_t shared, size_t len)
 {
+    uint8_t *const to = w->piece + shared;
+    if (shared > 0) {
+        memcpy(w->piece, w->last_bytes + w->last_len - shared, shared);
+    }
     size_t at = (size_t)w->table_at, own = at < w->table_len ? w->table_len - at : 0;
     own = own < len ? own : len;
     if (own > 0) {
-        memcpy(w->piece, w->table + at, own);
+        memcpy(to, w->table + at, own);
     }
     if (len > own) {
-        memcpy(w->piece + own, w->lent.ptr + (at + own - w->table_len), len - own);
+        memcpy(to + own, w->lent.ptr + (at + own - w->table_len), len - own);
     }
-    memset(w->piece + len, 0, rb_disk_pad(len) - len);
+    memset(to + len, 0, rb_disk_pad(len) - shared - len);
 }
 
 enum rb_err rb_store_write_table(struct rb_msgstore *store, struct store_writing *w)
@@ -198,28 +282,21 @@ enum rb_err rb_store_write_table(struct rb_msgstore *store, struct store_writing
     }
     uint64_t left = h->table_bytes - w->table_at;
     size_t len = left < w->piece_cap ? (size_t)left : w->piece_cap;
-    fill_piece(w, len);
+    const size_t shared = h->table_offset % RB_DISK_ALIGN;
+    fill_piece(w, shared, len);
     enum rb_err err =
-        rb_disk_write(store->home->disk, &store->op, w->file, h->table_offset + w->table_at,
-                      w->piece, (uint32_t)rb_disk_pad(len));
+        rb_disk_write(store->home->disk, &store->op, w->file,
+                      h->table_offset - shared + w->table_at, w->piece, (uint32_t)rb_disk_pad(len));
     if (err == RB_OK) {
-        rb_checkpoint_sum_add(w->sum, rb_slice_of(w->piece, len));
+        rb_checkpoint_sum_add(w->sum, rb_slice_of(w->piece + shared, len));
     }
     return err;
 }
 
 enum rb_err rb_store_cut_slot(struct rb_msgstore *store, struct store_writing *w)
 {
-    struct store_slot *const slot = &store->slots[w->slot];
-    const uint64_t end = w->header.table_offset + rb_disk_pad((size_t)w->header.table_bytes);
-    if (w->wipe_step != WIPE_SLOTS &&
-        (w->viewing || slot->file_bytes < end + end / 8 + 2 * RB_DISK_ALIGN)) {
-        return RB_ERR_MISSING;
-    }
-    const enum rb_err err = rb_disk_resize(store->home->disk, &store->op, w->file, end);
-    if (err == RB_OK) {
-        store->home->disk_bytes -= slot->file_bytes - end;
-        slot->file_bytes = end;
-    }
-    return err;
+    const uint64_t end = rb_disk_pad(w->header.table_offset + w->header.table_bytes);
+    const uint64_t slack = w->packs_pages ? RB_DISK_ALIGN : end / 8 + 2 * RB_DISK_ALIGN;
+    const bool is_long = !w->viewing && store->slots[w->slot].file_bytes >= end + slack;
+    return is_long || w->wipe_step == WIPE_SLOTS ? cut_file(store, w, end) : RB_ERR_MISSING;
 }

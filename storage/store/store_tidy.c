@@ -54,7 +54,12 @@ static uint64_t index_waste(const struct rb_msgstore *store)
                : 0;
 }
 
-/* Behind what the next checkpoints write; their tables take less than a byte for each page of messages. */
+static bool wants_cut(const struct rb_msgstore *store, int slot)
+{
+    return store->form == RB_MSGTIDY_PACKED && store->slots[slot].waste_bytes > 0;
+}
+
+/* Beside what the next checkpoints write; their tables take less than a byte for each page of messages. */
 static uint64_t slots_waste(const struct rb_msgstore *store)
 {
     uint64_t free_bytes, bytes = 0;
@@ -64,6 +69,7 @@ static uint64_t slots_waste(const struct rb_msgstore *store)
     for (int i = 0; i < 2; i++) {
         const uint64_t file_bytes = store->slots[i].file_bytes;
         bytes += file_bytes >= end + end / 4 + GAIN_MIN ? file_bytes - end : 0;
+        bytes += wants_cut(store, i) ? store->slots[i].waste_bytes : 0;
     }
     return bytes;
 }
@@ -83,6 +89,16 @@ uint64_t rb_msgtidy_segment_bytes(const struct rb_msgstore *store)
         bytes += store->segments[i]->bytes;
     }
     return bytes;
+}
+
+void rb_msgtidy_set_form(struct rb_msgstore *store, enum rb_msgtidy_form form)
+{
+    store->form = form;
+}
+
+bool rb_msgtidy_must_unpack(const struct rb_msgstore *store)
+{
+    return store->form == RB_MSGTIDY_PLAIN && (store->slots[0].sparse || store->slots[1].sparse);
 }
 
 uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_bytes)
@@ -108,6 +124,9 @@ uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_b
 void rb_msgtidy_begin(struct rb_msgstore *store)
 {
     store->tidied_at = store->appended;
+    for (int i = 0; i < 2; i++) {
+        store->slots[i].cut_wanted = wants_cut(store, i);
+    }
     if (has_loose_segments(store)) {
         if (store->open != NULL && is_movable(store->open)) {
             rb_store_segment_seal(store->open);

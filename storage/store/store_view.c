@@ -207,7 +207,7 @@ static void release(struct rb_msgstore *store)
         RB_CONTAINER(at, struct store_segment, dead_link)->viewed = false;
     }
     struct store_slot *slot = &store->slots[STORE_VIEW_SLOT];
-    store->home->disk_bytes -= slot->file_bytes;
+    rb_store_slot_uncount(store->home, slot);
     slot->file_bytes = 0;
 }
 

@@ -19,6 +19,8 @@ enum writing_step {
     WRITE_MARK_SYNC,
     WRITE_DIRECTORY,
     WRITE_PARENT,
+    WRITE_VERIFY,
+    WRITE_FIRST_CUT,
     WRITE_PAGES,
     WRITE_TABLE,
     WRITE_CUT,
@@ -45,8 +47,13 @@ struct store_writing {
     struct rb_list to_sync;
     uint32_t syncs;
     uint32_t page, pages_in_flight;
-    bool fresh_pages; /* all pages are written */
-    bool marked;      /* the first header was replaced by a mark, or wiped */
+    uint32_t fresh_from;     /* all pages from this one on are written */
+    uint32_t cut_page;       /* the file is cut there before that, or STORE_NO_CUT */
+    uint32_t verified_count; /* pages from cut_page on */
+    bool packs_pages;
+    uint32_t last_len; /* of the page that was written last, which its piece still has */
+    const uint8_t *last_bytes;
+    bool marked; /* the first header was replaced by a mark, or wiped */
     struct store_piece pieces[PIECES];
     /* segments in the table; they stay until the checkpoint is written */
     struct store_segment **listed;
@@ -66,6 +73,10 @@ void rb_store_writing_fail(struct rb_msgstore *store, struct store_writing *w, e
 /* store_slot.c */
 enum rb_err rb_store_room_for_pages(struct rb_msgstore *store, struct store_slot *slot,
                                     uint32_t count);
+/** Chooses the pages to write, their form, and the cut. */
+void rb_store_plan_pages(struct rb_msgstore *store, struct store_writing *w);
+/** Reads the next pages that only the newest file has after the cut; damage calls that off. True: done. */
+bool rb_store_verify_pages(struct rb_msgstore *store, struct store_writing *w);
 bool rb_store_page_needed(struct rb_msgstore *store, struct store_writing *w, uint32_t page);
 /** Writes the next pages. True: all are written. `*ret_again`: call once more in this turn. */
 bool rb_store_write_pages(struct rb_msgstore *store, struct store_writing *w, bool *ret_again);
@@ -73,5 +84,7 @@ bool rb_store_write_pages(struct rb_msgstore *store, struct store_writing *w, bo
 void rb_store_complete_table(struct rb_msgstore *store, struct store_writing *w);
 /** Starts to write its next piece. RB_ERR_MISSING: all are written, and w->block has the header. */
 enum rb_err rb_store_write_table(struct rb_msgstore *store, struct store_writing *w);
-/** Starts to cut the file behind the table. RB_ERR_MISSING: only a wipe needs that. */
+/** Starts to cut the file at cut_page. RB_ERR_MISSING: there is nothing to cut. */
+enum rb_err rb_store_cut_pages(struct rb_msgstore *store, struct store_writing *w);
+/** Starts to cut the file behind the table. RB_ERR_MISSING: that is not worth it. */
 enum rb_err rb_store_cut_slot(struct rb_msgstore *store, struct store_writing *w);

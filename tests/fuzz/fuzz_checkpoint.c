@@ -3,6 +3,7 @@
  * First byte even: the rest is the first checkpoint file of a store, as it is. Odd: a small real store, then the rest as changes to
  * its two checkpoint files, four bytes each: change a byte (of the first page, of what follows), make the header's checksum
  * right again, cut a file off. Opening comes to an end; a store that opened answers every question and can be written to.
+ * With bit 1 of the first byte the store packs its index.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +13,7 @@
 #include <xxhash.h>
 
 #include "ringbus/check.h"
+#include "ringbus/msgtidy.h"
 #include "storage/index/index.h"
 #include "storage/store/checkpoint.h"
 #include "store_rig.h"
@@ -32,11 +34,12 @@ static enum rb_err append(struct rb_msgstore *store, uint64_t seq)
     return rb_msgstore_append(store, &message);
 }
 
-static void build(struct store_rig *rig)
+static void build(struct store_rig *rig, bool packs)
 {
     struct rb_msgstore *store;
     enum rb_err err = store_rig_open(rig, "s", &store);
     rb_assert(err == RB_OK);
+    rb_msgtidy_set_form(store, packs ? RB_MSGTIDY_PACKED : RB_MSGTIDY_PLAIN);
     for (uint64_t seq = 1; seq <= MESSAGES; seq++) {
         err = append(store, seq);
         rb_assert(err == RB_OK);
@@ -67,10 +70,15 @@ static void fix(uint8_t *bytes, uint64_t size)
         uint8_t *entry = table + (size_t)i * CHECKPOINT_PAGE_ENTRY_BYTES;
         uint64_t at = CHECKPOINT_PAGES_AT + (uint64_t)i * RB_PAGE_BYTES;
         memcpy(&len, entry, sizeof(len));
-        if (len > RB_PAGE_BYTES || at + len > size) {
+        if (len > RB_PAGE_BYTES || at > size) {
             return;
         }
-        checksum = rb_checkpoint_page_checksum(header.seed, i, rb_slice_of(bytes + at, len));
+        static uint8_t page[RB_PAGE_BYTES], scratch[RB_PAGE_BYTES];
+        const size_t read_bytes = size - at < RB_PAGE_BYTES ? size - at : RB_PAGE_BYTES;
+        if (!rb_checkpoint_unpack(memcpy(page, bytes + at, read_bytes), read_bytes, len, scratch)) {
+            return;
+        }
+        checksum = rb_checkpoint_page_checksum(header.seed, i, rb_slice_of(page, len));
         memcpy(entry + 8, &checksum, sizeof(checksum));
     }
     header.table_checksum =
@@ -138,7 +146,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct rb_msgstore *store;
     rb_assert(rig != NULL);
     store_rig_init(rig, 1);
-    build(rig);
+    build(rig, size > 0 && (data[0] & 2) != 0);
     if (size > 0 && (data[0] & 1) == 0) {
         rb_sim_disk_plant(rig->disk, "s/0.ckpt", data + 1, size - 1);
         rb_sim_disk_unlink(rig->disk, "s/1.ckpt");

@@ -98,6 +98,8 @@ static void write_out(struct rb_js_stream *stream)
     if (rb_js_staging_keeps(stream)) {
         rb_msgstage_keep(stream->store);
     }
+    rb_js_reclaim_choose_form(stream, js->closing || js->space.index_pressed ||
+                                          stream->group.log_bytes >= js->space.log_bytes_max);
     enum rb_err err = out->failed ? RB_ERR_MEMORY
                                   : rb_msgstore_checkpoint(stream->store, index, rb_out_slice(out));
     if (err == RB_OK) {

@@ -5,10 +5,12 @@
  *
  * 1. The homes of a server together may keep SLACK_BYTES in their stores, and as much in older files of
  *    their logs. A log may also keep a quarter of what its stores have, from which followers catch up.
+ *    A quiet home keeps that only for a follower that lags.
  * 2. A busy home reclaims only what frees BUSY_PARTS times as much as its checkpoints cost.
  * 3. A calm one reclaims all. Costs beyond the gain are a debt, which time pays off. So a burst's space returns at
  *    once, and many streams with a message now and then cost two checkpoints a second in the long run.
  * 4. The log's reserve for a full disk grows with the stores, since more of them need more deletes.
+ * 5. A busy home spends no time on packing indexes, unless the disk is short of room. It does that when it is calm.
  */
 #include "js/lifecycle/reclaim.h"
 
@@ -27,6 +29,9 @@
 #define WASTE_MIN (UINT64_C(16) << 10)
 #define BUSY_BYTES_PER_S (UINT64_C(1) << 20) /* of the log */
 #define BUSY_PARTS 16u
+#define QUIET_BYTES_PER_S (UINT64_C(32) << 10)
+#define QUIET_LOG_PARTS 128u /* of the stores; a shorter log is not worth their checkpoints */
+#define ROOM_CHECKPOINTS 8u  /* that fit on a disk which is not short of room */
 #define SYNCS_BYTES (UINT64_C(128) << 10) /* what the syncs of two checkpoints count as */
 #define DEBT_MAX (UINT64_C(1) << 30)
 
@@ -71,6 +76,7 @@ static void begin_round(struct rb_js *js, uint64_t stored_bytes)
     rb_wal_stats(js->log, &log);
     const uint64_t seconds = (js->now_ns - reclaim->begun_ns) / RB_SECOND_NS;
     reclaim->busy = log.bytes - reclaim->round_bytes > seconds * BUSY_BYTES_PER_S;
+    const bool quiet = log.bytes - reclaim->round_bytes <= seconds * QUIET_BYTES_PER_S;
     reclaim->debt_bytes -= rb_min(reclaim->debt_bytes, seconds * SYNCS_BYTES);
     reclaim->begun_ns = js->now_ns;
     reclaim->round_bytes = log.bytes;
@@ -78,7 +84,11 @@ static void begin_round(struct rb_js *js, uint64_t stored_bytes)
     /* Files that the last attempt has not freed are held by something else. */
     const uint64_t gain_bytes = rb_min(log.older_bytes, log.bytes - reclaim->reclaimed_bytes);
     reclaim->log_gain_bytes = gain_bytes / reclaim->stream_count;
-    reclaim->log_due = log.older_bytes > own_slack(js) + stored_bytes / 4 &&
+    const bool is_long = log.older_bytes > own_slack(js) + stored_bytes / 4;
+    reclaim->log_due_early =
+        !is_long && quiet &&
+        log.older_bytes > own_slack(js) + stored_bytes / QUIET_LOG_PARTS + 2 * log.state_bytes;
+    reclaim->log_due = (is_long || reclaim->log_due_early) &&
                        (!reclaim->busy || reclaim->log_gain_bytes >= BUSY_PARTS * SYNCS_BYTES);
     reclaim->reclaimed_bytes = reclaim->log_due ? log.bytes : reclaim->reclaimed_bytes;
     rb_list_splice(&reclaim->unseen, &reclaim->seen);
@@ -93,6 +103,44 @@ static bool has_files(const struct rb_js_stream *stream)
 {
     return stream->phase == RB_JS_STREAM_SERVING && stream->store != NULL &&
            stream->group.options.log != NULL && !rb_js_staging_keeps(stream);
+}
+
+static bool may_pack(const struct rb_js_stream *stream)
+{
+    const struct rb_js_homes *const homes = stream->account->js->homes;
+    return homes->options.clustered ? rb_protocol_has(homes->version, RB_FEATURE_PACKED_INDEXES)
+                                    : homes->options.packs_indexes;
+}
+
+static bool is_short_of_room(const struct rb_js_stream *stream)
+{
+    const struct rb_js_space *const space = &stream->account->js->space;
+    return space->full || stream->life->lacked_space ||
+           (space->share.known &&
+            space->free_bytes < space->reserve_bytes +
+                                    ROOM_CHECKPOINTS * rb_msgstore_checkpoint_bytes(stream->store));
+}
+
+/* Invariant 5. */
+void rb_js_reclaim_choose_form(const struct rb_js_stream *stream, bool hurries)
+{
+    const bool fast = (hurries || stream->account->js->reclaim->busy) && !is_short_of_room(stream);
+    rb_msgtidy_set_form(stream->store, !may_pack(stream) ? RB_MSGTIDY_PLAIN
+                                       : fast            ? RB_MSGTIDY_FAST
+                                                         : RB_MSGTIDY_PACKED);
+}
+
+/* Only a leader knows of one. */
+static bool has_lagging_follower(const struct rb_js_stream *stream)
+{
+    struct rb_raft_progress member;
+    for (uint32_t i = 0;
+         rb_js_stream_leads(stream) && rb_js_group_member(&stream->group, i, &member); i++) {
+        if (member.match_index < stream->group.applied) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static uint64_t count_lists(const struct rb_js_stream *stream)
@@ -143,14 +191,18 @@ static bool look_at(struct rb_js_stream *stream)
     if (!has_files(stream)) {
         return false;
     }
+    rb_js_reclaim_choose_form(stream, false);
     uint64_t moved_bytes;
     const uint64_t waste_bytes = waste_of(stream, &moved_bytes);
-    const bool holds_log = js->reclaim->log_due && rb_js_checkpoint_trim(stream);
+    const bool holds_log = js->reclaim->log_due &&
+                           !(js->reclaim->log_due_early && has_lagging_follower(stream)) &&
+                           rb_js_checkpoint_trim(stream);
     const uint64_t log_bytes = holds_log ? js->reclaim->log_gain_bytes : 0;
     if (waste_bytes > 0 && pay(stream, waste_bytes + log_bytes, moved_bytes)) {
         stream->life->waste.attempts++;
         rb_msgtidy_begin(stream->store);
-    } else if (!holds_log || !pay(stream, log_bytes, 0)) {
+    } else if (!rb_msgtidy_must_unpack(stream->store) &&
+               (!holds_log || !pay(stream, log_bytes, 0))) {
         return false;
     }
     stream->life->waste.until_ns = js->now_ns + WAIT_NS;

@@ -22,6 +22,7 @@ struct rb_js_reclaim {
     uint64_t debt_bytes; /* of checkpoints that wrote more than they freed */
     /* of this round */
     bool busy, log_due;
+    bool log_due_early;      /* only because the home is quiet */
     uint64_t log_gain_bytes; /* for each stream */
 };
 
@@ -30,3 +31,5 @@ void rb_js_reclaim_init(struct rb_js *js);
 void rb_js_reclaim_step(struct rb_js *js);
 void rb_js_reclaim_add(struct rb_js *js, struct rb_js_waste *stream);
 void rb_js_reclaim_remove(struct rb_js *js, struct rb_js_waste *stream);
+/** Tells the stream's store whether to pack its index. `hurries`: as in a busy home. */
+void rb_js_reclaim_choose_form(const struct rb_js_stream *stream, bool hurries);

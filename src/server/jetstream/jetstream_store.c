@@ -435,6 +435,8 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
     const struct rb_js_homes_options homes = { .shard_count = options->shard_count,
                                                .home_count = jetstream->home_count,
                                                .clustered = options->members != NULL,
+                                               .packs_indexes =
+                                                   rb_jetstream_choose_packing(jetstream),
                                                .wake = options->wake,
                                                .ctx = options->ctx };
     err = rb_js_homes_create(&homes, &jetstream->homes);

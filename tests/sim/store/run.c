@@ -98,6 +98,10 @@ static bool any_lost(struct run *r)
 static void tidy_now_and_then(struct run *r, struct subject_store *s)
 {
     uint64_t moved_bytes;
+    const uint64_t form = r->seed.digest / 8 % 16;
+    if (form <= RB_MSGTIDY_PACKED) {
+        rb_msgtidy_set_form(s->store, (enum rb_msgtidy_form)form);
+    }
     if (r->seed.digest % 8 == 0 && rb_msgtidy_waste(s->store, &moved_bytes) > 0) {
         rb_msgtidy_begin(s->store);
     }

@@ -236,3 +236,78 @@ TEST(a_small_log_gets_the_records_of_all_streams)
     }
     assert_int_equal(js_rig_js_account(rig)->stream_count, 24);
 }
+
+static struct rb_wal_stats log_of(struct js_rig *rig)
+{
+    struct rb_wal_stats stats;
+    rb_wal_stats(rig->js->log, &stats);
+    return stats;
+}
+
+TEST(a_quiet_log_keeps_no_part_of_its_stores)
+{
+    struct js_rig *const rig = *state;
+    make(rig, "S", "");
+    fill(rig, "S", 4 * MESSAGES, BODY_BYTES);
+    wait_a_minute(rig, 64, false);
+    fill(rig, "S", MESSAGES / 4, BODY_BYTES);
+    wait_a_minute(rig, 64, false);
+    assert_in_range(log_of(rig).older_bytes, 0, 256u << 10);
+}
+
+static void expect_checkpoint_version(struct js_rig *rig, uint8_t version)
+{
+    uint32_t count = 0;
+    const char *name;
+    for (uint32_t i = 0; (name = rb_sim_disk_name(rig->disk, i)) != NULL; i++) {
+        if (strstr(name, ".ckpt") != NULL) {
+            assert_int_equal(rb_sim_disk_bytes(rig->disk, name, NULL)[4], version);
+            count++;
+        }
+    }
+    assert_int_equal(count, 2);
+}
+
+TEST(a_quiet_stream_takes_the_format_that_its_server_may_write)
+{
+    struct js_rig *const rig = *state;
+    struct rb_js_homes_options *const options = &rig->js->homes->options;
+    make(rig, "S", "");
+    fill(rig, "S", 12000, 10);
+    for (int round = 0; round < 3; round++) {
+        options->packs_indexes = round == 1;
+        wait_a_minute(rig, 64, false);
+        expect_checkpoint_version(rig, options->packs_indexes ? 5 : 3);
+    }
+}
+
+/* The log is longer than its cache. */
+TEST(a_start_reads_the_log_once_for_all_streams)
+{
+    enum { STREAMS = 60, ROUNDS = 100, BYTES = 1500 };
+    static const uint8_t body[BYTES];
+    struct js_rig *const rig = *state;
+    char name[16];
+    for (uint32_t i = 0; i < STREAMS; i++) {
+        snprintf(name, sizeof(name), "S%u", i);
+        make(rig, name, ",\"max_msgs\":1");
+    }
+    for (uint32_t i = 0; i < STREAMS * ROUNDS; i++) {
+        snprintf(name, sizeof(name), "S%u.x", i % STREAMS);
+        js_rig_publish_bytes(rig, name, NULL, 0, rb_slice_of(body, BYTES));
+        if (i % STREAMS == STREAMS - 1) {
+            js_rig_settle(rig);
+        }
+    }
+    js_rig_cut(rig, true);
+    rig->budget.limit_bytes = 20u << 20;
+    js_rig_open(rig);
+    const uint64_t log_bytes = STREAMS * ROUNDS * BYTES;
+    assert_in_range(log_of(rig).read_bytes, log_bytes, log_bytes * 3 / 2);
+    for (uint32_t i = 0; i < STREAMS; i++) {
+        struct rb_msgstore_state found;
+        snprintf(name, sizeof(name), "S%u", i);
+        rb_msgstore_state(js_rig_stream(rig, name)->store, &found);
+        assert_int_equal(found.last_seq, ROUNDS);
+    }
+}

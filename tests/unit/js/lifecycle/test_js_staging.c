@@ -9,6 +9,7 @@
 #include "js_rig.h"
 #include "ringbus/msgstage.h"
 #include "storage/disk/sim.h"
+#include "storage/store/checkpoint.h"
 #include "test.h"
 
 #define BODY_BYTES 40000u
@@ -318,10 +319,21 @@ TEST_WITH(one_damaged_checkpoint_loses_nothing, NULL, NULL)
     }
 }
 
+/* The version that both headers have in a store that packs no index. */
 static bool has_version(struct world *w, char names[2][256], uint8_t version)
 {
-    return rb_sim_disk_bytes(w->rig.disk, names[0], NULL)[4] == version &&
-           rb_sim_disk_bytes(w->rig.disk, names[1], NULL)[4] == version;
+    for (int i = 0; i < 2; i++) {
+        uint8_t plain[CHECKPOINT_HEADER_BYTES];
+        struct checkpoint_header header;
+        const uint8_t *const bytes = rb_sim_disk_bytes(w->rig.disk, names[i], NULL);
+        assert_int_equal(rb_checkpoint_decode(rb_slice_of(bytes, sizeof(plain)), &header), RB_OK);
+        header.sparse = false;
+        rb_checkpoint_encode(plain, &header);
+        if (plain[4] != version) {
+            return false;
+        }
+    }
+    return true;
 }
 
 /* Earlier versions must refuse the store while the log names places, and can open it afterwards. */

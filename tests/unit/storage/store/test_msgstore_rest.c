@@ -69,7 +69,7 @@ static int setup(void **state)
     assert_non_null(f);
     store_rig_init(&f->rig, 5);
     f->before =
-        f->rig.budget.used_bytes + RB_PAGE_BYTES; /* the home takes one with its first store */
+        f->rig.budget.used_bytes + 2 * RB_PAGE_BYTES; /* the home takes two with its first store */
     assert_int_equal(store_rig_open(&f->rig, "stream", &f->store), RB_OK);
     append(f, 3);
     assert_true(bytes_of(f) > RB_PAGE_BYTES);
