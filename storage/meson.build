@@ -2,7 +2,7 @@ libraries += {'storage': {
   'uses': ['base'],
   'dependencies': [dep_lz4, dep_crypto],
   'rooms': {
-    'disk': ['choose.c', 'file.c', 'posix.c', 'shadow.c', 'sim.c', 'sim_faults.c', 'sim_moves.c', 'sim_names.c', 'sim_ops.c',
+    'disk': ['choose.c', 'file.c', 'handles.c', 'posix.c', 'shadow.c', 'sim.c', 'sim_faults.c', 'sim_moves.c', 'sim_names.c', 'sim_ops.c',
       'uring.c'],
     'crypt': ['convert.c', 'crypt.c', 'crypt_file.c', 'crypt_pages.c', 'seal.c'],
     'log': ['cache.c', 'carry.c', 'files.c', 'format.c', 'newest.c', 'read.c', 'recover.c', 'recover_find.c', 'recover_scan.c', 'recover_window.c',

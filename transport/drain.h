@@ -2,8 +2,8 @@
  *
  * A close with unread bytes resets the stream, and may destroy the last words that the peer has not
  * read yet. So drivers end their own direction and discard what comes: until the peer ends too, for
- * one to two ticks without a byte, and not for ever. A driver closes a socket at once if its
- * descriptor lies in the range that the server keeps for its files (`fd_limit`). */
+ * one to two ticks without a byte, and not for ever. A driver closes the socket of a client at once
+ * if it was refused for lack of descriptors. */
 #pragma once
 
 #include <stdbool.h>
@@ -29,25 +29,14 @@ struct rb_drain {
 /** The lingering connections of a transport. */
 struct rb_drains {
     struct rb_list due, later; /* at the next tick; at the one after it */
-    int fd_limit;              /* sockets from this number on do not linger; 0: all do */
     uint32_t batch_count;      /* connections handled since the last rb_drains_pause */
 };
 
-static inline void rb_drains_init(struct rb_drains *drains, int fd_limit)
+static inline void rb_drains_init(struct rb_drains *drains)
 {
     rb_list_init(&drains->due);
     rb_list_init(&drains->later);
-    drains->fd_limit = fd_limit;
     drains->batch_count = 0;
-}
-
-/**
- * True if the socket may linger. The kernel gives out the lowest free descriptor, so a high one
- * means that few were left.
- */
-static inline bool rb_drains_admit(const struct rb_drains *drains, int fd)
-{
-    return drains->fd_limit == 0 || fd < drains->fd_limit;
 }
 
 static inline void rb_drains_add(struct rb_drains *drains, struct rb_drain *drain)

@@ -8,7 +8,9 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "transport/unix.h"
@@ -173,7 +175,7 @@ enum rb_err rb_listen_socket_open(const struct rb_listen_options *options, int t
 {
     int backlog = options->backlog == 0 ? SOMAXCONN : (int)options->backlog;
     if (options->unix_path == NULL) {
-        struct rb_listen_socket plain = { .fd = -1 };
+        struct rb_listen_socket plain = { .fd = -1, .reserve = options->reserve };
         enum rb_err err = open_inet(options, type_flags, backlog, &plain.fd, ret_bound);
         if (err == RB_OK) {
             *ret_socket = plain;
@@ -182,6 +184,7 @@ enum rb_err rb_listen_socket_open(const struct rb_listen_options *options, int t
     }
     enum rb_err err = rb_unix_listen(options->unix_path, type_flags, backlog, ret_socket);
     if (err == RB_OK) {
+        ret_socket->reserve = options->reserve;
         *ret_bound = (struct rb_addr){ 0 };
     }
     return err;
@@ -200,4 +203,61 @@ void rb_listen_socket_close(struct rb_listen_socket *socket)
         rb_socket_close(socket->fd);
         socket->fd = -1;
     }
+}
+
+enum rb_err rb_socket_dial(struct rb_descriptors *descriptors, const struct rb_addr *addr,
+                           int type_flags, struct sockaddr_in6 *ret_target, socklen_t *ret_len,
+                           struct rb_socket *ret_socket)
+{
+    enum rb_err err = RB_ERR_LIMIT;
+    if (rb_descriptors_take(descriptors, RB_FD_LINKS, &ret_socket->pool)) {
+        err = rb_socket_open(addr, type_flags, ret_target, ret_len, &ret_socket->fd);
+        if (err != RB_OK) {
+            rb_descriptors_give(descriptors, ret_socket->pool);
+        }
+    }
+    if (err == RB_ERR_LIMIT) {
+        rb_descriptors_refuse(descriptors, "a link to another server waits");
+    }
+    return err;
+}
+
+int rb_listen_socket_accept(const struct rb_listen_socket *listener,
+                            struct rb_descriptors *descriptors, int type_flags,
+                            struct rb_socket *ret_socket)
+{
+    static const char *const users[RB_FD_POOLS] = {
+        [RB_FD_COMMON] = "new connections wait",
+        [RB_FD_CLIENTS] = "new clients wait",
+        [RB_FD_UNIX] = "new clients of the unix_socket wait",
+        [RB_FD_LINKS] = "new links of other servers wait",
+        [RB_FD_LEAFS] = "new leaf nodes wait",
+        [RB_FD_MONITOR] = "requests to the monitor wait",
+        [RB_FD_PROBES] = "health probes wait",
+    };
+    int error;
+    if (rb_descriptors_take(descriptors, listener->reserve, &ret_socket->pool)) {
+        /* Past the C library, because ThreadSanitizer watches descriptors there and does not see
+         * that a message of a ring hands this one to another thread. */
+        ret_socket->fd =
+            (int)syscall(SYS_accept4, listener->fd, NULL, NULL, SOCK_CLOEXEC | type_flags);
+        if (ret_socket->fd >= 0) {
+            return 0;
+        }
+        error = errno;
+        rb_descriptors_give(descriptors, ret_socket->pool);
+    } else {
+        struct pollfd waiting = { .fd = listener->fd, .events = POLLIN };
+        error = poll(&waiting, 1, 0) == 0 ? EAGAIN : EMFILE;
+    }
+    if (error == EMFILE || error == ENFILE) {
+        rb_descriptors_refuse(descriptors, users[listener->reserve]);
+    }
+    return error;
+}
+
+void rb_socket_release(struct rb_descriptors *descriptors, struct rb_socket socket)
+{
+    rb_socket_close(socket.fd);
+    rb_descriptors_give(descriptors, socket.pool);
 }

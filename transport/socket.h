@@ -17,6 +17,19 @@ enum rb_err rb_socket_err(int error);
 RB_MUST_CHECK enum rb_err rb_socket_open(const struct rb_addr *addr, int type_flags,
                                          struct sockaddr_in6 *ret_target, socklen_t *ret_len,
                                          int *ret_fd);
+/** A connection's socket, which the owner of the descriptors has admitted. */
+struct rb_socket {
+    int fd;
+    enum rb_fd_pool pool;
+};
+
+/** As rb_socket_open, for a connection that the server dials. */
+RB_MUST_CHECK enum rb_err rb_socket_dial(struct rb_descriptors *descriptors,
+                                         const struct rb_addr *addr, int type_flags,
+                                         struct sockaddr_in6 *ret_target, socklen_t *ret_len,
+                                         struct rb_socket *ret_socket);
+/** As rb_socket_close, and returns the descriptor to its owner. */
+void rb_socket_release(struct rb_descriptors *descriptors, struct rb_socket socket);
 /** Family 0 for anything but IPv4 and IPv6. */
 void rb_sockaddr_to(const struct sockaddr_storage *from, struct rb_addr *ret_addr);
 /** Both ends of a connected socket; false (errno) when the peer is gone already. */
@@ -28,6 +41,7 @@ bool rb_socket_accept_passes_by(int error);
 /** A socket that listens: on an address, or at a path of the file system. */
 struct rb_listen_socket {
     int fd;
+    enum rb_fd_pool reserve;
     char *unix_path; /* owned; NULL: not a Unix-domain socket */
     dev_t dev;       /* of the socket file we made */
     ino_t ino;
@@ -42,6 +56,10 @@ struct rb_listen_socket {
 RB_MUST_CHECK enum rb_err rb_listen_socket_open(const struct rb_listen_options *options,
                                                 int type_flags, struct rb_listen_socket *ret_socket,
                                                 struct rb_addr *ret_bound);
+/** Returns 0, or an errno of accept(2): EMFILE also if a connection waits that is not admitted. */
+int rb_listen_socket_accept(const struct rb_listen_socket *listener,
+                            struct rb_descriptors *descriptors, int type_flags,
+                            struct rb_socket *ret_socket);
 /** Ends a listener or connection, also if a forked child of the program has a copy of `fd`. */
 void rb_socket_close(int fd);
 /** Closes the socket and removes its file, unless another server has replaced the file. */

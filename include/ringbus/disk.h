@@ -24,6 +24,8 @@
  *     once.
  *  9. A file is written through one handle at a time. Other handles that read it meanwhile were
  *     opened after its first write had completed.
+ * 10. A lack of descriptors or threads may delay an operation. A driver may close an open file and
+ *     open it again, so that operations on one that was removed may fail with RB_ERR_MISSING.
  */
 #pragma once
 
@@ -119,8 +121,8 @@ static inline bool rb_disk_transfer_fits(uint64_t offset, const void *bytes, uin
 /* Every call below that returns enum rb_err: RB_ERR_FULL when the driver has no room for one more;
  * no completion follows. */
 
-/** Result: `file`, `size`. Completes with RB_ERR_MISSING, RB_ERR_LIMIT, RB_ERR_SPACE or
- * RB_ERR_IO. */
+/** Result: `file`, `size`. Completes with RB_ERR_MISSING, RB_ERR_LIMIT, RB_ERR_SPACE,
+ * RB_ERR_DENIED, RB_ERR_READ_ONLY or RB_ERR_IO. */
 RB_MUST_CHECK static inline enum rb_err rb_disk_open(struct rb_disk *disk, struct rb_disk_op *op,
                                                      const char *name, uint32_t flags)
 {

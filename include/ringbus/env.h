@@ -14,6 +14,8 @@ struct rb_env {
 
 /** The machine's clocks and getrandom(2); seeds the generator. */
 void rb_env_init_system(struct rb_env *env);
+/** Its now_ns, for code that has no env because no simulator runs it. */
+uint64_t rb_env_system_now(void);
 /** Seeds the generator; equal seeds give equal sequences. */
 void rb_env_seed(struct rb_env *env, uint64_t seed);
 

@@ -21,6 +21,8 @@ enum rb_err {
     RB_ERR_SPACE,       /* the disk, or the room configured on it, is used up */
     RB_ERR_MISSING,     /* the named thing does not exist */
     RB_ERR_LEADER,      /* only the leader of the group can do this, and it is not here */
+    RB_ERR_DENIED,      /* the process lacks the permission for a file */
+    RB_ERR_READ_ONLY,   /* the file system takes no writes */
     RB_ERR_COUNT
 };
 

@@ -11,7 +11,8 @@ struct io_uring_cqe;
 struct rb_ring;
 
 struct rb_ring_options {
-    uint32_t entries; /* submission queue; the completion queue is 4 times that */
+    uint32_t entries;     /* submission queue; the completion queue is 4 times that */
+    uint32_t workers_max; /* the kernel's threads for this ring; at least 2, or 0: no limit */
 };
 
 /** Features of the running kernel beyond liburing 2.3, found by trying them at creation. */

@@ -24,6 +24,7 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "ringbus/descriptors.h"
 #include "ringbus/errors.h"
 #include "ringbus/slice.h"
 
@@ -73,7 +74,7 @@ const char *rb_addr_format_ip(const struct rb_addr *addr, char out[RB_ADDR_TEXT_
 RB_MUST_CHECK enum rb_err rb_addr_parse(const char *host, uint16_t port, struct rb_addr *ret_addr);
 
 enum rb_event_kind {
-    RB_EVENT_ACCEPTED,  /* conn, peer, local, listener */
+    RB_EVENT_ACCEPTED,  /* conn, peer, local, listener; err: RB_ERR_LIMIT if of RB_FD_CLIENTS */
     RB_EVENT_CONNECTED, /* conn, peer, local */
     RB_EVENT_RECEIVED,  /* conn, bytes */
     RB_EVENT_SENT,      /* conn, err */
@@ -102,6 +103,7 @@ struct rb_event {
 struct rb_listen_options {
     struct rb_addr addr; /* port 0: any */
     uint32_t backlog;
+    enum rb_fd_pool reserve; /* for its connections, if they need descriptors */
     bool spread; /* hand accepted connections round-robin to all transports of the group */
     /**
      * NULL: the address. Else the Unix-domain socket to listen at, and `addr` is not looked at.

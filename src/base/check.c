@@ -65,6 +65,10 @@ const char *rb_err_text(enum rb_err err)
         return "does not exist";
     case RB_ERR_LEADER:
         return "no leader here";
+    case RB_ERR_DENIED:
+        return "permission denied";
+    case RB_ERR_READ_ONLY:
+        return "read-only file system";
     case RB_ERR_COUNT:
         break;
     }

@@ -58,6 +58,11 @@ static void system_entropy(void *ctx, void *out, size_t len)
     }
 }
 
+uint64_t rb_env_system_now(void)
+{
+    return system_now(NULL);
+}
+
 void rb_env_init_system(struct rb_env *env)
 {
     *env = (struct rb_env){

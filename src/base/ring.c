@@ -136,6 +136,16 @@ static void probe(struct rb_ring *ring)
     }
 }
 
+/* The kernel has one limit for files and one for sockets, which are polled and need no worker. A call
+ * sets those that are not 0, and returns what they were. */
+static void limit_workers(struct rb_ring *ring, uint32_t workers_max)
+{
+    unsigned before[2] = { 0, 1 }, wanted[2] = { workers_max - 1, 0 };
+    if (io_uring_register_iowq_max_workers(&ring->raw, before) == 0 && before[0] > wanted[0]) {
+        (void)io_uring_register_iowq_max_workers(&ring->raw, wanted);
+    }
+}
+
 enum rb_err rb_ring_create(const struct rb_ring_options *options, struct rb_ring **ret_ring,
                            char why[128])
 {
@@ -162,6 +172,9 @@ enum rb_err rb_ring_create(const struct rb_ring_options *options, struct rb_ring
     probe(ring);
     /* A registered descriptor spares every enter the reference count of the file. Optional. */
     (void)io_uring_register_ring_fd(&ring->raw);
+    if (options->workers_max > 0) {
+        limit_workers(ring, options->workers_max);
+    }
     *ret_ring = ring;
     return RB_OK;
 }

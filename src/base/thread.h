@@ -5,6 +5,9 @@
 #include <signal.h>
 #include <stdbool.h>
 
+#include "ringbus/env.h"
+#include "ringbus/shortage.h"
+
 /* glibc's usual size. musl gives a thread 128 KiB, and a low "ulimit -s" lowers glibc's. */
 #define RB_THREAD_STACK_BYTES (8u << 20)
 
@@ -35,4 +38,12 @@ static inline bool rb_thread_start_unsignalled(pthread_t *ret_thread, void *(*ru
     const bool started = rb_thread_start_sized(ret_thread, run, ctx, stack_bytes);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     return started;
+}
+
+/** Reports that a running server could not start the thread for `user`. */
+static inline void rb_thread_refused(struct rb_shortages *shortages, enum rb_growth growth,
+                                     const char *user)
+{
+    rb_shortage_report(shortages, rb_env_system_now(), RB_RESOURCE_THREADS, growth,
+                       "the system refuses a thread for %s", user);
 }

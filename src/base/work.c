@@ -221,6 +221,7 @@ bool rb_work_submit(struct rb_work *work, struct rb_job *job)
         atomic_load_explicit(&work->queued_count, memory_order_relaxed) >= work->idle_count &&
         start_threads(work, work->thread_count + 1) != RB_OK && work->thread_count == 0) {
         pthread_mutex_unlock(&work->lock);
+        rb_thread_refused(work->options.shortages, RB_GROWTH_FILES, work->options.user);
         job->run(job); /* invariant 5 */
         hand_over(work, job, true);
         return true;

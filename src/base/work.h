@@ -41,6 +41,9 @@ struct rb_work_options {
      * waits. */
     bool (*later)(void *ctx);
     void *later_ctx;
+    /** With idle_ns: is told, with `user`, when the system refuses a thread. May be NULL. */
+    struct rb_shortages *shortages;
+    const char *user;
 };
 
 RB_MUST_CHECK enum rb_err rb_work_create(const struct rb_work_options *options,

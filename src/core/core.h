@@ -236,8 +236,8 @@ struct rb_core {
     struct rb_sub *subs_done;       /* to be removed after the delivery under way */
     _Atomic uint64_t *next_cid;     /* shared by the node's shards */
     _Atomic int64_t *conn_count;    /* same */
-    int64_t conn_room;              /* a limit for that beside max_connections; 0: none */
-    uint64_t now_ns;                /* of this turn */
+    const struct rb_descriptors *descriptors; /* same; may be NULL */
+    uint64_t now_ns;                          /* of this turn */
     /** Functions still to be called by deliveries under way, innermost first. */
     struct rb_internal_calls *internal_calls;
     uint32_t turn; /* number of this turn */

@@ -19,7 +19,7 @@ libraries += {'src/server': {
       'route_url.c'],
     'grammar': ['conf.c', 'conf_chars.c', 'conf_digest.c', 'conf_errors.c', 'conf_number.c', 'conf_outside.c', 'conf_scan.c',
       'conf_text.c', 'conf_tree.c'],
-    'node': ['accounts.c', 'advertise.c', 'driver.c', 'lameduck.c', 'node.c', 'node_ask.c', 'node_memory.c', 'node_ocsp.c',
+    'node': ['accounts.c', 'advertise.c', 'driver.c', 'lameduck.c', 'node.c', 'node_ask.c', 'node_descriptors.c', 'node_memory.c', 'node_ocsp.c',
       'node_state.c', 'node_thread.c', 'reload.c', 'route_tls.c', 'settings.c'],
     'http': ['client.c', 'reply.c', 'stream.c', 'url.c'],
     'ocsp': ['cache.c', 'cache_file.c', 'fetch.c', 'ocsp.c', 'peer.c', 'query.c', 'response.c', 'staple.c'],

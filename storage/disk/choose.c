@@ -15,7 +15,10 @@ enum rb_err rb_disk_choose(const struct rb_disk_options *options, struct rb_disk
                                                .ring = options->ring,
                                                .shared = options->ring_shared,
                                                .kind = options->ring_kind,
-                                               .op_max = options->op_max };
+                                               .op_max = options->op_max,
+                                               .wake = options->wake,
+                                               .wake_ctx = options->wake_ctx,
+                                               .descriptors = options->descriptors };
         enum rb_err err = rb_uring_disk_create(&uring, ret_disk, refused);
         if (err != RB_ERR_UNSUPPORTED) {
             snprintf(why, 128, "%s", refused);
@@ -25,7 +28,8 @@ enum rb_err rb_disk_choose(const struct rb_disk_options *options, struct rb_disk
     struct rb_posix_disk_options posix = { .path = options->path,
                                            .op_max = options->op_max,
                                            .wake = options->wake,
-                                           .wake_ctx = options->wake_ctx };
+                                           .wake_ctx = options->wake_ctx,
+                                           .descriptors = options->descriptors };
     enum rb_err err = rb_posix_disk_create(&posix, ret_disk, why);
     if (err == RB_OK) {
         snprintf(why, 128, "%s", refused);

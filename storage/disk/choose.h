@@ -2,6 +2,7 @@
  * threads. */
 #pragma once
 
+#include "ringbus/descriptors.h"
 #include "ringbus/disk.h"
 
 struct rb_ring;
@@ -12,8 +13,9 @@ struct rb_disk_options {
     bool ring_shared;     /* these two: see rb_uring_disk_options */
     uint8_t ring_kind;
     uint32_t op_max;         /* 0: 1024 */
-    void (*wake)(void *ctx); /* see rb_posix_disk_options; used without a ring */
+    void (*wake)(void *ctx); /* see rb_posix_disk_options */
     void *wake_ctx;
+    const struct rb_descriptors *descriptors; /* NULL: no limit, and no lines in the log */
 };
 
 /**

@@ -27,6 +27,8 @@
 #define BTRFS_TYPE 0x9123683eu
 #define EXT4_TYPE 0xef53u
 #define XFS_TYPE 0x58465342u
+#define ERROR_LINE_NS UINT64_C(10000000000)
+#define ERROR_LINES_MAX 4 /* in that time */
 #define FILE_MODE 0640
 #define DIRECTORY_MODE 0750
 
@@ -46,6 +48,11 @@ enum rb_err rb_disk_err(int error)
         return RB_ERR_LIMIT;
     case ENOMEM:
         return RB_ERR_MEMORY;
+    case EACCES:
+    case EPERM:
+        return RB_ERR_DENIED;
+    case EROFS:
+        return RB_ERR_READ_ONLY;
     default:
         return RB_ERR_IO;
     }
@@ -107,14 +114,33 @@ static bool is_sparse(const struct stat *stat)
     return stat->st_blocks * 512 < stat->st_size - stat->st_size / 8;
 }
 
+static int open_file(const struct disk_base *base, const char *name, bool durable, int flags)
+{
+    flags |= O_CLOEXEC | O_NOFOLLOW | base->open_flags | (durable ? base->durable_open_flags : 0);
+    return openat(base->root_fd, name, flags, FILE_MODE);
+}
+
+int rb_disk_reopen(const struct disk_base *base, struct rb_disk_file *file)
+{
+    struct stat stat;
+    const int fd = open_file(base, file->name, file->durable, O_RDWR);
+    if (fd < 0) {
+        return errno;
+    }
+    if (fstat(fd, &stat) != 0 || stat.st_ino != file->inode) {
+        close(fd);
+        return ESTALE; /* another program has replaced it */
+    }
+    file->fd = fd;
+    return 0;
+}
+
 static enum rb_err run_open(struct disk_base *base, struct rb_disk_op *op)
 {
-    int flags = O_RDWR | O_CLOEXEC | O_NOFOLLOW | base->open_flags;
-    bool durable = (op->flags & RB_DISK_DURABLE) != 0;
+    const bool durable = (op->flags & RB_DISK_DURABLE) != 0;
+    const int flags = (op->flags & RB_DISK_CREATE) != 0 ? O_RDWR | O_CREAT : O_RDWR;
     struct stat stat;
-    flags |= (op->flags & RB_DISK_CREATE) != 0 ? O_CREAT : 0;
-    flags |= durable ? base->durable_open_flags : 0;
-    int fd = openat(base->root_fd, op->name, flags, FILE_MODE);
+    const int fd = open_file(base, op->name, durable, flags);
     if (fd < 0) {
         return rb_disk_err(errno);
     }
@@ -128,6 +154,9 @@ static enum rb_err run_open(struct disk_base *base, struct rb_disk_op *op)
     file->fd = fd;
     file->durable = durable;
     file->ballast = (op->flags & RB_DISK_BALLAST) != 0;
+    file->inode = stat.st_ino;
+    (void)snprintf(file->name, sizeof(file->name), "%s", op->name);
+    rb_list_init(&file->idle);
     op->file = file;
     op->size = file->ballast && is_sparse(&stat) ? 0 : (uint64_t)stat.st_size;
     return RB_OK;
@@ -185,7 +214,7 @@ static enum rb_err run_make_directory(struct disk_base *base, struct rb_disk_op 
     }
     int fd = open_directory(base, op->name);
     if (fd < 0) {
-        return RB_ERR_IO;
+        return rb_disk_err(errno);
     }
     close(fd);
     return RB_OK;
@@ -352,36 +381,73 @@ static enum rb_err disk_run(struct disk_base *base, struct rb_disk_op *op)
 
 /* ---- the owner's side ---- */
 
-enum rb_err rb_disk_base_init(struct disk_base *base, const char *path, char why[128])
+enum rb_err rb_disk_base_init(struct disk_base *base, const char *path,
+                              const struct rb_descriptors *descriptors, char why[128])
 {
+    base->descriptors = descriptors;
+    base->shortages = descriptors == NULL ? NULL : descriptors->shortages;
+    base->error_limit =
+        (struct rb_log_limit){ .interval_ns = ERROR_LINE_NS, .burst = ERROR_LINES_MAX };
+    rb_list_init(&base->handles.idle);
     rb_list_init(&base->files);
     size_t len;
     if (!rb_folders_make(path, DIRECTORY_MODE, &len)) {
-        snprintf(why, 128, "cannot make the directory: %s", strerror(errno));
+        snprintf(why, 128, "cannot make the directory (%s): %s", strerror(errno), path);
         return rb_disk_err(errno);
     }
     base->root_fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (base->root_fd < 0) {
-        snprintf(why, 128, "cannot open the directory: %s", strerror(errno));
+        snprintf(why, 128, "cannot open the directory (%s): %s", strerror(errno), path);
         return rb_disk_err(errno);
+    }
+    base->path = strdup(path);
+    if (base->path == NULL) {
+        close(base->root_fd);
+        return RB_ERR_MEMORY;
     }
     return RB_OK;
 }
 
-void rb_disk_file_close(struct disk_base *base, struct rb_disk_file *file)
+void rb_disk_log_error(struct disk_base *base, enum rb_disk_kind kind, const char *name, int error)
 {
-    rb_assert(file->op_count == 0);
-    rb_list_remove(&file->link);
-    close(file->fd);
-    free(file);
+    static const char *const verbs[] = {
+        [RB_DISK_OPEN] = "open",
+        [RB_DISK_READ] = "read",
+        [RB_DISK_WRITE] = "write",
+        [RB_DISK_SYNC] = "sync",
+        [RB_DISK_PREALLOCATE] = "allocate",
+        [RB_DISK_RESIZE] = "resize",
+        [RB_DISK_MAKE_DIRECTORY] = "make",
+        [RB_DISK_RENAME] = "rename",
+        [RB_DISK_REMOVE] = "remove",
+        [RB_DISK_REMOVE_DIRECTORY] = "remove",
+        [RB_DISK_SYNC_DIRECTORY] = "sync",
+        [RB_DISK_LIST] = "list",
+        [RB_DISK_SPACE] = "measure",
+    };
+    const bool expected = error == 0 || error == ENOENT || error == ENOSPC || error == ENOTEMPTY;
+    uint64_t skipped;
+    if (!expected && base->shortages != NULL &&
+        rb_log_limit_pass(&base->error_limit, rb_env_system_now(), &skipped)) {
+        rb_log_err(base->shortages->log, "JetStream cannot %s %s/%s: %s", verbs[kind], base->path,
+                   name, strerror(error));
+    }
+}
+
+void rb_disk_base_stop(struct disk_base *base)
+{
+    base->handles.stopped = true;
+    rb_work_stop(base->work);
+    rb_disk_take_jobs(base);
 }
 
 void rb_disk_base_deinit(struct disk_base *base)
 {
     while (!rb_list_empty(&base->files)) {
-        rb_disk_file_close(base, RB_CONTAINER(base->files.next, struct rb_disk_file, link));
+        rb_disk_file_close(&base->disk, RB_CONTAINER(base->files.next, struct rb_disk_file, link));
     }
     close(base->root_fd);
+    free(base->path);
 }
 
 void *rb_disk_file_alloc(struct rb_disk *disk, size_t bytes)
@@ -426,13 +492,17 @@ enum rb_err rb_disk_file_read_now(struct rb_disk *disk, const char *name, uint64
 {
     struct disk_base *base = (struct disk_base *)disk;
     rb_assert(rb_disk_transfer_fits(offset, bytes, len));
-    int fd = openat(base->root_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | base->open_flags);
-    if (fd < 0) {
-        return rb_disk_err(errno);
+    int fd, error;
+    do {
+        fd = open_file(base, name, false, O_RDONLY);
+        error = fd < 0 ? errno : 0;
+    } while (rb_disk_err(error) == RB_ERR_LIMIT && rb_disk_give_way(base, name, error));
+    if (fd >= 0) {
+        error = read_all(fd, bytes, len, offset, ret_size) == RB_OK ? 0 : errno;
+        close(fd);
     }
-    enum rb_err err = read_all(fd, bytes, len, offset, ret_size);
-    close(fd);
-    return err;
+    rb_disk_log_error(base, RB_DISK_READ, name, error);
+    return rb_disk_err(error);
 }
 
 enum rb_err rb_disk_begin(struct disk_base *base, struct rb_disk_op *op)
@@ -490,28 +560,44 @@ static struct rb_disk_op *op_of(struct rb_job *job)
 
 static void run_job(struct rb_job *job)
 {
-    struct rb_disk_op *op = op_of(job);
-    op->err = disk_run(((struct disk_job *)job)->disk, op);
+    struct disk_job *const own = (struct disk_job *)job;
+    struct rb_disk_op *const op = op_of(job);
+    errno = 0;
+    op->err = disk_run(own->disk, op);
+    own->error = errno;
 }
 
-enum rb_err rb_disk_submit_job(struct disk_base *base, struct rb_work *work, struct rb_disk_op *op)
+void rb_disk_submit_job(struct disk_base *base, struct rb_disk_op *op)
 {
-    enum rb_err err = rb_disk_begin(base, op);
-    if (err != RB_OK) {
-        return err;
-    }
     struct disk_job *job = (struct disk_job *)(void *)op->driver;
     *job = (struct disk_job){ .job = { .run = run_job }, .disk = base };
-    bool accepted = rb_work_submit(work, &job->job);
+    bool accepted = rb_work_submit(base->work, &job->job);
     rb_assert(accepted); /* op_max is far below RB_WORK_QUEUE_MAX, and the pool is stopped last */
-    return RB_OK;
 }
 
-void rb_disk_take_jobs(struct disk_base *base, struct rb_work *work)
+void rb_disk_fail_job(struct disk_base *base, struct rb_disk_op *op, int error)
 {
-    struct rb_job *job;
-    while ((job = rb_work_done(work, 0)) != NULL) {
-        struct rb_disk_op *op = op_of(job);
-        rb_disk_end(base, op, op->err);
+    struct disk_job *const job = (struct disk_job *)(void *)op->driver;
+    *job = (struct disk_job){ .error = error };
+    op->err = rb_disk_err(error);
+    rb_work_finish(base->work, &job->job);
+}
+
+void rb_disk_take_jobs(struct disk_base *base)
+{
+    /* Takes them all first: without a thread, the jobs that these start are finished at once. */
+    struct rb_job *next = NULL;
+    for (struct rb_job **end = &next; (*end = rb_work_done(base->work, 0)) != NULL;) {
+        end = &(*end)->next;
+    }
+    while (next != NULL) {
+        struct rb_job *const job = next;
+        next = job->next;
+        if (job == &base->handles.pause) {
+            base->handles.pauses = false;
+            rb_disk_run_waiting(base);
+        } else {
+            rb_disk_finish(base, op_of(job), op_of(job)->err, ((struct disk_job *)job)->error);
+        }
     }
 }

@@ -4,21 +4,44 @@
 
 #include "base/list.h"
 #include "base/work.h"
+#include "ringbus/descriptors.h"
 #include "ringbus/disk.h"
+#include "ringbus/shortage.h"
 
 #define DISK_OPS_MAX_DEFAULT 1024u
 #define DISK_HELPER_IDLE_NS UINT64_C(3000000000) /* a helper thread ends after this time */
 
 struct rb_disk_file {
     struct rb_list link;
-    int fd;
+    struct rb_list idle; /* in the disk's list while it has a descriptor that no operation uses */
+    int fd;              /* -1: closed until an operation needs it */
     bool durable, ballast;
-    uint32_t op_count;
+    uint32_t op_count, running_count; /* begun; of them those that do not wait */
+    uint64_t inode;
+    char name[RB_DISK_NAME_MAX + 1]; /* empty: removed or replaced */
+};
+
+/** Which files have descriptors, and the operations that wait for one (handles.c). */
+struct disk_handles {
+    struct rb_list idle;          /* the file that was used last is last */
+    struct rb_disk_file *written; /* the durable file of the last write; or NULL */
+    uint32_t fd_count, rename_count;
+    struct rb_disk_op *first, *last;
+    struct rb_job pause; /* after the kernel has refused a descriptor */
+    bool pauses, stopped;
 };
 
 /** First in each driver's struct. */
 struct disk_base {
     struct rb_disk disk;
+    /** Carries out an operation that has its descriptor; rb_disk_finish follows. */
+    void (*run)(struct disk_base *base, struct rb_disk_op *op);
+    struct rb_work *work;
+    const struct rb_descriptors *descriptors; /* these two may be NULL */
+    struct rb_shortages *shortages;
+    struct disk_handles handles;
+    struct rb_log_limit error_limit;
+    char *path;
     int root_fd;
     int open_flags;         /* for every file, in addition to its own */
     int durable_open_flags; /* for files with RB_DISK_DURABLE */
@@ -33,13 +56,17 @@ struct disk_base {
 struct disk_job {
     struct rb_job job;
     struct disk_base *disk;
+    int error; /* errno, if a system call has failed */
 };
-_Static_assert(sizeof(struct disk_job) <= 5 * sizeof(uint64_t), "the rest is the driver's");
+_Static_assert(sizeof(struct disk_job) <= 6 * sizeof(uint64_t), "the rest is the driver's");
 
 enum rb_err rb_disk_err(int error);
 /** Opens the directory; creates it if missing (its parent must exist). */
 RB_MUST_CHECK enum rb_err rb_disk_base_init(struct disk_base *base, const char *path,
+                                            const struct rb_descriptors *descriptors,
                                             char why[128]);
+/** Ends the helper threads, and the operations that still wait for a descriptor. */
+void rb_disk_base_stop(struct disk_base *base);
 /** Closes every file. */
 void rb_disk_base_deinit(struct disk_base *base);
 /** True if O_DIRECT writes work in the directory. */
@@ -60,11 +87,25 @@ RB_MUST_CHECK enum rb_err rb_disk_begin(struct disk_base *base, struct rb_disk_o
 void rb_disk_end(struct disk_base *base, struct rb_disk_op *op, enum rb_err err);
 /** Returns completed operations. */
 uint32_t rb_disk_give(struct disk_base *base, struct rb_disk_op ***ret_ops);
-/**
- * Hands the operation to a helper thread. Call rb_disk_end when rb_work_done has returned the job.
- */
-RB_MUST_CHECK enum rb_err rb_disk_submit_job(struct disk_base *base, struct rb_work *work,
-                                             struct rb_disk_op *op);
+/** Hands the operation to a helper thread. */
+void rb_disk_submit_job(struct disk_base *base, struct rb_disk_op *op);
+/** Finishes the operation with this errno in the next poll(), and wakes the owner for it. */
+void rb_disk_fail_job(struct disk_base *base, struct rb_disk_op *op, int error);
 /** Takes finished jobs. */
-void rb_disk_take_jobs(struct disk_base *base, struct rb_work *work);
-void rb_disk_file_close(struct disk_base *base, struct rb_disk_file *file);
+void rb_disk_take_jobs(struct disk_base *base);
+/** Opens the file by its name, and sets `fd`. Returns an errno, or 0. */
+int rb_disk_reopen(const struct disk_base *base, struct rb_disk_file *file);
+/** Logs the file and the cause of a failure, unless callers expect that errno. */
+void rb_disk_log_error(struct disk_base *base, enum rb_disk_kind kind, const char *name, int error);
+
+/* handles.c */
+
+/** The `start` of drivers: calls base->run as soon as the operation has its descriptor. */
+RB_MUST_CHECK enum rb_err rb_disk_file_start(struct rb_disk *disk, struct rb_disk_op *op);
+/** Ends an operation that has run, or makes it wait again. `error` is its errno, or 0. */
+void rb_disk_finish(struct disk_base *base, struct rb_disk_op *op, enum rb_err err, int error);
+/** Runs the operations that need not wait any more. */
+void rb_disk_run_waiting(struct disk_base *base);
+/** Reports that the kernel has no descriptor for `name`, and frees one. False: none is idle. */
+bool rb_disk_give_way(struct disk_base *base, const char *name, int error);
+void rb_disk_file_close(struct rb_disk *disk, struct rb_disk_file *file);

@@ -1,6 +1,6 @@
 /* posix.c - the disk driver with helper threads, used if io_uring or direct writes are refused.
  *
- * 1. A helper thread's wake-up is an eventfd that poll() sleeps on, and the owner's callback;
+ * 1. A helper thread's wake-up is an eventfd that poll() sleeps on, or the owner's callback;
  *    rb_work says when.
  */
 #include "storage/disk/posix.h"
@@ -21,7 +21,6 @@
 
 struct posix_disk {
     struct disk_base base;
-    struct rb_work *work;
     int wake_fd;
     struct rb_posix_disk_options options;
 };
@@ -35,22 +34,12 @@ static struct posix_disk *posix_of(struct rb_disk *disk)
 static void wake(void *ctx, uint32_t home)
 {
     struct posix_disk *d = ctx;
-    int failed = eventfd_write(d->wake_fd, 1);
-    rb_assert(failed == 0);
     if (d->options.wake != NULL) {
         d->options.wake(d->options.wake_ctx);
+        return;
     }
-}
-
-static enum rb_err posix_start(struct rb_disk *disk, struct rb_disk_op *op)
-{
-    struct posix_disk *d = posix_of(disk);
-    return rb_disk_submit_job(&d->base, d->work, op);
-}
-
-static void posix_close_file(struct rb_disk *disk, struct rb_disk_file *file)
-{
-    rb_disk_file_close(&posix_of(disk)->base, file);
+    const int failed = eventfd_write(d->wake_fd, 1);
+    rb_assert(failed == 0);
 }
 
 static void sleep_for(struct posix_disk *d, int64_t timeout_ns)
@@ -67,10 +56,10 @@ static void sleep_for(struct posix_disk *d, int64_t timeout_ns)
 static uint32_t posix_poll(struct rb_disk *disk, int64_t timeout_ns, struct rb_disk_op ***ret_ops)
 {
     struct posix_disk *d = posix_of(disk);
-    rb_disk_take_jobs(&d->base, d->work);
-    if (d->base.done_first == NULL && timeout_ns != 0) {
+    rb_disk_take_jobs(&d->base);
+    if (d->base.done_first == NULL && timeout_ns != 0 && d->wake_fd >= 0) {
         sleep_for(d, timeout_ns);
-        rb_disk_take_jobs(&d->base, d->work);
+        rb_disk_take_jobs(&d->base);
     }
     return rb_disk_give(&d->base, ret_ops);
 }
@@ -78,19 +67,20 @@ static uint32_t posix_poll(struct rb_disk *disk, int64_t timeout_ns, struct rb_d
 static void posix_destroy(struct rb_disk *disk)
 {
     struct posix_disk *d = posix_of(disk);
-    rb_work_stop(d->work);
-    rb_disk_take_jobs(&d->base, d->work);
-    rb_work_destroy(d->work);
+    rb_disk_base_stop(&d->base);
+    rb_work_destroy(d->base.work);
     rb_disk_base_deinit(&d->base);
-    close(d->wake_fd);
+    if (d->wake_fd >= 0) {
+        close(d->wake_fd);
+    }
     free(d);
 }
 
 static const struct rb_disk_ops posix_ops = {
     .name = "posix",
-    .start = posix_start,
+    .start = rb_disk_file_start,
     .read_now = rb_disk_file_read_now,
-    .close = posix_close_file,
+    .close = rb_disk_file_close,
     .alloc = rb_disk_file_alloc,
     .free = rb_disk_file_free,
     .poll = posix_poll,
@@ -107,22 +97,26 @@ enum rb_err rb_posix_disk_create(const struct rb_posix_disk_options *options,
     }
     d->options = *options;
     d->base.disk.ops = &posix_ops;
+    d->base.run = rb_disk_submit_job;
     d->base.op_max = options->op_max == 0 ? DISK_OPS_MAX_DEFAULT : options->op_max;
     d->base.sync_after_write = true;
-    enum rb_err err = rb_disk_base_init(&d->base, options->path, why);
+    enum rb_err err = rb_disk_base_init(&d->base, options->path, options->descriptors, why);
     if (err != RB_OK) {
         free(d);
         return err;
     }
-    d->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    d->wake_fd = options->wake != NULL ? -1 : eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     struct rb_work_options work = {
         .thread_count = options->thread_count == 0 ? THREADS_DEFAULT : options->thread_count,
         .home_count = 1,
         .idle_ns = DISK_HELPER_IDLE_NS,
+        .shortages = d->base.shortages,
+        .user = d->base.path,
         .wake = wake,
         .wake_ctx = d,
     };
-    err = d->wake_fd < 0 ? rb_disk_err(errno) : rb_work_create(&work, &d->work);
+    err = options->wake == NULL && d->wake_fd < 0 ? rb_disk_err(errno)
+                                                  : rb_work_create(&work, &d->base.work);
     if (err != RB_OK) {
         snprintf(why, 128, "no helper threads: %s", rb_err_text(err));
         rb_disk_base_deinit(&d->base);

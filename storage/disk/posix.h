@@ -1,6 +1,7 @@
 /* posix.h - a disk driver that works everywhere: blocking calls and fdatasync on helper threads. */
 #pragma once
 
+#include "ringbus/descriptors.h"
 #include "ringbus/disk.h"
 
 struct rb_posix_disk_options {
@@ -9,10 +10,11 @@ struct rb_posix_disk_options {
     uint32_t op_max;       /* in flight; 0: 1024 */
     /**
      * Helper threads call it after each completion, to wake a shard that does not wait in poll().
-     * May be NULL.
+     * NULL: poll() can wait, for which the disk takes a descriptor.
      */
     void (*wake)(void *ctx);
     void *wake_ctx;
+    const struct rb_descriptors *descriptors; /* NULL: no limit, and no lines in the log */
 };
 
 /** `why` is the error's text. */

@@ -9,9 +9,11 @@
  * 2. Memory from pin() is registered while there are slots and the kernel allows it; for operations
  *    inside it the kernel need not map pages. Any other aligned memory works as well.
  * 3. Blocking operations (names, allocation, lists) run on a helper thread, whose wake-up ends a
- *    wait on the ring: a read of an eventfd is always in flight.
+ *    wait on the ring: by the owner's callback, or a read of an eventfd that is always in flight.
  * 4. user_data is the operation's address; 1 is the eventfd's read. ring_count counts what will
  *    complete on the ring.
+ * 5. The kernel cancels an operation for which it gets no worker thread. The helper then runs that
+ *    one and those of the next second.
  */
 #include "storage/disk/uring.h"
 
@@ -26,6 +28,7 @@
 #include <unistd.h>
 
 #include "ringbus/check.h"
+#include "ringbus/env.h"
 #include "storage/disk/file.h"
 
 #define BUFFERS_MAX 32u /* all are checked for each operation */
@@ -33,7 +36,8 @@
 #define WAKE_DATA 1u
 #define COMPLETIONS_MAX 256u
 #define DESTROY_ROUND_NS 10000000
-#define AT_DONE 5 /* in op->driver: bytes done before a short completion */
+#define NO_WORKERS_NS UINT64_C(1000000000)
+#define AT_DONE 6 /* in op->driver: bytes done before a short completion */
 
 struct buffer {
     uint8_t *ptr;
@@ -44,8 +48,10 @@ struct uring_disk {
     struct disk_base base;
     struct rb_ring *ring;
     uint8_t kind;
-    bool shared, destroying;
-    struct rb_work *work;
+    bool shared;
+    uint64_t no_workers_ns; /* until then invariant 5 holds; 0: it does not */
+    void (*wake)(void *ctx);
+    void *wake_ctx;
     int wake_fd;
     uint64_t wake_count;
     uint32_t ring_count;
@@ -62,6 +68,10 @@ static struct uring_disk *uring_of(struct rb_disk *disk)
 static void wake_ring(void *ctx, uint32_t home)
 {
     struct uring_disk *d = ctx;
+    if (d->wake != NULL) {
+        d->wake(d->wake_ctx);
+        return;
+    }
     int failed = eventfd_write(d->wake_fd, 1);
     rb_assert(failed == 0);
 }
@@ -116,6 +126,19 @@ static void queue_sync(struct uring_disk *d, struct rb_disk_op *op)
     d->ring_count++;
 }
 
+static void finish_on_ring(struct uring_disk *d, struct rb_disk_op *op, int error)
+{
+    if (error != ECANCELED || d->base.handles.stopped) {
+        rb_disk_finish(&d->base, op, rb_disk_err(error), error);
+        return;
+    }
+    const uint64_t now_ns = rb_env_system_now();
+    rb_shortage_report(d->base.shortages, now_ns, RB_RESOURCE_THREADS, RB_GROWTH_FILES,
+                       "io_uring gets no worker for %s/%s", d->base.path, op->file->name);
+    d->no_workers_ns = now_ns + NO_WORKERS_NS;
+    rb_disk_submit_job(&d->base, op);
+}
+
 static void transfer_done(struct uring_disk *d, struct rb_disk_op *op, int32_t res)
 {
     if (res == -EAGAIN || res == -EINTR) {
@@ -123,13 +146,13 @@ static void transfer_done(struct uring_disk *d, struct rb_disk_op *op, int32_t r
         return;
     }
     if (res < 0 || (res == 0 && op->kind == RB_DISK_WRITE)) {
-        rb_disk_end(&d->base, op, res == 0 ? RB_ERR_IO : rb_disk_err(-res));
+        finish_on_ring(d, op, res == 0 ? EIO : -res);
         return;
     }
     op->driver[AT_DONE] += (uint32_t)res;
     uint64_t done = op->driver[AT_DONE];
     if (op->kind == RB_DISK_WRITE && done < op->len && done % RB_DISK_ALIGN != 0) {
-        rb_disk_end(&d->base, op, RB_ERR_IO); /* direct writes cannot continue from there */
+        finish_on_ring(d, op, EIO); /* direct writes cannot continue from there */
         return;
     }
     if (done < op->len && res > 0 && done % RB_DISK_ALIGN == 0) {
@@ -137,7 +160,7 @@ static void transfer_done(struct uring_disk *d, struct rb_disk_op *op, int32_t r
         return;
     }
     op->size = op->kind == RB_DISK_READ ? done : op->size;
-    rb_disk_end(&d->base, op, RB_OK);
+    finish_on_ring(d, op, 0);
 }
 
 static void on_completion(void *ctx, uint64_t data, int32_t res, uint32_t flags)
@@ -146,7 +169,7 @@ static void on_completion(void *ctx, uint64_t data, int32_t res, uint32_t flags)
     rb_assert(d->ring_count > 0);
     d->ring_count--;
     if (data == WAKE_DATA) {
-        if (!d->destroying) {
+        if (!d->base.handles.stopped) {
             arm_wake(d);
         }
         return;
@@ -157,19 +180,20 @@ static void on_completion(void *ctx, uint64_t data, int32_t res, uint32_t flags)
     } else if (res == -EINTR || res == -EAGAIN) {
         queue_sync(d, op);
     } else {
-        rb_disk_end(&d->base, op, rb_disk_err(-res));
+        finish_on_ring(d, op, -res);
     }
 }
 
-static enum rb_err uring_start(struct rb_disk *disk, struct rb_disk_op *op)
+static void uring_run(struct disk_base *base, struct rb_disk_op *op)
 {
-    struct uring_disk *d = uring_of(disk);
-    if (op->kind != RB_DISK_READ && op->kind != RB_DISK_WRITE && op->kind != RB_DISK_SYNC) {
-        return rb_disk_submit_job(&d->base, d->work, op);
+    struct uring_disk *d = uring_of(&base->disk);
+    if (d->no_workers_ns != 0 && rb_env_system_now() >= d->no_workers_ns) {
+        d->no_workers_ns = 0;
     }
-    enum rb_err err = rb_disk_begin(&d->base, op);
-    if (err != RB_OK) {
-        return err;
+    if (d->no_workers_ns != 0 ||
+        (op->kind != RB_DISK_READ && op->kind != RB_DISK_WRITE && op->kind != RB_DISK_SYNC)) {
+        rb_disk_submit_job(base, op);
+        return;
     }
     op->driver[AT_DONE] = 0;
     if (op->kind == RB_DISK_SYNC) {
@@ -177,12 +201,6 @@ static enum rb_err uring_start(struct rb_disk *disk, struct rb_disk_op *op)
     } else {
         queue_transfer(d, op);
     }
-    return RB_OK;
-}
-
-static void uring_close(struct rb_disk *disk, struct rb_disk_file *file)
-{
-    rb_disk_file_close(&uring_of(disk)->base, file);
 }
 
 /* ---- registered memory ---- */
@@ -243,10 +261,10 @@ static void uring_free(struct rb_disk *disk, void *ptr, size_t bytes)
 static uint32_t uring_poll(struct rb_disk *disk, int64_t timeout_ns, struct rb_disk_op ***ret_ops)
 {
     struct uring_disk *d = uring_of(disk);
-    rb_disk_take_jobs(&d->base, d->work);
+    rb_disk_take_jobs(&d->base);
     if (!d->shared) {
         rb_ring_wait(d->ring, d->base.done_first == NULL ? timeout_ns : 0, COMPLETIONS_MAX);
-        rb_disk_take_jobs(&d->base, d->work);
+        rb_disk_take_jobs(&d->base);
     }
     return rb_disk_give(&d->base, ret_ops);
 }
@@ -254,9 +272,7 @@ static uint32_t uring_poll(struct rb_disk *disk, int64_t timeout_ns, struct rb_d
 static void uring_destroy(struct rb_disk *disk)
 {
     struct uring_disk *d = uring_of(disk);
-    rb_work_stop(d->work);
-    rb_disk_take_jobs(&d->base, d->work);
-    d->destroying = true;
+    rb_disk_base_stop(&d->base);
     wake_ring(d, 0);
     while (d->ring_count > 0) {
         rb_ring_wait(d->ring, DESTROY_ROUND_NS, COMPLETIONS_MAX);
@@ -265,17 +281,19 @@ static void uring_destroy(struct rb_disk *disk)
     if (d->registers) {
         (void)io_uring_unregister_buffers(rb_ring_raw(d->ring));
     }
-    rb_work_destroy(d->work);
+    rb_work_destroy(d->base.work);
     rb_disk_base_deinit(&d->base);
-    close(d->wake_fd);
+    if (d->wake_fd >= 0) {
+        close(d->wake_fd);
+    }
     free(d);
 }
 
 static const struct rb_disk_ops uring_ops = {
     .name = "uring",
-    .start = uring_start,
+    .start = rb_disk_file_start,
     .read_now = rb_disk_file_read_now,
-    .close = uring_close,
+    .close = rb_disk_file_close,
     .alloc = uring_alloc,
     .pin = uring_pin,
     .free = uring_free,
@@ -285,17 +303,20 @@ static const struct rb_disk_ops uring_ops = {
 
 static enum rb_err start_helper(struct uring_disk *d)
 {
-    d->wake_fd = eventfd(0, EFD_CLOEXEC); /* blocking, so that io_uring waits for it */
-    if (d->wake_fd < 0) {
+    /* Blocking, so that io_uring waits for it. */
+    d->wake_fd = d->wake != NULL ? -1 : eventfd(0, EFD_CLOEXEC);
+    if (d->wake == NULL && d->wake_fd < 0) {
         return rb_disk_err(errno);
     }
     struct rb_work_options work = { .thread_count = 1,
                                     .home_count = 1,
                                     .idle_ns = DISK_HELPER_IDLE_NS,
+                                    .shortages = d->base.shortages,
+                                    .user = d->base.path,
                                     .wake = wake_ring,
                                     .wake_ctx = d };
-    enum rb_err err = rb_work_create(&work, &d->work);
-    if (err != RB_OK) {
+    enum rb_err err = rb_work_create(&work, &d->base.work);
+    if (err != RB_OK && d->wake_fd >= 0) {
         close(d->wake_fd);
     }
     return err;
@@ -313,10 +334,13 @@ enum rb_err rb_uring_disk_create(const struct rb_uring_disk_options *options,
     d->base.op_max = options->op_max == 0 ? DISK_OPS_MAX_DEFAULT : options->op_max;
     d->base.open_flags = O_DIRECT;
     d->base.durable_open_flags = O_DSYNC;
+    d->base.run = uring_run;
+    d->wake = options->wake;
+    d->wake_ctx = options->wake_ctx;
     d->ring = options->ring;
     d->shared = options->shared;
     d->kind = options->kind == 0 ? RB_URING_DISK_KIND : options->kind;
-    enum rb_err err = rb_disk_base_init(&d->base, options->path, why);
+    enum rb_err err = rb_disk_base_init(&d->base, options->path, options->descriptors, why);
     if (err != RB_OK) {
         free(d);
         return err;
@@ -329,7 +353,9 @@ enum rb_err rb_uring_disk_create(const struct rb_uring_disk_options *options,
     }
     d->registers = io_uring_register_buffers_sparse(rb_ring_raw(d->ring), BUFFERS_MAX) == 0;
     rb_ring_register(d->ring, d->kind, on_completion, d);
-    arm_wake(d);
+    if (d->wake == NULL) {
+        arm_wake(d);
+    }
     why[0] = '\0';
     *ret_disk = &d->base.disk;
     return RB_OK;

@@ -2,6 +2,7 @@
  * buffers. */
 #pragma once
 
+#include "ringbus/descriptors.h"
 #include "ringbus/disk.h"
 #include "ringbus/ring.h"
 
@@ -16,7 +17,10 @@ struct rb_uring_disk_options {
     bool shared;
     /* kind of its completions; 0: RB_URING_DISK_KIND. Each disk of a ring needs its own */
     uint8_t kind;
-    uint32_t op_max; /* in flight; 0: 1024 */
+    uint32_t op_max;         /* in flight; 0: 1024 */
+    void (*wake)(void *ctx); /* ends the wait of that other user; NULL: the disk takes an eventfd */
+    void *wake_ctx;
+    const struct rb_descriptors *descriptors; /* NULL: no limit, and no lines in the log */
 };
 
 /**

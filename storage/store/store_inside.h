@@ -553,10 +553,11 @@ void rb_store_block_completed(struct rb_msgstore_home *home, struct store_block 
 void rb_store_segment_completed(struct rb_msgstore_home *home, struct store_segment *segment);
 /** The segment's open file. NULL: it is being opened, or has to wait. */
 struct rb_disk_file *rb_store_file(struct store_segment *segment);
-/** True if an opening has failed for lack of descriptors or memory, which says nothing about the file. */
+/** True if an opening has failed for lack of descriptors, memory or rights, which is no damage. */
 static inline bool rb_store_is_shortage(enum rb_err err)
 {
-    return err == RB_ERR_LIMIT || err == RB_ERR_MEMORY;
+    return err == RB_ERR_LIMIT || err == RB_ERR_MEMORY || err == RB_ERR_DENIED ||
+           err == RB_ERR_READ_ONLY;
 }
 void rb_store_file_close(struct store_segment *segment);
 /** Size of a closed block, in whole pages. */

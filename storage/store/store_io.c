@@ -104,6 +104,9 @@ static void segment_opened(struct rb_msgstore_home *home, struct store_segment *
         home->write_errors++;
         rb_store_hold_writes(home, segment->op.err);
         rb_store_stage_fail(store);
+    } else if (store->opening != NULL &&
+               (segment->op.err == RB_ERR_DENIED || segment->op.err == RB_ERR_READ_ONLY)) {
+        store->opening->err = segment->op.err; /* the start would wait for ever */
     } else if (rb_store_is_shortage(segment->op.err)) {
         store->retry_ns = home->open_ns = rb_env_now(home->env) + STORE_RETRY_NS;
     } else if (segment->op.err == RB_ERR_MISSING || ++segment->tries >= STORE_READ_TRIES) {

@@ -217,7 +217,7 @@ enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, uint32_t shard,
     rb_slots_init(&t->slots, budget, sizeof(struct dpdk_conn));
     rb_gather_pools_init(&t->gathers, budget);
     rb_list_init(&t->due);
-    rb_drains_init(&t->drains, 0);
+    rb_drains_init(&t->drains);
     rb_dpdk_transport = t;
     enum rb_err err = rb_dpdk_stack_start(port, t->queue, shard, budget);
     if (err != RB_OK) {

@@ -111,7 +111,7 @@ static void fail(struct epoll_transport *t, struct epoll_conn *conn, enum rb_err
 
 static void end_now(struct epoll_transport *t, struct epoll_conn *conn)
 {
-    rb_socket_close(conn->fd);
+    rb_socket_release(t->descriptors, (struct rb_socket){ conn->fd, conn->pool });
     conn->fd = -1;
     conn->state = EPOLL_CONN_ENDED;
     rb_list_remove(&conn->active_link);
@@ -349,7 +349,7 @@ void rb_epoll_run_active(struct epoll_transport *t)
 
 /* ---- begin and end ---- */
 
-struct epoll_conn *rb_epoll_conn_open(struct epoll_transport *t, int fd,
+struct epoll_conn *rb_epoll_conn_open(struct epoll_transport *t, struct rb_socket socket,
                                       enum epoll_conn_state state)
 {
     struct epoll_conn *conn = (struct epoll_conn *)rb_slots_acquire(&t->slots);
@@ -359,12 +359,13 @@ struct epoll_conn *rb_epoll_conn_open(struct epoll_transport *t, int fd,
     rb_list_init(&conn->due_link);
     rb_list_init(&conn->active_link);
     rb_list_init(&conn->drain.link);
-    conn->fd = fd;
+    conn->fd = socket.fd;
+    conn->pool = (uint8_t)socket.pool;
     conn->state = (uint8_t)state;
     conn->receive = true;
     conn->writable = state == EPOLL_CONN_OPEN;
     uint32_t events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
-    if (!rb_epoll_watch(t, fd, events, EPOLL_TAG_CONN, what_of(conn))) {
+    if (!rb_epoll_watch(t, socket.fd, events, EPOLL_TAG_CONN, what_of(conn))) {
         rb_slots_release(&t->slots, &conn->slot);
         return NULL;
     }
@@ -377,15 +378,15 @@ enum rb_err rb_epoll_connect(struct rb_transport *base, const struct rb_addr *ad
     struct epoll_transport *t = (struct epoll_transport *)base;
     struct sockaddr_in6 target;
     socklen_t len;
-    int fd;
-    enum rb_err err = rb_socket_open(addr, SOCK_NONBLOCK, &target, &len, &fd);
+    struct rb_socket socket;
+    enum rb_err err = rb_socket_dial(t->descriptors, addr, SOCK_NONBLOCK, &target, &len, &socket);
     if (err != RB_OK) {
         return err;
     }
-    int error = connect(fd, (struct sockaddr *)&target, len) == 0 ? 0 : errno;
-    struct epoll_conn *conn = rb_epoll_conn_open(t, fd, EPOLL_CONN_CONNECTING);
+    int error = connect(socket.fd, (struct sockaddr *)&target, len) == 0 ? 0 : errno;
+    struct epoll_conn *conn = rb_epoll_conn_open(t, socket, EPOLL_CONN_CONNECTING);
     if (conn == NULL) {
-        close(fd);
+        rb_socket_release(t->descriptors, socket);
         return RB_ERR_MEMORY;
     }
     if (error == 0) {
@@ -436,7 +437,7 @@ enum rb_err rb_epoll_close(struct rb_transport *base, struct rb_conn_id id)
         owe(t, conn, EPOLL_DUE_CONNECT_FAILED);
     }
     bool orderly = conn->state == EPOLL_CONN_OPEN && !conn->failed && !conn->left;
-    if (orderly && rb_drains_admit(&t->drains, conn->fd) && shutdown(conn->fd, SHUT_WR) == 0) {
+    if (orderly && conn->pool != RB_FD_CLIENTS && shutdown(conn->fd, SHUT_WR) == 0) {
         linger(t, conn); /* invariant 4 */
     } else {
         end_now(t, conn);
@@ -456,7 +457,7 @@ void rb_epoll_set_user(struct rb_transport *base, struct rb_conn_id id, void *us
 void rb_epoll_conn_drop(struct epoll_transport *t, struct epoll_conn *conn)
 {
     if (conn->fd >= 0) {
-        rb_socket_close(conn->fd);
+        rb_socket_release(t->descriptors, (struct rb_socket){ conn->fd, conn->pool });
     }
     rb_outgoing_clear(&conn->out, &t->gathers);
     rb_slots_release(&t->slots, &conn->slot);

@@ -241,7 +241,7 @@ static void epoll_destroy(struct rb_transport *base)
     pthread_mutex_lock(&t->self->lock);
     t->self->present = false; /* no member hands connections over any more */
     while (t->self->handed_count > 0) {
-        close(t->self->handed[--t->self->handed_count].fd);
+        rb_socket_release(t->descriptors, t->self->handed[--t->self->handed_count].socket);
     }
     pthread_mutex_unlock(&t->self->lock);
     for (uint32_t i = 0; i < t->slots.high; i++) {
@@ -299,7 +299,8 @@ enum rb_err rb_epoll_transport_create(const struct rb_epoll_options *options,
     rb_gather_pools_init(&t->gathers, options->budget);
     rb_list_init(&t->due);
     rb_list_init(&t->active);
-    rb_drains_init(&t->drains, options->linger_fd_limit);
+    t->descriptors = options->descriptors;
+    rb_drains_init(&t->drains);
     enum rb_err err = open_descriptors(t);
     if (err != RB_OK) {
         release(t);

@@ -25,7 +25,7 @@ struct rb_epoll_options {
     uint32_t index;           /* in the group */
     struct rb_budget *budget; /* for connection slots */
     uint32_t recv_buffers;    /* room for RECEIVED in one poll(), in RB_RECV_BYTES; 0: default */
-    int linger_fd_limit;      /* sockets from this number on close at once (drain.h); 0: none */
+    struct rb_descriptors *descriptors; /* the same for the whole group; may be NULL */
 };
 
 /**

@@ -46,6 +46,7 @@ struct epoll_conn {
     struct rb_list due_link;    /* in transport.due while due != 0 */
     struct rb_list active_link; /* in transport.active: may be able to read or write */
     int fd;
+    uint8_t pool; /* enum rb_fd_pool */
     uint8_t state, due, due_err, sent_err;
     bool receive;   /* the owner gives credit, or we drain */
     bool readable;  /* the kernel may have bytes, an end or an error for us */
@@ -71,7 +72,7 @@ struct epoll_listener {
 
 struct epoll_handed {
     uint32_t listener;
-    int fd;
+    struct rb_socket socket;
 };
 
 struct epoll_member {
@@ -95,6 +96,7 @@ struct epoll_transport {
     uint32_t index;
     int epoll_fd;
     bool no_pwait2; /* the kernel, or a seccomp profile, knows only milliseconds */
+    struct rb_descriptors *descriptors;
     struct rb_slots slots;
     struct rb_gather_pools gathers;
     struct epoll_listener listeners[EPOLL_LISTENERS_MAX];
@@ -146,7 +148,7 @@ enum rb_err rb_epoll_close(struct rb_transport *base, struct rb_conn_id id);
 void rb_epoll_credit(struct rb_transport *base, struct rb_conn_id id, bool receive);
 void rb_epoll_set_user(struct rb_transport *base, struct rb_conn_id id, void *user);
 /* Takes `fd` (watched from now on), or leaves it and returns NULL when memory is refused. */
-struct epoll_conn *rb_epoll_conn_open(struct epoll_transport *t, int fd,
+struct epoll_conn *rb_epoll_conn_open(struct epoll_transport *t, struct rb_socket socket,
                                       enum epoll_conn_state state);
 void rb_epoll_conn_ready(struct epoll_transport *t, uint64_t what, uint32_t events);
 /* Reads and writes what the kernel lets us, while there is room. */

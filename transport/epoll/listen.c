@@ -8,7 +8,6 @@
  *    or that member. When the other is gone or its array is full, the connection stays here.
  */
 #include <errno.h>
-#include <unistd.h>
 
 #include "ringbus/check.h"
 #include "transport/epoll/inside.h"
@@ -60,20 +59,21 @@ void rb_epoll_unlisten(struct rb_transport *base, uint32_t index)
     }
 }
 
-static void adopt(struct epoll_transport *t, uint32_t listener, int fd)
+static void adopt(struct epoll_transport *t, uint32_t listener, struct rb_socket socket)
 {
     struct rb_addr peer, local;
-    if (!rb_socket_ends(fd, &peer, &local)) {
-        close(fd); /* gone before we looked at it */
+    if (!rb_socket_ends(socket.fd, &peer, &local)) {
+        rb_socket_release(t->descriptors, socket); /* gone before we looked at it */
         return;
     }
-    struct epoll_conn *conn = rb_epoll_conn_open(t, fd, EPOLL_CONN_OPEN);
+    struct epoll_conn *conn = rb_epoll_conn_open(t, socket, EPOLL_CONN_OPEN);
     if (conn == NULL) {
-        close(fd);
+        rb_socket_release(t->descriptors, socket);
         rb_epoll_event(t, RB_EVENT_ACCEPT_FAILED, RB_ERR_MEMORY)->listener = listener;
         return;
     }
-    struct rb_event *event = rb_epoll_conn_event(t, conn, RB_EVENT_ACCEPTED, RB_OK);
+    struct rb_event *event = rb_epoll_conn_event(
+        t, conn, RB_EVENT_ACCEPTED, socket.pool == RB_FD_CLIENTS ? RB_ERR_LIMIT : RB_OK);
     event->listener = listener;
     event->peer = peer;
     event->local = local;
@@ -90,7 +90,7 @@ static bool hand_over(struct epoll_member *member, struct epoll_handed handed)
     return takes;
 }
 
-static void hand_out(struct epoll_transport *t, uint32_t index, int fd)
+static void hand_out(struct epoll_transport *t, uint32_t index, struct rb_socket socket)
 {
     struct epoll_listener *listener = &t->listeners[index];
     uint32_t number = listener->next_member;
@@ -98,9 +98,9 @@ static void hand_out(struct epoll_transport *t, uint32_t index, int fd)
         listener->next_member = (number + 1) % t->group->member_count;
     }
     struct epoll_member *member = &t->group->members[number];
-    struct epoll_handed handed = { .listener = index, .fd = fd };
+    struct epoll_handed handed = { .listener = index, .socket = socket };
     if (number == t->index || !hand_over(member, handed)) {
-        adopt(t, index, fd); /* invariant 2 */
+        adopt(t, index, socket); /* invariant 2 */
     } else {
         rb_epoll_ring(member);
     }
@@ -126,7 +126,7 @@ void rb_epoll_take_handed(struct epoll_transport *t)
     pthread_mutex_unlock(&self->lock);
     t->handed = left > 0;
     for (uint32_t i = 0; i < count; i++) {
-        adopt(t, taken[i].listener, taken[i].fd);
+        adopt(t, taken[i].listener, taken[i].socket);
     }
 }
 
@@ -145,14 +145,16 @@ void rb_epoll_accept_ready(struct epoll_transport *t, uint32_t index)
         return;
     }
     for (uint32_t i = 0; i < ACCEPTS_MAX && epoll_room(t) > 0; i++) {
-        int fd = accept4(listener->socket.fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
-        if (fd >= 0) {
+        struct rb_socket socket;
+        const int error =
+            rb_listen_socket_accept(&listener->socket, t->descriptors, SOCK_NONBLOCK, &socket);
+        if (error == 0) {
             listener->pause_ms = 0;
-            hand_out(t, index, fd);
-        } else if (errno == EAGAIN) {
+            hand_out(t, index, socket);
+        } else if (error == EAGAIN) {
             return;
-        } else if (!rb_socket_accept_passes_by(errno)) {
-            enum rb_err err = rb_socket_err(errno);
+        } else if (!rb_socket_accept_passes_by(error)) {
+            enum rb_err err = rb_socket_err(error);
             bool short_of = err == RB_ERR_MEMORY || err == RB_ERR_LIMIT;
             rb_epoll_event(t, RB_EVENT_ACCEPT_FAILED, short_of ? RB_ERR_LIMIT : RB_ERR_IO)
                 ->listener = index;

@@ -83,7 +83,7 @@ static void fail(struct uring_transport *t, struct uring_conn *conn, enum rb_err
 static void end_if_idle(struct uring_transport *t, struct uring_conn *conn)
 {
     if (conn->state == URING_CONN_ENDING && !conn->recv_armed && !conn->sending && conn->fd >= 0) {
-        rb_socket_close(conn->fd);
+        rb_socket_release(t->descriptors, (struct rb_socket){ conn->fd, conn->pool });
         conn->fd = -1;
         owe(t, conn, URING_DUE_CLOSED, RB_OK);
     }
@@ -332,7 +332,7 @@ void rb_uring_on_send(struct uring_transport *t, uint64_t what, int32_t res)
 
 /* ---- begin and end ---- */
 
-struct uring_conn *rb_uring_conn_open(struct uring_transport *t, int fd,
+struct uring_conn *rb_uring_conn_open(struct uring_transport *t, struct rb_socket socket,
                                       enum uring_conn_state state)
 {
     struct uring_conn *conn = (struct uring_conn *)rb_slots_acquire(&t->slots);
@@ -340,7 +340,8 @@ struct uring_conn *rb_uring_conn_open(struct uring_transport *t, int fd,
         rb_list_init(&conn->due_link);
         rb_list_init(&conn->starved_link);
         rb_list_init(&conn->drain.link);
-        conn->fd = fd;
+        conn->fd = socket.fd;
+        conn->pool = (uint8_t)socket.pool;
         conn->state = (uint8_t)state;
         conn->receive = true;
     }
@@ -353,20 +354,20 @@ enum rb_err rb_uring_connect(struct rb_transport *base, const struct rb_addr *ad
     struct uring_transport *t = (struct uring_transport *)base;
     struct sockaddr_in6 target;
     socklen_t len;
-    int fd;
-    enum rb_err err = rb_socket_open(addr, 0, &target, &len, &fd);
+    struct rb_socket socket;
+    enum rb_err err = rb_socket_dial(t->descriptors, addr, 0, &target, &len, &socket);
     if (err != RB_OK) {
         return err;
     }
-    struct uring_conn *conn = rb_uring_conn_open(t, fd, URING_CONN_CONNECTING);
+    struct uring_conn *conn = rb_uring_conn_open(t, socket, URING_CONN_CONNECTING);
     if (conn == NULL) {
-        close(fd);
+        rb_socket_release(t->descriptors, socket);
         return RB_ERR_MEMORY;
     }
     conn->out.target = target;
     struct io_uring_sqe *sqe = rb_uring_sqe(t, URING_OP_CONNECT, what_of(conn));
     sqe->opcode = IORING_OP_CONNECT;
-    sqe->fd = fd;
+    sqe->fd = socket.fd;
     sqe->addr = (uintptr_t)&conn->out.target;
     sqe->off = len;
     conn->sending = true;
@@ -458,7 +459,7 @@ enum rb_err rb_uring_close(struct rb_transport *base, struct rb_conn_id id)
         rb_list_remove(&conn->due_link);
     }
     bool orderly = conn->state == URING_CONN_OPEN && !conn->failed && !conn->sending;
-    if (orderly && rb_drains_admit(&t->drains, conn->fd) && shutdown(conn->fd, SHUT_WR) == 0) {
+    if (orderly && conn->pool != RB_FD_CLIENTS && shutdown(conn->fd, SHUT_WR) == 0) {
         linger(t, conn); /* invariant 4 */
     } else {
         begin_end(t, conn);

@@ -29,7 +29,7 @@ enum uring_op {
     URING_OP_BACKOFF, /* listener: the pause after a failed accept is over */
     URING_OP_LINGER,  /* the linger tick */
     URING_OP_WOKEN,   /* the read of our eventfd */
-    URING_OP_ADOPT,   /* from another member: listener << 32 | descriptor */
+    URING_OP_ADOPT,   /* from another member: listener << 40 | pool << 32 | descriptor */
     URING_OP_REFUSED, /* to ourselves: the same, the other member could not be told */
     URING_OP_IGNORE,  /* wakes, cancels */
 };
@@ -50,6 +50,7 @@ struct uring_conn {
     struct rb_list due_link; /* in transport.due while due != 0 */
     struct rb_list starved_link;
     int fd;
+    uint8_t pool; /* enum rb_fd_pool */
     uint8_t state, due, due_err;
     bool receive;     /* the owner gives credit, or we drain */
     bool recv_armed;  /* a multishot receive is in the kernel */
@@ -111,6 +112,7 @@ struct uring_transport {
     struct rb_ring *ring;
     struct rb_uring_group *group;
     uint32_t index;
+    struct rb_descriptors *descriptors;
     struct rb_slots slots;
     struct rb_gather_pools gathers;
     struct uring_bufs bufs;
@@ -182,7 +184,7 @@ void rb_uring_on_accept(struct uring_transport *t, uint32_t index);
 void rb_uring_accept_ready(struct uring_transport *t);
 void rb_uring_on_backoff(struct uring_transport *t, uint32_t index);
 /* Makes a descriptor accepted by this or another member a connection of ours. */
-void rb_uring_adopt(struct uring_transport *t, uint32_t listener, int fd);
+void rb_uring_adopt(struct uring_transport *t, uint32_t listener, struct rb_socket socket);
 
 /* conn.c */
 enum rb_err rb_uring_connect(struct rb_transport *base, const struct rb_addr *addr,
@@ -194,7 +196,7 @@ void rb_uring_credit(struct rb_transport *base, struct rb_conn_id id, bool recei
 void rb_uring_bulk(struct rb_transport *base, struct rb_conn_id id, bool on);
 void rb_uring_set_user(struct rb_transport *base, struct rb_conn_id id, void *user);
 /* NULL when a slot is refused; then `fd` is still the caller's. */
-struct uring_conn *rb_uring_conn_open(struct uring_transport *t, int fd,
+struct uring_conn *rb_uring_conn_open(struct uring_transport *t, struct rb_socket socket,
                                       enum uring_conn_state state);
 /* Starts to receive on a new connection. */
 void rb_uring_conn_start(struct uring_transport *t, struct uring_conn *conn);

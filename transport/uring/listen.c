@@ -17,7 +17,6 @@
 #include <errno.h>
 #include <poll.h>
 #include <sys/epoll.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "ringbus/check.h"
@@ -131,7 +130,7 @@ void rb_uring_unlisten(struct rb_transport *base, uint32_t index)
     forget_if_idle(listener);
 }
 
-static void hand_out(struct uring_transport *t, uint32_t index, int fd)
+static void hand_out(struct uring_transport *t, uint32_t index, struct rb_socket socket)
 {
     struct uring_listener *listener = &t->listeners[index];
     uint32_t member = listener->next_member;
@@ -140,10 +139,10 @@ static void hand_out(struct uring_transport *t, uint32_t index, int fd)
     }
     int ring_fd = atomic_load_explicit(&t->group->members[member].ring_fd, memory_order_acquire);
     if (member == t->index || ring_fd < 0) {
-        rb_uring_adopt(t, index, fd);
+        rb_uring_adopt(t, index, socket);
         return;
     }
-    uint64_t what = (uint64_t)index << 32 | (uint32_t)fd;
+    uint64_t what = (uint64_t)index << 40 | (uint64_t)socket.pool << 32 | (uint32_t)socket.fd;
     rb_uring_message(t, ring_fd, uring_data(URING_OP_ADOPT, what),
                      uring_data(URING_OP_REFUSED, what));
 }
@@ -163,19 +162,18 @@ static void accept_some(struct uring_transport *t, uint32_t index)
 {
     struct uring_listener *listener = &t->listeners[index];
     for (uint32_t i = 0; i < ACCEPTS_MAX && t->event_count < RB_EVENTS_MAX; i++) {
-        /* A blocking socket, so that io_uring waits for readiness itself. Past the C library,
-         * because ThreadSanitizer watches descriptors there and does not see that a message of the
-         * ring hands this one to another thread. */
-        int fd = (int)syscall(SYS_accept4, listener->socket.fd, NULL, NULL, SOCK_CLOEXEC);
-        if (fd >= 0) {
+        /* A blocking socket, so that io_uring waits for readiness itself. */
+        struct rb_socket socket;
+        const int error = rb_listen_socket_accept(&listener->socket, t->descriptors, 0, &socket);
+        if (error == 0) {
             listener->pause_ms = 0;
-            hand_out(t, index, fd);
-        } else if (errno == EAGAIN) {
+            hand_out(t, index, socket);
+        } else if (error == EAGAIN) {
             listener->ready = false;
             arm_accept(t, index);
             return;
-        } else if (!rb_socket_accept_passes_by(errno)) {
-            enum rb_err err = rb_socket_err(errno);
+        } else if (!rb_socket_accept_passes_by(error)) {
+            enum rb_err err = rb_socket_err(error);
             bool short_of = err == RB_ERR_MEMORY || err == RB_ERR_LIMIT;
             rb_uring_event(t, RB_EVENT_ACCEPT_FAILED, short_of ? RB_ERR_LIMIT : RB_ERR_IO)
                 ->listener = index;
@@ -207,20 +205,21 @@ void rb_uring_on_backoff(struct uring_transport *t, uint32_t index)
     }
 }
 
-void rb_uring_adopt(struct uring_transport *t, uint32_t listener, int fd)
+void rb_uring_adopt(struct uring_transport *t, uint32_t listener, struct rb_socket socket)
 {
     struct rb_addr peer, local;
-    if (t->destroying || !rb_socket_ends(fd, &peer, &local)) {
-        close(fd); /* gone before we looked at it */
+    if (t->destroying || !rb_socket_ends(socket.fd, &peer, &local)) {
+        rb_socket_release(t->descriptors, socket); /* gone before we looked at it */
         return;
     }
-    struct uring_conn *conn = rb_uring_conn_open(t, fd, URING_CONN_OPEN);
+    struct uring_conn *conn = rb_uring_conn_open(t, socket, URING_CONN_OPEN);
     if (conn == NULL) {
-        close(fd);
+        rb_socket_release(t->descriptors, socket);
         rb_uring_event(t, RB_EVENT_ACCEPT_FAILED, RB_ERR_MEMORY)->listener = listener;
         return;
     }
-    struct rb_event *event = rb_uring_conn_event(t, conn, RB_EVENT_ACCEPTED, RB_OK);
+    struct rb_event *event = rb_uring_conn_event(
+        t, conn, RB_EVENT_ACCEPTED, socket.pool == RB_FD_CLIENTS ? RB_ERR_LIMIT : RB_OK);
     event->listener = listener;
     event->peer = peer;
     event->local = local;

@@ -167,7 +167,8 @@ static void on_completion(void *ctx, uint64_t data, int32_t res, uint32_t flags)
         break;
     case URING_OP_ADOPT:
     case URING_OP_REFUSED:
-        rb_uring_adopt(t, (uint32_t)(what >> 32), (int)(uint32_t)what);
+        rb_uring_adopt(t, (uint32_t)(what >> 40),
+                       (struct rb_socket){ (int)(uint32_t)what, (uint8_t)(what >> 32) });
         break;
     case URING_OP_IGNORE:
         break;
@@ -248,7 +249,7 @@ static void uring_destroy(struct rb_transport *base)
         struct uring_conn *conn = (struct uring_conn *)t->slots.table[i];
         if (conn != NULL) {
             if (conn->fd >= 0) {
-                rb_socket_close(conn->fd);
+                rb_socket_release(t->descriptors, (struct rb_socket){ conn->fd, conn->pool });
             }
             rb_slots_release(&t->slots, &conn->slot);
         }
@@ -307,7 +308,8 @@ enum rb_err rb_uring_transport_create(const struct rb_uring_options *options,
     rb_list_init(&t->starved_new);
     rb_list_init(&t->starved_bulk);
     t->bulk.budget = options->budget;
-    rb_drains_init(&t->drains, options->linger_fd_limit);
+    t->descriptors = options->descriptors;
+    rb_drains_init(&t->drains);
     rb_ring_register(t->ring, RB_URING_KIND, on_completion, t);
     arm_wake(t);
     atomic_store_explicit(&t->group->members[t->index].ring_fd, rb_ring_fd(t->ring),

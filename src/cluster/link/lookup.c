@@ -6,10 +6,16 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
+#include "ringbus/budget.h"
 #include "base/thread.h"
 
 /** Of one name: a whole cluster, in both address families. */
 #define ADDRS_MAX (2 * (RB_PEERS_MAX + 1))
+
+#define LOOKUPS_MAX 64
+
+/* Of the process, since their threads may outlive a server. */
+static _Atomic uint32_t lookup_count;
 
 struct rb_lookup {
     struct rb_job job; /* comes to the shard when `addrs` is set */
@@ -39,6 +45,7 @@ static void *run_lookup(void *arg)
         }
         freeaddrinfo(found);
     }
+    lookup_count--;
     if (atomic_exchange(&lookup->settled, true)) {
         free(lookup);
     } else {
@@ -67,7 +74,14 @@ struct rb_lookup *rb_lookup_begin(const struct rb_core *core, const struct rb_en
     lookup->work = core->work;
     lookup->endpoint = *endpoint;
     pthread_t thread;
-    if (!rb_thread_start_unsignalled(&thread, run_lookup, lookup, RB_THREAD_STACK_BYTES)) {
+    const bool admitted = lookup_count++ < LOOKUPS_MAX;
+    if (!admitted ||
+        !rb_thread_start_unsignalled(&thread, run_lookup, lookup, RB_THREAD_STACK_BYTES)) {
+        if (admitted) {
+            rb_thread_refused(rb_budget_shortages(core->budget), RB_GROWTH_CONNECTIONS,
+                              "the lookup of a name");
+        }
+        lookup_count--;
         free(lookup);
         return NULL;
     }

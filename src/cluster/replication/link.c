@@ -229,6 +229,9 @@ void rb_replicator_admit(struct rb_replicator *home, struct rb_link *link)
     } else if (hello->version != RB_FRAME_VERSION || hello->lane >= RB_CHANNEL_COUNT ||
                hello->home >= peer->homes) {
         refuse(link, RB_LOG_ERR, "malformed login for frames");
+    } else if (!rb_replicator_admits(home, hello->home)) {
+        link->conn.quiet = true;
+        refuse(link, RB_LOG_DBG, "too few file descriptors");
     } else {
         struct rb_frame_source source = { peer->ref, hello->home, hello->lane, hello->serial };
         rb_link_admit(link, &rb_replication_inbound);

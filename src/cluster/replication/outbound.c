@@ -10,6 +10,7 @@
  * 2. send() dials at once. After a failure or a loss the sender pauses and dials again, as long as
  *    it is used. The pause is a tenth of a second at first; a link that lasted sets it back.
  * 3. While the tunnel serves, dialling is rare, and its failure is no error.
+ * 4. While descriptors are scarce only home 0 makes links, and the others use the tunnel.
  */
 #include "cluster/replication/replicator_inside.h"
 
@@ -158,9 +159,25 @@ static bool has_tunnel(const struct rb_sender *sender)
            rb_tunnel_reaches(sender->home, sender->peer->address);
 }
 
+bool rb_replicator_admits(const struct rb_replicator *home, uint32_t dialling_home)
+{
+    const struct rb_descriptors *const descriptors = home->core->descriptors;
+    if (dialling_home == 0 || rb_descriptors_spare(descriptors, RB_FD_COMMON)) {
+        return true;
+    }
+    rb_descriptors_refuse(descriptors, "a shard replicates over the routes, without its own link");
+    return false;
+}
+
 static bool prepare(struct rb_dialer *dialer)
 {
     const struct rb_sender *sender = sender_of(dialer);
+    if (!rb_replicator_admits(sender->home, sender->home->core->options.shard_index)) {
+        if (!is_idle(sender)) {
+            rb_dialer_arm(dialer, PAUSE_MAX_NS, PAUSE_NS);
+        }
+        return false;
+    }
     struct rb_member member = rb_members_get(sender->home->members, sender->peer->ref.peer);
     dialer->endpoint = member.replication.endpoint;
     /* A distant server's certificate has its own host, or the name at which its cluster was reached. */

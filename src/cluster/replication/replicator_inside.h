@@ -190,3 +190,6 @@ struct rb_slice rb_replication_link_input(struct rb_link *link, struct rb_slice 
 void rb_replication_link_timer(struct rb_link *link);
 void rb_replication_link_end(struct rb_link *link);
 void rb_replication_link_check(const struct rb_link *link);
+
+/** False, with a report: no descriptor is spare for a link of that home, here or at a peer. */
+bool rb_replicator_admits(const struct rb_replicator *home, uint32_t dialling_home);

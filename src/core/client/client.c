@@ -114,6 +114,22 @@ static void refuse_excess(struct rb_conn *conn)
     rb_conn_end_with_err(conn, "maximum connections exceeded", RB_CLOSE_MAX_CONNS);
 }
 
+/* Half of the reserve waits for logins, and the other half tells clients at once that they are refused. */
+static bool may_be_operator(const struct rb_conn *conn)
+{
+    const struct rb_core *const core = conn->core;
+    return conn->type == RB_TYPE_STANDARD &&
+           rb_policy_auth_required(core->settings->policy, conn->type) &&
+           rb_descriptors_spare(core->descriptors, RB_FD_CLIENTS);
+}
+
+void rb_client_report_no_room(const struct rb_conn *conn)
+{
+    char addr[RB_ADDR_TEXT_MAX], user[2 * RB_ADDR_TEXT_MAX];
+    (void)snprintf(user, sizeof(user), "client %s is refused", rb_addr_format(&conn->peer, addr));
+    rb_descriptors_refuse(conn->core->descriptors, user);
+}
+
 void rb_client_accept(struct rb_core *core, const struct rb_event *event)
 {
     struct rb_conn *conn = rb_pool_acquire(&core->conn_pool);
@@ -129,16 +145,17 @@ void rb_client_accept(struct rb_core *core, const struct rb_event *event)
                 conn->type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client");
     int64_t open = atomic_fetch_add_explicit(core->conn_count, 1, memory_order_relaxed) + 1;
     conn->counted = true;
-    bool no_room = core->conn_room != 0 && open > core->conn_room;
+    conn->system_only = event->err == RB_ERR_LIMIT;
+    const bool no_room = conn->system_only && !may_be_operator(conn);
+    if (no_room) {
+        rb_client_report_no_room(conn);
+    }
     conn->excess =
         no_room || (core->options.max_connections != 0 && open > core->options.max_connections);
-    /* A WebSocket client is told after the upgrade, unless streams need its descriptor. */
+    /* A WebSocket client is told after the upgrade, unless others need its descriptor. */
     if (conn->excess && conn->type != RB_TYPE_WEBSOCKET) {
         refuse_excess(conn);
     } else if (no_room) {
-        if (rb_core_may_log(core, &core->err_limit)) {
-            rb_conn_log(conn, RB_LOG_ERR, "maximum connections exceeded");
-        }
         rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, true);
     } else if (!rb_codec_begin(conn)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);

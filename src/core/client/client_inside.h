@@ -59,6 +59,8 @@ void rb_conn_op(struct rb_conn *conn, struct rb_op *op);
 bool rb_conn_tell_some(struct rb_chore *chore, uint32_t steps);
 /** Queues INFO; `connect_info` marks the one after the first PONG. */
 void rb_conn_send_info(struct rb_conn *conn, bool connect_info);
+/** Reports that the client is refused for lack of descriptors. */
+void rb_client_report_no_room(const struct rb_conn *conn);
 /** Queues "+OK". */
 void rb_conn_send_ok(struct rb_conn *conn);
 static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)

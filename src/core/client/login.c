@@ -198,6 +198,11 @@ static bool bind_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
         rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "its account is missing");
         return false;
     }
+    if (conn->system_only && !rb_account_is_system(account)) {
+        rb_client_report_no_room(conn);
+        rb_conn_end_with_err(conn, "maximum connections exceeded", RB_CLOSE_MAX_CONNS);
+        return false;
+    }
     settle(account);
     if (!join_account(conn, account) || !rb_conn_set_identity(conn, account, verdict)) {
         return false;

@@ -169,6 +169,7 @@ struct rb_conn {
     bool account_counted; /* in the account's */
     bool proxied;         /* `peer` came from a PROXY or X-Forwarded-For header */
     bool excess;          /* beyond max_connections */
+    bool system_only;     /* has a reserved descriptor: only the system account may log in */
     bool no_subs;         /* the account allows none */
     bool mark;            /* of checked subscriptions: RB_SUB_MARK is set, or not */
     bool spoke;           /* its first byte came while CONNECT was required */

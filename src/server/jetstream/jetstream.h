@@ -66,6 +66,8 @@ RB_MUST_CHECK enum rb_err rb_jetstream_create(const struct rb_jetstream_options 
 void rb_jetstream_stop(struct rb_jetstream *jetstream);
 /** Call after every part was destroyed. NULL is allowed. */
 void rb_jetstream_destroy(struct rb_jetstream *jetstream);
+/** The homes that the shards open, with those that retire. */
+uint32_t rb_jetstream_home_count(const struct rb_jetstream *jetstream);
 /** Removes a shard's closed home if the store is temporary. Each shard calls it, so the removals run in parallel. NULL is allowed. */
 void rb_jetstream_remove_temporary(const struct rb_jetstream *jetstream, uint32_t shard);
 /** "<store_dir>/jetstream". */

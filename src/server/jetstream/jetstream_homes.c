@@ -154,3 +154,8 @@ bool rb_jetstream_choose_packing(const struct rb_jetstream *jetstream)
     }
     return put_marker(jetstream->directory, marker);
 }
+
+uint32_t rb_jetstream_home_count(const struct rb_jetstream *jetstream)
+{
+    return jetstream->home_count;
+}

@@ -5,7 +5,8 @@
 
 #define RECV_BUFFERS 4
 
-enum rb_err rb_http_host_open(struct rb_http_host *host, struct rb_http_options options)
+enum rb_err rb_http_host_open(struct rb_http_host *host, struct rb_descriptors *descriptors,
+                              struct rb_http_options options)
 {
     enum rb_err err = rb_epoll_group_create(1, &host->group);
     if (err != RB_OK) {
@@ -13,7 +14,8 @@ enum rb_err rb_http_host_open(struct rb_http_host *host, struct rb_http_options 
     }
     const struct rb_epoll_options epoll = { .group = host->group,
                                             .budget = &host->budget,
-                                            .recv_buffers = RECV_BUFFERS };
+                                            .recv_buffers = RECV_BUFFERS,
+                                            .descriptors = descriptors };
     err = rb_epoll_transport_create(&epoll, &host->transport);
     options.transport = host->transport;
     options.budget = &host->budget;

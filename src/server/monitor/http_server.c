@@ -125,7 +125,9 @@ void rb_http_server_destroy(struct rb_http_server *server)
 enum rb_err rb_http_server_listen(struct rb_http_server *server, const struct rb_addr *addr,
                                   struct rb_addr *ret_bound)
 {
-    struct rb_listen_options options = { .addr = *addr, .backlog = BACKLOG };
+    struct rb_listen_options options = { .addr = *addr,
+                                         .reserve = server->options.reserve,
+                                         .backlog = BACKLOG };
     uint32_t listener;
     return rb_transport_listen(server->options.transport, &options, &listener, ret_bound);
 }

@@ -44,6 +44,7 @@ typedef void (*rb_http_handler)(void *ctx, const struct rb_http_request *request
                                 struct rb_http_response *response);
 
 struct rb_http_options {
+    enum rb_fd_pool reserve;        /* of its listeners */
     struct rb_transport *transport; /* must outlive the server, which alone polls it */
     struct rb_env *env;
     struct rb_budget *budget;

@@ -524,11 +524,12 @@ static void say_where(struct rb_monitor *monitor)
 
 static enum rb_err open_http(struct rb_monitor *monitor, char error[RB_MONITOR_ERROR_MAX])
 {
-    const struct rb_http_options options = { .env = &monitor->env,
+    const struct rb_http_options options = { .reserve = RB_FD_MONITOR,
+                                             .env = &monitor->env,
                                              .handler = handle,
                                              .tls = monitor->secure ? current_tls : NULL,
                                              .ctx = monitor };
-    enum rb_err err = rb_http_host_open(&monitor->http, options);
+    enum rb_err err = rb_http_host_open(&monitor->http, monitor->options.descriptors, options);
     if (err != RB_OK) {
         (void)snprintf(error, RB_MONITOR_ERROR_MAX, "http monitor: %s", rb_err_text(err));
         return err;

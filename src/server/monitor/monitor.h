@@ -211,6 +211,7 @@ struct rb_monitor_options {
      */
     struct rb_monitor_source health;
     struct rb_log *log;
+    struct rb_descriptors *descriptors; /* may be NULL */
     struct rb_counter
         *requests;          /* RB_PAGE_COUNTED, lent until stop: the monitor counts pages there */
     const char *asked_host; /* host in configuration or flags; empty or NULL: none */

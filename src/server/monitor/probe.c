@@ -113,10 +113,10 @@ static void free_probe(struct rb_probe *probe)
 
 static enum rb_err run(struct rb_probe *probe)
 {
-    const struct rb_http_options http = { .env = &probe->env,
-                                          .handler = handle_probe,
-                                          .ctx = probe };
-    enum rb_err err = rb_http_host_open(&probe->http, http);
+    const struct rb_http_options http = {
+        .reserve = RB_FD_PROBES, .env = &probe->env, .handler = handle_probe, .ctx = probe
+    };
+    enum rb_err err = rb_http_host_open(&probe->http, probe->options.descriptors, http);
     err = err == RB_OK ? open_listener(probe) : err;
     return err == RB_OK && !rb_thread_start(&probe->thread, probe_main, probe) ? RB_ERR_LIMIT : err;
 }

@@ -10,8 +10,9 @@
 struct rb_probe_options {
     struct rb_monitor_source source; /* for the probe alone */
     struct rb_log *log;
-    const char *host; /* an IP address; empty: 0.0.0.0 */
-    int32_t port;     /* -1: any free one */
+    struct rb_descriptors *descriptors; /* may be NULL */
+    const char *host;                   /* an IP address; empty: 0.0.0.0 */
+    int32_t port;                       /* -1: any free one */
 };
 
 struct rb_probe;

@@ -33,6 +33,7 @@
 #define RING_ENTRIES_MAX 4096u
 #define RING_ENTRIES_MIN 512u
 #define NODE_RING_ENTRIES 16384u
+#define NODE_RING_WORKERS (4u * RB_SHARDS_MAX) /* docs/sizing.md#threads */
 #define PROBE_ENTRIES 8
 #define PROBE_BUFFERS 2
 /* Kinds of completions that are left for disks; further ones have helper threads. */
@@ -52,7 +53,7 @@ struct driver_shard {
 struct rb_driver {
     struct rb_uring_group *uring; /* NULL: epoll */
     struct rb_epoll_group *epoll;
-    int linger_fd_limit;
+    struct rb_descriptors *descriptors;
     struct rb_dpdk_port *port; /* NULL: none */
     struct rb_networks port_networks;
     bool with_pipes;
@@ -202,6 +203,7 @@ enum rb_err rb_driver_create(const struct rb_driver_options *options, struct rb_
         return RB_ERR_MEMORY;
     }
     driver->with_pipes = options->pipes;
+    driver->descriptors = options->descriptors;
     driver->count = count;
     for (uint32_t i = 0; i < count; i++) {
         driver->homes[i] = (struct driver_shard){ .driver = driver, .index = i };
@@ -234,11 +236,6 @@ void rb_driver_destroy(struct rb_driver *driver)
     free(driver);
 }
 
-void rb_driver_limit_lingering(struct rb_driver *driver, int fd_limit)
-{
-    driver->linger_fd_limit = fd_limit;
-}
-
 const char *rb_driver_name(const struct rb_driver *driver)
 {
     return driver->port != NULL ? "dpdk" : driver->uring != NULL ? "uring" : "epoll";
@@ -266,10 +263,11 @@ static enum rb_err open_base(struct driver_shard *home, struct rb_budget *budget
         struct rb_epoll_options options = { .group = driver->epoll,
                                             .index = home->index,
                                             .budget = budget,
-                                            .linger_fd_limit = driver->linger_fd_limit };
+                                            .descriptors = driver->descriptors };
         return rb_epoll_transport_create(&options, ret_transport);
     }
-    struct rb_ring_options ring_options = { .entries = RING_ENTRIES_MAX };
+    struct rb_ring_options ring_options = { .entries = RING_ENTRIES_MAX,
+                                            .workers_max = NODE_RING_WORKERS / driver->count };
     while (ring_options.entries > RING_ENTRIES_MIN &&
            ring_options.entries * driver->count > NODE_RING_ENTRIES) {
         ring_options.entries /= 2;
@@ -282,7 +280,7 @@ static enum rb_err open_base(struct driver_shard *home, struct rb_budget *budget
                                         .group = driver->uring,
                                         .index = home->index,
                                         .budget = budget,
-                                        .linger_fd_limit = driver->linger_fd_limit };
+                                        .descriptors = driver->descriptors };
     return rb_uring_transport_create(&options, ret_transport);
 }
 
@@ -371,6 +369,7 @@ enum rb_err rb_driver_open_disk(struct rb_driver *driver, uint32_t shard, const 
         .ring_kind = (uint8_t)(RB_URING_DISK_KIND + home->disk_count),
         .wake = wake_home,
         .wake_ctx = home,
+        .descriptors = driver->descriptors,
     };
     enum rb_err err = rb_disk_choose(&options, ret_disk, why);
     if (err == RB_OK) {

@@ -30,6 +30,7 @@ struct rb_driver_options {
     const struct rb_config_dpdk *dpdk; /* borrowed during the call */
     bool pipes; /* rb_driver_connect will be used; without it shards pay nothing for it */
     struct rb_log *log;
+    struct rb_descriptors *descriptors; /* outlives the driver; may be NULL */
 };
 
 /**
@@ -44,11 +45,6 @@ RB_MUST_CHECK enum rb_err rb_driver_create(const struct rb_driver_options *optio
  * allowed.
  */
 void rb_driver_destroy(struct rb_driver *driver);
-/**
- * Makes transports close sockets at once whose descriptor is `fd_limit` or higher
- * (transport/drain.h). Call before rb_driver_open.
- */
-void rb_driver_limit_lingering(struct rb_driver *driver, int fd_limit);
 /** "uring", "epoll" or "dpdk". */
 const char *rb_driver_name(const struct rb_driver *driver);
 /**

@@ -182,6 +182,9 @@ static bool begin_end(struct rb_node *node, bool quits)
     }
     node->quits = quits;
     node->have_duck = rb_thread_start(&node->duck, duck_main, node);
+    if (!node->have_duck) {
+        rb_thread_refused(&node->shortages, RB_GROWTH_CONNECTIONS, "lame duck mode");
+    }
     node->state = node->have_duck ? NODE_LAME_DUCK : NODE_SERVES;
     return node->have_duck;
 }

@@ -8,7 +8,6 @@
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include "auth/nkey.h"
@@ -25,8 +24,7 @@
 #include "server/ocsp/ocsp.h"
 #include "server/collect/report.h"
 
-#define JETSTREAM_SHARD_FILES 384u /* segments, pages of indexes, the log */
-#define WORK_THREADS_MIN 2         /* one password hash must not hold up the next */
+#define WORK_THREADS_MIN 2 /* one password hash must not hold up the next */
 #define WORK_THREADS_MAX 4
 #define ANNOUNCE_NS INT64_C(1000000000)
 #define QUICK_START_NS INT64_C(2000000000)
@@ -56,59 +54,6 @@ static enum rb_err make_id(struct rb_node *node)
                    node->current->config.server_name[0] != '\0' ? node->current->config.server_name
                                                                 : node->shared.server_id);
     return RB_OK;
-}
-
-/* Descriptors for all but clients. */
-static rlim_t own_files(const struct rb_node *node)
-{
-    rlim_t each = node->current->config.jetstream.enabled ? JETSTREAM_SHARD_FILES : 8;
-    return 64 + each * node->shared.shard_count;
-}
-
-/* Keeps clients from taking the descriptors that streams need: without one, a page of an index cannot be read. */
-static void reserve_files(struct rb_node *node)
-{
-    const struct rb_config *config = &node->current->config;
-    struct rlimit limit;
-    if (config->jetstream.enabled && config->lists->dpdk == NULL &&
-        getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < INT32_MAX) {
-        rlim_t own = own_files(node) < limit.rlim_cur / 2 ? own_files(node) : limit.rlim_cur / 2;
-        node->shared.conn_room = (int64_t)(limit.rlim_cur - own);
-        rb_driver_limit_lingering(node->driver, (int)node->shared.conn_room);
-    }
-}
-
-/* Raises the limit of open files to cover the connections allowed. Warns only if the configuration
- * asks for that number. */
-static void raise_file_limit(struct rb_node *node)
-{
-    int64_t conns = node->current->config.max_connections > 0
-                        ? node->current->config.max_connections
-                        : RB_CONFIG_CONNECTIONS;
-    rlim_t need = (rlim_t)conns + own_files(node);
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= need) {
-        return;
-    }
-    struct rlimit wanted = { .rlim_cur = need,
-                             .rlim_max = limit.rlim_max < need ? need : limit.rlim_max };
-    if (setrlimit(RLIMIT_NOFILE, &wanted) == 0) {
-        return;
-    }
-    rlim_t had = limit.rlim_cur;
-    limit.rlim_cur = limit.rlim_max;
-    if (setrlimit(RLIMIT_NOFILE, &limit) != 0) {
-        limit.rlim_cur = had;
-    }
-    if (conns == RB_CONFIG_CONNECTIONS) {
-        rb_log_inf(node->log, "  Open files: at most %llu, which also limits connections",
-                   (unsigned long long)limit.rlim_cur);
-        return;
-    }
-    rb_log_wrn(node->log,
-               "max_connections allows %lld connections, but the limit of open files is %llu; "
-               "raise it (ulimit -n, LimitNOFILE=) or lower max_connections",
-               (long long)conns, (unsigned long long)limit.rlim_cur);
 }
 
 static uint32_t usable_cpus(int cpus[RB_SHARDS_MAX])
@@ -168,6 +113,7 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
     shared->auth_hook = options->hook;
     shared->start_wall_ns = env.wall_ns(env.ctx);
     shared->core_count = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN);
+    rb_node_descriptors_init(node);
     enum rb_err err = make_id(node);
     if (options->hook != NULL) {
         /* No other thread reads it yet. */
@@ -218,7 +164,8 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
                                         .transport = shared->config->transport,
                                         .dpdk = shared->config->lists->dpdk,
                                         .pipes = options->in_process,
-                                        .log = node->log };
+                                        .log = node->log,
+                                        .descriptors = &node->descriptors };
     char why[RB_DRIVER_WHY_MAX];
     err = rb_driver_create(&driver, &node->driver, why);
     if (err != RB_OK) {
@@ -233,7 +180,8 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
     };
     err = rb_work_create(&work, &node->work);
     shared->work = node->work;
-    return err == RB_OK ? rb_node_ocsp_create(node, own_files(node)) : err;
+    const uint32_t own_files = rb_descriptors_plan(&node->descriptors, INT32_MAX).own;
+    return err == RB_OK ? rb_node_ocsp_create(node, own_files) : err;
 }
 
 static void free_node(struct rb_node *node)
@@ -400,7 +348,11 @@ static enum rb_err start_threads(struct rb_node *node, char error[RB_NODE_ERROR_
     for (; started < node->shared.shard_count; started++) {
         struct node_shard *s = &node->shards[started];
         if (!rb_thread_start(&s->thread, rb_node_shard_main, s)) {
-            (void)snprintf(error, RB_NODE_ERROR_MAX, "cannot start thread of shard %u", started);
+            (void)snprintf(error, RB_NODE_ERROR_MAX,
+                           "cannot start the thread of shard %u; raise the limit of threads "
+                           "(TasksMax=, ulimit -u) "
+                           "or lower shards",
+                           started);
             err = RB_ERR_LIMIT;
             break;
         }
@@ -458,8 +410,6 @@ static void tell_progress(struct rb_node *node)
 enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
 {
     error[0] = '\0';
-    raise_file_limit(node);
-    reserve_files(node);
     rb_progress_begin(node->steps, "fetching OCSP responses");
     enum rb_err err = rb_node_ocsp_prepare(node, &node->current->config, node->shared.settings,
                                            node->cancel, error);
@@ -470,6 +420,9 @@ enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
     }
     if (err == RB_OK) {
         err = start_jetstream(node, error);
+    }
+    if (err == RB_OK) {
+        err = rb_node_descriptors_open(node, error);
     }
     if (err == RB_OK) {
         rb_progress_begin(node->steps, node->jetstream != NULL ? "recovering the store"

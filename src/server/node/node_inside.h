@@ -51,6 +51,7 @@ enum node_state { NODE_SERVES, NODE_LAME_DUCK, NODE_ENDED };
 
 struct rb_node {
     struct rb_shortages shortages;
+    struct rb_descriptors descriptors;
     struct rb_log *log;
     struct rb_node_host host;
     struct rb_node_shared shared;
@@ -108,6 +109,12 @@ void rb_node_duck_join(struct rb_node *node);
 
 /** Ends the node by itself, once it listens; `arg` is the node. Thread: any but a shard's. */
 void rb_node_quit(void *arg);
+
+/* node_descriptors.c */
+void rb_node_descriptors_init(struct rb_node *node);
+/** When the store's homes are known, before the shards start. RB_ERR_LIMIT: no client would fit. */
+RB_MUST_CHECK enum rb_err rb_node_descriptors_open(struct rb_node *node,
+                                                   char error[RB_NODE_ERROR_MAX]);
 
 /* node_memory.c; `memory` may be NULL */
 RB_MUST_CHECK enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes);

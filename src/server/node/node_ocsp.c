@@ -37,6 +37,7 @@ static void advise(void *ctx, const struct rb_node_advisory *advisory)
 enum rb_err rb_node_ocsp_create(struct rb_node *node, uint64_t reserved_files)
 {
     const struct rb_ocsp_options options = { .log = node->log,
+                                             .shortages = &node->shortages,
                                              .work = node->work,
                                              .reserved_files = reserved_files,
                                              .ctx = node,

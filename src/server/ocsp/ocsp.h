@@ -32,8 +32,9 @@ enum rb_ocsp_kind {
 
 struct rb_ocsp_options {
     struct rb_log *log;
-    struct rb_work *work;    /* runs the jobs of rb_tls_wait */
-    uint64_t reserved_files; /* descriptors that a burst of requests leaves to others */
+    struct rb_shortages *shortages; /* may be NULL */
+    struct rb_work *work;           /* runs the jobs of rb_tls_wait */
+    uint64_t reserved_files;        /* descriptors that a burst of requests leaves to others */
     void *ctx;
     /** Any thread. */
     void (*advise)(void *ctx, const struct rb_node_advisory *advisory);

@@ -194,6 +194,8 @@ bool rb_ocsp_thread_start(pthread_t *thread, void *(*run)(void *ocsp), struct rb
     const bool started = rb_thread_start_unsignalled(thread, run, ocsp, STACK_BYTES);
     if (started) {
         (void)pthread_setname_np(*thread, "rb-ocsp");
+    } else {
+        rb_thread_refused(ocsp->options.shortages, RB_GROWTH_CONNECTIONS, "OCSP");
     }
     return started;
 }

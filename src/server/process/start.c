@@ -338,6 +338,7 @@ static enum rb_err start_monitor(struct rb_running *running, const struct rb_con
     options.health = running->health;
     options.requests = rb_services_page_requests(rb_node_shared(running->node)->services);
     options.tls = tls;
+    options.descriptors = rb_node_shared(running->node)->descriptors;
     err = rb_monitor_start(&options, &running->monitor, why);
     rb_tls_context_release(tls);
     if (err == RB_ERR_IN_USE && running->options.monitor_optional) {
@@ -366,6 +367,7 @@ static enum rb_err start_probe(struct rb_running *running, const struct rb_confi
         return err;
     }
     options.source = running->probed;
+    options.descriptors = rb_node_shared(running->node)->descriptors;
     err = rb_probe_start(&options, &running->probe, why);
     if (err != RB_OK) {
         (void)snprintf(error, RB_NODE_ERROR_MAX, "health: %s", why);

@@ -75,8 +75,12 @@ static bool wake(struct rb_resolver_worker *worker)
 {
     if (worker->open && worker->job_count > worker->idle_count &&
         worker->thread_count < worker->thread_max) {
-        worker->thread_count +=
-            rb_thread_start(&worker->threads[worker->thread_count], work, worker);
+        if (rb_thread_start(&worker->threads[worker->thread_count], work, worker)) {
+            worker->thread_count++;
+        } else {
+            rb_thread_refused(rb_node_shortages(worker->resolver->node), RB_GROWTH_CONNECTIONS,
+                              "the resolver");
+        }
     }
     pthread_cond_signal(&worker->changed);
     return !worker->open || worker->thread_count > 0;

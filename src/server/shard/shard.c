@@ -513,7 +513,7 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     core->budget = options->budget;
     core->next_cid = &options->shared->next_cid;
     core->conn_count = &options->shared->conn_count;
-    core->conn_room = options->shared->conn_room;
+    core->descriptors = options->shared->descriptors;
     enum rb_err err = shard->system->create(shard, options->shared, &shard->events);
     if (err != RB_OK) {
         rb_core_settings_release(core->settings);
@@ -576,13 +576,23 @@ void rb_shard_destroy(struct rb_shard *shard)
     free_shard(shard);
 }
 
+static enum rb_fd_pool reserve_of(uint32_t type)
+{
+    return type == RB_TYPE_ROUTE || type == RB_TYPE_GATEWAY ? RB_FD_LINKS
+           : type == RB_TYPE_LEAFNODE                       ? RB_FD_LEAFS
+                                                            : RB_FD_CLIENTS;
+}
+
 enum rb_err rb_shard_bind(struct rb_shard *shard, const struct rb_addr *addr, const char *unix_path,
                           uint32_t type, struct rb_addr *ret_addr)
 {
     struct rb_node_shared *shared = shard->options.shared;
-    struct rb_listen_options options = {
-        .addr = *addr, .backlog = 4096, .spread = true, .unix_path = unix_path
-    };
+    struct rb_listen_options options = { .addr = *addr,
+                                         .backlog = 4096,
+                                         .reserve =
+                                             unix_path != NULL ? RB_FD_UNIX : reserve_of(type),
+                                         .spread = true,
+                                         .unix_path = unix_path };
     if (shard->listener_count == RB_LISTENERS_MAX) {
         return RB_ERR_FULL;
     }

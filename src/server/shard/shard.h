@@ -64,8 +64,8 @@ struct rb_node_shared {
     uint64_t start_wall_ns;
     _Atomic uint32_t port, ws_port, leaf_port, gateway_port; /* bound; 0 before */
     _Atomic uint64_t next_cid;
-    _Atomic int64_t conn_count; /* open client connections of the node */
-    int64_t conn_room;          /* those for which it has descriptors to spare; 0: no limit */
+    _Atomic int64_t conn_count;         /* open client connections of the node */
+    struct rb_descriptors *descriptors; /* may be NULL */
     _Atomic uint64_t tls_rate;
     _Atomic uint64_t event_seq; /* number of events and answers of the system account */
     _Atomic(const struct rb_core_stats *) stats[RB_SHARDS_MAX];

@@ -161,6 +161,10 @@ bool rb_services_submit(struct rb_services *services, struct rb_request *request
     bool accepted = !services->stopping && services->count < RB_SERVICES_QUEUE_MAX;
     if (accepted && !services->running) {
         accepted = services->running = rb_thread_start(&services->thread, services_main, services);
+        if (!accepted) {
+            rb_thread_refused(rb_node_shortages(services->answerer.node), RB_GROWTH_PAGES,
+                              "requests of the system account");
+        }
     }
     if (accepted) {
         request->next = NULL;

@@ -164,9 +164,9 @@ def test_descriptors_for_streams(binary):
     config = 'shards: 1\nwebsocket { listen: "127.0.0.1:-1", no_tls: true, handshake_timeout: "10m" }\n'
     with tempfile.TemporaryDirectory() as store, Server(binary, ["-js", "-sd", store], config, launcher=short) as server, \
             jetstream.Js(server) as js, contextlib.ExitStack() as crowd:
-        if "at most 200" not in server.log():
+        if "at most 200," not in server.log():
             raise Skipped("the server may raise its limit of open files")
-        for _ in range(99):  # half of the descriptors are for clients
+        for _ in range(85):  # `js` has one
             assert crowd.enter_context(connect(server.address)).recv(4096).startswith(b"INFO"), "a connection was not accepted"
         full = descriptors(server)
         for address, is_told in ((server.address, True), (server.listener("websocket"), False)):

@@ -1,4 +1,5 @@
 /* test_disk.c - the three disks keep disk.h's promises; the log works over the real ones. */
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -38,10 +39,13 @@ static struct rb_ring *make_ring(void)
     return ring;
 }
 
-static struct rb_disk *make_uring(const char *path, struct rb_ring *ring, uint32_t op_max)
+static struct rb_disk *make_uring(const char *path, struct rb_ring *ring, uint32_t op_max,
+                                  const struct rb_descriptors *descriptors)
 {
     struct rb_disk *disk = NULL;
-    struct rb_uring_disk_options options = { .path = path, .ring = ring, .op_max = op_max };
+    struct rb_uring_disk_options options = {
+        .path = path, .ring = ring, .op_max = op_max, .descriptors = descriptors
+    };
     char why[128];
     enum rb_err err = rb_uring_disk_create(&options, &disk, why);
     if (err == RB_ERR_UNSUPPORTED) {
@@ -54,10 +58,13 @@ static struct rb_disk *make_uring(const char *path, struct rb_ring *ring, uint32
     return disk;
 }
 
-static struct rb_disk *make_posix(const char *path, uint32_t op_max)
+static struct rb_disk *make_posix(const char *path, uint32_t op_max,
+                                  const struct rb_descriptors *descriptors)
 {
     struct rb_disk *disk = NULL;
-    struct rb_posix_disk_options options = { .path = path, .op_max = op_max };
+    struct rb_posix_disk_options options = { .path = path,
+                                             .op_max = op_max,
+                                             .descriptors = descriptors };
     char why[128];
     assert_int_equal(rb_posix_disk_create(&options, &disk, why), RB_OK);
     return disk;
@@ -82,7 +89,7 @@ TEST(posix_keeps_the_contract)
 {
     char path[64];
     make_path(path);
-    struct disk_suite suite = { .disk = make_posix(path, 0) };
+    struct disk_suite suite = { .disk = make_posix(path, 0, NULL) };
     disk_suite_run(&suite);
     rb_disk_destroy(suite.disk);
     remove_path(path);
@@ -93,7 +100,7 @@ TEST(uring_keeps_the_contract)
     char path[64];
     struct rb_ring *ring = make_ring();
     make_path(path);
-    struct disk_suite suite = { .disk = make_uring(path, ring, 0) };
+    struct disk_suite suite = { .disk = make_uring(path, ring, 0, NULL) };
     disk_suite_run(&suite);
     rb_disk_destroy(suite.disk);
     rb_ring_destroy(ring);
@@ -124,11 +131,11 @@ TEST(operations_are_bounded)
 {
     char path[64];
     make_path(path);
-    struct rb_disk *disk = make_posix(path, 2);
+    struct rb_disk *disk = make_posix(path, 2, NULL);
     check_bound(disk);
     rb_disk_destroy(disk);
     struct rb_ring *ring = make_ring();
-    disk = make_uring(path, ring, 2);
+    disk = make_uring(path, ring, 2, NULL);
     check_bound(disk);
     rb_disk_destroy(disk);
     rb_ring_destroy(ring);
@@ -140,7 +147,7 @@ TEST(destroy_waits_for_what_is_in_flight)
     char path[64];
     make_path(path);
     struct rb_ring *ring = make_ring();
-    struct rb_disk *disk = make_uring(path, ring, 0);
+    struct rb_disk *disk = make_uring(path, ring, 0, NULL);
     struct disk_suite suite = { .disk = disk };
     struct rb_disk_op op = { 0 };
     struct rb_disk_op write = { 0 };
@@ -152,7 +159,8 @@ TEST(destroy_waits_for_what_is_in_flight)
     char names[128];
     assert_int_equal(rb_disk_list(disk, &list, ".", names, sizeof(names)), RB_OK);
     rb_disk_destroy(disk);
-    disk = make_uring(path, ring, 0); /* any may free it, now that the kernel is done with it */
+    disk =
+        make_uring(path, ring, 0, NULL); /* any may free it, now that the kernel is done with it */
     rb_disk_free(disk, bytes, 65536);
     rb_disk_destroy(disk);
     rb_ring_destroy(ring);
@@ -222,7 +230,7 @@ TEST(the_log_works_over_posix)
 {
     char path[64];
     make_path(path);
-    struct rb_disk *disk = make_posix(path, 0);
+    struct rb_disk *disk = make_posix(path, 0, NULL);
     check_log(disk);
     rb_disk_destroy(disk);
     remove_path(path);
@@ -233,11 +241,71 @@ TEST(the_log_works_over_uring)
     char path[64];
     struct rb_ring *ring = make_ring();
     make_path(path);
-    struct rb_disk *disk = make_uring(path, ring, 0);
+    struct rb_disk *disk = make_uring(path, ring, 0, NULL);
     check_log(disk);
     rb_disk_destroy(disk);
     rb_ring_destroy(ring);
     remove_path(path);
+}
+
+static uint32_t count_descriptors(void)
+{
+    uint32_t count = 0;
+    for (int fd = 0; fd < 256; fd++) {
+        count += fcntl(fd, F_GETFD) >= 0;
+    }
+    return count;
+}
+
+/* Files that have lost their descriptors follow renames, and never reach the next file of their name. */
+static void check_many_files(struct rb_disk *disk)
+{
+    enum { FILES = 20 };
+    struct disk_suite suite = { .disk = disk };
+    struct rb_disk_op op = { 0 }, ops[FILES] = { 0 }, **done;
+    uint8_t *const bytes = rb_disk_alloc(disk, RB_DISK_ALIGN);
+    const uint32_t before = count_descriptors();
+    assert_int_equal(rb_disk_make_directory(disk, &op, "old"), RB_OK);
+    assert_int_equal(disk_suite_wait(&suite, &op), RB_OK);
+    for (uint32_t i = 0; i < FILES; i++) {
+        char name[16];
+        snprintf(name, sizeof(name), "old/%u", i);
+        assert_int_equal(rb_disk_open(disk, &ops[i], name, RB_DISK_CREATE), RB_OK);
+        assert_int_equal(disk_suite_wait(&suite, &ops[i]), RB_OK);
+    }
+    assert_int_equal(rb_disk_rename(disk, &op, "old/1", "old/0"), RB_OK);
+    assert_int_equal(disk_suite_wait(&suite, &op), RB_OK);
+    assert_int_equal(rb_disk_rename(disk, &op, "old", "new"), RB_OK);
+    for (uint32_t i = 0; i < FILES; i++) {
+        assert_int_equal(rb_disk_write(disk, &ops[i], ops[i].file, 0, bytes, RB_DISK_ALIGN), RB_OK);
+    }
+    for (uint32_t count = 0; count < FILES + 1; count += rb_disk_poll(disk, -1, &done)) {
+        assert_in_range(count_descriptors(), before, before + 2);
+    }
+    for (uint32_t i = 0; i < FILES; i++) {
+        assert_int_equal(ops[i].err, i == 0 ? RB_ERR_MISSING : RB_OK);
+        rb_disk_close(disk, ops[i].file);
+    }
+    rb_disk_free(disk, bytes, RB_DISK_ALIGN);
+}
+
+TEST(three_descriptors_are_enough)
+{
+    const struct rb_descriptors crowded = { .home_count = 1u << 29 };
+    struct rb_ring *ring = NULL;
+    for (int on_ring = 0; on_ring < 2; on_ring++) {
+        char path[64];
+        ring = on_ring ? make_ring() : NULL;
+        make_path(path);
+        struct disk_suite suite = { .disk = on_ring ? make_uring(path, ring, 0, &crowded)
+                                                    : make_posix(path, 0, &crowded) };
+        disk_suite_run(&suite);
+        check_many_files(suite.disk);
+        check_log(suite.disk);
+        rb_disk_destroy(suite.disk);
+        remove_path(path);
+    }
+    rb_ring_destroy(ring);
 }
 
 /* What a power cut may take, and what it may not. */
