@@ -294,6 +294,7 @@ SUITES = {
         "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL),
                                          pytest("migration", "migration", CHECKS, env=with_nats_server(), workers=2)]),
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), *by_marks("crash", "crash", RELEASE, "--rounds=6", env=ALL)[1:]]),
+        "costs": (["release"], lambda: [Job("requests", ["sh", "tests/costs/count.sh", "build"], skip=lacks("valgrind", "valgrind"))]),
         "wide": (["release"], lambda: [simulator("wide", "small", "--seeds", "3..40", build="build"),
                                        simulator("wide", "128_servers", "--seed", "9000000", build="build")]),
         "keys": (["asan"], lambda: with_keys(1)),

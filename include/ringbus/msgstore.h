@@ -378,6 +378,8 @@ uint64_t rb_msgstore_count(const struct rb_msgstore *store, const struct rb_slic
                            uint32_t filter_count, uint64_t from);
 /** Subjects matching. */
 uint64_t rb_msgstore_subject_count(const struct rb_msgstore *store, struct rb_slice filter);
+/** An upper bound on the subjects that a query for the filter visits. Takes no walk itself. */
+uint64_t rb_msgstore_subjects_near(const struct rb_msgstore *store, struct rb_slice filter);
 /** Newest message matching with sequence <= up_to; 0: none. */
 uint64_t rb_msgstore_last(const struct rb_msgstore *store, const struct rb_slice *filters,
                           uint32_t filter_count, uint64_t up_to);

@@ -159,6 +159,7 @@ bool rb_subject_set_add(struct rb_subject_set *set, struct rb_slice subject)
         struct rb_slice token = next_token(&subject);
         if (is(token, '>')) {
             set->nodes[at].tails++;
+            set->last = 2 * at + 1;
             return true;
         }
         if (set->count == set->cap && !grow_set(set)) {
@@ -168,6 +169,7 @@ bool rb_subject_set_add(struct rb_subject_set *set, struct rb_slice subject)
         set->nodes[at].members++;
     }
     set->nodes[at].ends++;
+    set->last = 2 * at;
     return true;
 }
 
@@ -230,7 +232,12 @@ static uint32_t count_members(struct rb_subject_set *set, struct rb_slice subjec
     }
     set->stack[0] = 0;
     while (stacked > 0 && found < most) {
-        found += visit(set, set->stack[--stacked], token_count, covers, &stacked);
+        const uint32_t at = set->stack[--stacked];
+        const uint32_t count = visit(set, at, token_count, covers, &stacked);
+        if (count > 0) {
+            found += count;
+            set->last = 2 * at + (set->nodes[at].depth < token_count);
+        }
     }
     return found < most ? found : most;
 }

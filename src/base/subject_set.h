@@ -20,6 +20,8 @@ struct rb_subject_set {
     uint32_t *stack;
     struct rb_slice *tokens; /* of the subject that is asked for */
     uint32_t count, cap, token_cap;
+    /* A number below 2 * cap for the subject that was added last. A query that counts one member mostly leaves its number. */
+    uint32_t last;
 };
 
 void rb_subject_set_init(struct rb_subject_set *set, struct rb_budget *budget);

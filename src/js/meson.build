@@ -16,7 +16,7 @@ libraries += {'src/js': {
     'delivery': ['ack.c', 'dead_letters.c', 'deliver.c', 'info.c', 'leader.c', 'order.c', 'outbox.c', 'priority.c', 'propose.c',
       'pull.c', 'push.c', 'redeliver.c', 'timer.c', 'wake.c'],
     'consumer': ['apply.c', 'archive.c', 'check.c', 'checkpoint.c', 'config.c', 'create.c', 'filters.c', 'life.c', 'listen.c',
-      'meta_copy.c', 'removals.c', 'role.c', 'tombstones.c'],
+      'meta_copy.c', 'overlaps.c', 'removals.c', 'role.c', 'tombstones.c'],
     'state': ['apply.c', 'batch_apply.c', 'copied.c', 'counter.c', 'dedup.c', 'expiry.c', 'fast_apply.c', 'letters.c', 'lifetimes.c',
       'positions.c', 'publish.c', 'saved.c', 'schedule.c', 'senders.c', 'state.c', 'tables.c', 'trim.c'],
     'leader': ['acks.c', 'batch.c', 'brake.c', 'fast_batch.c', 'handover.c', 'held_acks.c', 'ingest.c', 'leader.c', 'letters.c',

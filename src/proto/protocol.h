@@ -36,6 +36,7 @@ enum rb_feature {
     RB_FEATURE_SEQUENCED_COMMAND = RB_PROTOCOL_0_5,
     RB_FEATURE_EXEMPT_PUBLISH = RB_PROTOCOL_0_5,
     RB_FEATURE_POSITION_DETAILS = RB_PROTOCOL_0_5, /* a checkpoint has them with their position */
+    RB_FEATURE_NARROW_RELEASE = RB_PROTOCOL_0_5,   /* js/applied/retention.c */
 };
 
 static inline bool rb_protocol_has(uint32_t version, enum rb_feature feature)

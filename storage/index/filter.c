@@ -51,6 +51,17 @@ bool rb_filter_is_plain(struct rb_slice filter)
     return !has_wildcard(filter, "*");
 }
 
+struct rb_slice rb_filter_widen(struct rb_slice filter, uint8_t *out)
+{
+    for (size_t pos = 0; pos < filter.len && pos < RB_MSGSTORE_SUBJECT_MAX; pos++) {
+        if (wildcard_at(filter, pos) != 0) {
+            out[pos] = '>';
+            return rb_slice_of(memcpy(out, filter.ptr, pos), pos + 1);
+        }
+    }
+    return filter;
+}
+
 rb_filter_state rb_filter_step(struct rb_slice filter, rb_filter_state state, const uint8_t *bytes,
                                size_t len)
 {

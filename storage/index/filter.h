@@ -15,6 +15,8 @@ bool rb_filter_everything(struct rb_slice filter);
 bool rb_filter_is_literal(struct rb_slice filter);
 /** True if the only wildcard is a `>`: the matching subjects are one subtree. */
 bool rb_filter_is_plain(struct rb_slice filter);
+/** The filter with a `>` from its first wildcard on; may use out[RB_MSGSTORE_SUBJECT_MAX]. */
+struct rb_slice rb_filter_widen(struct rb_slice filter, uint8_t *out);
 /**
  * Advances by some bytes of a subject. RB_FILTER_DEAD: no subject with this beginning matches.
  * Begin with 0.

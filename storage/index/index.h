@@ -179,6 +179,7 @@ enum rb_msgstore_walk rb_index_list_subjects(const struct rb_index *index, struc
 uint64_t rb_index_count(const struct rb_index *index, const struct rb_slice *filters,
                         uint32_t count, uint64_t from);
 uint64_t rb_index_subject_count(const struct rb_index *index, struct rb_slice filter);
+uint64_t rb_index_subjects_near(const struct rb_index *index, struct rb_slice filter);
 uint64_t rb_index_last(const struct rb_index *index, const struct rb_slice *filters, uint32_t count,
                        uint64_t up_to);
 uint64_t rb_index_first(const struct rb_index *index, const struct rb_slice *filters,

@@ -62,6 +62,9 @@ bool rb_index_is_everything(const struct rb_slice *filters, uint32_t count);
  */
 uint64_t rb_index_estimate(const struct rb_index *index, const struct rb_slice *filters,
                            uint32_t count, uint64_t *ret_leaves);
+/** An upper bound on the leaves that walks for the filters visit, from the inner nodes alone. */
+uint64_t rb_index_reach(const struct rb_index *index, const struct rb_slice *filters,
+                        uint32_t count);
 /**
  * True if no subject matches two filters and counting matches is cheap, because no filter has a
  * `*`.

@@ -11,6 +11,7 @@
 #include "storage/index/index_inside.h"
 
 #define FILTERS_FEW 8u /* filters compared one by one */
+#define REACH_FILTERS_MAX 256u
 #define LOOK_MIN 16u   /* messages checked before the tree is walked */
 #define LOOK_MAX 2048u /* at most */
 #define LOOK_COST 4u   /* checking a message costs as much as walking so many leaves */
@@ -142,6 +143,26 @@ uint64_t rb_index_estimate(const struct rb_index *index, const struct rb_slice *
     }
     *ret_leaves = leaves < index->subjects.count ? leaves : index->subjects.count;
     return sum;
+}
+
+uint64_t rb_index_reach(const struct rb_index *index, const struct rb_slice *filters,
+                        uint32_t count)
+{
+    const uint64_t all = index->subjects.count;
+    uint64_t sum = count > REACH_FILTERS_MAX ? all : 0;
+    for (uint32_t i = 0; i < count && sum < all; i++) {
+        uint8_t bytes[RB_MSGSTORE_SUBJECT_MAX];
+        sum += rb_filter_is_literal(filters[i])
+                   ? 1
+                   : count_filter(index, rb_filter_widen(filters[i], bytes));
+    }
+    return sum < all ? sum : all;
+}
+
+uint64_t rb_index_subjects_near(const struct rb_index *index, struct rb_slice filter)
+{
+    RB_PAGES_ENTER(&index->pages, 0)
+    return rb_index_reach(index, &filter, 1);
 }
 
 bool rb_index_subject(const struct rb_index *index, struct rb_slice subject,

@@ -111,9 +111,10 @@ static void begin(struct rb_index_scan *scan)
         }
         return;
     }
+    const uint64_t leaves = rb_index_reach(index, scan->filters.items, scan->filters.count);
     scan->seq = next_seq(scan, scan->bound);
     if (scan->question != RB_MSGSTORE_COUNT) {
-        scan->left = index->subjects.count < SCAN_LOOK_MAX ? index->subjects.count : SCAN_LOOK_MAX;
+        scan->left = leaves < SCAN_LOOK_MAX ? leaves : SCAN_LOOK_MAX;
         if (everything || scan->seq == 0) {
             done(scan, scan->seq);
         }
@@ -127,7 +128,7 @@ static void begin(struct rb_index_scan *scan)
     scan->whole = below == 0;
     if (everything || rest == 0 || matches_all(scan)) {
         done(scan, rest);
-    } else if (below == 0 || rest > index->subjects.count / LOOK_COST) {
+    } else if (below == 0 || rest > leaves / LOOK_COST) {
         scan->stage = LEAVES;
     }
 }

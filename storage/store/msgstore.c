@@ -432,6 +432,11 @@ uint64_t rb_msgstore_subject_count(const struct rb_msgstore *store, struct rb_sl
     return rb_index_subject_count(store->index, filter);
 }
 
+uint64_t rb_msgstore_subjects_near(const struct rb_msgstore *store, struct rb_slice filter)
+{
+    return rb_index_subjects_near(store->index, filter);
+}
+
 uint64_t rb_msgstore_last(const struct rb_msgstore *store, const struct rb_slice *filters,
                           uint32_t filter_count, uint64_t up_to)
 {

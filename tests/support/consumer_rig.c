@@ -284,13 +284,8 @@ void rig_purge(struct rig *rig, const char *filter, uint64_t below, uint64_t kee
     } else {
         (void)rb_msgstore_purge(rig->stream.store, rb_slice_text(filter), below, keep);
     }
-    for (struct rb_list *at = rig->stream.consumers.next; at != &rig->stream.consumers;
-         at = at->next) {
-        uint32_t steps = 3;
-        while (!rb_js_consumer_purged(RB_CONTAINER(at, struct rb_js_consumer, of_stream), true,
-                                      &steps)) {
-            steps = 3;
-        }
+    rig->stream.removals.gone_all = rig->stream.removals.purged = true;
+    while (!rb_js_consumers_look_over(&rig->stream, 3)) {
     }
 }
 

@@ -21,7 +21,7 @@ quick_to_compile = get_option('fuzz') ? {} : {'override_options': ['optimization
 # A program takes the rigs that it calls from two archives, so no two rigs may define the same symbol.
 # Simulators, benchmarks and long tests spend their time in the optimised ones.
 optimised_rigs = declare_dependency(dependencies: rig_headers, link_with: static_library('optimised_rigs',
-  'disk_copy.c', 'js_rig.c', 'log_rig.c', 'raft_owner.c', 'servers_rig.c', 'store_rig.c',
+  'costs_rig.c', 'disk_copy.c', 'js_rig.c', 'log_rig.c', 'raft_owner.c', 'servers_rig.c', 'store_rig.c',
   include_directories: inc_sim, dependencies: rig_headers))
 rigs = declare_dependency(dependencies: optimised_rigs, link_with: static_library('rigs',
   'auth_rig.c', 'cert_rig.c', 'cluster_rig.c', 'config_rig.c', 'consumer_rig.c', 'consumer_rig_calls.c', 'disk_suite.c',

@@ -1,4 +1,4 @@
-/* api_list.c - $JS.API.STREAM.NAMES and .LIST, in slices, because a request with a subject compares
+/* api_list.c - $JS.API.STREAM.NAMES and .LIST, in slices, because a request with a subject may compare
  * it with every subject of every stream.
  *
  *   each stream, by name: does it match? -> counted, written if on the page --> the answer
@@ -13,6 +13,7 @@
 #include "base/steps.h"
 #include "js/api/api_inside.h"
 #include "js/control/control.h"
+#include "js/meta/claims.h"
 #include "js/meta/meta.h"
 #include "proto/subject.h"
 
@@ -97,13 +98,28 @@ static void answer_list(struct rb_js_request *request, const struct list_walk *w
     rb_js_answer_send(request, &out, RB_S(""));
 }
 
+/* Clients find a stream by its subject. True: that was the only one, and the list has it. */
+static bool add_only(struct rb_js_request *request, struct list_walk *walk, uint32_t steps)
+{
+    const struct rb_js_assignment *const only = rb_js_claims_guess(request->account, walk->subject);
+    bool matches = false;
+    if (only != NULL && !only->making &&
+        compare(walk, &only->doc->config.subjects, &steps, &matches) && matches) {
+        add_name(request, walk, only->doc->config.name);
+    }
+    walk->compared = NULL;
+    return matches;
+}
+
 static bool continue_list(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_request *request = RB_CONTAINER(chore, struct rb_js_request, chore);
     struct list_walk *walk = request->state;
     const struct rb_js_assignment *assignment;
-    while ((assignment = rb_js_assignment_after(request->account,
-                                                rb_slice_of(walk->name, walk->name_len))) != NULL) {
+    const bool found =
+        walk->name_len == 0 && walk->compared == NULL && add_only(request, walk, steps);
+    while (!found && (assignment = rb_js_assignment_after(
+                          request->account, rb_slice_of(walk->name, walk->name_len))) != NULL) {
         const struct rb_js_stream_config *config = &assignment->doc->config;
         bool listed = !assignment->doc->deleted && !assignment->making;
         if (steps == 0 || (listed && !compare(walk, &config->subjects, &steps, &listed))) {

@@ -1,7 +1,9 @@
 /* retention.c - interest streams and work queues remove the messages that no consumer needs. */
 #include <string.h>
 
+#include "base/number.h"
 #include "js/applied/held.h"
+#include "proto/protocol.h"
 
 bool rb_js_consumer_holds(const struct rb_js_consumer *consumer, uint64_t seq)
 {
@@ -108,6 +110,54 @@ static bool is_all_unwanted(const struct rb_js_stream *stream,
            rb_msgstore_count(stream->store, &filter, 1, 0) == rb_js_store_state(stream).messages;
 }
 
+/* False: the steps are used up. */
+static bool find_checked(const struct rb_js_stream *stream, const struct rb_js_release_walk *walk,
+                         uint32_t *steps, uint64_t *ret_seq)
+{
+    if (walk->cursor == NULL) {
+        *ret_seq = rb_msgstore_next(stream->store, walk->at + 1);
+        return true;
+    }
+    return rb_msgstore_cursor_find(walk->cursor, walk->at + 1, steps, ret_seq);
+}
+
+/* The consumer keeps no message below this in an interest stream. One whose start lay in the future has also kept
+ * messages before it, and the last consumer takes all with it. */
+static uint64_t first_kept(const struct rb_js_consumer *consumer)
+{
+    const struct rb_js_consumer_applied *const applied = &consumer->applied;
+    if (applied->held != NULL || applied->starts.logged_left > 0 || applied->epoch > 0 ||
+        consumer->config->deliver_policy == RB_JS_DELIVER_BY_START_SEQUENCE ||
+        consumer->stream->consumers.next == consumer->stream->consumers.prev) {
+        return 1;
+    }
+    const struct rb_js_unacked_entry *const unacked = rb_js_unacked_first_logged(&applied->unacked);
+    const struct rb_js_spent *const spent = rb_js_spent_from(&applied->unacked.spent, 1);
+    return rb_min(applied->next_seq, rb_min(unacked == NULL ? UINT64_MAX : unacked->seq,
+                                            spent == NULL ? UINT64_MAX : spent->seq));
+}
+
+/* Before RB_FEATURE_NARROW_RELEASE a walk also removed unneeded messages that this consumer had not kept. */
+void rb_js_release_prepare(struct rb_js_consumer *consumer, bool leaves)
+{
+    struct rb_js_stream *const stream = consumer->stream;
+    const bool narrow =
+        stream->config->retention == RB_JS_INTEREST &&
+        (!stream->replicated || rb_protocol_has(stream->group.version, RB_FEATURE_NARROW_RELEASE));
+    stream->removals.release = (struct rb_js_release_walk){
+        .consumer = consumer,
+        .leaves = leaves,
+        .cursor = leaves || narrow ? consumer->cursor : NULL,
+        .at = narrow ? first_kept(consumer) - 1 : 0,
+    };
+}
+
+void rb_js_release_end(struct rb_js_stream *stream)
+{
+    rb_msgstore_cursor_destroy(stream->removals.release.former);
+    stream->removals.release.former = NULL;
+}
+
 /* Removes messages of an interest stream that no consumer needs; with walk->consumer, only those
  * that this one may have needed. Likewise those that a work queue has kept only for a mirror or source. */
 bool rb_js_remove_unwanted(struct rb_js_stream *stream, struct rb_js_release_walk *walk,
@@ -125,7 +175,10 @@ bool rb_js_remove_unwanted(struct rb_js_stream *stream, struct rb_js_release_wal
     stream->removals.acking = walk->leaves ? walk->consumer : NULL;
     bool done = false;
     while (!done && rb_js_take_step(stream, steps)) {
-        uint64_t seq = rb_msgstore_next(stream->store, walk->at + 1);
+        uint64_t seq;
+        if (!find_checked(stream, walk, steps, &seq)) {
+            break;
+        }
         done = seq == 0;
         if (!done && !is_needed(stream, seq, walk->consumer, walk->leaves)) {
             walk->removed += rb_msgstore_remove(stream->store, seq, false);
@@ -143,13 +196,13 @@ bool rb_js_release_some(struct rb_js_stream *stream, struct rb_js_work *work,
     if (!rb_js_remove_unwanted(stream, walk, &steps)) {
         return true;
     }
+    rb_js_release_end(stream);
     outcome->value = walk->removed;
     return false;
 }
 
 void rb_js_consumer_refiltered(struct rb_js_consumer *consumer)
 {
-    consumer->stream->removals.release = (struct rb_js_release_walk){ .consumer = consumer };
     rb_js_stream_go_on(consumer->stream, &(struct rb_command){ 0 }, "changing a consumer",
                        rb_js_release_some);
 }
@@ -176,6 +229,7 @@ bool rb_js_stream_clear(struct rb_js_stream *stream, uint64_t keep, uint64_t *re
         return false;
     }
     stream->removals.gone_all = true;
+    stream->removals.gone_whole = false;
     if (rb_msgstore_clear(stream->store, keep, &count) != RB_OK) {
         return false;
     }

@@ -71,16 +71,26 @@ static struct rb_list *merge(struct rb_list *a, struct rb_list *b)
     return head.next;
 }
 
-/* Merge sort from below: sorted[i] has 2^i consumers, or is empty. */
+/* Takes the consumers at the front that are in order, linked forwards only. NULL: there are none. */
+static struct rb_list *take_run(struct rb_list *list)
+{
+    struct rb_list *const first = rb_list_pop(list);
+    for (struct rb_list *last = first; last != NULL; last = last->next) {
+        last->next =
+            !rb_list_empty(list) && comes_before(last, list->next) ? rb_list_pop(list) : NULL;
+    }
+    return first;
+}
+
+/* Merge sort from below: sorted[i] has 2^i runs, or is empty. */
 void rb_js_consumers_sort(struct rb_js_stream *stream)
 {
     struct rb_list *sorted[32] = { NULL }, *all = NULL;
     if (!stream->consumers_mixed) {
         return;
     }
-    for (struct rb_list *link; (link = rb_list_pop(&stream->consumers)) != NULL;) {
+    for (struct rb_list *link; (link = take_run(&stream->consumers)) != NULL;) {
         uint32_t i = 0;
-        link->next = NULL;
         for (; sorted[i] != NULL; i++) {
             link = merge(sorted[i], link);
             sorted[i] = NULL;

@@ -149,13 +149,18 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
     bool filters_changed = !rb_js_same_filters(consumer->config, config);
     bool moved = rb_js_consumer_is_push(consumer) &&
                  !rb_slice_equal(consumer->config->deliver_subject, config->deliver_subject);
+    struct rb_msgstore_cursor *const former = consumer->cursor;
+    rb_js_release_prepare(consumer, false);
     if (!rb_js_consumer_configure(consumer, coming)) {
         rb_js_consumer_go_offline(consumer);
         return false;
     }
     if (filters_changed) {
         rb_js_consumer_recount(consumer);
+        consumer->stream->removals.release.former = former;
         rb_js_consumer_refiltered(consumer);
+    } else {
+        rb_msgstore_cursor_destroy(former);
     }
     rb_js_unacked_reorder(&consumer->applied.unacked);
     rb_js_meta_copy_changed(consumer);
@@ -359,7 +364,7 @@ static void apply_delete(struct rb_js_consumer *consumer)
         rb_js_advise_consumer(stream, consumer->name, "delete");
     }
     rb_js_meta_copy_changed(consumer);
-    stream->removals.release = (struct rb_js_release_walk){ .consumer = consumer, .leaves = true };
+    rb_js_release_prepare(consumer, true);
     rb_js_stream_go_on(stream, &(struct rb_command){ 0 }, "ending a consumer", delete_some);
 }
 
@@ -461,6 +466,11 @@ static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command
     uint64_t seq = command->to_consumer.reset_seq == 0 ? floor + 1 : command->to_consumer.reset_seq;
     outcome->seq = seq;
     rb_js_outbox_flush(consumer, UINT64_MAX); /* their DELIVERED would be ignored */
+    rb_js_release_prepare(consumer, false);
+    if (applied->unacked.logged + applied->unacked.spent.count > 0) {
+        consumer->stream->removals.release.cursor =
+            NULL; /* former filters may have matched those */
+    }
     applied->epoch++;
     rb_js_dead_shut(consumer);
     rb_js_dead_clear(consumer);

@@ -24,7 +24,10 @@ struct rb_js_consumer_life {
 };
 
 /* Creation, change and end */
-/** Gives the consumer a new configuration, whose filters are added already. False: memory refused, nothing changed. */
+/**
+ * Gives the consumer a new configuration, whose filters are added already; the caller destroys its former cursor.
+ * False: memory refused, nothing changed.
+ */
 bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_coming *coming);
 /**
  * Creates a consumer with such a configuration and links it into the stream, without a position.
@@ -59,13 +62,6 @@ bool rb_js_consumer_may_create(struct rb_js_stream *stream,
 void rb_js_consumer_recount(struct rb_js_consumer *consumer);
 /** Call when a message that the consumer's filters match was removed, except by this consumer's ack. */
 void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq);
-/**
- * Call after many messages were removed at once: has the effect of rb_js_consumer_removed() for
- * each of them, and counts pending messages anew. `moves`: for a purge, which also moves the
- * consumer's positions to the stream's beginning. False: `steps` were not enough; call again with the
- * next slice, and apply no other command in between.
- */
-bool rb_js_consumer_purged(struct rb_js_consumer *consumer, bool moves, uint32_t *steps);
 /** Call when a command creates, changes or deletes the consumer. */
 void rb_js_meta_copy_changed(const struct rb_js_consumer *consumer);
 

@@ -137,6 +137,9 @@ bool rb_js_filters_compare_others(struct rb_js_filters *filters,
         return false;
     }
     if (filters->other == NULL) {
+        if (rb_js_overlaps_none(filters, except)) {
+            return true;
+        }
         filters->other = stream->consumers.next;
     }
     for (; filters->other != &stream->consumers && !filters->shared;

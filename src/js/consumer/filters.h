@@ -55,3 +55,10 @@ bool rb_js_filters_add(struct rb_js_filters *filters, uint32_t *steps);
 /** Fills a zeroed `coming`. RB_ERR_MEMORY, RB_ERR_CORRUPT: its arena is still to be destroyed. */
 enum rb_err rb_js_coming_read(struct rb_js_coming *coming, struct rb_js_stream *stream,
                               struct rb_slice json);
+
+/* overlaps.c */
+/** Call when the consumer has got its filters, and before it loses them. */
+void rb_js_overlaps_add(const struct rb_js_consumer *consumer);
+void rb_js_overlaps_remove(const struct rb_js_consumer *consumer);
+/** True if `shared` is certainly false. False: the filters must be compared with each consumer's. */
+bool rb_js_overlaps_none(const struct rb_js_filters *filters, const struct rb_js_consumer *except);

@@ -60,7 +60,7 @@ static void free_config(struct rb_js_consumer *consumer)
 {
     rb_js_filters_drop(consumer->stream, consumer->life->filters, consumer->subject_count,
                        consumer->subject_count);
-    rb_msgstore_cursor_destroy(consumer->cursor);
+    rb_js_overlaps_remove(consumer);
     rb_arena_destroy(consumer->life->config_arena);
     consumer->stream->usage.consumer_bytes -= consumer->life->config_bytes;
 }
@@ -106,6 +106,7 @@ bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_comi
     consumer->life->config_bytes =
         rb_arena_charge(coming->arena, rb_js_consumer_js(consumer)->budget);
     consumer->stream->usage.consumer_bytes += consumer->life->config_bytes;
+    rb_js_overlaps_add(consumer);
     if (counted) {
         count_in_tier(consumer, 1);
         rb_js_stream_count_led(consumer->stream);
@@ -135,6 +136,7 @@ static void free_block(struct rb_js_consumer *consumer)
     if (consumer->config != NULL) {
         (void)configure_order(consumer, 0);
         free_config(consumer);
+        rb_msgstore_cursor_destroy(consumer->cursor);
     }
     rb_free(rb_js_consumer_js(consumer)->budget, consumer,
             sizeof(struct consumer_block) + consumer->name.len);
@@ -186,6 +188,9 @@ void rb_js_consumer_free(struct rb_js_consumer *consumer)
     count_consumer(consumer, -1);
     rb_js_unacked_clear(&consumer->applied.unacked);
     rb_js_lasts_end(consumer);
+    if (stream->removals.release.consumer == consumer) {
+        rb_js_release_end(stream);
+    }
     rb_js_starts_clear(&consumer->applied.starts);
     rb_msgstore_scan_destroy(consumer->life->scan);
     stream->uncounted = stream->uncounted == consumer ? NULL : stream->uncounted;

@@ -4,6 +4,8 @@
  *    consumers to tell, and rb_js_consumers_settle() tells them when the command is done.
  * 2. Consumers are told of single messages if those are few; else they recount once. Both have the
  *    same effect, since a replica may have no memory for the list.
+ * 3. A purge moves the positions of all consumers, but they recount only if it has removed many of
+ *    their messages.
  */
 #include "base/number.h"
 #include "js/consumer/consumer_inside.h"
@@ -14,6 +16,11 @@
 #define GONE_FIRST 64u
 #define GONE_MAX 4096u
 
+static bool records_gone(const struct rb_js_removals *removals)
+{
+    return !removals->gone_all || removals->gone_whole;
+}
+
 static void record_gone(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq)
 {
     struct rb_js_removals *const removals = &stream->removals;
@@ -21,6 +28,7 @@ static void record_gone(struct rb_js_stream *stream, struct rb_js_consumer *cons
         (removals->gone_cap == GONE_MAX ||
          !RB_GROW(stream->account->js->budget, removals->gone, removals->gone_cap, GONE_FIRST))) {
         removals->gone_all = true;
+        removals->gone_whole = false;
         return;
     }
     removals->gone[removals->gone_count++] = (struct rb_js_gone){ consumer, seq };
@@ -34,11 +42,11 @@ void rb_js_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice su
     }
     struct rb_js_removals *const removals = &stream->removals;
     bool ordered = stream->ordered_count > 0;
-    if ((removals->gone_all && !ordered) || rb_list_empty(&stream->consumers)) {
+    if ((!records_gone(removals) && !ordered) || rb_list_empty(&stream->consumers)) {
         return;
     }
     const struct rb_match *match = rb_sublist_match(stream->filters, subject);
-    for (uint32_t i = 0; i < match->plain_count && (ordered || !removals->gone_all); i++) {
+    for (uint32_t i = 0; i < match->plain_count && (ordered || records_gone(removals)); i++) {
         struct rb_js_consumer *consumer = rb_js_matched_consumer(match, i);
         if (consumer != NULL && consumer->applied.held != NULL) {
             const uint64_t hash = rb_js_key_hash(consumer->applied.held->tokens, subject);
@@ -47,7 +55,7 @@ void rb_js_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice su
             }
             rb_js_held_removed(consumer, seq, hash);
         }
-        if (consumer != NULL && consumer != removals->acking && !removals->gone_all) {
+        if (consumer != NULL && consumer != removals->acking && records_gone(removals)) {
             record_gone(stream, consumer, seq);
         }
     }
@@ -55,6 +63,7 @@ void rb_js_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice su
 
 void rb_js_stream_purged(struct rb_js_stream *stream)
 {
+    stream->removals.gone_whole = records_gone(&stream->removals);
     stream->removals.gone_all = stream->removals.purged = true;
 }
 
@@ -83,20 +92,46 @@ static void tell_gone(struct rb_js_stream *stream)
     }
 }
 
-bool rb_js_consumer_purged(struct rb_js_consumer *consumer, bool moves, uint32_t *steps)
+/* True if its pending messages are just those from next_seq on, so that it can subtract the purged ones. */
+static bool subtracts(const struct rb_js_consumer *consumer)
 {
-    const struct rb_msgstore_state state = rb_js_store_state(consumer->stream);
+    return consumer->stream->removals.gone_whole && consumer->applied.held == NULL &&
+           consumer->applied.starts.logged_left == 0;
+}
+
+static void subtract_gone(struct rb_js_removals *removals)
+{
+    while (removals->gone_whole && removals->gone_count > 0) {
+        const struct rb_js_gone gone = removals->gone[--removals->gone_count];
+        struct rb_js_consumer *const consumer = gone.consumer;
+        if (consumer->opened && subtracts(consumer) && gone.seq >= consumer->next_seq) {
+            consumer->leader->pending -= consumer->leader->pending > 0;
+            rb_js_consumer_ready(consumer);
+        }
+    }
+    removals->gone_count = 0;
+}
+
+/* Updates a consumer after many removals. False: call again with the next slice. */
+static bool look_over(struct rb_js_consumer *consumer, uint64_t first_seq, uint32_t *steps)
+{
+    const struct rb_js_unacked_table *const unacked = &consumer->applied.unacked;
     if (consumer->applied.sweep.part == 0) {
-        consumer->next_seq = rb_max(consumer->next_seq, state.first_seq);
-        rb_js_consumer_recount(consumer); /* so nothing is delivered until the end */
+        consumer->next_seq = rb_max(consumer->next_seq, first_seq);
+        if (!subtracts(consumer)) {
+            rb_js_consumer_recount(consumer); /* so nothing is delivered until the end */
+        } else if (unacked->live + unacked->spent.count == 0) {
+            rb_js_applied_purge(consumer, first_seq);
+            return true;
+        }
         consumer->applied.sweep = (struct rb_js_sweep){ .part = 1 };
     }
     if (!rb_js_applied_sweep(consumer, steps) || !rb_js_consumer_count(consumer, steps)) {
         return false;
     }
     consumer->applied.sweep.part = 0;
-    if (moves) {
-        rb_js_applied_purge(consumer, state.first_seq);
+    if (consumer->stream->removals.purged) {
+        rb_js_applied_purge(consumer, first_seq);
     }
     if (consumer->opened) {
         rb_js_consumer_ready(consumer);
@@ -108,6 +143,7 @@ bool rb_js_consumers_look_over(struct rb_js_stream *stream, uint32_t steps)
 {
     struct rb_js_removals *const removals = &stream->removals;
     if (stream->uncounted != NULL) {
+        removals->gone_whole &= removals->looked != NULL; /* or it would subtract them twice */
         tell_gone(stream); /* before the remaining messages are counted */
         if (!rb_js_consumer_count(stream->uncounted, &steps)) {
             return false;
@@ -118,21 +154,22 @@ bool rb_js_consumers_look_over(struct rb_js_stream *stream, uint32_t steps)
         return true;
     }
     if (removals->looked == NULL) {
-        removals->gone_count = 0;
+        subtract_gone(removals);
         /* now, because a request that lists them would sort them between slices */
         rb_js_consumers_sort(stream);
         removals->looked = stream->consumers.next;
     }
+    const uint64_t first_seq = rb_js_store_state(stream).first_seq;
     for (; removals->looked != &stream->consumers; removals->looked = removals->looked->next) {
         struct rb_js_consumer *consumer =
             RB_CONTAINER(removals->looked, struct rb_js_consumer, of_stream);
-        if (steps == 0 || !rb_js_consumer_purged(consumer, removals->purged, &steps)) {
+        if (steps == 0 || !look_over(consumer, first_seq, &steps)) {
             return false;
         }
         steps -= steps > 0;
     }
     removals->looked = NULL;
-    removals->gone_all = removals->purged = false;
+    removals->gone_all = removals->gone_whole = removals->purged = false;
     return true;
 }
 

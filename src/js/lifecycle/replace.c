@@ -18,7 +18,7 @@ static struct rb_msgstore *change_store(struct rb_js_stream *stream, struct rb_m
     rb_js_stream_uncount(stream);
     rb_js_staging_free(stream);
     removals->gone_count = 0;
-    removals->gone_all = removals->purged = removals->wants_subjects = false;
+    removals->gone_all = removals->gone_whole = removals->purged = removals->wants_subjects = false;
     removals->looked = NULL;
     stream->life->damaged = false;
     stream->store = store;

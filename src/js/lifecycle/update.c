@@ -39,6 +39,9 @@ bool rb_js_stream_consumers_fit(struct rb_js_stream *stream,
                                 const struct rb_js_stream_config *config, struct rb_js_error *error)
 {
     struct violators violators = { .limits = &config->consumer_limits };
+    if (violators.limits->inactive_threshold <= 0 && violators.limits->max_ack_pending <= 0) {
+        return true;
+    }
     rb_js_consumers_sort(stream);
     RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
         look_for_violation(&violators, rb_js_consumer_config_to_come(stream, consumer->name));

@@ -12,8 +12,10 @@
 #include "js/stream/rules.h"
 #include "js/stream/stream.h"
 #include "js/stream/tiers.h"
+#include "proto/subject.h"
 
 #define CLAIMS_ARENA_BYTES 4096
+#define NAMES_FIRST 16u
 #define GIVEN_UP_MIN 256u
 /* A subject with '*' may visit much of the set. A configuration with more of them is made a set itself. */
 #define STARS_MAX 16u
@@ -21,6 +23,9 @@
 struct rb_js_claims {
     struct rb_subject_set set;
     struct rb_arena *arena; /* holds this struct and the subjects' texts */
+    struct rb_slice
+        *names; /* of the stream that has claimed a subject last, by its number in the set */
+    uint32_t name_cap;
     uint64_t subject_count, given_up_count;
     int64_t streams[RB_JS_TIERS];
     uint64_t reserved_bytes[RB_JS_TIERS][2]; /* by enum rb_js_storage */
@@ -69,20 +74,34 @@ static void count(struct rb_js_claims *claims, const struct rb_js_meta_record *d
     }
 }
 
-static bool add_claims(struct rb_js_claims *claims, const struct rb_doc_strings *subjects)
+/* False: memory was refused. */
+static bool keep_text(struct rb_js_claims *claims, struct rb_slice *text)
 {
+    uint8_t *const copy = rb_arena_take(claims->arena, text->len);
+    text->ptr = copy == NULL ? NULL : memcpy(copy, text->ptr, text->len);
+    return copy != NULL;
+}
+
+static bool add_claims(struct rb_js_claims *claims, const struct rb_js_meta_record *doc)
+{
+    const struct rb_doc_strings *const subjects = subjects_of(doc);
+    if (subjects->count == 0) {
+        return true;
+    }
+    struct rb_slice name = doc->config.name;
+    bool good = keep_text(claims, &name);
     claims->subject_count += subjects->count;
-    for (uint32_t i = 0; i < subjects->count; i++) {
+    for (uint32_t i = 0; good && i < subjects->count; i++) {
         struct rb_slice subject = subjects->items[i];
-        uint8_t *text = rb_arena_take(claims->arena, subject.len);
         rb_steps_take(1);
-        if (text == NULL ||
-            !rb_subject_set_add(&claims->set,
-                                rb_slice_of(memcpy(text, subject.ptr, subject.len), subject.len))) {
-            return false;
+        good = keep_text(claims, &subject) && rb_subject_set_add(&claims->set, subject) &&
+               RB_GROW_TO(claims->set.budget, claims->names, claims->name_cap, NAMES_FIRST,
+                          claims->set.last);
+        if (good) {
+            claims->names[claims->set.last] = name;
         }
     }
-    return true;
+    return good;
 }
 
 static void give_up(struct rb_js_claims *claims, const struct rb_doc_strings *subjects)
@@ -96,6 +115,7 @@ void rb_js_claims_forget(struct rb_js_account *account)
 {
     struct rb_js_claims *claims = account->claims;
     if (claims != NULL) {
+        rb_free(claims->set.budget, claims->names, claims->name_cap * sizeof(*claims->names));
         rb_subject_set_deinit(&claims->set);
         rb_arena_destroy(claims->arena);
         account->claims = NULL;
@@ -117,7 +137,7 @@ void rb_js_claims_change(struct rb_js_account *account, const struct rb_js_meta_
     give_up(claims, subjects_of(before));
     claims->given_up_count += subjects_of(before)->count;
     if (claims->given_up_count > GIVEN_UP_MIN + claims->subject_count / 2 || /* invariant 2 */
-        !add_claims(claims, subjects_of(doc))) {
+        !add_claims(claims, doc)) {
         rb_js_claims_forget(account);
     }
 }
@@ -218,4 +238,18 @@ bool rb_js_claims_compare(struct rb_js_account *account, const struct rb_js_stre
     }
     look_up(account, &config->subjects, subjects_of(own), &ret_claimed->overlap);
     return true;
+}
+
+const struct rb_js_assignment *rb_js_claims_guess(struct rb_js_account *account,
+                                                  struct rb_slice subject)
+{
+    if (!rb_subject_valid_sub(subject) || rb_list_empty(&account->assignments) ||
+        (account->claims == NULL && !collect(account))) {
+        return NULL;
+    }
+    struct rb_js_claims *const claims = account->claims;
+    return rb_subject_set_overlaps(&claims->set, subject, 2) == 1 &&
+                   claims->set.last < claims->name_cap && claims->names[claims->set.last].len > 0
+               ? rb_js_assignment_find(account, claims->names[claims->set.last])
+               : NULL;
 }

@@ -16,6 +16,9 @@ struct rb_js_claimed {
 /** Compares `config` with all streams but `but`, which may be NULL. False: memory was refused. */
 bool rb_js_claims_compare(struct rb_js_account *account, const struct rb_js_stream_config *config,
                           const struct rb_js_assignment *but, struct rb_js_claimed *ret_claimed);
+/** If this stream has a subject that overlaps `subject`, which is likely, no other one has. NULL: not known. */
+const struct rb_js_assignment *rb_js_claims_guess(struct rb_js_account *account,
+                                                  struct rb_slice subject);
 /** Call whenever an assignment gets another document; NULL: it had none, or has none from now on. */
 void rb_js_claims_change(struct rb_js_account *account, const struct rb_js_meta_record *before,
                          const struct rb_js_meta_record *doc);

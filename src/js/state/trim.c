@@ -9,11 +9,14 @@
  */
 #include <string.h>
 
+#include "base/number.h"
 #include "base/steps.h"
 #include "js/consumer/consumer.h"
 #include "js/state/state_inside.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
+
+#define ASKED_SUBJECTS_MAX 4096u /* that one query may visit within a slice */
 
 static void remove_message(struct rb_js_stream *stream, struct rb_js_trim *trim, uint64_t seq)
 {
@@ -95,7 +98,12 @@ static bool trim_oldest(struct rb_js_stream *stream, struct rb_js_trim *trim, ui
  * of them. */
 static bool trim_find_kept(struct rb_js_stream *stream, struct rb_js_trim *trim, uint32_t *steps)
 {
-    bool literal = !rb_subject_has_wildcard(trim->subject);
+    struct rb_msgstore_state state;
+    rb_msgstore_state(stream->store, &state);
+    /* It asks the index for each kept message, unless a look at every message costs less. */
+    const uint64_t subjects = rb_msgstore_subjects_near(stream->store, trim->subject);
+    const bool asks =
+        subjects <= 1 || (subjects <= ASKED_SUBJECTS_MAX && trim->keep < state.messages / subjects);
     uint8_t bytes[RB_MSGSTORE_SUBJECT_MAX];
     if (trim->at == 0) {
         trim->at = trim->seq == 0 ? UINT64_MAX : trim->seq;
@@ -104,13 +112,14 @@ static bool trim_find_kept(struct rb_js_stream *stream, struct rb_js_trim *trim,
         if (!rb_js_take_step(stream, steps)) {
             return false;
         }
-        trim->at = rb_msgstore_last(stream->store, &trim->subject, literal ? 1 : 0, trim->at - 1);
+        trim->at = rb_msgstore_last(stream->store, &trim->subject, asks ? 1 : 0, trim->at - 1);
+        *steps -= asks ? (uint32_t)rb_min(subjects, *steps) : 0;
         if (trim->at <= 1) { /* fewer than that exist, or none is older */
             trim->todo &= ~(uint32_t)RB_JS_TRIM_FILTER;
             return true;
         }
         trim->keep -=
-            literal ||
+            asks ||
             rb_subject_match(trim->subject, rb_msgstore_subject_of(stream->store, trim->at, bytes));
     }
     trim->seq = trim->at;

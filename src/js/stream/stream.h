@@ -138,6 +138,8 @@ struct rb_js_stream_usage {
 struct rb_js_release_walk {
     struct rb_js_consumer *consumer; /* its filters changed, or it `leaves`; NULL: any */
     bool leaves;
+    struct rb_msgstore_cursor *cursor; /* over the messages to check; NULL: all */
+    struct rb_msgstore_cursor *former; /* of the consumer's filters before the command; or NULL */
     uint64_t at, removed;
 };
 
@@ -147,6 +149,7 @@ struct rb_js_removals {
     uint32_t gone_count, gone_cap;
     bool gone_all;          /* too many for `gone`: all consumers recount */
     bool purged;            /* by a purge, which also moves their places */
+    bool gone_whole;        /* yet `gone` has all that the purge has removed: they subtract those */
     bool wants_subjects;    /* the store reports subjects of removed messages */
     uint32_t needed_at;     /* among the filters of a subject: the last that needed a message */
     struct rb_list *looked; /* next consumer to recount, while that is done in slices */
@@ -220,6 +223,7 @@ struct rb_js_stream {
     uint32_t next_consumer_id;
     /* of struct rb_js_filter, plain: finds the consumers that match a message */
     struct rb_sublist *filters;
+    struct rb_js_overlaps *overlaps; /* consumer/overlaps.c; NULL: not collected */
     struct rb_js_removals removals;
     bool consumers_rest; /* rb_js_consumers_rest() */
     bool deaf;           /* rb_js_stream_overhear() */
