@@ -236,7 +236,9 @@ struct rb_core {
     struct rb_sub *subs_done;       /* to be removed after the delivery under way */
     _Atomic uint64_t *next_cid;     /* shared by the node's shards */
     _Atomic int64_t *conn_count;    /* same */
-    const struct rb_descriptors *descriptors; /* same; may be NULL */
+    uint32_t unclosed_count;        /* sockets and lookups of names that have not ended */
+    bool exits; /* the process is about to end, so ended connections keep their subscriptions */
+    const struct rb_descriptors *descriptors; /* the node's; may be NULL */
     uint64_t now_ns;                          /* of this turn */
     /** Functions still to be called by deliveries under way, innermost first. */
     struct rb_internal_calls *internal_calls;

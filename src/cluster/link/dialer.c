@@ -29,6 +29,7 @@ void rb_dialer_end(struct rb_dialer *dialer)
     dialer->ended = true;
     rb_wheel_disarm(&core->wheel, &dialer->timer);
     if (dialer->lookup != NULL && rb_lookup_cancel(dialer->lookup)) {
+        core->unclosed_count--;
         dialer->lookup = NULL;
     }
     if (dialer->lookup == NULL && dialer->link == NULL) {
@@ -90,6 +91,7 @@ static void connect_to(struct rb_dialer *dialer, const struct rb_addr *addr)
 static void finish_lookup(void *owner, const struct rb_addr *addrs, uint32_t count)
 {
     struct rb_dialer *dialer = owner;
+    dialer->port->core->unclosed_count--;
     dialer->lookup = NULL;
     if (dialer->ended) {
         rb_dialer_end(dialer);
@@ -135,6 +137,7 @@ void rb_dialer_dial(struct rb_dialer *dialer)
         rb_dialer_fail(dialer, "not an address");
     } else {
         dialer->lookup = rb_lookup_begin(dialer->port->core, &to, finish_lookup, dialer);
+        dialer->port->core->unclosed_count += dialer->lookup != NULL;
         if (dialer->lookup == NULL) {
             rb_dialer_fail(dialer, "no thread to look the name up");
         }

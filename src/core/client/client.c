@@ -458,6 +458,7 @@ void rb_client_forget(struct rb_conn *conn)
     rb_list_remove(&conn->checking_link);
     atomic_fetch_sub_explicit(core->conn_count, 1, memory_order_relaxed);
     rb_counter_sub(&core->stats.conns_total, 1);
+    core->unclosed_count--;
     free_client(conn);
     rb_list_remove(&conn->link_all);
     release_client(conn);

@@ -174,7 +174,7 @@ void rb_core_apply_finish(struct rb_core *core)
 
 void rb_core_deinit(struct rb_core *core)
 {
-    rb_assert(rb_list_empty(&core->conns));
+    rb_assert(rb_list_empty(&core->conns) && core->unclosed_count == 0);
     rb_core_apply_finish(core);
     rb_core_drop_shared_blocks(core);
     rb_traces_deinit(core);

@@ -36,6 +36,7 @@ void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_co
                   struct rb_conn_id id, const struct rb_addr *peer)
 {
     memset(conn, 0, sizeof(*conn));
+    core->unclosed_count++;
     conn->core = core;
     conn->kind = kind;
     conn->id = id;
@@ -159,6 +160,9 @@ static void step_end(struct rb_conn *conn)
 static bool leave_some(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_core *core = RB_CONTAINER(chore, struct rb_core, leave);
+    if (core->exits) {
+        return false;
+    }
     while (steps > 0 && !rb_list_empty(&core->leaving)) {
         if (core->mail_tight || core->interest_behind != 0) {
             rb_core_hold_interest(core); /* interest_behind restarts the chore at its end */
@@ -220,6 +224,7 @@ void rb_conn_event(struct rb_core *core, const struct rb_event *event)
         }
         break;
     case RB_EVENT_CLOSED:
+        core->unclosed_count--;
         conn->closed = true;
         rb_conn_drop_output(conn);
         rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);

@@ -102,6 +102,7 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
     rb_env_init_system(&env);
     shared->shard_count = count;
     shared->node = node;
+    shared->exits = options->exits;
     shared->system = options->system;
     shared->wake = wake_shard;
     shared->wake_ctx = node;
@@ -202,6 +203,12 @@ static void free_node(struct rb_node *node)
     }
     node->shared.system->destroy_services(node->services);
     rb_ocsp_destroy(node->ocsp);
+    if (node->shared.exits && node->work != NULL) { /* ends only what is more than memory */
+        rb_work_stop(node->work);
+        rb_driver_destroy(node->driver);
+        rb_jetstream_destroy(node->jetstream);
+        return;
+    }
     rb_work_destroy(node->work);
     if (node->have_mail) {
         rb_mail_deinit(&node->mail);

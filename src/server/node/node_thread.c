@@ -71,7 +71,7 @@ static void unmake_shard(struct node_shard *s)
     if ((s->shard != NULL && rb_shard_gave_up(s->shard)) || !close_jetstream(s)) {
         return; /* operations that hang in the kernel keep their memory */
     }
-    if (s->shard != NULL) {
+    if (s->shard != NULL && !s->node->shared.exits) {
         rb_shard_destroy(s->shard);
     }
     rb_driver_close(s->node->driver, s->index);

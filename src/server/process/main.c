@@ -206,6 +206,9 @@ static int serve(struct program *program)
                                         .load = load,
                                         .progress = progress,
                                         .ended = ended };
+#ifndef RB_MEM_POISONS /* that build looks for leaks */
+    options.exits = true;
+#endif
     rb_signals_starting(&program->signals, &program->log, program->logout);
     enum rb_err err = rb_running_start(&options, &running, error);
     rb_signals_started(&program->signals);

@@ -418,6 +418,7 @@ static enum rb_err start_node(struct rb_running *running, char error[RB_NODE_ERR
                                     .system = &rb_system_account,
                                     .hook = options->hook,
                                     .in_process = options->in_process,
+                                    .exits = options->exits,
                                     .cancel = options->cancel,
                                     .steps = options->steps,
                                     .host = { .ctx = running,

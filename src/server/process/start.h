@@ -20,7 +20,7 @@ struct rb_start_options {
     struct rb_logout *logout;
     const char *program;        /* for the name of the ports file; copied */
     struct rb_auth_hook *hook;  /* as rb_node_options */
-    bool in_process;            /* same */
+    bool in_process, exits;     /* same */
     bool monitor_optional;      /* a monitor whose port is taken is a WRN line, not a failure */
     const _Atomic bool *cancel; /* as rb_node_options */
     struct rb_progress *steps;  /* same */

@@ -290,6 +290,7 @@ static void see_stopping(struct rb_shard *shard)
     }
     if (!shard->ends) {
         shard->ends = true;
+        shard->core.exits = shared->exits;
         rb_order_end_all(rb_shard_core(shard));
     }
     if (shard->cluster != NULL) {
@@ -717,6 +718,9 @@ void rb_shard_unlisten(struct rb_shard *shard)
 
 bool rb_shard_stopped(const struct rb_shard *shard)
 {
+    if (shard->core.exits) {
+        return shard->core.unclosed_count == 0 && shard->core.login_job_count == 0;
+    }
     return shard->stopping && (shard->jetstream == NULL || shard->gave_up) &&
            rb_list_empty(&shard->core.conns) && shard->core.login_job_count == 0 &&
            (shard->gateways == NULL || rb_gateways_stopped(shard->gateways)) &&

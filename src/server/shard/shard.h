@@ -65,6 +65,7 @@ struct rb_node_shared {
     _Atomic uint32_t port, ws_port, leaf_port, gateway_port; /* bound; 0 before */
     _Atomic uint64_t next_cid;
     _Atomic int64_t conn_count;         /* open client connections of the node */
+    bool exits;                         /* as in rb_node_options */
     struct rb_descriptors *descriptors; /* may be NULL */
     _Atomic uint64_t tls_rate;
     _Atomic uint64_t event_seq; /* number of events and answers of the system account */

@@ -473,3 +473,16 @@ def test_idle_cpu(binary):
         timing.pause(3)
         used = server.cpu_seconds() - before
         assert used < 0.020, "%.0f ms of CPU in 3 idle seconds" % (used * 1000)
+
+
+@pytest.mark.timed
+def test_stop_with_many_subscriptions(binary):
+    """The program does not take them apart one by one."""
+    def ended_cpu_seconds():
+        return sum(os.times()[2:4])
+    with Server(binary) as server, connected(server.address) as client:
+        client.send(b"".join(b"SUB device.%d workers %d\r\n" % (at, at) for at in range(200_000)))
+        client.expect_pong()
+        making, before = server.cpu_seconds(), ended_cpu_seconds()
+        server.stop()
+        assert ended_cpu_seconds() - before < 1.5 * making
