@@ -7,6 +7,7 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <linux/sock_diag.h>
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <string.h>
@@ -14,6 +15,11 @@
 #include <unistd.h>
 
 #include "transport/unix.h"
+
+#ifndef SO_BUF_LOCK
+#define SO_BUF_LOCK 72 /* Linux 5.14 */
+#endif
+#define RECEIVE_BUFFER_LOCKED 2
 
 enum rb_err rb_socket_err(int error)
 {
@@ -139,6 +145,49 @@ bool rb_socket_accept_passes_by(int error)
         return true;
     default:
         return false;
+    }
+}
+
+struct rb_socket_usage rb_socket_usage(int fd)
+{
+    uint32_t info[SK_MEMINFO_VARS] = { 0 };
+    socklen_t len = sizeof(info);
+    (void)getsockopt(fd, SOL_SOCKET, SO_MEMINFO, info, &len);
+    /* A Unix-domain socket has only the second. */
+    const uint32_t queued = info[SK_MEMINFO_WMEM_QUEUED], passed = info[SK_MEMINFO_WMEM_ALLOC];
+    return (struct rb_socket_usage){ .send_bytes = queued > passed ? queued : passed,
+                                     .receive_bytes = info[SK_MEMINFO_RMEM_ALLOC],
+                                     .window_bytes = info[SK_MEMINFO_RCVBUF] };
+}
+
+static bool set_option(int fd, int level, int name, uint32_t value)
+{
+    return setsockopt(fd, level, name, &value, sizeof(value)) == 0;
+}
+
+/* The lock alone is better than SO_RCVBUF, which rmem_max caps, and after which the kernel may drop
+ * packets that it has invited. TCP_WINDOW_CLAMP does not last: autotuning overwrites it. */
+static void limit_window(int fd, uint32_t bytes)
+{
+    const bool set = set_option(fd, SOL_SOCKET, SO_BUF_LOCK, bytes > 0 ? RECEIVE_BUFFER_LOCKED : 0);
+    if (bytes > 0 && (!set || rb_socket_usage(fd).window_bytes > bytes)) {
+        (void)set_option(fd, SOL_SOCKET, SO_RCVBUF, bytes / 2); /* the kernel doubles it */
+    }
+}
+
+void rb_socket_limit(int fd, enum rb_socket_limit what, uint32_t bytes)
+{
+    static const struct linger reset = { .l_onoff = 1 };
+    switch (what) {
+    case RB_SOCKET_UNSENT:
+        (void)set_option(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, bytes);
+        break;
+    case RB_SOCKET_WINDOW:
+        limit_window(fd, bytes);
+        break;
+    case RB_SOCKET_CLOSED:
+        (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
+        break;
     }
 }
 

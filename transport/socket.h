@@ -38,6 +38,10 @@ bool rb_socket_ends(int fd, struct rb_addr *ret_peer, struct rb_addr *ret_local)
  * server. */
 bool rb_socket_accept_passes_by(int error);
 
+/** See rb_transport_usage and rb_transport_limit. `fd` may be -1. */
+struct rb_socket_usage rb_socket_usage(int fd);
+void rb_socket_limit(int fd, enum rb_socket_limit what, uint32_t bytes);
+
 /** A socket that listens: on an address, or at a path of the file system. */
 struct rb_listen_socket {
     int fd;

@@ -38,6 +38,7 @@ struct rb_budget_user {
 struct rb_budget_part {
     _Alignas(64) _Atomic uint64_t rank; /* of what its cache would evict next */
     _Atomic uint64_t held_bytes, peak_bytes, index_bytes;
+    _Atomic uint64_t buffer_bytes, weight; /* core/conn/buffers.h */
     uint64_t cached_bytes;
     struct rb_budget_user *users;
 };
@@ -50,6 +51,9 @@ struct rb_budget_pool {
     _Atomic uint64_t machine_bytes; /* what the machine leaves to the caches */
     _Atomic uint64_t asked;         /* a bit per shard that was woken and has not settled since */
     _Atomic bool notified;
+    /* Sums over the connections of all shards (core/conn/buffers.h). */
+    _Alignas(64) _Atomic uint64_t buffer_bytes;
+    _Atomic uint64_t send_bytes, window_bytes, window_count;
     struct rb_budget_part parts[RB_SHARDS_MAX];
 };
 
@@ -60,6 +64,11 @@ void rb_budget_join(struct rb_budget *budget, struct rb_budget_pool *pool, uint3
 bool rb_budget_borrow(struct rb_budget *budget, uint64_t bytes);
 /** Returns unused chunks, and learns what is free and what to evict. Before and after each turn. */
 void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns);
+
+/** Counts memory that exists already: borrows for it as far as the pool lends. */
+void rb_budget_charge(struct rb_budget *budget, uint64_t bytes);
+/** Makes that shard take a turn, unless one is due. */
+void rb_budget_wake(struct rb_budget_pool *pool, uint32_t shard);
 
 /** Where the shard reports what it refuses; NULL without a pool. `budget` may be NULL. */
 static inline struct rb_shortages *rb_budget_shortages(const struct rb_budget *budget)

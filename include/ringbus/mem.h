@@ -100,6 +100,8 @@ void *rb_block_take(size_t bytes);
 void rb_block_give(void *block, size_t bytes);
 /** Frees some blocks that nobody has taken for a second or two. Returns the nanoseconds until the next call is due; -1: none is kept. */
 int64_t rb_block_trim(uint64_t now_ns);
+/** Lowers what the process keeps. */
+void rb_block_keep_at_most(uint64_t bytes);
 void rb_block_free_kept(void);
 size_t rb_block_kept_bytes(void);
 /** Replaces the allocated `*owned` by a copy of `text`. False: refused, and nothing has changed. */

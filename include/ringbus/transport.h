@@ -113,6 +113,19 @@ struct rb_listen_options {
     const char *unix_path;
 };
 
+/** The memory that the kernel holds for a connection. */
+struct rb_socket_usage {
+    uint32_t send_bytes, receive_bytes;
+    uint32_t window_bytes; /* how far `receive_bytes` can grow */
+};
+
+/** What the kernel may hold for a connection. A limit of 0 leaves that to the kernel. */
+enum rb_socket_limit {
+    RB_SOCKET_UNSENT, /* output that waits for the peer's window, but for one packet */
+    RB_SOCKET_WINDOW, /* `window_bytes` stop growing, and shrink to the limit */
+    RB_SOCKET_CLOSED, /* nothing after close(), which then resets the stream; takes no figure */
+};
+
 struct rb_transport;
 struct rb_transport_ops {
     const char *name;
@@ -126,6 +139,10 @@ struct rb_transport_ops {
     enum rb_err (*close)(struct rb_transport *t, struct rb_conn_id conn);
     void (*credit)(struct rb_transport *t, struct rb_conn_id conn, bool receive);
     void (*bulk)(struct rb_transport *t, struct rb_conn_id conn, bool on); /* may be NULL */
+    /* Both or none may be NULL. */
+    struct rb_socket_usage (*usage)(struct rb_transport *t, struct rb_conn_id conn);
+    void (*limit)(struct rb_transport *t, struct rb_conn_id conn, enum rb_socket_limit what,
+                  uint32_t bytes);
     void (*set_user)(struct rb_transport *t, struct rb_conn_id conn, void *user);
     uint32_t (*poll)(struct rb_transport *t, int64_t timeout_ns, struct rb_event **ret_events);
     void (*wake)(struct rb_transport *t, uint32_t peer_index);
@@ -192,6 +209,21 @@ static inline void rb_transport_bulk(struct rb_transport *t, struct rb_conn_id c
 {
     if (t->ops->bulk != NULL) {
         t->ops->bulk(t, conn, on);
+    }
+}
+
+/** Takes a system call. All 0 for a connection without a socket of the kernel. */
+static inline struct rb_socket_usage rb_transport_usage(struct rb_transport *t,
+                                                        struct rb_conn_id conn)
+{
+    return t->ops->usage == NULL ? (struct rb_socket_usage){ 0 } : t->ops->usage(t, conn);
+}
+
+static inline void rb_transport_limit(struct rb_transport *t, struct rb_conn_id conn,
+                                      enum rb_socket_limit what, uint32_t bytes)
+{
+    if (t->ops->limit != NULL) {
+        t->ops->limit(t, conn, what, bytes);
     }
 }
 

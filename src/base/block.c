@@ -28,8 +28,10 @@ static struct {
     struct rb_list blocks; /* the newest first */
     _Atomic size_t bytes;
     _Atomic uint64_t trim_ns;
-    uint64_t round, round_end_ns;
-} cache = { .lock = PTHREAD_MUTEX_INITIALIZER, .blocks = { &cache.blocks, &cache.blocks } };
+    uint64_t round, round_end_ns, bytes_max;
+} cache = { .lock = PTHREAD_MUTEX_INITIALIZER,
+            .blocks = { &cache.blocks, &cache.blocks },
+            .bytes_max = KEPT_BYTES_MAX };
 
 /* Eight sizes for each power of two. */
 static size_t round_up(size_t bytes)
@@ -106,7 +108,7 @@ void rb_block_give(void *block, size_t bytes)
     rb_list_prepend(&cache.blocks, &kept->link);
     cache.bytes += kept->bytes;
     struct cached_block *surplus = NULL;
-    while (cache.bytes > KEPT_BYTES_MAX) {
+    while (cache.bytes > cache.bytes_max) {
         drop_oldest(&surplus);
     }
     unlock_and_free(surplus);
@@ -137,6 +139,13 @@ int64_t rb_block_trim(uint64_t now_ns)
     cache.trim_ns = trim_ns;
     unlock_and_free(surplus);
     return (int64_t)(trim_ns - now_ns);
+}
+
+void rb_block_keep_at_most(uint64_t bytes)
+{
+    (void)pthread_mutex_lock(&cache.lock);
+    cache.bytes_max = bytes < KEPT_BYTES_MAX ? bytes : KEPT_BYTES_MAX;
+    (void)pthread_mutex_unlock(&cache.lock);
 }
 
 void rb_block_free_kept(void)

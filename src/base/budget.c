@@ -61,7 +61,7 @@ void rb_budget_join(struct rb_budget *budget, struct rb_budget_pool *pool, uint3
 
 /* ---- caches ---- */
 
-static void ask(struct rb_budget_pool *pool, uint32_t shard)
+void rb_budget_wake(struct rb_budget_pool *pool, uint32_t shard)
 {
     const uint64_t bit = UINT64_C(1) << shard;
     if ((pool->asked & bit) == 0 && (atomic_fetch_or(&pool->asked, bit) & bit) == 0) {
@@ -97,13 +97,13 @@ static uint64_t ask_to_shed(struct rb_budget_pool *pool, uint32_t self, uint64_t
     for (uint32_t i = 0; i < pool->options.shard_count; i++) {
         const uint64_t rank = i == self ? RB_BUDGET_RANK_NONE : pool->parts[i].rank;
         if (rank != RB_BUDGET_RANK_NONE && excess > pool->options.total_bytes / HEADROOM_PARTS) {
-            ask(pool, i);
+            rb_budget_wake(pool, i);
         }
         oldest = rank < least ? i : oldest;
         least = rb_min(least, rank);
     }
     if (least < own_rank) {
-        ask(pool, oldest);
+        rb_budget_wake(pool, oldest);
     }
     return least;
 }
@@ -253,6 +253,15 @@ bool rb_budget_borrow(struct rb_budget *budget, uint64_t bytes)
     return true;
 }
 
+void rb_budget_charge(struct rb_budget *budget, uint64_t bytes)
+{
+    rb_budget_force(budget, bytes);
+    if (budget != NULL && budget->pool != NULL && budget->used_bytes > budget->limit_bytes) {
+        (void)borrow(budget, 1,
+                     budget->used_bytes - budget->limit_bytes + budget->pool->chunk_bytes);
+    }
+}
+
 void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns)
 {
     struct rb_budget_pool *const pool = budget == NULL ? NULL : budget->pool;
@@ -328,7 +337,7 @@ uint64_t rb_budget_index_limit(struct rb_budget *budget, struct rb_budget_user *
         const bool over = (pool->index_bytes += own_bytes - told) > total_bytes;
         for (uint32_t i = 0; over && own_bytes > told && i < pool->options.shard_count; i++) {
             if (i != budget->shard && pool->parts[i].index_bytes > equal) {
-                ask(pool, i);
+                rb_budget_wake(pool, i);
             }
         }
     }

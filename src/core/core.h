@@ -39,6 +39,7 @@ enum {
     RB_TIMER_LOGIN,
     RB_TIMER_MQTT,
     RB_TIMER_TUNNEL,
+    RB_TIMER_BUFFERS,
     RB_TIMER_KINDS
 };
 
@@ -117,6 +118,20 @@ struct rb_updates {
     enum rb_err err;
     void (*done)(void *ctx, enum rb_err err); /* NULL: none is under way */
     void *ctx;
+};
+
+/** The buffers of a shard's connections (conn/buffers.h). */
+struct rb_buffers {
+    uint32_t grain_bytes; /* of a connection's traffic, after which its socket is measured */
+    uint32_t watched_count;
+    uint64_t other_bytes; /* outside `bufs`: in the kernel, and unfinished MQTT packets */
+    uint64_t ample_bytes; /* with so much free in the pool there is no pressure; 0: no pool */
+    struct rb_list watched, due; /* the pass takes them from `due` */
+    struct rb_timer timer;
+    struct rb_chore pass;
+    uint8_t pressure;             /* for which the timer is set */
+    uint64_t weight, freed_bytes; /* of this pass: the highest; by those that it has closed */
+    uint64_t closing_weight;      /* of this pass; UINT64_MAX: it closes none */
 };
 
 struct rb_core {
@@ -228,6 +243,9 @@ struct rb_core {
     struct rb_gates *gates;           /* of the node; NULL: clients are never held back */
     struct rb_timer pace_timer;       /* armed while one of `gated` is only paced (stall.h) */
     uint32_t openings;                /* of gates, when `gated` was looked at */
+    struct rb_buffers buffers;
+    struct rb_list reserved; /* clients in the reserve, oldest first (conn/admit.h) */
+    uint32_t reserved_count;
     struct rb_buf *shared_blocks[RB_CORE_SHARED_BLOCKS];
     /** The RECEIVED that is being parsed, if its bytes may be kept (transport.h, rule 8). */
     const struct rb_event *keepable;

@@ -57,7 +57,7 @@ struct rb_parser {
     uint8_t verb, verb_len;    /* private: the verb in hand, and how many of its letters came */
     enum rb_parse_fail fail;
     char fail_text[96];     /* for the log: what was wrong and the first bytes of it */
-    struct rb_buf *hold;    /* private: partial arguments, or arguments and partial payload */
+    struct rb_buf *hold;    /* partial arguments, or arguments and partial payload */
     uint32_t hold_line_len; /* private: bytes of arguments before the payload in `hold` */
     /* private: the PUB whose payload is coming; slices lie in `hold`. After RB_FAIL_PAYLOAD the one
      * that is too big, for its owner: what came of its payload is left in *input, with which the

@@ -446,6 +446,19 @@ enum rb_err rb_epoll_close(struct rb_transport *base, struct rb_conn_id id)
     return RB_OK;
 }
 
+struct rb_socket_usage rb_epoll_usage(struct rb_transport *base, struct rb_conn_id id)
+{
+    const struct epoll_conn *const conn = find(base, id);
+    return rb_socket_usage(conn == NULL ? -1 : conn->fd);
+}
+
+void rb_epoll_limit(struct rb_transport *base, struct rb_conn_id id, enum rb_socket_limit what,
+                    uint32_t bytes)
+{
+    const struct epoll_conn *const conn = find(base, id);
+    rb_socket_limit(conn == NULL ? -1 : conn->fd, what, bytes);
+}
+
 void rb_epoll_set_user(struct rb_transport *base, struct rb_conn_id id, void *user)
 {
     struct epoll_conn *conn = find(base, id);

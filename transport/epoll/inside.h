@@ -146,6 +146,9 @@ enum rb_err rb_epoll_send(struct rb_transport *base, struct rb_conn_id id,
                           const struct rb_slice *slices, uint32_t slice_count);
 enum rb_err rb_epoll_close(struct rb_transport *base, struct rb_conn_id id);
 void rb_epoll_credit(struct rb_transport *base, struct rb_conn_id id, bool receive);
+struct rb_socket_usage rb_epoll_usage(struct rb_transport *base, struct rb_conn_id id);
+void rb_epoll_limit(struct rb_transport *base, struct rb_conn_id id, enum rb_socket_limit what,
+                    uint32_t bytes);
 void rb_epoll_set_user(struct rb_transport *base, struct rb_conn_id id, void *user);
 /* Takes `fd` (watched from now on), or leaves it and returns NULL when memory is refused. */
 struct epoll_conn *rb_epoll_conn_open(struct epoll_transport *t, struct rb_socket socket,

@@ -117,6 +117,21 @@ static void mux_bulk(struct rb_transport *t, struct rb_conn_id id, bool on)
     }
 }
 
+static struct rb_socket_usage mux_usage(struct rb_transport *t, struct rb_conn_id id)
+{
+    struct rb_transport *const member = route(of(t), &id.slot);
+    return member == NULL ? (struct rb_socket_usage){ 0 } : rb_transport_usage(member, id);
+}
+
+static void mux_limit(struct rb_transport *t, struct rb_conn_id id, enum rb_socket_limit what,
+                      uint32_t bytes)
+{
+    struct rb_transport *const member = route(of(t), &id.slot);
+    if (member != NULL) {
+        rb_transport_limit(member, id, what, bytes);
+    }
+}
+
 static void mux_set_user(struct rb_transport *t, struct rb_conn_id id, void *user)
 {
     struct rb_transport *member = route(of(t), &id.slot);
@@ -243,6 +258,8 @@ static const struct rb_transport_ops mux_ops = {
     .close = mux_close,
     .credit = mux_credit,
     .bulk = mux_bulk,
+    .usage = mux_usage,
+    .limit = mux_limit,
     .set_user = mux_set_user,
     .poll = mux_poll,
     .wake = mux_wake,

@@ -468,6 +468,19 @@ enum rb_err rb_uring_close(struct rb_transport *base, struct rb_conn_id id)
     return RB_OK;
 }
 
+struct rb_socket_usage rb_uring_usage(struct rb_transport *base, struct rb_conn_id id)
+{
+    const struct uring_conn *const conn = find(base, id);
+    return rb_socket_usage(conn == NULL ? -1 : conn->fd);
+}
+
+void rb_uring_limit(struct rb_transport *base, struct rb_conn_id id, enum rb_socket_limit what,
+                    uint32_t bytes)
+{
+    const struct uring_conn *const conn = find(base, id);
+    rb_socket_limit(conn == NULL ? -1 : conn->fd, what, bytes);
+}
+
 void rb_uring_set_user(struct rb_transport *base, struct rb_conn_id id, void *user)
 {
     struct uring_conn *conn = find(base, id);

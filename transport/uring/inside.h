@@ -194,6 +194,9 @@ enum rb_err rb_uring_send(struct rb_transport *base, struct rb_conn_id id,
 enum rb_err rb_uring_close(struct rb_transport *base, struct rb_conn_id id);
 void rb_uring_credit(struct rb_transport *base, struct rb_conn_id id, bool receive);
 void rb_uring_bulk(struct rb_transport *base, struct rb_conn_id id, bool on);
+struct rb_socket_usage rb_uring_usage(struct rb_transport *base, struct rb_conn_id id);
+void rb_uring_limit(struct rb_transport *base, struct rb_conn_id id, enum rb_socket_limit what,
+                    uint32_t bytes);
 void rb_uring_set_user(struct rb_transport *base, struct rb_conn_id id, void *user);
 /* NULL when a slot is refused; then `fd` is still the caller's. */
 struct uring_conn *rb_uring_conn_open(struct uring_transport *t, struct rb_socket socket,

@@ -3,6 +3,8 @@
 #include <stdio.h>
 
 #include "base/steps.h"
+#include "core/conn/admit.h"
+#include "core/conn/buffers.h"
 #include "core/conn/conn.h"
 #include "core/client/client_inside.h"
 #include "core/conn/codec.h"
@@ -68,9 +70,10 @@ void rb_conn_send_ok(struct rb_conn *conn)
 
 static void refuse_accept(struct rb_core *core, const struct rb_event *event)
 {
-    if (rb_core_may_log(core, &core->err_limit)) {
-        rb_log_err(core->log, "memory budget spent: connection refused");
-    }
+    char addr[RB_ADDR_TEXT_MAX];
+    rb_shortage_report(rb_budget_shortages(core->budget), core->now_ns, RB_RESOURCE_MEMORY,
+                       RB_GROWTH_CONNECTIONS, "a connection from %s is refused (memory_budget)",
+                       rb_addr_format(&event->peer, addr));
     (void)rb_transport_close(core->transport, event->conn);
 }
 
@@ -152,6 +155,7 @@ void rb_client_accept(struct rb_core *core, const struct rb_event *event)
     }
     conn->excess =
         no_room || (core->options.max_connections != 0 && open > core->options.max_connections);
+    conn->excess = conn->excess || !rb_admit_client(conn);
     /* A WebSocket client is told after the upgrade, unless others need its descriptor. */
     if (conn->excess && conn->type != RB_TYPE_WEBSOCKET) {
         refuse_excess(conn);
@@ -286,6 +290,13 @@ static struct rb_slice parse_client(struct rb_conn *conn, struct rb_slice input)
     return input;
 }
 
+static struct rb_unfinished client_unfinished(const struct rb_conn *conn)
+{
+    const struct rb_parser *const parser = &conn->parser;
+    const size_t bytes = parser->hold == NULL ? 0 : parser->hold->cap;
+    return (struct rb_unfinished){ .bytes = bytes, .grows = bytes < parser->pending.total_len };
+}
+
 uint64_t rb_client_ping_interval(const struct rb_conn *conn)
 {
     const struct rb_core_options *options = &conn->core->options;
@@ -414,6 +425,7 @@ static void end_client(struct rb_conn *conn)
                 rb_close_reason_text((enum rb_close_reason)conn->end_reason));
     rb_parser_deinit(&conn->parser);
     rb_list_remove(&conn->checking_link);
+    rb_admit_leave(conn);
     rb_conn_uncount(conn);
     if (conn->up && core->hooks.conn_down != NULL) {
         core->hooks.conn_down(core->hooks.ctx, conn);
@@ -459,6 +471,8 @@ void rb_client_forget(struct rb_conn *conn)
     atomic_fetch_sub_explicit(core->conn_count, 1, memory_order_relaxed);
     rb_counter_sub(&core->stats.conns_total, 1);
     core->unclosed_count--;
+    rb_admit_leave(conn);
+    rb_buffers_forget(conn);
     free_client(conn);
     rb_list_remove(&conn->link_all);
     release_client(conn);
@@ -468,6 +482,7 @@ const struct rb_conn_kind rb_client_kind = {
     .greet = greet_client,
     .open = open_client,
     .parse = parse_client,
+    .unfinished = client_unfinished,
     .write_msg = rb_client_write_msg,
     .resume = rb_conn_connect_again,
     .timer = fire_client,

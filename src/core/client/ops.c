@@ -13,6 +13,7 @@
 #include "core/deliver/repeats.h"
 #include "core/deliver/service.h"
 #include "core/deliver/trace.h"
+#include "core/conn/admit.h"
 #include "core/conn/wire_log.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
@@ -281,8 +282,9 @@ enum rb_subscribed rb_client_subscribe(struct rb_conn *conn, const struct rb_op 
         rb_conn_violation(conn, "Subscription to", op->subject, op->queue, "");
         return RB_SUBSCRIBE_DENIED;
     }
-    if (!known && rb_conn_subscribe(conn, op, permitted == RB_SUB_FILTERED) != RB_OK) {
-        rb_conn_log(conn, RB_LOG_ERR, "memory budget spent: subscription refused");
+    if (!known && (!rb_admit_subscription(conn) ||
+                   rb_conn_subscribe(conn, op, permitted == RB_SUB_FILTERED) != RB_OK)) {
+        rb_conn_report_memory(conn, RB_GROWTH_SUBSCRIPTIONS, "gets no more");
         rb_conn_send_err(conn, "maximum subscriptions exceeded");
         return RB_SUBSCRIBE_FULL;
     }

@@ -64,8 +64,8 @@ void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes);
 void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes);
 /** Handles the connection's timer; false: the timer was not the codec's. */
 bool rb_codec_timer(struct rb_conn *conn);
-/** Encodes the connection's output until enough is ready to be sent. */
-void rb_codec_encode(struct rb_conn *conn);
+/** Encodes the connection's output until `enough` bytes are ready to be sent. */
+void rb_codec_encode(struct rb_conn *conn, uint32_t enough);
 /**
  * Encodes all remaining output, a close frame and close_notify; once, when the connection ends in
  * order.

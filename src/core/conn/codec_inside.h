@@ -6,6 +6,8 @@
 #include "proto/ws.h"
 #include "tls/tls.h"
 
+#define RB_CODEC_TLS_BYTES (16u << 10) /* what OpenSSL allocates for a connection */
+
 enum rb_codec_state {
     RB_LINK_FIRST, /* handshake_first with a fallback: nothing was sent or received */
     RB_LINK_PROXY,

@@ -7,11 +7,11 @@
  */
 #include "core/conn/codec_inside.h"
 
+#include "base/number.h"
 #include "core/conn/segs.h"
 #include "ringbus/check.h"
 
 #define WIRE_BLOCK 32768
-#define WIRE_ENOUGH (1024u * 1024)
 #define FRAME_MAX (512u * 1024)
 #define RECORD_BYTES 16384
 #define SLICES_MAX 256
@@ -395,7 +395,7 @@ static void encode(struct rb_conn *conn, uint64_t enough)
     struct rb_codec *codec = conn->codec;
     bool done = true;
     while (done && conn->pending_bytes > 0 && codec->wire_bytes < enough) {
-        uint64_t bytes = conn->pending_bytes < FRAME_MAX ? conn->pending_bytes : FRAME_MAX;
+        const uint64_t bytes = rb_min(conn->pending_bytes, rb_min(enough, FRAME_MAX));
         if (codec->ws) {
             done = frame_output(conn, bytes);
         } else if (codec->s2 != NULL) {
@@ -416,13 +416,13 @@ static void encode(struct rb_conn *conn, uint64_t enough)
     }
 }
 
-void rb_codec_encode(struct rb_conn *conn)
+void rb_codec_encode(struct rb_conn *conn, uint32_t enough)
 {
     struct rb_codec *codec = conn->codec;
     if (codec->state == RB_LINK_HANDSHAKE || codec->state == RB_LINK_UPGRADE) {
         return; /* no protocol output before the codec is open */
     }
-    encode(conn, WIRE_ENOUGH);
+    encode(conn, enough);
 }
 
 void rb_codec_encode_all(struct rb_conn *conn)

@@ -28,6 +28,13 @@ static bool rate_allows(struct rb_core *core)
     return true;
 }
 
+static bool create_tls(struct rb_conn *conn, struct rb_tls_context *context)
+{
+    const bool made = rb_tls_create(context, &conn->codec->tls) == RB_OK;
+    rb_budget_charge(conn->core->budget, made ? RB_CODEC_TLS_BYTES : 0);
+    return made;
+}
+
 void rb_codec_begin_handshake(struct rb_conn *conn)
 {
     struct rb_codec *codec = conn->codec;
@@ -36,8 +43,7 @@ void rb_codec_begin_handshake(struct rb_conn *conn)
         rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, false);
         return;
     }
-    if (!rb_codec_need_scratch(conn->core) ||
-        rb_tls_create(rb_codec_context_of(conn), &codec->tls) != RB_OK) {
+    if (!rb_codec_need_scratch(conn->core) || !create_tls(conn, rb_codec_context_of(conn))) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;
     }
@@ -213,7 +219,7 @@ bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const
     rb_assert(codec->tls == NULL && codec->state == RB_LINK_OPEN);
     codec->state = RB_LINK_HANDSHAKE;
     codec->dials = host != NULL;
-    if (!rb_codec_need_scratch(core) || rb_tls_create(context, &codec->tls) != RB_OK ||
+    if (!rb_codec_need_scratch(core) || !create_tls(conn, context) ||
         (host != NULL && rb_tls_set_host(codec->tls, host) != RB_OK)) {
         return false;
     }

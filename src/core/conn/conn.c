@@ -16,8 +16,10 @@
 #include "core/conn/conn.h"
 
 #include "base/steps.h"
+#include "core/conn/buffers.h"
 #include "core/conn/codec.h"
 #include "core/conn/refusals.h"
+#include "core/conn/sockets.h"
 #include "core/conn/stall.h"
 #include "core/conn/visit.h"
 #include "ringbus/check.h"
@@ -50,6 +52,9 @@ void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_co
     rb_list_init(&conn->stalled_link);
     rb_list_init(&conn->account_link);
     rb_list_init(&conn->checking_link);
+    rb_list_init(&conn->reserved_link);
+    rb_list_init(&conn->buffers.link);
+    rb_sockets_add(conn);
     rb_timer_init(&conn->timer, RB_TIMER_CONN);
     rb_timer_init(&conn->write_timer, RB_TIMER_WRITE);
     rb_conn_init_subs(conn);
@@ -84,6 +89,7 @@ static void free_conn(struct rb_conn *conn)
     rb_map_deinit(&conn->subs);
     rb_effect_cancel(&conn->effect);
     rb_refusals_drop(conn);
+    rb_buffers_forget(conn);
     if (conn->kind->free != NULL) {
         conn->kind->free(conn);
     }
@@ -104,6 +110,10 @@ static void begin_end(struct rb_conn *conn)
     struct rb_core *core = conn->core;
     rb_steps_take(END_STEPS);
     set_state(conn, RB_CONN_ENDING);
+    if (conn->end_reason == RB_CLOSE_MEMORY) {
+        rb_conn_report_memory(conn, conn->mqtt != NULL ? RB_GROWTH_SESSIONS : RB_GROWTH_CONNECTIONS,
+                              "is closed");
+    }
     rb_wheel_disarm(&core->wheel, &conn->timer);
     rb_conn_drop_held(conn);
     rb_stall_review(conn);
@@ -125,6 +135,11 @@ static void begin_close(struct rb_conn *conn)
     set_state(conn, RB_CONN_CLOSING);
     rb_wheel_disarm(&conn->core->wheel, &conn->timer);
     rb_wheel_disarm(&conn->core->wheel, &conn->write_timer);
+    /* The kernel would keep the output of a stopped peer for minutes, outside the budget. */
+    if (conn->drop_output && conn->buffers.send_bytes > 0 &&
+        conn->end_reason != RB_CLOSE_SHUTDOWN) {
+        rb_transport_limit(conn->core->transport, conn->id, RB_SOCKET_CLOSED, 0);
+    }
     enum rb_err err = rb_transport_close(conn->core->transport, conn->id);
     rb_assert(err == RB_OK);
 }
@@ -284,6 +299,8 @@ void rb_conns_init(struct rb_core *core)
     rb_list_init(&core->behind);
     rb_list_init(&core->gated);
     rb_list_init(&core->leaving);
+    rb_list_init(&core->reserved);
+    rb_buffers_init(core);
     rb_chore_init(&core->leave, "withdrawing subscriptions of clients that left", leave_some);
     rb_timer_init(&core->pace_timer, RB_TIMER_PACE);
     core->on_timer[RB_TIMER_CONN] = fire_main;
@@ -333,5 +350,8 @@ void rb_conn_effects(struct rb_core *core)
         } else {
             rb_conn_flush(conn, send_bytes);
         }
+    }
+    if (rb_buffers_are_watched(core)) {
+        rb_buffers_end_turn(core);
     }
 }

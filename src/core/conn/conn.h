@@ -6,6 +6,7 @@
 #include "core/account/account.h"
 #include "proto/encode.h"
 #include "proto/parse.h"
+#include "ringbus/budget.h"
 
 /*  HELLO --CONNECT accepted--> READY
  *    |                           |          error, limit, peer gone, shutdown
@@ -90,6 +91,23 @@ struct rb_stall {
     uint64_t free_ns;       /* as a publisher: when the floor has caught up with its input */
 };
 
+/** A connection's part in buffers.h and sockets.h. */
+struct rb_conn_buffers {
+    uint32_t moved_bytes;               /* since its socket was measured */
+    uint32_t send_bytes, receive_bytes; /* in the kernel, as the budget counts them */
+    uint32_t window_bytes;              /* as the pool counts them; 0: it has not grown */
+    uint32_t window_limit_bytes;        /* 0: none */
+    bool limits_unsent;
+    uint64_t input_ns; /* when a pass first saw its unfinished input */
+    struct rb_list link;
+};
+
+/** The memory of a message that has arrived in part. */
+struct rb_unfinished {
+    size_t bytes;
+    bool grows; /* the rest needs more */
+};
+
 struct rb_delivery;
 
 /**
@@ -115,6 +133,7 @@ struct rb_conn_kind {
     bool (*write_msg)(struct rb_delivery *delivery, struct rb_sub *sub);
     /** For RB_SUB_SELECTS. False: the subscription does not get the message. */
     bool (*selects)(const struct rb_delivery *delivery, const struct rb_sub *sub);
+    struct rb_unfinished (*unfinished)(const struct rb_conn *conn); /* may be NULL */
     /** Goes on with the operation in `again`. False: the connection still waits. */
     bool (*resume)(struct rb_conn *conn);
     /** `timer` fired, and the codec is open. */
@@ -191,8 +210,9 @@ struct rb_conn {
     uint64_t send_bytes, send_started_ns;
     uint32_t flushed_bytes; /* bytes of the last send: determines the size of the next block */
     uint32_t max_payload, max_subs; /* of this connection; subs 0: no limit */
+    struct rb_conn_buffers buffers;
     uint64_t last_in_ns, ping_sent_ns, rtt_ns, start_wall_ns;
-    struct rb_list link_all, stalled_link, account_link, checking_link;
+    struct rb_list link_all, stalled_link, account_link, checking_link, reserved_link;
     struct rb_conn_id id;
     char nonce[RB_NONCE_LEN + 1]; /* empty: none was given */
     struct rb_timer timer, write_timer;
@@ -327,6 +347,8 @@ static inline bool rb_conn_has_little(const struct rb_conn *conn)
     return conn->codec == NULL && conn->pending_bytes <= RB_UNKNOWN_PENDING_MAX &&
            conn->pending_bytes <= conn->core->options.max_pending / 2;
 }
+/** Ends a receiver whose `bytes` of output use memory up. */
+void rb_conn_end_slow(struct rb_conn *conn, uint64_t bytes);
 /** Checks limits and requests a flush; call after adding output. */
 void rb_conn_written(struct rb_conn *conn);
 /** Requests the end of the connection at the end of the turn. The first reason stays. */
@@ -381,3 +403,5 @@ size_t rb_conn_client_info(const struct rb_conn *conn, bool detailed, uint8_t *o
  */
 void rb_conn_log(struct rb_conn *conn, enum rb_log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/** Reports that `growth` lacks memory, with the connection as the user; `what` happens to it. */
+void rb_conn_report_memory(const struct rb_conn *conn, enum rb_growth growth, const char *what);

@@ -87,6 +87,16 @@ void rb_conn_log(struct rb_conn *conn, enum rb_log_level level, const char *form
     }
 }
 
+void rb_conn_report_memory(const struct rb_conn *conn, enum rb_growth growth, const char *what)
+{
+    char addr[RB_ADDR_TEXT_MAX];
+    rb_shortage_report(rb_budget_shortages(conn->core->budget), conn->core->now_ns,
+                       RB_RESOURCE_MEMORY, growth,
+                       "connection %llu from %s in account '%.*s' %s (memory_budget)",
+                       (unsigned long long)conn->cid, rb_addr_format(&conn->peer, addr),
+                       RB_S_ARG(conn->account->name), what);
+}
+
 void rb_conn_send_err(struct rb_conn *conn, const char *text)
 {
     if ((conn->type & RB_TYPE_ANY_MQTT) != 0) {

@@ -10,7 +10,9 @@
 #include "core/conn/conn.h"
 
 #include "core/gates.h"
+#include "core/conn/buffers.h"
 #include "core/conn/codec.h"
+#include "core/conn/sockets.h"
 #include "core/conn/stall.h"
 #include "ringbus/check.h"
 
@@ -63,6 +65,7 @@ void rb_conn_stall(struct rb_conn *conn)
     struct rb_core *core = conn->core;
     if (conn->credit) {
         conn->credit = false;
+        rb_buffers_watch(conn); /* its socket fills */
         rb_transport_credit(core->transport, conn->id, false);
         if (!conn->awaits_verdict && !conn->paused) {
             rb_list_append(rb_conn_is_behind(conn) ? &core->behind : &core->stalled,
@@ -92,13 +95,16 @@ void rb_conn_drop_held(struct rb_conn *conn)
     conn->held_tail = NULL;
 }
 
-/* True if a gate is closed for the client and it has used up its free bytes. Else counts `bytes`
- * more. */
+/* True if a gate is closed for the client and it has used up its free bytes, or its message
+ * waits for memory. Else counts `bytes` more. */
 static bool is_gated(struct rb_conn *conn, size_t bytes)
 {
     const struct rb_core *core = conn->core;
     if (core->gates == NULL) {
         return false;
+    }
+    if (!rb_buffers_are_ample(core) && rb_buffers_hold_input(conn)) {
+        return true;
     }
     uint64_t ticket = rb_gates_ask(core->gates, core->options.shard_index, conn->cid);
     if (ticket == 0) {
@@ -146,6 +152,10 @@ void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event)
 {
     struct rb_core *core = conn->core;
     uint32_t large_count = core->large_count;
+    if (rb_sockets_moved(conn, (uint32_t)event->bytes.len)) {
+        rb_buffers_watch(conn);
+        (void)rb_sockets_measure(conn, false);
+    }
     if (conn->codec != NULL) {
         take_encoded(conn, event->bytes);
         large_count = core->large_count; /* they are not in the transport's buffer */

@@ -11,8 +11,11 @@
  */
 #include "core/conn/conn.h"
 
+#include "base/number.h"
+#include "core/conn/buffers.h"
 #include "core/conn/codec.h"
 #include "core/conn/segs.h"
+#include "core/conn/sockets.h"
 #include "ringbus/check.h"
 
 #define BLOCK_SMALL_BYTES 1024
@@ -103,8 +106,24 @@ uint64_t rb_conn_pending(const struct rb_conn *conn)
     return conn->pending_bytes + (conn->codec == NULL ? 0 : rb_codec_wire_bytes(conn->codec));
 }
 
+static void end_as_slow(struct rb_conn *conn)
+{
+    rb_counter_add(&conn->core->stats.slow_consumers, 1);
+    rb_counter_add(&conn->account->slow_consumers, 1);
+    rb_conn_want_end(conn, RB_CLOSE_SLOW_PENDING, true);
+}
+
+void rb_conn_end_slow(struct rb_conn *conn, uint64_t bytes)
+{
+    rb_conn_log(conn, RB_LOG_INF,
+                "Slow Consumer Detected: %llu pending bytes take the rest of memory_budget",
+                (unsigned long long)bytes);
+    rb_conn_report_memory(conn, RB_GROWTH_RECEIVERS, "is closed");
+    end_as_slow(conn);
+}
+
 /* Ends a connection with too much pending output, or with more than is left of a budget that is
- * nearly spent: else a publisher would be the one that gets no memory. True: it ends. */
+ * nearly spent: that cannot wait for a pass (buffers.h). True: it ends. */
 __attribute__((noinline)) static bool end_slow(struct rb_conn *conn)
 {
     const struct rb_budget *budget = conn->core->budget;
@@ -112,20 +131,19 @@ __attribute__((noinline)) static bool end_slow(struct rb_conn *conn)
     bool exceeds = pending > max + conn->stall.excused_bytes;
     bool takes_rest = rb_budget_is_short(budget, 16) && pending > rb_budget_left(budget) &&
                       pending > conn->core->options.max_payload + (uint64_t)RB_CONN_SEND_BYTES;
+    if (rb_list_empty(&conn->buffers.link) && pending > RB_UNKNOWN_PENDING_MAX) {
+        rb_buffers_watch(conn);
+    }
     if (!(exceeds || takes_rest) || conn->end_reason != RB_CLOSE_NONE) {
         return false;
     }
-    rb_counter_add(&conn->core->stats.slow_consumers, 1);
-    rb_counter_add(&conn->account->slow_consumers, 1);
     if (exceeds) {
         rb_conn_log(conn, RB_LOG_INF, "Slow Consumer Detected: MaxPending of %llu Exceeded",
                     (unsigned long long)max);
+        end_as_slow(conn);
     } else {
-        rb_conn_log(conn, RB_LOG_INF,
-                    "Slow Consumer Detected: %llu pending bytes take the rest of memory_budget",
-                    (unsigned long long)pending);
+        rb_conn_end_slow(conn, pending);
     }
-    rb_conn_want_end(conn, RB_CLOSE_SLOW_PENDING, true);
     return true;
 }
 
@@ -149,9 +167,14 @@ void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
     if (conn->sending || conn->failed || conn->state == RB_CONN_CLOSING) {
         return;
     }
+    const uint32_t wanted = (uint32_t)rb_min(rb_conn_pending(conn), bytes_max);
+    if (rb_sockets_moved(conn, wanted)) {
+        const uint32_t admitted = rb_sockets_admit(conn, wanted);
+        bytes_max = admitted < wanted ? admitted : bytes_max;
+    }
     struct rb_seg *head = conn->seg_head;
     if (conn->codec != NULL) {
-        rb_codec_encode(conn);
+        rb_codec_encode(conn, bytes_max);
         head = rb_codec_wire(conn->codec);
     }
     if (head == NULL) {

@@ -1,6 +1,7 @@
 /* stall.c - see stall.h. */
 #include "core/conn/stall.h"
 
+#include "core/conn/buffers.h"
 #include "core/gates.h"
 
 /* nats-server's floor: one read of 64 KiB, then 10 ms of waiting. */
@@ -17,13 +18,19 @@ static bool stands_still(const struct rb_conn *conn)
     return conn->sending && conn->core->now_ns - conn->send_started_ns >= ROUTE_STILL_NS;
 }
 
+static bool takes_short_memory(const struct rb_conn *receiver, uint64_t pending)
+{
+    const struct rb_core *const core = receiver->core;
+    return (core->buffers.pressure != RB_PRESSURE_NONE && receiver->sending) ||
+           (rb_budget_is_short(core->budget, 4) && pending > rb_budget_left(core->budget) / 16);
+}
+
 /* Invariants 1 and 2, if `pending` bytes waited for the receiver. */
 static enum hold hold_for(const struct rb_conn *receiver, uint64_t pending)
 {
     const struct rb_core *core = receiver->core;
     bool behind = pending > core->options.max_pending / 4 * 3 ||
-                  (pending > RB_UNKNOWN_PENDING_MAX && rb_budget_is_short(core->budget, 4) &&
-                   pending > rb_budget_left(core->budget) / 16);
+                  (pending > RB_UNKNOWN_PENDING_MAX && takes_short_memory(receiver, pending));
     if ((receiver->type & RB_TYPE_LINK) != 0 &&
         (stands_still(receiver) ? pending > receiver->kind->pending_max(receiver) / 4 * 3
                                 : behind || pending > ROUTE_BEHIND_BYTES)) {

@@ -9,6 +9,7 @@
 #include "base/duration.h"
 #include "core/client/identity.h"
 #include "core/client/shared.h"
+#include "core/conn/admit.h"
 
 #define CONNECT_SMALL_BYTES (32u << 10)
 
@@ -86,7 +87,9 @@ static void take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
         refuse(session, RB_MQTT_CONNECT, fault);
         return;
     }
-    struct rb_mqtt_account *account = rb_mqtt_account_of(session->mqtt, conn->account);
+    /* The reserve is for operators, and has no room for a session. */
+    struct rb_mqtt_account *account =
+        rb_admit_is_reserved(conn) ? NULL : rb_mqtt_account_of(session->mqtt, conn->account);
     if (account == NULL) {
         rb_mqtt_fail_memory(session);
         return;
@@ -197,6 +200,7 @@ static void drop_partial(struct rb_mqtt_session *session)
 {
     session->mqtt->core->large_bytes -= session->large_bytes;
     session->large_bytes = 0;
+    session->mqtt->core->buffers.other_bytes -= session->partial.cap;
     rb_out_deinit(&session->partial);
 }
 
@@ -208,7 +212,9 @@ static void take_piece(struct rb_mqtt_session *session, struct rb_slice *input)
     size_t size = rb_mqtt_packet_size(rb_out_slice(partial));
     const size_t missing = size == 0 ? 1 : size - partial->len;
     const size_t len = missing < input->len ? missing : input->len;
+    const size_t cap = partial->cap;
     rb_out_put(partial, rb_slice_of(input->ptr, len));
+    core->buffers.other_bytes += partial->cap - cap;
     *input = rb_slice_of(input->ptr + len, input->len - len);
     if (session->version == 0 && partial->cap > CONNECT_SMALL_BYTES) {
         core->large_bytes += partial->cap - session->large_bytes;
@@ -224,6 +230,14 @@ static void take_piece(struct rb_mqtt_session *session, struct rb_slice *input)
         take_packet(session, rb_out_slice(partial));
         drop_partial(session);
     }
+}
+
+static struct rb_unfinished unfinished(const struct rb_conn *conn)
+{
+    const struct rb_out *const partial = &conn->mqtt->partial;
+    return (struct rb_unfinished){ .bytes = partial->cap,
+                                   .grows =
+                                       partial->cap < rb_mqtt_packet_size(rb_out_slice(partial)) };
 }
 
 static struct rb_slice parse(struct rb_conn *conn, struct rb_slice input)
@@ -305,6 +319,7 @@ struct rb_conn_kind rb_mqtt_kind(void)
 {
     struct rb_conn_kind kind = rb_client_kind;
     kind.parse = parse;
+    kind.unfinished = unfinished;
     kind.write_msg = rb_mqtt_write_msg;
     kind.selects = rb_mqtt_selects;
     kind.timer = on_client_timer;

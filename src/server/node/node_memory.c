@@ -13,7 +13,8 @@
 #include "base/thread.h"
 #include "server/node/node_inside.h"
 
-#define BYTES_PER_NS 4 /* how fast another program may take memory */
+#define BYTES_PER_NS 4       /* how fast another program may take memory */
+#define KEPT_BLOCK_PARTS 16u /* of the budget, which does not count them */
 #define PERIOD_MIN_NS INT64_C(20000000)
 #define PERIOD_MAX_NS INT64_C(1000000000)
 
@@ -77,6 +78,7 @@ enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes)
                                                     .ctx = node,
                                                     .shortages = &node->shortages };
     rb_budget_pool_init(&memory->pool, &options);
+    rb_block_keep_at_most(budget_bytes / KEPT_BLOCK_PARTS);
     (void)pthread_mutex_init(&memory->lock, NULL);
     rb_cond_init(&memory->changed);
     memory->ends = false;

@@ -1,0 +1,21 @@
+/* admit.h - admits clients and subscriptions against the memory budget.
+ *
+ * 1. Where they have taken much memory, they stop before JetStream has to refuse anything. Where
+ *    others have taken it, they go on for a while after that.
+ * 2. Nobody knows an operator before the login. So a *reserve* takes a few more clients, with a few
+ *    subscriptions each. When it is full, it refuses one and closes the idle ones of its older half.
+ */
+#pragma once
+
+#include "core/conn/conn.h"
+
+/** For a new client. False: it is refused, and that is reported. */
+bool rb_admit_client(struct rb_conn *conn);
+bool rb_admit_subscription(const struct rb_conn *conn);
+/** Frees the client's place in the reserve, if it has one. */
+void rb_admit_leave(struct rb_conn *conn);
+
+static inline bool rb_admit_is_reserved(const struct rb_conn *conn)
+{
+    return !rb_list_empty(&conn->reserved_link);
+}
