@@ -51,6 +51,9 @@ struct rb_budget_pool {
     _Atomic uint64_t machine_bytes; /* what the machine leaves to the caches */
     _Atomic uint64_t asked;         /* a bit per shard that was woken and has not settled since */
     _Atomic bool notified;
+    /** For the monitor's pages: any thread may take from it and give to it. */
+    struct rb_budget pages;
+    _Atomic uint64_t page_bytes;
     /* Sums over the connections of all shards (core/conn/buffers.h). */
     _Alignas(64) _Atomic uint64_t buffer_bytes;
     _Atomic uint64_t send_bytes, window_bytes, window_count;
@@ -62,6 +65,9 @@ void rb_budget_pool_init(struct rb_budget_pool *pool, const struct rb_budget_poo
 void rb_budget_join(struct rb_budget *budget, struct rb_budget_pool *pool, uint32_t shard);
 /** Borrows so that `bytes` more fit; for rb_budget_take only. */
 bool rb_budget_borrow(struct rb_budget *budget, uint64_t bytes);
+/** For rb_budget_take and rb_budget_give only. */
+bool rb_budget_take_for_page(struct rb_budget_pool *pool, uint64_t bytes);
+void rb_budget_give_for_page(struct rb_budget_pool *pool, uint64_t bytes);
 /** Returns unused chunks, and learns what is free and what to evict. Before and after each turn. */
 void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns);
 

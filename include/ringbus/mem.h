@@ -53,6 +53,7 @@ struct rb_budget {
     /* The rest belongs to budget.h. */
     struct rb_budget_pool *pool; /* lends what is beyond the limit; NULL: none */
     uint32_t shard, open_count;
+    bool of_pages; /* it is the `pages` of its pool, and the other fields are unused */
     uint64_t reserve_bytes, borrowed_bytes, cache_bytes;
     uint64_t spare_bytes;           /* what the pool could lend, when the shard last looked */
     uint64_t reach_bytes;           /* the floor and the whole pool */

@@ -2,11 +2,13 @@
  *
  * 1. limit_bytes = floor - closed reserve + borrowed_bytes + cache_bytes. So rb_budget_take compares
  *    as without a pool, and a cache takes nothing from what its shard may allocate.
- * 2. lent_bytes is the sum of borrowed_bytes, and at most lendable_bytes.
+ * 2. lent_bytes is the sum of borrowed_bytes and of what pages borrow, and at most lendable_bytes.
  * 3. The sums of the pool differ from the truth by less than a chunk per shard between turns.
  * 4. Caches get what is left of 7/8 of the budget. Other memory grows into the last eighth while the
  *    shard with the lowest rank is woken and evicts. If that one lags, the others evict as well:
  *    first what they have used once, then anything.
+ * 5. Pages have PAGE_FLOOR_BYTES beside the budget, so that a server at its limit can say so. For more
+ *    they borrow, and leave so much of the pool that nobody else is refused.
  */
 #include "ringbus/budget.h"
 #include "base/number.h"
@@ -21,6 +23,8 @@
 #define HEADROOM_PARTS 8u
 #define LAG_PARTS 32u
 #define TRIM_PARTS 16u
+#define PAGE_FLOOR_BYTES (UINT64_C(8) << 20)
+#define PAGE_FREE_PARTS 4u
 /* A shard evicts this far beyond the next one's rank, so that the two seldom wake each other. */
 #define RANK_STEP_NS UINT64_C(1000000000)
 
@@ -41,6 +45,7 @@ void rb_budget_pool_init(struct rb_budget_pool *pool, const struct rb_budget_poo
 {
     rb_assert(options->shard_count > 0 && options->shard_count <= RB_SHARDS_MAX);
     *pool = (struct rb_budget_pool){ .options = *options, .machine_bytes = UINT64_MAX };
+    pool->pages = (struct rb_budget){ .pool = pool, .of_pages = true };
     pool->floor_bytes = rb_min(equal_part(pool) / FLOOR_PARTS, FLOOR_MAX);
     pool->chunk_bytes = rb_min(pool->floor_bytes / CHUNK_PARTS, CHUNK_MAX);
     pool->lendable_bytes = options->total_bytes - pool->floor_bytes * options->shard_count;
@@ -284,6 +289,49 @@ void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns)
     budget->spare_bytes = less(ordinary_bytes(budget), pool->lent_bytes);
     tell(budget, 0);
     plan_shedding(budget, now_ns);
+}
+
+/* ---- pages (invariant 5) ---- */
+
+/* What pages borrow for `bytes` on top of `others`. */
+static uint64_t page_loan(uint64_t others, uint64_t bytes)
+{
+    return less(others + bytes, PAGE_FLOOR_BYTES) - less(others, PAGE_FLOOR_BYTES);
+}
+
+static void end_page_loan(struct rb_budget_pool *pool, uint64_t loan)
+{
+    pool->lent_bytes -= loan;
+    pool->held_bytes -= loan;
+}
+
+bool rb_budget_take_for_page(struct rb_budget_pool *pool, uint64_t bytes)
+{
+    const uint64_t end = pool->lendable_bytes - pool->lendable_bytes / PAGE_FREE_PARTS;
+    for (;;) {
+        uint64_t others = pool->page_bytes, lent = pool->lent_bytes;
+        const uint64_t loan = page_loan(others, bytes);
+        if (loan > less(end, lent)) {
+            return false;
+        }
+        if (atomic_compare_exchange_weak(&pool->lent_bytes, &lent, lent + loan)) {
+            pool->held_bytes += loan;
+            if (atomic_compare_exchange_weak(&pool->page_bytes, &others, others + bytes)) {
+                break;
+            }
+            end_page_loan(pool, loan);
+        }
+    }
+    const uint64_t excess = cache_excess(pool);
+    if (excess > 0) {
+        (void)ask_to_shed(pool, RB_SHARDS_MAX, RB_BUDGET_RANK_NONE, excess);
+    }
+    return true;
+}
+
+void rb_budget_give_for_page(struct rb_budget_pool *pool, uint64_t bytes)
+{
+    end_page_loan(pool, page_loan(atomic_fetch_sub(&pool->page_bytes, bytes) - bytes, bytes));
 }
 
 /* ---- limits that follow from the budget ---- */

@@ -32,6 +32,9 @@ bool rb_budget_take(struct rb_budget *budget, uint64_t bytes)
     if (budget == NULL) {
         return true;
     }
+    if (budget->of_pages) {
+        return rb_budget_take_for_page(budget->pool, bytes);
+    }
     uint64_t limit = budget->limit_bytes == 0 ? UINT64_MAX : budget->limit_bytes;
     if ((budget->used_bytes > limit || bytes > limit - budget->used_bytes) &&
         !rb_budget_borrow(budget, bytes)) {
@@ -45,6 +48,10 @@ bool rb_budget_take(struct rb_budget *budget, uint64_t bytes)
 void rb_budget_give(struct rb_budget *budget, uint64_t bytes)
 {
     if (budget == NULL) {
+        return;
+    }
+    if (budget->of_pages) {
+        rb_budget_give_for_page(budget->pool, bytes);
         return;
     }
     rb_assert(bytes <= budget->used_bytes); /* invariant 1 */

@@ -34,6 +34,7 @@ static bool grow(struct rb_out *out, size_t more)
         out->bytes = bytes;
         out->cap = cap;
     }
+    out->refused = bytes == NULL;
     return bytes != NULL;
 }
 

@@ -17,6 +17,7 @@ struct rb_out {
     size_t len, cap;
     size_t max; /* 0: no limit */
     bool failed, borrowed;
+    bool refused; /* it has failed for lack of memory, and not at `max` */
     /* The rest belongs to json/write.h. */
     bool begins;
     uint8_t indent; /* blanks per level, which the owner may set; 0: all on one line */

@@ -207,6 +207,12 @@ static uint32_t copy_open(struct rb_report *report, struct rb_collect *collect,
     if (!is_open || !wanted(&report->request, conn->cid, conn->account->id)) {
         return 1;
     }
+    if (report->request.conn_sum && collect->stage == OPEN) {
+        struct rb_report_conn one = { 0 };
+        rb_conn_describe(conn, &one);
+        rb_report_sum_conn(&report->conn_sum, &one);
+        return 1;
+    }
     struct rb_report_conn *out =
         collect->stage == LEAFS ? add_leaf(report, conn) : rb_report_add_conn(report);
     if (out == NULL) {

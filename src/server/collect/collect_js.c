@@ -56,7 +56,6 @@ static void copy_consumer(struct rb_report *report, struct rb_js *js,
     char why[256];
     rb_js_consumer_info(consumer, &info);
     *to = (struct rb_report_consumer){
-        .name = rb_report_text(report, consumer->name),
         .description = rb_report_text(report, consumer->config->description),
         .created_ns = consumer->created_ns,
         .direct = consumer->config->direct,
@@ -267,6 +266,8 @@ struct rb_js_collect {
     struct rb_js_account *account;
     uint32_t account_at, stream_cap;    /* in report->js_accounts, and the room for its streams */
     uint32_t consumer_at, consumer_end; /* of the last copied stream */
+    uint32_t consumer_cap;              /* the room for its copies */
+    struct rb_slice *names;             /* of its consumers */
     enum report_walk walk;              /* over `account`, after this name: */
     size_t last_len;
     uint8_t last[RB_JS_NAME_MAX];
@@ -319,7 +320,7 @@ static void go_past(struct rb_js_collect *collect, struct rb_slice name)
 }
 
 static void list_consumers(struct rb_report *report, struct rb_js_collect *collect,
-                           struct rb_js_stream *stream, struct rb_report_stream *to)
+                           struct rb_js_stream *stream)
 {
     uint32_t count = 0;
     collect->consumer_at = collect->consumer_end = 0;
@@ -331,24 +332,57 @@ static void list_consumers(struct rb_report *report, struct rb_js_collect *colle
          link = link->next) {
         count++;
     }
-    to->consumers = count == 0 ? NULL : rb_report_take(report, count * sizeof(*to->consumers));
+    collect->names = rb_report_take(report, count * sizeof(*collect->names));
+    collect->consumer_cap = 0;
     for (struct rb_list *link = stream->consumers.next;
-         to->consumers != NULL && link != &stream->consumers; link = link->next) {
-        to->consumers[collect->consumer_end++].name =
+         collect->names != NULL && link != &stream->consumers; link = link->next) {
+        collect->names[collect->consumer_end++] =
             rb_report_text(report, RB_CONTAINER(link, struct rb_js_consumer, of_stream)->name);
     }
 }
 
-/* Names and copies share the array: copies replace names that were already looked up. */
+static bool is_troubled(struct rb_js_consumer *consumer)
+{
+    char why[256];
+    const struct rb_js_consumer_health health = rb_js_consumer_health(consumer);
+    return health.worst_seq != 0 || health.repeated_count > 0 ||
+           rb_js_consumer_why(consumer, why, sizeof(why)).len > 0;
+}
+
+/* NULL: no memory. */
+static struct rb_report_consumer *
+add_consumer(struct rb_report *report, struct rb_js_collect *collect, struct rb_report_stream *to)
+{
+    if (to->listed_count == collect->consumer_cap) {
+        collect->consumer_cap =
+            report->request.js_troubled ? 2 * to->listed_count + 1 : collect->consumer_end;
+        struct rb_report_consumer *const grown =
+            rb_report_take(report, collect->consumer_cap * sizeof(*grown));
+        if (grown == NULL) {
+            return NULL;
+        }
+        for (uint32_t i = 0; i < to->listed_count; i++) {
+            grown[i] = to->consumers[i];
+        }
+        to->consumers = grown;
+    }
+    return &to->consumers[to->listed_count++];
+}
+
 static void step_consumer(struct rb_report *report, struct rb_js_collect *collect)
 {
     struct rb_report_js_account *account = &report->js_accounts[collect->account_at];
     struct rb_report_stream *to = &account->streams[account->listed_count - 1];
     struct rb_js_stream *stream = rb_js_stream_find(collect->account, to->name);
-    struct rb_slice name = to->consumers[collect->consumer_at++].name;
+    struct rb_slice name = collect->names[collect->consumer_at++];
     struct rb_js_consumer *consumer = stream == NULL ? NULL : rb_js_consumer_find(stream, name);
-    if (consumer != NULL) {
-        copy_consumer(report, collect->js, consumer, &to->consumers[to->listed_count++]);
+    struct rb_report_consumer *const copy =
+        consumer != NULL && (!report->request.js_troubled || is_troubled(consumer))
+            ? add_consumer(report, collect, to)
+            : NULL;
+    if (copy != NULL) {
+        copy_consumer(report, collect->js, consumer, copy);
+        copy->name = name;
     }
 }
 
@@ -373,7 +407,7 @@ static void step_stream(struct rb_report *report, struct rb_js_collect *collect)
             : NULL;
     if (to != NULL) {
         copy_stream(report, stream, to);
-        list_consumers(report, collect, stream, to);
+        list_consumers(report, collect, stream);
     }
 }
 

@@ -129,6 +129,9 @@ static void add_sub(const struct route_visit *visit, struct rb_report_route *rou
         route->conn.sub_count++;
         return;
     }
+    if (!rb_report_count(report, sizeof(*route->conn.subs))) {
+        return;
+    }
     if (route->conn.sub_count == route->sub_cap) {
         uint32_t cap = route->sub_cap == 0 ? SUBS_FIRST : 2 * route->sub_cap;
         struct rb_report_sub *grown = realloc(route->conn.subs, cap * sizeof(*grown));

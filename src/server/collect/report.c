@@ -9,6 +9,7 @@
 #include <string.h>
 
 #define ARENA_BLOCK_BYTES 65536
+#define ARENA_PADDING_BYTES 8 /* of a piece, on average */
 #define FIRST_CAP 64
 
 void rb_report_init(struct rb_report *report, const struct rb_report_request *request)
@@ -38,7 +39,32 @@ void rb_report_deinit(struct rb_report *report)
     if (report->arena != NULL) {
         rb_arena_destroy(report->arena);
     }
+    rb_budget_give(report->budget, report->taken_bytes);
     memset(report, 0, sizeof(*report));
+}
+
+bool rb_report_count(struct rb_report *report, size_t bytes)
+{
+    if (report->used_bytes + bytes > report->taken_bytes) {
+        if (!rb_budget_take(report->budget, bytes + ARENA_BLOCK_BYTES)) {
+            report->incomplete = true;
+            return false;
+        }
+        report->taken_bytes += bytes + ARENA_BLOCK_BYTES;
+    }
+    report->used_bytes += bytes;
+    return true;
+}
+
+void rb_report_sum_conn(struct rb_report_conn_sum *sum, const struct rb_report_conn *conn)
+{
+    sum->count++;
+    sum->subs += conn->sub_count;
+    sum->pending_bytes += conn->pending_bytes;
+    sum->in_msgs += conn->in_msgs;
+    sum->in_bytes += conn->in_bytes;
+    sum->out_msgs += conn->out_msgs;
+    sum->out_bytes += conn->out_bytes;
 }
 
 /* Returns the next zeroed item of `*array`, a pointer to items of `bytes` each; NULL when memory is refused. */
@@ -47,6 +73,9 @@ static void *grow(struct rb_report *report, void *array, uint32_t *count, uint32
 {
     char *items;
     memcpy(&items, array, sizeof(items));
+    if (!rb_report_count(report, bytes)) { /* the rest of the array is not touched */
+        return NULL;
+    }
     if (*count == *cap) {
         uint32_t more = *cap == 0 ? FIRST_CAP : *cap > UINT32_MAX / 2 ? *cap : *cap * 2;
         void *grown = more == *cap ? NULL : realloc(items, more * bytes);
@@ -125,7 +154,9 @@ struct rb_report_interest *rb_report_add_interest(struct rb_report *report)
 
 void *rb_report_take(struct rb_report *report, size_t bytes)
 {
-    void *memory = report->arena == NULL ? NULL : rb_arena_take(report->arena, bytes);
+    void *memory = report->arena == NULL || !rb_report_count(report, bytes + ARENA_PADDING_BYTES)
+                       ? NULL
+                       : rb_arena_take(report->arena, bytes);
     report->incomplete |= memory == NULL;
     return memory;
 }

@@ -154,6 +154,8 @@ struct rb_report_request {
     uint32_t conns; /* RB_CONNS_*; 0: no connections */
     bool conn_subs; /* with their subscriptions */
     bool conn_auth;
+    bool conn_sum;        /* only rb_report.conn_sum of the open ones */
+    bool for_probe;       /* no budget refuses it */
     uint64_t cid;         /* only this one; 0: all */
     int64_t conn_account; /* id; -1: all */
     bool accounts;
@@ -167,6 +169,7 @@ struct rb_report_request {
     bool gateway_accounts, gateway_subs;  /* their interest in `sub_account`; one by one */
     bool js;                              /* accounts with JetStream */
     bool js_streams, js_consumers;        /* their streams, and the consumers of these */
+    bool js_troubled;                     /* only the consumers that stall or redeliver */
     bool js_replicas;                     /* the servers of these streams */
     bool js_documents;                    /* config, state and info of streams and consumers */
     bool js_raft;                         /* the groups of these streams, and the meta group */
@@ -175,6 +178,11 @@ struct rb_report_request {
     /* With js_documents: only this stream has them, and of its consumers only that one; empty stream: all. */
     char js_stream[RB_ACCOUNT_NAME_MAX], js_consumer[RB_ACCOUNT_NAME_MAX];
 };
+
+struct rb_report_conn_sum {
+    uint64_t count, subs, pending_bytes, in_msgs, in_bytes, out_msgs, out_bytes;
+};
+void rb_report_sum_conn(struct rb_report_conn_sum *sum, const struct rb_report_conn *conn);
 
 struct rb_collect;
 struct rb_gateway_collect;
@@ -186,6 +194,9 @@ struct rb_report {
     struct rb_collect *collect; /* of the current shard; NULL between two shards */
     struct rb_report_request request;
     struct rb_arena *arena;
+    struct rb_budget *budget;         /* may be NULL; the owner sets it before the first shard */
+    uint64_t used_bytes, taken_bytes; /* of that budget */
+    struct rb_report_conn_sum conn_sum;
     struct rb_report_conn *conns;
     struct rb_report_account *accounts;
     struct rb_report_sub *subs;
@@ -266,6 +277,8 @@ struct rb_report_lane *rb_report_add_lane(struct rb_report *report);
 struct rb_report_leaf *rb_report_add_leaf(struct rb_report *report);
 struct rb_report_gateway *rb_report_add_gateway(struct rb_report *report);
 struct rb_report_interest *rb_report_add_interest(struct rb_report *report);
+/** Counts `bytes` until the report's end. False (and `incomplete`): its budget refuses. */
+bool rb_report_count(struct rb_report *report, size_t bytes);
 /** Zeroed memory in the report's arena; NULL when refused. */
 void *rb_report_take(struct rb_report *report, size_t bytes);
 /** A copy in the arena; empty when refused. */

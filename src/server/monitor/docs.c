@@ -299,6 +299,7 @@ bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
         request->js_documents = request->js_streams;
         return request->js;
     case RB_DOC_HEALTHZ:
+        request->for_probe = true;
         request->js = view->jetstream.enabled && !options->js_server_only &&
                       !options->js_enabled_only && !options->js_enabled;
         request->js_streams = true;

@@ -32,6 +32,7 @@
 #define HEAD_BYTES 512
 #define BACKLOG 128
 #define CIPHER_MAX (1024 * 1024) /* a piece of an answer and what TLS adds */
+#define UNSENT_BYTES 65536       /* in the kernel; the rest of an answer stays in its budget */
 #define DECRYPT_BYTES 4096
 #define LINGER_NS UINT64_C(1000000000)
 /* A client that took nothing of its answer for this long may be closed to make room. */
@@ -585,6 +586,7 @@ static void accept_conn(struct rb_http_server *server, const struct rb_event *ev
     rb_list_append(&server->all, &conn->link);
     server->conn_count++;
     rb_transport_set_user(server->options.transport, event->conn, conn);
+    rb_transport_limit(server->options.transport, event->conn, RB_SOCKET_UNSENT, UNSENT_BYTES);
     conn->cipher = (struct rb_out){ .max = CIPHER_MAX };
     conn->flight = (struct rb_out){ 0 };
     if (!make_secure(server, conn) || (!room && conn->tls != NULL)) {

@@ -10,7 +10,8 @@
 
 #include "server/monitor/metrics_inside.h"
 
-#define OMITTED_BYTES 512 /* room for ringbus_metrics_omitted */
+#define OMITTED_BYTES 512   /* room for ringbus_metrics_omitted */
+#define SAMPLE_BYTES_MIN 40 /* of a consumer's sample without its labels, on average */
 
 struct metric_item {
     const struct rb_report_js_account *account;
@@ -273,6 +274,39 @@ static void add_server(const struct rb_monitor_view *view, struct rb_out *out)
     }
 }
 
+/* The least that a family of consumers takes. Uses the end of `out`. */
+static size_t consumer_family_bytes(const struct rb_monitor_view *view, struct rb_out *out)
+{
+    const size_t len = out->len;
+    size_t bytes = 0;
+    for (uint32_t a = 0; a < view->report->js_account_count; a++) {
+        const struct rb_report_js_account *const account = &view->report->js_accounts[a];
+        for (uint32_t s = 0; s < account->listed_count; s++) {
+            struct metric_item item = { .account = account, .stream = &account->streams[s] };
+            for (uint32_t i = 0; i < item.stream->listed_count; i++) {
+                item.consumer = &item.stream->consumers[i];
+                add_labels(view, &item, out);
+                bytes += item.consumer->direct ? 0 : out->len - len + SAMPLE_BYTES_MIN;
+                out->len = len;
+            }
+        }
+    }
+    return bytes;
+}
+
+/* Asks for the room first: filling a page only to take it back would use all that memory. */
+static void add_consumer_families(const struct rb_monitor_view *view, struct rb_out *out)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < COUNT(consumer_families); i++) {
+        count += consumer_families[i].kind != KIND_AGO;
+    }
+    out->failed |= view->report->request.js_troubled;
+    if (rb_out_reserve(out, count * consumer_family_bytes(view, out))) {
+        add_table(view, consumer_families, COUNT(consumer_families), out);
+    }
+}
+
 /* Takes back what was written after `len`, if the page had no room for it. True: it did. */
 static bool omit_overflow(struct rb_out *out, size_t len)
 {
@@ -293,9 +327,9 @@ static void add_what_fits(const struct rb_monitor_view *view, struct rb_out *out
     add_table(view, stream_families, COUNT(stream_families), out);
     add_table(view, source_families, COUNT(source_families), out);
     add_table(view, mirror_families, COUNT(mirror_families), out);
-    const bool no_streams = omit_overflow(out, before_streams);
+    const bool no_streams = omit_overflow(out, before_streams) || !view->report->request.js_streams;
     const size_t before_consumers = out->len;
-    add_table(view, consumer_families, COUNT(consumer_families), out);
+    add_consumer_families(view, out);
     const bool no_consumers = omit_overflow(out, before_consumers);
     out->max = max;
     rb_metric_family(

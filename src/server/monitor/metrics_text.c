@@ -231,24 +231,17 @@ static void add_server_sample(const struct rb_monitor_view *view, struct rb_out 
 static void add_connz(const struct rb_monitor_view *view, struct rb_out *out)
 {
     const struct rb_report *report = view->report;
-    uint64_t count = report == NULL ? 0 : rb_report_conn_count(report);
-    struct rb_report_conn sum = { 0 };
-    uint64_t subs = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        const struct rb_report_conn *conn = rb_report_conn_at(report, i);
-        sum.pending_bytes += conn->pending_bytes;
-        sum.in_bytes += conn->in_bytes;
-        sum.out_bytes += conn->out_bytes;
-        sum.in_msgs += conn->in_msgs;
-        sum.out_msgs += conn->out_msgs;
-        subs += conn->sub_count;
+    struct rb_report_conn_sum sum =
+        report == NULL ? (struct rb_report_conn_sum){ 0 } : report->conn_sum;
+    for (uint32_t i = 0; report != NULL && i < rb_report_conn_count(report); i++) {
+        rb_report_sum_conn(&sum, rb_report_conn_at(report, i));
     }
-    add_server_sample(view, out, "connz", "num_connections", "gauge", count);
-    add_server_sample(view, out, "connz", "total", "gauge", count);
+    add_server_sample(view, out, "connz", "num_connections", "gauge", sum.count);
+    add_server_sample(view, out, "connz", "total", "gauge", sum.count);
     add_server_sample(view, out, "connz", "offset", "gauge", 0);
     add_server_sample(view, out, "connz", "limit", "gauge", RB_DOC_LIMIT_DEFAULT);
     add_server_sample(view, out, "connz", "pending_bytes", "gauge", sum.pending_bytes);
-    add_server_sample(view, out, "connz", "subscriptions", "gauge", subs);
+    add_server_sample(view, out, "connz", "subscriptions", "gauge", sum.subs);
     add_server_sample(view, out, "connz", "in_bytes", "counter", sum.in_bytes);
     add_server_sample(view, out, "connz", "out_bytes", "counter", sum.out_bytes);
     add_server_sample(view, out, "connz", "in_msgs", "counter", sum.in_msgs);

@@ -20,6 +20,7 @@
 
 #include "base/cond.h"
 #include "base/list.h"
+#include "ringbus/budget.h"
 #include "ringbus/check.h"
 #include "base/thread.h"
 #include "server/monitor/docs.h"
@@ -157,7 +158,9 @@ static bool collect(const struct page_maker *reader, struct rb_monitor_view *vie
     if (err == RB_OK && view->report->incomplete) {
         err = RB_ERR_MEMORY;
     }
-    if (err != RB_OK) {
+    if (err == RB_ERR_MEMORY) {
+        response->body.failed = response->body.refused = true; /* see hand_over() */
+    } else if (err != RB_OK) {
         char text[128];
         (void)snprintf(text, sizeof(text), "the shards could not be asked: %s", rb_err_text(err));
         rb_http_plain(response, 503, text);
@@ -216,6 +219,43 @@ static void serve_doc(const struct page_maker *reader, enum rb_monitor_page page
     }
 }
 
+/* False: nothing more can be left out. */
+static bool want_less(struct rb_report_request *wanted)
+{
+    if (!wanted->js_troubled) {
+        wanted->js_troubled = true;
+    } else if (wanted->js_consumers) {
+        wanted->js_consumers = false;
+    } else if (wanted->js_streams) {
+        wanted->js_streams = wanted->js_absent = false;
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* A server that lacks memory must still tell its own figures and findings. */
+static void serve_metrics(const struct page_maker *reader, struct rb_monitor_view *view,
+                          struct rb_http_response *response)
+{
+    struct rb_report_request wanted = { .conns = RB_CONNS_OPEN,
+                                        .conn_sum = true,
+                                        .conn_account = -1,
+                                        .accounts = true,
+                                        .sub_account = -1,
+                                        .urls = view->cluster_name[0] != '\0',
+                                        .routes = view->cluster_name[0] != '\0',
+                                        .leafs = true };
+    rb_findings_plan(view, true, &wanted);
+    do {
+        rb_out_deinit(&response->body);
+        if (collect(reader, view, &wanted, response)) {
+            response->content_type = "text/plain; version=0.0.4; charset=utf-8";
+            rb_page_metrics(view, &response->body);
+        }
+    } while (response->body.failed && want_less(&wanted));
+}
+
 static void serve_page(const struct page_maker *reader, enum rb_monitor_page page,
                        struct rb_monitor_view *view, struct rb_http_response *response)
 {
@@ -235,21 +275,9 @@ static void serve_page(const struct page_maker *reader, enum rb_monitor_page pag
         response->any_origin = true;
         rb_page_stacksz(&response->body);
         break;
-    case RB_PAGE_METRICS: {
-        struct rb_report_request wanted = { .conns = RB_CONNS_OPEN,
-                                            .conn_account = -1,
-                                            .accounts = true,
-                                            .sub_account = -1,
-                                            .urls = view->cluster_name[0] != '\0',
-                                            .routes = view->cluster_name[0] != '\0',
-                                            .leafs = true };
-        rb_findings_plan(view, true, &wanted);
-        if (collect(reader, view, &wanted, response)) {
-            response->content_type = "text/plain; version=0.0.4; charset=utf-8";
-            rb_page_metrics(view, &response->body);
-        }
+    case RB_PAGE_METRICS:
+        serve_metrics(reader, view, response);
         break;
-    }
     default:
         break;
     }
@@ -313,6 +341,15 @@ static void end_cluster_page(struct job *job)
 
 static void hand_over(struct rb_monitor *monitor, struct job *job)
 {
+    struct rb_out *const body = &job->response.body;
+    if (body->failed && body->refused) {
+        rb_shortage_report(rb_budget_shortages(body->budget), rb_env_now(&monitor->env),
+                           RB_RESOURCE_MEMORY, RB_GROWTH_PAGES, "%s is refused (memory_budget)",
+                           rb_page_path(job->page));
+        rb_out_deinit(body);
+        body->budget = NULL;
+        rb_http_plain(&job->response, 503, RB_PAGE_REFUSED "\n");
+    }
     pthread_mutex_lock(&monitor->lock);
     monitor->asked_count--;
     rb_list_append(&monitor->made, &job->link);
@@ -339,6 +376,7 @@ static void finish_gathered(struct rb_monitor *monitor, uint64_t now_ns)
 static void run_job(struct rb_monitor *monitor, struct job *job)
 {
     const struct rb_slice query = rb_slice_of(job->query, job->query_len);
+    job->response.body.budget = monitor->pages.source.budget;
     const bool gathers = begin_cluster_page(monitor, job, query);
     make_page(&monitor->pages, job->page, query, &job->response);
     if (gathers) {

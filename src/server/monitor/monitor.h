@@ -168,7 +168,11 @@ struct rb_monitor_source {
     void (*close)(void *ctx, struct rb_monitor_view *view);
     /** Reads the counters of a sample, all but its time. Needs no view, and wakes no shard. */
     void (*sample)(void *ctx, struct rb_history_sample *ret_sample);
+    struct rb_budget *budget; /* of reports and answers, for any thread; may be NULL */
 };
+
+#define RB_PAGE_REFUSED                                                                            \
+    "the answer does not fit into what is left of memory_budget: ask for less, or later"
 
 /** A count for each kind of connection. */
 struct rb_by_kind {

@@ -346,6 +346,7 @@ static enum rb_err source_collect(void *ctx, const struct rb_report_request *req
         return RB_ERR_MEMORY;
     }
     rb_report_init(report, request);
+    report->budget = request->for_probe ? NULL : rb_node_page_budget(source->node);
     for (uint32_t i = 0; i < source->shard_count; i++) {
         enum rb_err err =
             rb_node_ask_some(source->node, i, rb_shard_report, report, free_report, ASK_NS);
@@ -396,6 +397,7 @@ enum rb_err rb_node_source(struct rb_node *node, struct rb_monitor_source *ret_s
     source->tops = calloc(source->shard_count, sizeof(*source->tops));
     source->glances = calloc(source->shard_count, sizeof(*source->glances));
     *ret_source = (struct rb_monitor_source){ .ctx = source,
+                                              .budget = rb_node_page_budget(node),
                                               .open = source_open,
                                               .collect = source_collect,
                                               .close = source_close,

@@ -87,6 +87,11 @@ enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes)
     return memory->watches ? RB_OK : RB_ERR_LIMIT;
 }
 
+struct rb_budget *rb_node_page_budget(struct rb_node *node)
+{
+    return &node->memory->pool.pages;
+}
+
 void rb_node_memory_stop(struct node_memory *memory)
 {
     if (memory != NULL && memory->watches) {

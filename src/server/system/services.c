@@ -52,24 +52,30 @@ enum rb_encoding rb_request_encoding(struct rb_slice headers)
 
 /* Answers */
 
-/* An answer on its way to a shard; headers and body behind it. */
+/* An answer on its way to a shard. */
 struct reply_task {
     struct rb_task task;
     uint32_t account, header_len;
-    size_t subject_len, payload_len;
-    uint8_t bytes[]; /* subject, then payload */
+    struct rb_out payload;
+    size_t subject_len;
+    uint8_t subject[];
 };
+
+static void free_reply(struct reply_task *reply)
+{
+    rb_out_deinit(&reply->payload);
+    free(reply);
+}
 
 static void publish_reply(struct rb_shard *shard, struct rb_task *task)
 {
     struct reply_task *reply = RB_CONTAINER(task, struct reply_task, task);
     struct rb_account *account = rb_account_get(rb_shard_core(shard), reply->account);
     if (account != NULL) {
-        (void)rb_account_publish(
-            account, rb_slice_of(reply->bytes, reply->subject_len), RB_S(""), reply->header_len,
-            rb_slice_of(reply->bytes + reply->subject_len, reply->payload_len));
+        (void)rb_account_publish(account, rb_slice_of(reply->subject, reply->subject_len), RB_S(""),
+                                 reply->header_len, rb_out_slice(&reply->payload));
     }
-    free(reply);
+    free_reply(reply);
 }
 
 bool rb_gzip(struct rb_slice in, struct rb_out *out)
@@ -92,35 +98,47 @@ bool rb_gzip(struct rb_slice in, struct rb_out *out)
     return done;
 }
 
-static void send_answer(struct rb_services *services, const struct rb_request *request,
-                        struct rb_slice body)
+/* Encodes `body`, and puts headers before it, as far as there is memory. Returns their length. */
+static uint32_t encode_answer(enum rb_encoding encoding, struct rb_out *body)
 {
-    struct rb_slice headers = { NULL, 0 };
-    struct rb_out packed = { .max = RB_ANSWER_BYTES_MAX };
-    enum rb_encoding encoding = request->encoding;
-    if (encoding == RB_ENCODING_GZIP && rb_gzip(body, &packed)) {
-        body = rb_out_slice(&packed);
+    struct rb_slice headers = RB_S("NATS/1.0\r\nContent-Encoding: identity\r\n\r\n");
+    struct rb_out packed = { .budget = body->budget, .max = RB_ANSWER_BYTES_MAX };
+    if (encoding == RB_ENCODING_GZIP && rb_gzip(rb_out_slice(body), &packed) &&
+        rb_out_reserve(&packed, headers.len)) {
         headers = RB_S("NATS/1.0\r\nContent-Encoding: gzip\r\n\r\n");
-    } else if (encoding != RB_ENCODING_NONE) {
-        headers = RB_S("NATS/1.0\r\nContent-Encoding: identity\r\n\r\n");
+        rb_out_deinit(body);
+        *body = packed;
+    } else {
+        rb_out_deinit(&packed);
     }
-    struct reply_task *reply = malloc(sizeof(*reply) + request->reply.len + headers.len + body.len);
-    if (reply != NULL) {
-        *reply = (struct reply_task){ .task = { .run = publish_reply },
-                                      .account = request->reply_account,
-                                      .header_len = (uint32_t)headers.len,
-                                      .subject_len = request->reply.len,
-                                      .payload_len = headers.len + body.len };
-        struct rb_writer out =
-            rb_writer_over(reply->bytes, request->reply.len + headers.len + body.len);
-        rb_write_slice(&out, request->reply);
-        rb_write_slice(&out, headers);
-        rb_write_slice(&out, body);
-        if (!rb_node_post(services->answerer.node, request->home, &reply->task)) {
-            free(reply);
-        }
+    if (encoding == RB_ENCODING_NONE || !rb_out_reserve(body, headers.len)) {
+        return 0;
     }
-    rb_out_deinit(&packed);
+    memmove(body->bytes + headers.len, body->bytes, body->len);
+    memcpy(body->bytes, headers.ptr, headers.len);
+    body->len += headers.len;
+    return (uint32_t)headers.len;
+}
+
+/* May take `body`, which its budget then counts until a shard has published it. */
+static void send_answer(struct rb_services *services, const struct rb_request *request,
+                        struct rb_out *body)
+{
+    struct reply_task *const reply = malloc(sizeof(*reply) + request->reply.len);
+    if (reply == NULL) {
+        return;
+    }
+    const uint32_t header_len = encode_answer(request->encoding, body);
+    *reply = (struct reply_task){ .task = { .run = publish_reply },
+                                  .account = request->reply_account,
+                                  .header_len = header_len,
+                                  .payload = *body,
+                                  .subject_len = request->reply.len };
+    *body = (struct rb_out){ 0 };
+    memcpy(reply->subject, request->reply.ptr, request->reply.len);
+    if (!rb_node_post(services->answerer.node, request->home, &reply->task)) {
+        free_reply(reply);
+    }
 }
 
 /* The thread */
@@ -147,7 +165,7 @@ static void *services_main(void *arg)
     for (struct rb_request *request; (request = take_request(services)) != NULL;) {
         struct rb_out text = { .max = RB_ANSWER_BYTES_MAX };
         if (rb_services_answer(&services->answerer, request, &text)) {
-            send_answer(services, request, rb_out_slice(&text));
+            send_answer(services, request, &text);
         }
         rb_out_deinit(&text);
         free(request);

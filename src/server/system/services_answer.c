@@ -6,6 +6,7 @@
 
 #include "core/account/account.h"
 #include "proto/subject.h"
+#include "ringbus/budget.h"
 #include "ringbus/env.h"
 #include "server/monitor/count_subs.h"
 #include "server/node/node.h"
@@ -64,6 +65,7 @@ static const char *options_name(const struct rb_request *request)
 static bool fail(struct answer *a, int code, const char *text, bool null_data)
 {
     rb_out_deinit(a->out); /* drops the incomplete answer */
+    a->out->budget = NULL;
     rb_event_error(a->out, &(struct rb_event_origin){ a->shared, a->settings }, a->now_ns, code,
                    text, null_data);
     return !a->out->failed;
@@ -76,9 +78,23 @@ static void begin(struct answer *a)
     rb_event_server(a->out, &(struct rb_event_origin){ a->shared, a->settings }, a->now_ns);
 }
 
+static bool fail_memory(struct answer *a)
+{
+    struct rb_env env;
+    rb_env_init_system(&env);
+    rb_shortage_report(rb_budget_shortages(a->by->source.budget), rb_env_now(&env),
+                       RB_RESOURCE_MEMORY, RB_GROWTH_PAGES,
+                       "the request with reply subject '%.*s' is refused (memory_budget)",
+                       RB_S_ARG(a->request->reply));
+    return fail(a, 503, RB_PAGE_REFUSED, true);
+}
+
 static bool finish(struct answer *a)
 {
     rb_json_object_end(a->out);
+    if (a->out->refused) {
+        return fail_memory(a);
+    }
     return a->out->failed ? fail(a, 500, "the answer is too large", false) : true;
 }
 
@@ -110,9 +126,10 @@ static bool build(struct answer *a, struct rb_monitor_view *view,
     if (rb_doc_plan(a->request->doc, view, options, &wanted)) {
         enum rb_err err = a->by->source.collect(a->by->source.ctx, &wanted, &view->report);
         if (err != RB_OK) {
-            return fail(a, 500, rb_err_text(err), true);
+            return err == RB_ERR_MEMORY ? fail_memory(a) : fail(a, 500, rb_err_text(err), true);
         }
     }
+    a->out->budget = wanted.for_probe ? NULL : a->by->source.budget;
     begin(a);
     rb_json_key(a->out, "data");
     if (!write_doc(a, view, options, a->out, &error)) {
