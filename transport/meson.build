@@ -7,7 +7,7 @@ libraries += {'transport': {
   'rooms': {
     '.': ['outgoing.c', 'slot.c', 'socket.c', 'unix.c'],
     'sim': ['cable.c', 'lane.c', 'link.c', 'net.c', 'sim.c'],
-    'uring': ['bufring.c', 'bulk.c', 'conn.c', 'listen.c', 'uring.c'],
+    'uring': ['bufring.c', 'bulk.c', 'conn.c', 'listen.c', 'trim.c', 'uring.c'],
     'epoll': ['conn.c', 'epoll.c', 'listen.c'],
     'pipe': ['pipe.c', 'ring.c', 'shard.c'],
     'mux': ['mux.c'],

@@ -18,6 +18,11 @@ void rb_gather_pools_deinit(struct rb_gather_pools *pools)
     rb_pool_deinit(&pools->large);
 }
 
+bool rb_gather_pools_trim(struct rb_gather_pools *pools, uint32_t steps)
+{
+    return rb_pool_trim(&pools->small, steps) || rb_pool_trim(&pools->large, steps);
+}
+
 static struct rb_gather *acquire_gather(struct rb_gather_pools *pools, uint32_t count)
 {
     bool is_small = count <= RB_GATHER_SMALL;

@@ -31,6 +31,7 @@ struct rb_outgoing {
 
 void rb_gather_pools_init(struct rb_gather_pools *pools, struct rb_budget *budget);
 void rb_gather_pools_deinit(struct rb_gather_pools *pools);
+bool rb_gather_pools_trim(struct rb_gather_pools *pools, uint32_t steps); /* as rb_pool_trim */
 
 /**
  * Takes over the slices (the array is copied, empty ones are left out, so that the kernel's byte

@@ -40,6 +40,7 @@ struct rb_budget_part {
     _Atomic uint64_t held_bytes, peak_bytes, index_bytes;
     _Atomic uint64_t buffer_bytes, weight; /* core/conn/buffers.h */
     uint64_t cached_bytes;
+    uint64_t most_bytes; /* in use, since the shard last asked for a trim */
     struct rb_budget_user *users;
 };
 
@@ -50,7 +51,7 @@ struct rb_budget_pool {
     _Atomic uint64_t held_bytes, peak_bytes, cached_bytes, index_bytes; /* sums of the parts */
     _Atomic uint64_t machine_bytes; /* what the machine leaves to the caches */
     _Atomic uint64_t asked;         /* a bit per shard that was woken and has not settled since */
-    _Atomic bool notified;
+    _Atomic bool notified, wants_trim;
     /** For the monitor's pages: any thread may take from it and give to it. */
     struct rb_budget pages;
     _Atomic uint64_t page_bytes;
@@ -73,6 +74,8 @@ void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns);
 
 /** Counts memory that exists already: borrows for it as far as the pool lends. */
 void rb_budget_charge(struct rb_budget *budget, uint64_t bytes);
+/** For a quiet shard: has the allocator trimmed, if the shard has freed a quarter of its memory. */
+void rb_budget_rest(struct rb_budget *budget);
 /** Makes that shard take a turn, unless one is due. */
 void rb_budget_wake(struct rb_budget_pool *pool, uint32_t shard);
 
@@ -154,6 +157,6 @@ bool rb_budget_pool_rests(struct rb_budget_pool *pool);
 void rb_budget_pool_allow(struct rb_budget_pool *pool, int64_t more_bytes);
 /**
  * True if memory that some shards have freed and others have borrowed may exceed the budget, unless
- * the allocator returns it to the system. The caller sees to that.
+ * the allocator returns it to the system, or after rb_budget_rest. The caller sees to that.
  */
 bool rb_budget_pool_take_trim(struct rb_budget_pool *pool);

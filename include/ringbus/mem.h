@@ -47,6 +47,9 @@ static inline bool rb_mem_usable(const void *ptr)
 
 struct rb_budget_pool;
 
+/** Lets the system have the whole pages among these bytes, whose content is lost. */
+void rb_mem_discard(void *ptr, size_t bytes);
+
 /** Bytes that a shard may hold. Not thread-safe: one per shard. limit_bytes 0 means no limit. */
 struct rb_budget {
     uint64_t limit_bytes, used_bytes, refused_count;
@@ -131,14 +134,17 @@ void *rb_arena_take(struct rb_arena *arena, size_t bytes);
 /** A copy of `text` with a NUL behind it; NULL when the allocator refuses. */
 char *rb_arena_copy(struct rb_arena *arena, struct rb_slice text);
 
-/** Equal 16-byte aligned objects, carved from slabs that stay until deinit. An object keeps its
+/** Equal 16-byte aligned objects, carved from slabs that stay until a trim. An object keeps its
  * bytes from release to acquire, but for the first pointer's worth. Free ones are poisoned in
  * sanitizer builds. */
 struct rb_pool {
     struct rb_budget *budget;
-    void *free, *slabs;
+    void *free;
+    struct rb_slab *slabs;
     size_t object_bytes, slab_objects; /* object_bytes rounded up to 16 */
     size_t used_count, total_count;
+    size_t full_count;           /* used_count at the last new slab or sweep */
+    struct rb_slab_sweep *sweep; /* NULL: none is under way */
 };
 
 /** `slab_objects` objects are allocated at a time. Nothing is allocated yet. */
@@ -146,6 +152,8 @@ void rb_pool_init(struct rb_pool *pool, struct rb_budget *budget, size_t object_
                   size_t slab_objects);
 /** Frees the slabs; asserts that every object was released. */
 void rb_pool_deinit(struct rb_pool *pool);
+/** Frees unused slabs, if many objects were released, in about `steps` steps. True: call again. */
+bool rb_pool_trim(struct rb_pool *pool, uint32_t steps);
 /** Adds a slab; for rb_pool_acquire only. */
 bool rb_pool_grow(struct rb_pool *pool);
 

@@ -91,6 +91,8 @@ RB_MUST_CHECK enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_
 /** Allowed after every store was closed or destroyed and its event taken, or after the simulated
  * disk lost its power. */
 void rb_msgstore_home_destroy(struct rb_msgstore_home *home);
+/** Frees the blocks that the home keeps for reuse. */
+void rb_msgstore_home_trim(struct rb_msgstore_home *home);
 /** A completion of the disk whose op->owner is this home. */
 void rb_msgstore_home_complete(struct rb_msgstore_home *home, struct rb_disk_op *op);
 

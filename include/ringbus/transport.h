@@ -146,6 +146,7 @@ struct rb_transport_ops {
     void (*set_user)(struct rb_transport *t, struct rb_conn_id conn, void *user);
     uint32_t (*poll)(struct rb_transport *t, int64_t timeout_ns, struct rb_event **ret_events);
     void (*wake)(struct rb_transport *t, uint32_t peer_index);
+    bool (*trim)(struct rb_transport *t, uint32_t steps); /* may be NULL */
     void (*destroy)(struct rb_transport *t);
 };
 /** Drivers embed this first in their own struct. */
@@ -248,6 +249,15 @@ static inline uint32_t rb_transport_poll(struct rb_transport *t, int64_t timeout
 static inline void rb_transport_wake(struct rb_transport *t, uint32_t peer_index)
 {
     t->ops->wake(t, peer_index);
+}
+
+/**
+ * Frees memory that only speeds up the next burst, in about `steps` steps. True: call again. Ends the
+ * loan of RECEIVED's bytes (rule 4).
+ */
+static inline bool rb_transport_trim(struct rb_transport *t, uint32_t steps)
+{
+    return t->ops->trim != NULL && t->ops->trim(t, steps);
 }
 
 /** Closes everything without events and frees the transport. */

@@ -186,12 +186,21 @@ static bool differs(uint64_t told, uint64_t bytes, uint64_t step)
 static bool needs_trim(const struct rb_budget_pool *pool)
 {
     const uint64_t peak = pool->peak_bytes, total = pool->options.total_bytes;
-    return less(peak, pool->held_bytes) > total / TRIM_PARTS && peak + pool->cached_bytes > total;
+    return pool->wants_trim ||
+           (less(peak, pool->held_bytes) > total / TRIM_PARTS && peak + pool->cached_bytes > total);
 }
 
 static bool needs_watching(const struct rb_budget_pool *pool)
 {
     return pool->cached_bytes > 0 || needs_trim(pool);
+}
+
+static void notify_watcher(struct rb_budget_pool *pool)
+{
+    if (pool->options.notify != NULL && !pool->notified && needs_watching(pool) &&
+        !atomic_exchange(&pool->notified, true)) {
+        pool->options.notify(pool->options.ctx);
+    }
 }
 
 /* Invariant 3. `more`: what the shard is about to take. */
@@ -210,9 +219,17 @@ static void tell(struct rb_budget *budget, uint64_t more)
     if (held > part->peak_bytes) {
         pool->peak_bytes += held - atomic_exchange(&part->peak_bytes, held);
     }
-    if (pool->options.notify != NULL && !pool->notified && needs_watching(pool) &&
-        !atomic_exchange(&pool->notified, true)) {
-        pool->options.notify(pool->options.ctx);
+    part->most_bytes = rb_max(part->most_bytes, budget->used_bytes + more);
+    notify_watcher(pool);
+}
+
+void rb_budget_rest(struct rb_budget *budget)
+{
+    struct rb_budget_part *const part = &budget->pool->parts[budget->shard];
+    if (budget->used_bytes < part->most_bytes - part->most_bytes / 4) {
+        part->most_bytes = budget->used_bytes;
+        budget->pool->wants_trim = true;
+        notify_watcher(budget->pool);
     }
 }
 
@@ -426,6 +443,7 @@ bool rb_budget_pool_take_trim(struct rb_budget_pool *pool)
     if (!needs_trim(pool)) {
         return false;
     }
+    pool->wants_trim = false;
     for (uint32_t i = 0; i < pool->options.shard_count; i++) {
         const uint64_t held = pool->parts[i].held_bytes;
         pool->peak_bytes += held - atomic_exchange(&pool->parts[i].peak_bytes, held);

@@ -16,7 +16,10 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
+#include "base/slab.h"
 #include "ringbus/budget.h"
 
 #define ALIGN 16
@@ -25,6 +28,14 @@ static size_t align_up(size_t bytes)
 {
     rb_assert(bytes <= SIZE_MAX - ALIGN);
     return (bytes + ALIGN - 1) / ALIGN * ALIGN;
+}
+
+void rb_mem_discard(void *ptr, size_t bytes)
+{
+    const size_t page = (size_t)sysconf(_SC_PAGESIZE), skip = (page - (uintptr_t)ptr % page) % page;
+    if (bytes >= skip + page) {
+        (void)madvise((uint8_t *)ptr + skip, (bytes - skip) / page * page, MADV_DONTNEED);
+    }
 }
 
 bool rb_budget_take(struct rb_budget *budget, uint64_t bytes)
@@ -252,14 +263,9 @@ char *rb_arena_copy(struct rb_arena *arena, struct rb_slice text)
     return copy;
 }
 
-struct slab {
-    struct slab *next;
-    _Alignas(ALIGN) uint8_t objects[];
-};
-
 static size_t slab_bytes(const struct rb_pool *pool)
 {
-    return sizeof(struct slab) + pool->object_bytes * pool->slab_objects;
+    return sizeof(struct rb_slab) + pool->object_bytes * pool->slab_objects;
 }
 
 void rb_pool_init(struct rb_pool *pool, struct rb_budget *budget, size_t object_bytes,
@@ -267,7 +273,7 @@ void rb_pool_init(struct rb_pool *pool, struct rb_budget *budget, size_t object_
 {
     rb_assert(object_bytes > 0 && slab_objects > 0);
     size_t rounded = align_up(object_bytes);
-    rb_assert(slab_objects <= (SIZE_MAX - sizeof(struct slab)) / rounded);
+    rb_assert(slab_objects <= (SIZE_MAX - sizeof(struct rb_slab)) / rounded);
     *pool = (struct rb_pool){
         .budget = budget,
         .object_bytes = rounded,
@@ -278,9 +284,10 @@ void rb_pool_init(struct rb_pool *pool, struct rb_budget *budget, size_t object_
 void rb_pool_deinit(struct rb_pool *pool)
 {
     rb_assert(pool->used_count == 0);
-    struct slab *slab = pool->slabs;
+    rb_slab_sweep_cancel(&pool->sweep);
+    struct rb_slab *slab = pool->slabs;
     while (slab != NULL) {
-        struct slab *next = slab->next;
+        struct rb_slab *next = slab->next;
         rb_mem_unpoison(slab, slab_bytes(pool));
         rb_free(pool->budget, slab, slab_bytes(pool));
         slab = next;
@@ -291,18 +298,37 @@ void rb_pool_deinit(struct rb_pool *pool)
 
 bool rb_pool_grow(struct rb_pool *pool)
 {
-    struct slab *slab = rb_alloc(pool->budget, slab_bytes(pool));
+    struct rb_slab *slab = rb_alloc(pool->budget, slab_bytes(pool));
     if (slab == NULL) {
         return false;
     }
-    slab->next = pool->slabs;
+    *slab = (struct rb_slab){ .next = pool->slabs, .bytes = slab_bytes(pool) };
+    pool->full_count = pool->used_count;
     pool->slabs = slab;
     for (size_t i = pool->slab_objects; i > 0; i--) {
-        void *object = slab->objects + (i - 1) * pool->object_bytes;
+        void *object = (uint8_t *)(slab + 1) + (i - 1) * pool->object_bytes;
         *(void **)object = pool->free;
         pool->free = object;
         rb_mem_poison(object, pool->object_bytes);
     }
     pool->total_count += pool->slab_objects;
     return true;
+}
+
+bool rb_pool_trim(struct rb_pool *pool, uint32_t steps)
+{
+    if (pool->sweep == NULL && rb_slab_sweep_pays(pool->used_count, pool->full_count)) {
+        pool->full_count = pool->used_count;
+        pool->sweep = rb_slab_sweep_begin(
+            &(struct rb_slab_owner){ .budget = pool->budget,
+                                     .slabs = &pool->slabs,
+                                     .slab_count = pool->total_count / pool->slab_objects,
+                                     .slab_bytes_max = slab_bytes(pool),
+                                     .free = &pool->free,
+                                     .list_count = 1,
+                                     .step_bytes = pool->object_bytes });
+    }
+    pool->total_count -=
+        rb_slab_sweep_some(&pool->sweep, steps) / slab_bytes(pool) * pool->slab_objects;
+    return pool->sweep != NULL;
 }

@@ -40,6 +40,7 @@ enum {
     RB_TIMER_MQTT,
     RB_TIMER_TUNNEL,
     RB_TIMER_BUFFERS,
+    RB_TIMER_TRIM,
     RB_TIMER_KINDS
 };
 

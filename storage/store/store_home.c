@@ -86,6 +86,18 @@ static void free_damages(struct rb_msgstore_home *home, struct rb_list *list)
     }
 }
 
+void rb_msgstore_home_trim(struct rb_msgstore_home *home)
+{
+    while (home->spare_count > 0) {
+        uint8_t *spare = home->spare[--home->spare_count];
+        if (home->disk != NULL) {
+            rb_disk_free(home->disk, spare, STORE_BLOCK_BYTES);
+        } else {
+            free(spare);
+        }
+    }
+}
+
 void rb_msgstore_home_destroy(struct rb_msgstore_home *home)
 {
     home->ending = true;
@@ -95,14 +107,7 @@ void rb_msgstore_home_destroy(struct rb_msgstore_home *home)
         rb_store_free(RB_CONTAINER(home->stores.next, struct rb_msgstore, link));
     }
     rb_store_cache_deinit(home);
-    while (home->spare_count > 0) {
-        uint8_t *spare = home->spare[--home->spare_count];
-        if (home->disk != NULL) {
-            rb_disk_free(home->disk, spare, STORE_BLOCK_BYTES);
-        } else {
-            free(spare);
-        }
-    }
+    rb_msgstore_home_trim(home);
     rb_store_fetches_free(home);
     rb_store_discard_step(home, true);
     free_damages(home, &home->damages);

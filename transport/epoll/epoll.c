@@ -252,6 +252,16 @@ static void epoll_destroy(struct rb_transport *base)
     release(t);
 }
 
+static bool epoll_trim(struct rb_transport *base, uint32_t steps)
+{
+    struct epoll_transport *const t = (struct epoll_transport *)base;
+    if (rb_pool_trim(&t->slots.pool, steps) || rb_gather_pools_trim(&t->gathers, steps)) {
+        return true;
+    }
+    rb_mem_discard(t->recv + RB_RECV_BYTES, t->recv_cap - RB_RECV_BYTES);
+    return false;
+}
+
 static const struct rb_transport_ops epoll_ops = {
     .name = "epoll",
     .listen = rb_epoll_listen,
@@ -265,6 +275,7 @@ static const struct rb_transport_ops epoll_ops = {
     .set_user = rb_epoll_set_user,
     .poll = epoll_poll,
     .wake = epoll_wake,
+    .trim = epoll_trim,
     .destroy = epoll_destroy,
 };
 

@@ -249,6 +249,15 @@ static void mux_destroy(struct rb_transport *t)
     free(mux);
 }
 
+static bool mux_trim(struct rb_transport *t, uint32_t steps)
+{
+    bool more = false;
+    for (uint32_t i = 0; !more && i < of(t)->member_count; i++) {
+        more = rb_transport_trim(of(t)->members[i].t, steps);
+    }
+    return more;
+}
+
 static const struct rb_transport_ops mux_ops = {
     .name = "mux",
     .listen = mux_listen,
@@ -263,6 +272,7 @@ static const struct rb_transport_ops mux_ops = {
     .set_user = mux_set_user,
     .poll = mux_poll,
     .wake = mux_wake,
+    .trim = mux_trim,
     .destroy = mux_destroy,
 };
 

@@ -439,6 +439,11 @@ static void sim_destroy(struct rb_transport *base)
     free(t);
 }
 
+static bool sim_trim(struct rb_transport *base, uint32_t steps)
+{
+    return rb_pool_trim(&of(base)->slots.pool, steps);
+}
+
 static const struct rb_transport_ops sim_ops = {
     .name = "sim",
     .listen = sim_listen,
@@ -450,6 +455,7 @@ static const struct rb_transport_ops sim_ops = {
     .set_user = sim_set_user,
     .poll = sim_poll,
     .wake = sim_wake,
+    .trim = sim_trim,
     .destroy = sim_destroy,
 };
 

@@ -104,6 +104,7 @@ struct rb_slice rb_uring_bufs_take(struct uring_bufs *bufs, uint32_t cqe_flags, 
     bufs->held[bufs->held_count++] = (uint16_t)id;
     size_t len = res > 0 ? (size_t)res : 0;
     rb_assert(len <= RB_RECV_BYTES);
+    bufs->len_bits |= len;
     return rb_slice_of(bufs->memory + (size_t)id * RB_RECV_BYTES, len);
 }
 

@@ -102,7 +102,7 @@ struct rb_slice rb_uring_bulk_take(struct uring_bulk *bulk, uint32_t cqe_flags, 
     size_t len = res > 0 ? (size_t)res : 0;
     rb_assert(id < URING_BULK_BUFFERS && !bulk->places[id].held && len <= RB_RECV_BULK_BYTES);
     struct uring_bulk_place *place = &bulk->places[id];
-    place->held = true;
+    place->held = bulk->touched = true;
     bulk->idle_polls = 0;
     if (place->successor == NULL) {
         place->successor = take_back(bulk);
@@ -132,8 +132,23 @@ void rb_uring_bulk_give_back(struct uring_bulk *bulk)
     }
     if (bulk->lent_count > 0 && ++bulk->idle_polls >= IDLE_POLLS) {
         bulk->idle_polls = 0;
-        for (struct rb_common *buffer; (buffer = take_back(bulk)) != NULL;) {
-            drop_buffer(bulk, buffer);
-        }
+        rb_uring_bulk_trim(bulk);
     }
+}
+
+void rb_uring_bulk_trim(struct uring_bulk *bulk)
+{
+    for (struct rb_common *buffer; (buffer = take_back(bulk)) != NULL;) {
+        drop_buffer(bulk, buffer);
+    }
+}
+
+void rb_uring_bulk_discard(struct uring_bulk *bulk, uint32_t cqe_flags)
+{
+    const uint16_t id = (uint16_t)(cqe_flags >> IORING_CQE_BUFFER_SHIFT);
+    rb_assert(id < URING_BULK_BUFFERS && !bulk->places[id].held);
+    rb_mem_discard(bulk->places[id].buffer->data, RB_RECV_BULK_BYTES);
+    drop_buffer(bulk, bulk->places[id].successor);
+    bulk->places[id].successor = NULL;
+    offer(bulk, id);
 }

@@ -28,6 +28,7 @@ enum uring_op {
     URING_OP_ACCEPT,  /* listener: a connection waits */
     URING_OP_BACKOFF, /* listener: the pause after a failed accept is over */
     URING_OP_LINGER,  /* the linger tick */
+    URING_OP_TRIM,    /* group: a read that has fetched a receive buffer */
     URING_OP_WOKEN,   /* the read of our eventfd */
     URING_OP_ADOPT,   /* from another member: listener << 40 | pool << 32 | descriptor */
     URING_OP_REFUSED, /* to ourselves: the same, the other member could not be told */
@@ -84,6 +85,7 @@ struct uring_bufs {
     uint8_t *memory;
     uint16_t *held;
     uint32_t count, held_count;
+    size_t len_bits; /* the lengths of all receives since the last trim, ORed */
 };
 
 /* The large receive buffers (bulk.c). */
@@ -97,6 +99,7 @@ struct uring_bulk {
     } places[URING_BULK_BUFFERS];
     struct rb_common *lent[URING_BULK_LENT_MAX]; /* oldest first */
     uint32_t lent_count, idle_polls;
+    bool touched; /* since the last trim */
 };
 
 struct rb_uring_group {
@@ -128,6 +131,8 @@ struct uring_transport {
     uint64_t wake_count; /* what it reads into */
     bool woken;          /* by ourselves: the next poll does not wait */
     bool destroying;     /* no events, nothing is armed again */
+    int trim_fd;
+    uint32_t trim_count; /* reads of trim_fd in the kernel */
     uint32_t op_count;   /* operations in the kernel that will complete */
     uint32_t event_count;
     struct rb_event events[RB_EVENTS_MAX];
@@ -174,6 +179,14 @@ void rb_uring_bulk_close(struct uring_bulk *bulk, struct rb_ring *ring);
 struct rb_slice rb_uring_bulk_take(struct uring_bulk *bulk, uint32_t cqe_flags, int32_t res,
                                    struct rb_common **ret_common);
 void rb_uring_bulk_give_back(struct uring_bulk *bulk);
+/* Frees the lent buffers that are back. */
+void rb_uring_bulk_trim(struct uring_bulk *bulk);
+/* Gives the pages of a completion's buffer to the system, and the buffer to the kernel again. */
+void rb_uring_bulk_discard(struct uring_bulk *bulk, uint32_t cqe_flags);
+
+/* trim.c */
+bool rb_uring_trim(struct rb_transport *base, uint32_t steps);
+void rb_uring_on_trim(struct uring_transport *t, uint64_t group, uint32_t flags);
 
 /* listen.c */
 enum rb_err rb_uring_listen(struct rb_transport *base, const struct rb_listen_options *options,

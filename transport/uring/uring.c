@@ -162,6 +162,9 @@ static void on_completion(void *ctx, uint64_t data, int32_t res, uint32_t flags)
     case URING_OP_LINGER:
         rb_uring_on_linger(t);
         break;
+    case URING_OP_TRIM:
+        rb_uring_on_trim(t, what, flags);
+        break;
     case URING_OP_WOKEN:
         on_woken(t);
         break;
@@ -276,6 +279,7 @@ static const struct rb_transport_ops uring_ops = {
     .set_user = rb_uring_set_user,
     .poll = uring_poll,
     .wake = uring_wake,
+    .trim = rb_uring_trim,
     .destroy = uring_destroy,
 };
 

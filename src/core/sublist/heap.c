@@ -13,8 +13,8 @@ static void set_aside_rest(struct heap *heap)
     size_t class = heap->left / CLASS_STEP;
     if (class > 0) {
         rb_mem_unpoison(heap->at, class * CLASS_STEP);
-        *(void **)heap->at = heap->free[class];
-        heap->free[class] = heap->at;
+        *(void **)heap->at = heap->free[class - 1];
+        heap->free[class - 1] = heap->at;
         rb_mem_poison(heap->at, class * CLASS_STEP);
     }
 }
@@ -24,16 +24,17 @@ static bool add_chunk(struct rb_sublist *sublist)
     struct heap *heap = &sublist->heap;
     size_t bytes = heap->chunks == NULL ? CHUNK_BYTES_MIN : heap->chunks->bytes * 2;
     bytes = bytes > CHUNK_BYTES_MAX ? CHUNK_BYTES_MAX : bytes;
-    struct chunk *chunk = rb_alloc(sublist->budget, bytes);
+    struct rb_slab *chunk = rb_alloc(sublist->budget, bytes);
     if (chunk == NULL) {
         return false;
     }
     set_aside_rest(heap);
-    *chunk = (struct chunk){ heap->chunks, bytes };
+    *chunk = (struct rb_slab){ heap->chunks, bytes };
     heap->chunks = chunk;
     heap->at = (uint8_t *)(chunk + 1);
     heap->left = (uint32_t)(bytes - sizeof(*chunk));
     heap->bytes += bytes;
+    heap->full_count = heap->used_count;
     rb_mem_poison(heap->at, heap->left);
     return true;
 }
@@ -42,10 +43,10 @@ static void *take_small(struct rb_sublist *sublist, size_t class)
 {
     struct heap *heap = &sublist->heap;
     size_t bytes = class * CLASS_STEP;
-    void *block = heap->free[class];
+    void *block = heap->free[class - 1];
     if (block != NULL) {
         rb_mem_unpoison(block, bytes);
-        heap->free[class] = *(void **)block;
+        heap->free[class - 1] = *(void **)block;
     } else if (heap->left >= bytes || add_chunk(sublist)) {
         block = heap->at;
         rb_mem_unpoison(block, bytes);
@@ -62,7 +63,7 @@ void rb_sublist_free_idle(struct rb_sublist *sublist, uint32_t count)
 {
     struct heap *heap = &sublist->heap;
     for (; heap->idle != NULL && count > 0; count--) {
-        struct chunk *chunk = heap->idle;
+        struct rb_slab *chunk = heap->idle;
         heap->idle = chunk->next;
         rb_mem_unpoison(chunk, chunk->bytes);
         rb_free(sublist->budget, chunk, chunk->bytes);
@@ -73,8 +74,30 @@ void rb_sublist_empty_heap(struct rb_sublist *sublist)
 {
     struct heap *heap = &sublist->heap;
     rb_assert(heap->used_count == 0);
+    rb_slab_sweep_cancel(&heap->sweep);
     rb_sublist_free_idle(sublist, UINT32_MAX);
     *heap = (struct heap){ .idle = heap->chunks };
+}
+
+bool rb_sublist_sweep(struct rb_sublist *sublist, uint32_t steps)
+{
+    struct heap *const heap = &sublist->heap;
+    if (heap->sweep == NULL && heap->bytes > IDLE_BYTES &&
+        rb_slab_sweep_pays(heap->used_count, heap->full_count)) {
+        heap->full_count = heap->used_count;
+        /* Blocks are still cut from the first chunk. */
+        heap->sweep = rb_slab_sweep_begin(
+            &(struct rb_slab_owner){ .budget = sublist->budget,
+                                     .slabs = &heap->chunks->next,
+                                     .slab_count = heap->bytes / CHUNK_BYTES_MAX,
+                                     .slab_bytes_max = CHUNK_BYTES_MAX,
+                                     .free = heap->free,
+                                     .list_count = CLASSES,
+                                     .step_bytes = CLASS_STEP });
+    }
+    heap->bytes -= rb_slab_sweep_some(&heap->sweep, steps);
+    rb_sublist_free_idle(sublist, steps);
+    return heap->sweep != NULL || heap->idle != NULL;
 }
 
 void *rb_sublist_take(struct rb_sublist *sublist, size_t bytes)
@@ -92,8 +115,8 @@ void rb_sublist_give(struct rb_sublist *sublist, void *ptr, size_t bytes)
     struct heap *heap = &sublist->heap;
     size_t class = class_of(bytes);
     rb_assert(heap->used_count > 0);
-    *(void **)ptr = heap->free[class];
-    heap->free[class] = ptr;
+    *(void **)ptr = heap->free[class - 1];
+    heap->free[class - 1] = ptr;
     heap->used_count--;
     rb_mem_poison(ptr, class * CLASS_STEP);
 }

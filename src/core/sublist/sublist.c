@@ -25,7 +25,7 @@
  * 6. A subject gets into the cache with its second lookup, so that subjects used once (reply
  *    inboxes) cost no allocation and evict no entry.
  * 7. Small blocks are cut from chunks that grow with the list, so that many nearly empty lists need
- *    little memory. Chunks are given back when the list is empty, a few with each change. The cache
+ *    little memory. Chunks are given back by a sweep, or with the changes of an empty list. The cache
  *    begins small too, and doubles when entries in use evict each other.
  * 8. The node and group of the last subscription removed are freed by the next change, because
  *    their text stays readable until then - even as an argument of that change.

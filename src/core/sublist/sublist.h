@@ -136,6 +136,8 @@ bool rb_sublist_is_unused(const struct rb_sublist *sublist);
 
 /** Lets an unused list give back the memory that it keeps for later. Counts as a change. */
 void rb_sublist_trim(struct rb_sublist *sublist);
+/** Frees the memory of removed subscriptions, in about `steps` steps. True: call again. */
+bool rb_sublist_sweep(struct rb_sublist *sublist, uint32_t steps);
 
 /** Counts for monitoring and checks. */
 struct rb_sublist_stats {

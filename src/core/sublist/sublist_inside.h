@@ -2,6 +2,7 @@
  * cache. */
 #pragma once
 
+#include "base/slab.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "core/sublist/interest_inside.h"
@@ -12,7 +13,7 @@
 
 #define CLASS_STEP 16 /* sizes of small blocks */
 #define CLASS_BYTES_MAX 256
-#define CLASSES (CLASS_BYTES_MAX / CLASS_STEP + 1)
+#define CLASSES (CLASS_BYTES_MAX / CLASS_STEP)
 #define CHUNK_BYTES_MIN 448 /* enough for an idle account */
 #define CHUNK_BYTES_MAX 4080
 #define IDLE_BYTES 65536 /* of chunks that an empty list may keep */
@@ -127,18 +128,15 @@ struct scratch {
     size_t bytes;
 };
 
-struct chunk {
-    struct chunk *next;
-    size_t bytes;
-};
-
 /** Small blocks (invariant 7). A free one begins with a pointer to the next of its class. */
 struct heap {
-    struct chunk *chunks, *idle; /* idle: of the time before the list was empty */
-    uint8_t *at;                 /* free bytes of the first chunk */
+    struct rb_slab *chunks, *idle; /* idle: of the time before the list was empty */
+    uint8_t *at;                   /* free bytes of the first chunk */
     uint32_t left;
     uint32_t used_count;
+    uint32_t full_count; /* used_count at the last new chunk or sweep */
     uint64_t bytes;
+    struct rb_slab_sweep *sweep;
     void *free[CLASSES];
 };
 

@@ -36,11 +36,17 @@ static void *pop_free(struct rb_js_pools *pools, uint32_t class)
 void rb_js_pools_deinit(struct rb_js_pools *pools)
 {
     rb_assert(pools->used_count == 0);
+    (void)rb_js_pools_trim(pools, UINT32_MAX);
+}
+
+bool rb_js_pools_trim(struct rb_js_pools *pools, uint32_t count)
+{
     for (uint32_t i = 0; i < RB_JS_POOL_CLASSES; i++) {
-        while (pools->free_count[i] > 0) {
+        for (; pools->free_count[i] > 0 && count > 0; count--) {
             free_block(pools, pop_free(pools, i), bytes_of(i));
         }
     }
+    return count == 0;
 }
 
 /* The class for a size; RB_JS_POOL_CLASSES: larger than all. */

@@ -21,6 +21,8 @@ struct rb_js_pools {
 void rb_js_pools_init(struct rb_js_pools *pools, struct rb_budget *budget);
 /** Call when every block was given back. */
 void rb_js_pools_deinit(struct rb_js_pools *pools);
+/** Frees at most `count` free blocks. True: more may be left. */
+bool rb_js_pools_trim(struct rb_js_pools *pools, uint32_t count);
 /** A block of at least `bytes`, not zeroed, 16-byte aligned; NULL: the budget is spent. */
 void *rb_js_pools_take(struct rb_js_pools *pools, size_t bytes);
 /** Returns a block; `bytes` as in rb_js_pools_take(). */

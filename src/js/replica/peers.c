@@ -64,6 +64,12 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
     return RB_OK;
 }
 
+bool rb_js_peers_trim(struct rb_js_peers *p, uint32_t steps)
+{
+    rb_mem_discard(p->frame, RB_REPLICATION_FRAME_MAX);
+    return rb_pool_trim(&p->appends, steps);
+}
+
 void rb_js_peers_join(struct rb_js_peers *p, uint64_t cluster)
 {
     p->options.cluster = cluster;

@@ -83,6 +83,8 @@ void rb_js_peers_mute(struct rb_js_peers *peers, bool muted);
 uint64_t rb_js_peers_cluster(const struct rb_js_peers *peers);
 /** Call when its groups are gone and no read is in flight, or the simulated disk lost its power. */
 void rb_js_peers_destroy(struct rb_js_peers *peers);
+/** Frees what only speeds up the next burst, as rb_pool_trim. */
+bool rb_js_peers_trim(struct rb_js_peers *peers, uint32_t steps);
 /**
  * The home with this key on another server: the key modulo the number of its homes. False: the server is
  * not connected.

@@ -654,6 +654,19 @@ void rb_jetstream_part_changed(struct rb_jetstream_part *part)
     part->changed = true;
 }
 
+bool rb_jetstream_part_trim(struct rb_jetstream_part *part, uint32_t steps)
+{
+    struct rb_js *js;
+    for (uint32_t i = 0; (js = rb_jetstream_part_js(part, i)) != NULL; i++) {
+        if (rb_js_pools_trim(&js->pools, steps) ||
+            (js->peers != NULL && rb_js_peers_trim(js->peers, steps))) {
+            return true;
+        }
+        rb_msgstore_home_trim(js->store_home);
+    }
+    return false;
+}
+
 void rb_jetstream_part_interest(struct rb_jetstream_part *part, struct rb_account *account,
                                 struct rb_slice subject)
 {

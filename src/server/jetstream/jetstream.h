@@ -187,6 +187,8 @@ bool rb_jetstream_part_turn(struct rb_jetstream_part *part);
 uint64_t rb_jetstream_part_due(struct rb_jetstream_part *part);
 /** Notes that accounts, limits or settings changed: homes read them with the next turn. */
 void rb_jetstream_part_changed(struct rb_jetstream_part *part);
+/** Frees what its homes keep for the next burst, as rb_pool_trim. */
+bool rb_jetstream_part_trim(struct rb_jetstream_part *part, uint32_t steps);
 /** Call at an edge as soon as the shard has new bindings (core/account/bindings.h). */
 void rb_jetstream_part_rebind(struct rb_jetstream_part *part);
 /** Notes that one account changed: its home reads the change at once. */

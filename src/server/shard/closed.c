@@ -5,8 +5,10 @@
 #include "core/conn/codec.h"
 #include "core/conn/conn.h"
 #include "jwt/user.h"
+#include "ringbus/budget.h"
 
 #define SUBS_KEPT_MAX 1024 /* of one connection */
+#define CLOSED_PARTS 32u   /* of the budget: clients that have left must not keep others out */
 
 void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
 {
@@ -58,20 +60,27 @@ void rb_closed_init(struct rb_closed *closed, struct rb_budget *budget, uint32_t
     *closed = (struct rb_closed){ .budget = budget, .cap = cap };
 }
 
+static void drop_oldest(struct rb_closed *closed)
+{
+    struct rb_closed_conn *const entry =
+        (struct rb_closed_conn *)(uintptr_t)rb_closed_at(closed, 0);
+    closed->count--;
+    closed->bytes -= entry->bytes;
+    rb_free(closed->budget, entry, entry->bytes);
+}
+
 void rb_closed_deinit(struct rb_closed *closed)
 {
-    for (uint32_t i = 0; i < closed->count; i++) {
-        struct rb_closed_conn *entry = (struct rb_closed_conn *)(uintptr_t)rb_closed_at(closed, i);
-        rb_free(closed->budget, entry, entry->bytes);
+    while (closed->count > 0) {
+        drop_oldest(closed);
     }
     rb_free(closed->budget, closed->ring, closed->cap * sizeof(struct rb_closed_conn *));
     closed->ring = NULL;
-    closed->count = 0;
 }
 
 const struct rb_closed_conn *rb_closed_at(const struct rb_closed *closed, uint32_t i)
 {
-    uint32_t oldest = closed->count < closed->cap ? 0 : closed->next;
+    const uint64_t oldest = (uint64_t)closed->next + closed->cap - closed->count;
     return closed->ring[(oldest + i) % closed->cap];
 }
 
@@ -156,12 +165,13 @@ void rb_closed_add(struct rb_closed *closed, const struct rb_conn *conn)
     entry->conn.sub_count = sub_count;
     entry->conn.subs = subs;
     copy_subs(conn, subs, sub_count, &out);
-    if (closed->count == closed->cap) {
-        struct rb_closed_conn *oldest = closed->ring[closed->next];
-        rb_free(closed->budget, oldest, oldest->bytes);
-    } else {
-        closed->count++;
+    const uint64_t bytes_max =
+        rb_budget_total(closed->budget) / CLOSED_PARTS / conn->core->options.shard_count;
+    closed->bytes += bytes;
+    while (closed->count == closed->cap || (closed->count > 0 && closed->bytes > bytes_max)) {
+        drop_oldest(closed);
     }
+    closed->count++;
     closed->total++;
     closed->ring[closed->next] = entry;
     closed->next = (closed->next + 1) % closed->cap;

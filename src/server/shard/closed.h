@@ -52,6 +52,7 @@ struct rb_closed {
     struct rb_budget *budget;
     struct rb_closed_conn **ring; /* allocated when the first one ends */
     uint32_t cap, count, next;
+    uint64_t bytes; /* of the entries */
     /**
      * Number of connections that ever ended: the newest one has this number, the oldest in the ring
      * total - count + 1.

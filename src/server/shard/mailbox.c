@@ -93,6 +93,15 @@ static void collect(const struct rb_mail *mail, struct rb_mail_box *box)
     }
 }
 
+void rb_mail_trim(struct rb_mail *mail, uint32_t self)
+{
+    struct rb_mail_box *const box = &mail->boxes[self];
+    collect(mail, box);
+    free_blocks(box->spares);
+    box->spares = NULL;
+    box->spare_count = 0;
+}
+
 static inline bool has_room(struct rb_mail *mail, const struct rb_mail_pair *pair, uint32_t to,
                             uint32_t blocks)
 {

@@ -71,6 +71,8 @@ struct rb_mail {
 RB_MUST_CHECK enum rb_err rb_mail_init(struct rb_mail *mail, uint32_t shard_count);
 /** Frees every block, also those under way. Call when no shard runs any more. */
 void rb_mail_deinit(struct rb_mail *mail);
+/** Frees the blocks that shard `self` keeps for reuse. Thread: that shard's. */
+void rb_mail_trim(struct rb_mail *mail, uint32_t self);
 
 /**
  * Producer `from`: takes returned blocks back; true when at least `blocks` more may go out to `to`

@@ -419,6 +419,9 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     rb_conn_effects(core);
     rb_shard_publish_mail(shard); /* interest withdrawn by ended connections */
     spread_changes(shard);
+    if (!rb_timer_armed(&shard->trim.timer)) {
+        rb_shard_trim_later(shard);
+    }
     rb_budget_settle(core->budget, core->now_ns);
     if (worked) {
         uint64_t now_ns = rb_laps_take(&core->laps, core->env, "clients' operations and output");
@@ -529,6 +532,7 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     core->hooks.account_settled = account_settled;
     core->hooks.interest = interest;
     err = rb_core_init(core);
+    rb_shard_trim_init(shard);
     if (err == RB_OK && options->shared->members != NULL) {
         err = rb_cluster_create(core, options->shared->members, &shard->cluster);
     }

@@ -1,4 +1,4 @@
-/* shard_inside.h - shared by shard.c (the turn) and records.c (mail between shards). */
+/* shard_inside.h - shared by shard.c (the turn), records.c (mail between shards) and trim.c. */
 #pragma once
 
 #include <pthread.h>
@@ -14,6 +14,15 @@ struct rb_shard_sender {
     uint8_t hop_count, import_count, flags, unused;
 };
 _Static_assert(sizeof(struct rb_shard_sender) == 32, "compared as bytes");
+
+struct rb_shard_trim {
+    struct rb_timer timer;
+    struct rb_chore chore;
+    uint64_t used_bytes; /* of the budget, after the last trim */
+    uint32_t turn;       /* of the last trim, or in which the timer was armed */
+    uint32_t account_at;
+    bool quiet;
+};
 
 struct rb_shard {
     struct rb_core core;
@@ -33,6 +42,7 @@ struct rb_shard {
     pthread_mutex_t task_lock;
     struct rb_task *task_head, *task_tail;
     bool tasks_closed;
+    struct rb_shard_trim trim;
     struct rb_closed closed;
     const struct rb_system_hooks *system;
     struct rb_events *events;
@@ -56,3 +66,7 @@ bool rb_shard_take_mail(struct rb_shard *shard);
 void rb_shard_look_for_room(struct rb_shard *shard);
 /** True if work waits for room, and there is some. */
 bool rb_shard_has_mail_room(struct rb_shard *shard);
+
+void rb_shard_trim_init(struct rb_shard *shard);
+/** Schedules a trim if the shard has had some work. Call at the end of a turn, unless one is. */
+void rb_shard_trim_later(struct rb_shard *shard);
