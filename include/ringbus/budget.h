@@ -58,6 +58,7 @@ struct rb_budget_pool {
     /* Sums over the connections of all shards (core/conn/buffers.h). */
     _Alignas(64) _Atomic uint64_t buffer_bytes;
     _Atomic uint64_t send_bytes, window_bytes, window_count;
+    _Atomic uint32_t reserve_round; /* core/conn/admit.c */
     struct rb_budget_part parts[RB_SHARDS_MAX];
 };
 

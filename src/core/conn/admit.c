@@ -13,7 +13,7 @@
 #define BUDGET_BYTES_PER_PLACE (2u << 20)
 #define PLACES_MIN 4u
 #define PLACES_MAX 256u
-#define RESERVED_IDLE_NS UINT64_C(10000000000)
+#define RESERVED_NS UINT64_C(10000000000)
 
 static uint64_t equal_budget(const struct rb_core *core)
 {
@@ -40,15 +40,16 @@ void rb_admit_leave(struct rb_conn *conn)
     rb_list_remove(&conn->reserved_link);
 }
 
-static void close_idle_reserved(struct rb_core *core)
+static void close_older_reserved(struct rb_core *core)
 {
+    const uint64_t wall_ns = core->env->wall_ns(core->env->ctx);
     for (uint32_t left = core->reserved_count / 2; left > 0; left--) {
         struct rb_conn *const conn =
             RB_CONTAINER(rb_list_pop(&core->reserved), struct rb_conn, reserved_link);
-        const bool idle = conn->in_msgs + conn->out_msgs == 0 ||
-                          core->now_ns - conn->active_ns >= RESERVED_IDLE_NS;
+        const bool stays = conn->in_msgs > 0 && (wall_ns - conn->start_wall_ns < RESERVED_NS ||
+                                                 rb_account_is_system(conn->account));
         rb_list_append(&core->reserved, &conn->reserved_link);
-        if (idle && rb_conn_open(conn)) {
+        if (!stays && rb_conn_open(conn)) {
             rb_admit_leave(conn);
             if (conn->connected) {
                 rb_conn_send_err(conn, "maximum connections exceeded");
@@ -56,6 +57,24 @@ static void close_idle_reserved(struct rb_core *core)
             rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, !conn->connected);
         }
     }
+}
+
+/* The reserves of all shards fill together, and only the first refuses: the next attempt must succeed. */
+static bool find_reserved_place(struct rb_core *core)
+{
+    const uint64_t places =
+        rb_min(rb_max(equal_budget(core) / BUDGET_BYTES_PER_PLACE, PLACES_MIN), PLACES_MAX);
+    struct rb_budget_pool *const pool = core->budget->pool;
+    if (core->reserved_count < places) {
+        return true;
+    }
+    close_older_reserved(core);
+    if (pool == NULL) {
+        return false;
+    }
+    const bool first = core->reserve_round == pool->reserve_round;
+    core->reserve_round = pool->reserve_round += first;
+    return !first && core->reserved_count < places;
 }
 
 bool rb_admit_client(struct rb_conn *conn)
@@ -67,15 +86,13 @@ bool rb_admit_client(struct rb_conn *conn)
         }
         return true;
     }
-    if (core->reserved_count <
-        rb_min(rb_max(equal_budget(core) / BUDGET_BYTES_PER_PLACE, PLACES_MIN), PLACES_MAX)) {
-        rb_list_append(&core->reserved, &conn->reserved_link);
-        core->reserved_count++;
-        return true;
+    if (!find_reserved_place(core)) {
+        rb_conn_report_memory(conn, RB_GROWTH_CONNECTIONS, "is refused");
+        return false;
     }
-    rb_conn_report_memory(conn, RB_GROWTH_CONNECTIONS, "is refused");
-    close_idle_reserved(core);
-    return false;
+    rb_list_append(&core->reserved, &conn->reserved_link);
+    core->reserved_count++;
+    return true;
 }
 
 bool rb_admit_subscription(const struct rb_conn *conn)

@@ -3,7 +3,8 @@
  * 1. Where they have taken much memory, they stop before JetStream has to refuse anything. Where
  *    others have taken it, they go on for a while after that.
  * 2. Nobody knows an operator before the login. So a *reserve* takes a few more clients, with a few
- *    subscriptions each. When it is full, it refuses one and closes the idle ones of its older half.
+ *    subscriptions each. When it is full, it refuses one and closes its older half, but for
+ *    clients that publish and are new or of the system account.
  */
 #pragma once
 

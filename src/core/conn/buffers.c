@@ -72,6 +72,7 @@ static void unwatch(struct rb_conn *conn)
     if (--core->buffers.watched_count == 0) {
         rb_wheel_disarm(&core->wheel, &core->buffers.timer);
         budget_part(core)->weight = core->buffers.weight = 0;
+        core->buffers.pressure = RB_PRESSURE_NONE;
         tell_buffers(core);
     }
 }

@@ -157,7 +157,8 @@ bool rb_stall_paces(struct rb_conn *publisher, size_t bytes)
 {
     struct rb_core *core = publisher->core;
     uint64_t *free_ns = &publisher->stall.free_ns;
-    if (rb_gates_ask_paced(core->gates, publisher->cid) == 0) {
+    if (rb_gates_ask_paced(core->gates, publisher->cid) == 0 &&
+        (rb_buffers_are_ample(core) || rb_buffers_pressure(core) < RB_PRESSURE_URGENT)) {
         *free_ns = 0;
         return false;
     }

@@ -13,6 +13,8 @@
  * 4. A receiver closes a gate only for a publisher that no other gate holds: a fan-out takes one.
  * 5. What a publisher had sent before it was named does not count against the receiver's limit:
  *    the mail between shards can hold more than a quarter of max_pending.
+ * 6. Thousands of receivers can use memory up before any of them is behind. So under urgent pressure
+ *    (buffers.h) all publishers are paced, for the moment that it takes to close some.
  */
 #pragma once
 
