@@ -53,12 +53,17 @@ struct rb_conn *conn_of(struct fixture *f, uint32_t shard)
 
 int shards_rig_setup(void **state)
 {
+    return shards_rig_setup_in(state, NULL);
+}
+
+int shards_rig_setup_in(void **state, struct rb_budget_pool *pool)
+{
     struct fixture *f = calloc(1, sizeof(*f));
     assert_non_null(f);
     char error[RB_CONFIG_ERROR_MAX];
     rb_config_defaults(&f->config);
     f->config.ping_interval_ns = SECOND_NS;
-    f->config.ping_max = 2;
+    f->config.ping_max = pool == NULL ? 2 : 100;
     f->log = (struct rb_log){ .fd = -1 };
     assert_int_equal(rb_config_seal(&f->config, error), RB_OK);
     f->shared.config = &f->config;
@@ -79,6 +84,9 @@ int shards_rig_setup(void **state)
     assert_int_equal(rb_settings_make(&f->config, &f->shared, &f->shared.settings, error), RB_OK);
     assert_int_equal(rb_work_create(&work, &f->shared.work), RB_OK);
     for (uint32_t i = 0; i < SHARDS; i++) {
+        if (pool != NULL) {
+            rb_budget_join(&f->budgets[i], pool, i);
+        }
         start_shard(f, i);
     }
     struct rb_addr addr = { .port = PORT }, bound;

@@ -36,6 +36,8 @@ struct fixture {
 
 /** For cmocka. */
 int shards_rig_setup(void **state);
+/** The same with budgets of `pool`, if that is not NULL, and with patience for silent clients. */
+int shards_rig_setup_in(void **state, struct rb_budget_pool *pool);
 int shards_rig_teardown(void **state);
 void turn(struct fixture *f);
 void pass(struct fixture *f, uint64_t ns);

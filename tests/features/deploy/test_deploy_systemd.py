@@ -8,18 +8,18 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness import ROOT, timing
+from harness import ROOT, memory_loads, timing
 from harness.guest import LINUX, QEMU, Shell, module_files, output_of, pack_image
 
 pytestmark = pytest.mark.part("systemd")
 
-DISK = ROOT / "build-systemd/disk"
+DISK = ROOT / "build-systemd/disk-2"
 PACKAGES = ROOT / "build/package"
 MODULES = ["virtio_pci", "virtio_blk", "crc32c_generic", "ext4"]
 INIT = f"""#!/bin/busybox sh
 /bin/busybox --install -s /bin
 mkdir -p /dev /disk && mount -t devtmpfs dev /dev && modprobe -a {" ".join(MODULES)} && mount -t ext4 /dev/vda /disk
-cp /*.deb /disk
+cp /*.deb /*.py /disk
 cat >/disk/etc/systemd/system/shell.service <<'END'
 [Unit]
 Wants=basic.target
@@ -75,11 +75,11 @@ def machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
     folder = tmp_path_factory.mktemp("guest")
     root = folder / "root"
     packages = {next(PACKAGES.glob(name + "_*.deb")): name + ".deb" for name in ("ringbus", "libringbus")}
-    for source, target in (module_files(MODULES) | packages | {shutil.which("busybox"): "bin/busybox"}).items():
+    for source, target in (module_files(MODULES) | packages | {shutil.which("busybox"): "bin/busybox", memory_loads.__file__: "loads.py"}).items():
         (root / target).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(source, root / target)
     make_single_package(root, folder / "single")
-    argv = [QEMU, "-m", "1G", "-nodefaults", "-nic", "none", "-display", "none", "-no-reboot", "-serial", "stdio",
+    argv = [QEMU, "-m", "2G", "-nodefaults", "-nic", "none", "-display", "none", "-no-reboot", "-serial", "stdio",
             "-kernel", next(LINUX.glob("boot/vmlinuz-*")), "-initrd", pack_image(root, INIT),
             "-append", "console=ttyS0 quiet panic=-1 no_timer_check systemd.show_status=yes", "-drive", f"file={DISK},format=raw,if=virtio,snapshot=on"]
     made = Machine()
@@ -163,6 +163,28 @@ def test_budget_is_that_of_the_manual(installed: Machine) -> None:
     installed.restart("http_port: 8222")
     lines = installed.run("busybox wget -q -O - http://127.0.0.1:8222/metrics | grep ^ringbus_memory")
     assert str(int(budget) << 20) in lines
+
+
+def test_unit_restarts_after_each_kill(installed: Machine) -> None:
+    installed.restart("port: 4222")
+    for count in range(1, 8):
+        installed.run("kill -9 $(systemctl show -P MainPID ringbus)")
+        wanted = {str(count), "active"}
+        assert timing.until(lambda wanted=wanted: set(installed.run("systemctl show -P NRestarts,ActiveState ringbus").split()) == wanted), count
+
+
+@pytest.mark.parametrize("load", ["subscribers 100 100 300", "subscribers 100 100 400 6000", "subscribers 100 1 40 6000", "memory_stream 150",
+                                  "memory_stream 100 40", "unfinished 400", "publishers 20 8 3", "publishers 60 8 3", "workers 40 30", "consumers 100000"])
+def test_refusal_instead_of_a_kill(installed: Machine, load: str) -> None:
+    installed.run("systemctl stop ringbus; rm -rf /var/lib/ringbus/*; systemctl set-property --runtime ringbus MemoryMax=256M")
+    installed.run("echo 400000 400000 400000 >/proc/sys/net/ipv4/tcp_mem")  # or the small guest itself would limit the sockets
+    installed.restart('jetstream {}, http_port: 8222, max_payload: 8MB, ping_interval: "1h", write_deadline: "40s"')
+    # The dots keep the serial line from timing out.
+    outcome = installed.run(f"while sleep 20; do echo .; done & python3 /loads.py 4222 {load}; kill $!")
+    installed.run("busybox wget -q -O /dev/null http://127.0.0.1:8222/metrics && busybox wget -q -O - http://127.0.0.1:8222/healthz")
+    restarts, peak = installed.run("systemctl show -P NRestarts ringbus; cat /sys/fs/cgroup/system.slice/ringbus.service/memory.peak").split()
+    print(load, *re.findall("refused .*", outcome), f"peak {int(peak) >> 20} MiB")
+    assert restarts == "0" and re.search("refused [1-9]", outcome), outcome + installed.journal("info")
 
 
 @pytest.mark.parametrize("library", ["/libringbus.deb", ""])

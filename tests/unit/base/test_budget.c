@@ -257,3 +257,18 @@ TEST(threads_stay_within_the_budget)
     assert_false(exceeded);
     assert_true(pool.lent_bytes == 0 && pool.held_bytes == 0);
 }
+
+TEST(pages_borrow_what_is_ample_and_have_a_floor)
+{
+    uint64_t bytes = 0;
+    begin(128 * MIB, 1);
+    while (rb_budget_take(&pool.pages, MIB)) {
+        bytes += MIB;
+    }
+    assert_int_equal(bytes, (8 + 72) * MIB);
+    assert_int_equal(take_all(&budgets[0], MIB), (128 - 72) * MIB);
+    rb_budget_give(&pool.pages, bytes);
+    assert_int_equal(take_all(&budgets[0], MIB), 72 * MIB);
+    assert_true(rb_budget_take(&pool.pages, 8 * MIB));
+    assert_false(rb_budget_take(&pool.pages, 1));
+}

@@ -443,3 +443,27 @@ TEST(large_blocks_begin_on_a_cache_line)
     rb_bufpool_deinit(&pool);
     rb_block_free_kept();
 }
+
+TEST(trim_frees_unused_slabs_while_the_pool_is_in_use)
+{
+    enum { COUNT = 1000, PER_SLAB = 10 };
+    static void *objects[COUNT];
+    for (uint32_t slices = 0; slices < 500; slices += 7) { /* deinit comes in each stage */
+        struct rb_budget budget = { 0 };
+        struct rb_pool pool;
+        rb_pool_init(&pool, &budget, 48, PER_SLAB);
+        for (uint32_t i = 0; i < COUNT; i++) {
+            objects[i] = rb_pool_acquire(&pool);
+        }
+        for (uint32_t i = 1; i < COUNT; i++) {
+            rb_pool_release(&pool, objects[i * 7 % COUNT]);
+        }
+        for (uint32_t i = 0; i < slices && rb_pool_trim(&pool, 7); i++) {
+            rb_pool_release(&pool, rb_pool_acquire(&pool));
+        }
+        assert_true(slices < 450 || pool.total_count == 2 * (size_t)PER_SLAB);
+        rb_pool_release(&pool, objects[0]);
+        rb_pool_deinit(&pool);
+        assert_int_equal(budget.used_bytes, 0);
+    }
+}

@@ -240,3 +240,29 @@ TEST(many_wildcards_share_a_prefix)
     close_small(&s);
     free(refs);
 }
+
+TEST(sweep_frees_the_chunks_of_a_list_that_is_not_empty)
+{
+    enum { COUNT = 20000 };
+    static struct rb_sub_ref refs[COUNT];
+    struct small s;
+    struct rb_interest_change change;
+    char text[TEXT_MAX];
+    open_small(&s);
+    for (uint32_t i = 0; i < COUNT; i++) {
+        snprintf(text, sizeof(text), "p.%u%s", i, i % 2 == 0 ? "" : ".*");
+        assert_int_equal(rb_sublist_add(s.list, rb_slice_text(text), RB_S(""), &refs[i], &change),
+                         RB_OK);
+    }
+    for (uint32_t i = 1; i < COUNT; i++) {
+        rb_sublist_remove(s.list, &refs[i * 7919 % COUNT], &change);
+        (void)rb_sublist_sweep(s.list, 3);
+    }
+    while (rb_sublist_sweep(s.list, 100)) {
+    }
+    while (rb_sublist_sweep(s.list, 100)) { /* for those that were removed during that one */
+    }
+    assert_in_range(s.budget.used_bytes, 0, 65536);
+    assert_int_equal(rb_sublist_match(s.list, RB_S("p.0"))->plain_count, 1);
+    close_small(&s);
+}
