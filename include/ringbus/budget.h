@@ -73,8 +73,6 @@ void rb_budget_give_for_page(struct rb_budget_pool *pool, uint64_t bytes);
 /** Returns unused chunks, and learns what is free and what to evict. Before and after each turn. */
 void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns);
 
-/** Counts memory that exists already: borrows for it as far as the pool lends. */
-void rb_budget_charge(struct rb_budget *budget, uint64_t bytes);
 /** For a quiet shard: has the allocator trimmed, if the shard has freed a quarter of its memory. */
 void rb_budget_rest(struct rb_budget *budget);
 /** Makes that shard take a turn, unless one is due. */

@@ -275,15 +275,6 @@ bool rb_budget_borrow(struct rb_budget *budget, uint64_t bytes)
     return true;
 }
 
-void rb_budget_charge(struct rb_budget *budget, uint64_t bytes)
-{
-    rb_budget_force(budget, bytes);
-    if (budget != NULL && budget->pool != NULL && budget->used_bytes > budget->limit_bytes) {
-        (void)borrow(budget, 1,
-                     budget->used_bytes - budget->limit_bytes + budget->pool->chunk_bytes);
-    }
-}
-
 void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns)
 {
     struct rb_budget_pool *const pool = budget == NULL ? NULL : budget->pool;

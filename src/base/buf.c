@@ -6,6 +6,7 @@
  *    the allocator, so a burst of large payloads does not stay.
  * 3. When the budget has no room, cached blocks are freed before a new one is refused.
  * 4. Blocks above the largest class are exact and not cached here (class_index is RB_BUF_CLASSES).
+ *    While memory is short, so are new ones that would leave most of a large class unused.
  * 5. The data of a cached block is poisoned in sanitizer builds.
  * 6. Blocks of class RB_BUF_COMMON are only a head; their bytes lie in a struct rb_common, which counts these heads.
  */
@@ -125,6 +126,15 @@ static struct rb_buf *create_block(struct rb_bufpool *pool, uint32_t class_index
     return buf;
 }
 
+/* Invariant 4. */
+static bool wastes_short_memory(const struct rb_budget *budget, uint32_t class_index,
+                                uint32_t cap_min)
+{
+    return class_index < RB_BUF_CLASSES && cap_min > class_caps[1] &&
+           cap_min < class_caps[class_index] / 2 && budget != NULL && budget->pool != NULL &&
+           rb_budget_is_short(budget, 2);
+}
+
 struct rb_buf *rb_buf_acquire(struct rb_bufpool *pool, uint32_t cap_min)
 {
     uint32_t class_index = class_for(cap_min);
@@ -132,6 +142,8 @@ struct rb_buf *rb_buf_acquire(struct rb_bufpool *pool, uint32_t cap_min)
     if (class_index < RB_BUF_CLASSES && pool->free[class_index] != NULL) {
         buf = pop_free(pool, class_index);
     } else {
+        class_index =
+            wastes_short_memory(pool->budget, class_index, cap_min) ? RB_BUF_CLASSES : class_index;
         uint32_t cap = class_index < RB_BUF_CLASSES ? class_caps[class_index] : cap_min;
         buf = create_block(pool, class_index, cap);
         if (buf == NULL) {

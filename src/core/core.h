@@ -125,8 +125,9 @@ struct rb_updates {
 struct rb_buffers {
     uint32_t grain_bytes; /* of a connection's traffic, after which its socket is measured */
     uint32_t watched_count;
-    uint64_t other_bytes; /* outside `bufs`: in the kernel, and unfinished MQTT packets */
-    uint64_t ample_bytes; /* with so much free in the pool there is no pressure; 0: no pool */
+    uint64_t other_bytes;     /* outside `bufs`: in the kernel, and unfinished MQTT packets */
+    uint64_t uncharged_bytes; /* of sockets, which the budget has refused */
+    uint64_t ample_bytes;     /* with so much free in the pool there is no pressure; 0: no pool */
     struct rb_list watched, due; /* the pass takes them from `due` */
     struct rb_timer timer;
     struct rb_chore pass;

@@ -13,6 +13,7 @@
 #define EXCUSED_PARTS 16u /* of the weight of a link, and of input that the shard holds back */
 #define GROWTH_FACTOR 4u  /* of an unfinished message, at one time */
 #define LARGE_INPUT_BYTES (32u << 10)
+#define UNDER_WAY_BYTES (4u << 20)
 #define VISIT_STEPS 4u
 
 static const struct {
@@ -43,13 +44,20 @@ static void tell_buffers(const struct rb_core *core)
     }
 }
 
+/* Input that the driver or the mail has already taken needs room, whoever is slowed from now on. */
+static uint64_t spare_for_buffers(const struct rb_core *core)
+{
+    const uint64_t under_way = rb_min(core->budget->pool->buffer_bytes / 4, UNDER_WAY_BYTES);
+    return core->budget->spare_bytes - rb_min(core->budget->spare_bytes, under_way);
+}
+
 enum rb_pressure rb_buffers_pressure(struct rb_core *core)
 {
     tell_buffers(core);
     if (rb_buffers_are_ample(core)) {
         return RB_PRESSURE_NONE;
     }
-    const uint64_t bytes = core->budget->pool->buffer_bytes, spare = core->budget->spare_bytes;
+    const uint64_t bytes = core->budget->pool->buffer_bytes, spare = spare_for_buffers(core);
     return bytes <= rb_max(spare, rb_budget_total(core->budget) / HARMLESS_PARTS) ? RB_PRESSURE_NONE
            : bytes <= CLOSES_FACTOR * spare ? RB_PRESSURE_SLOWS
            : bytes <= URGENT_FACTOR * spare ? RB_PRESSURE_CLOSES
@@ -151,7 +159,7 @@ static bool frees_more(const struct rb_core *core)
 {
     const uint64_t freed = core->buffers.freed_bytes * core->options.shard_count;
     return core->budget->pool->buffer_bytes >
-           freed + CLOSES_FACTOR * (core->budget->spare_bytes + freed);
+           freed + CLOSES_FACTOR * (spare_for_buffers(core) + freed);
 }
 
 static void visit_watched(struct rb_conn *conn)
@@ -169,6 +177,7 @@ static void visit_watched(struct rb_conn *conn)
         unwatch(conn);
     }
     if (!rb_conn_open(conn)) {
+        buffers->freed_bytes += conn->drop_output ? output.bytes : 0; /* in one of the next turns */
         return;
     }
     buffers->weight = rb_max(buffers->weight, weight);

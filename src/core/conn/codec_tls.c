@@ -30,8 +30,11 @@ static bool rate_allows(struct rb_core *core)
 
 static bool create_tls(struct rb_conn *conn, struct rb_tls_context *context)
 {
+    if (!rb_budget_take(conn->core->budget, RB_CODEC_TLS_BYTES)) {
+        return false;
+    }
     const bool made = rb_tls_create(context, &conn->codec->tls) == RB_OK;
-    rb_budget_charge(conn->core->budget, made ? RB_CODEC_TLS_BYTES : 0);
+    rb_budget_give(conn->core->budget, made ? 0 : RB_CODEC_TLS_BYTES);
     return made;
 }
 

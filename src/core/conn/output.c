@@ -42,7 +42,10 @@ uint8_t *rb_conn_reserve(struct rb_conn *conn, uint32_t bytes)
     uint32_t cap = BLOCK_SMALL_BYTES;
     /* Behind a large payload often comes only a protocol line, and the next such payload. */
     if (tail != NULL ? tail->own : conn->flushed_bytes > BLOCK_SMALL_BYTES) {
-        cap = BLOCK_LARGE_BYTES;
+        /* Many receivers need their next blocks at the same moment. */
+        cap = rb_buffers_are_ample(conn->core)
+                  ? BLOCK_LARGE_BYTES
+                  : (uint32_t)rb_min(conn->pending_bytes / 8, BLOCK_LARGE_BYTES);
     }
     struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, bytes > cap ? bytes : cap);
     if (buf == NULL) {

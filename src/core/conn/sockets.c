@@ -31,6 +31,17 @@ static uint64_t buffer_room(const struct rb_core *core)
     return core->budget->pool->buffer_bytes + core->budget->spare_bytes;
 }
 
+/* What the budget refuses counts only for the pressure: a debt would take the reserve for applying. */
+static void charge_sockets(struct rb_core *core, uint64_t before, uint64_t bytes)
+{
+    const uint64_t uncharged = rb_min(before, core->buffers.uncharged_bytes);
+    core->buffers.uncharged_bytes -= uncharged;
+    rb_budget_give(core->budget, before - uncharged);
+    if (bytes > 0 && !rb_budget_take(core->budget, bytes)) {
+        core->buffers.uncharged_bytes += bytes;
+    }
+}
+
 static void count_usage(struct rb_conn *conn, struct rb_socket_usage usage)
 {
     struct rb_core *const core = conn->core;
@@ -38,8 +49,7 @@ static void count_usage(struct rb_conn *conn, struct rb_socket_usage usage)
     struct rb_conn_buffers *const own = &conn->buffers;
     const uint64_t before = (uint64_t)own->send_bytes + own->receive_bytes;
     const uint64_t bytes = (uint64_t)usage.send_bytes + usage.receive_bytes;
-    rb_budget_give(core->budget, before);
-    rb_budget_charge(core->budget, bytes);
+    charge_sockets(core, before, bytes);
     core->buffers.other_bytes += bytes - before;
     if (usage.send_bytes != own->send_bytes) {
         pool->send_bytes += (uint64_t)usage.send_bytes - own->send_bytes;
@@ -59,7 +69,7 @@ void rb_sockets_add(struct rb_conn *conn)
         set_grain(conn->core);
     }
     if (counts_sockets(conn->core)) {
-        rb_budget_charge(conn->core->budget, RB_SOCKET_IDLE_BYTES);
+        charge_sockets(conn->core, 0, RB_SOCKET_IDLE_BYTES);
     }
 }
 
@@ -67,7 +77,7 @@ void rb_sockets_remove(struct rb_conn *conn)
 {
     if (counts_sockets(conn->core)) {
         count_usage(conn, (struct rb_socket_usage){ 0 });
-        rb_budget_give(conn->core->budget, RB_SOCKET_IDLE_BYTES);
+        charge_sockets(conn->core, RB_SOCKET_IDLE_BYTES, 0);
     }
 }
 

@@ -45,7 +45,8 @@ def test_sockets_of_stopped_subscribers(binary: str, transport: str) -> None:
 @LONG
 def test_many_subscribers_with_small_messages(binary: str) -> None:
     with Server(binary, config=SMALL) as server, Loads(server.port) as loads:
-        assert loads.subscribers(400, 400, 80, size=5000) > 0
+        loads.subscribers(400, 400, 200, size=5000)
+        assert server.logged("Out of memory for slow receivers")
 
 
 @LONG
