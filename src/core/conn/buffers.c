@@ -7,7 +7,8 @@
 
 #define MILLISECOND_NS UINT64_C(1000000)
 #define REST_NS (1000 * MILLISECOND_NS)
-#define HARMLESS_PARTS 32u /* of the budget: buffers may always have so much */
+#define DELAYED_ACK_NS (200 * MILLISECOND_NS) /* the kernel keeps delivered bytes for so long */
+#define HARMLESS_PARTS 32u                    /* of the budget: buffers may always have so much */
 #define CLOSES_FACTOR 3u
 #define URGENT_FACTOR 7u
 #define EXCUSED_PARTS 16u /* of the weight of a link, and of input that the shard holds back */
@@ -131,10 +132,11 @@ static uint64_t weight_of(struct backlog backlog)
 static struct backlog output_backlog(const struct rb_conn *conn)
 {
     const uint64_t pending = rb_conn_pending(conn);
+    const uint64_t age_ns = conn->core->now_ns - conn->send_started_ns;
     return (struct backlog){ .bytes = pending + conn->buffers.send_bytes,
-                             .still_ns = conn->sending || pending == 0
-                                             ? conn->core->now_ns - conn->send_started_ns
-                                             : 0 };
+                             .still_ns = conn->sending  ? age_ns
+                                         : pending == 0 ? age_ns - rb_min(age_ns, DELAYED_ACK_NS)
+                                                        : 0 };
 }
 
 /* A large window is no fault of the client, and has its own limit. */
