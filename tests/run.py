@@ -48,7 +48,7 @@ TABLE_FEATURES = """jetstream/test_js_shards.py auth/test_cluster_accounts.py le
 monitoring/test_link_monitor.py""".split()
 
 # The values of the mark "part" in tests/features. A suite below runs each, and tests/conftest.py refuses others.
-PYTEST_PARTS = "interop smoke embed clients migration crash deploy dpdk cards systemd long faults takeover observers".split()
+PYTEST_PARTS = "interop smoke embed clients migration crash deploy dpdk cards systemd long faults takeover observers limits".split()
 
 # The gate may skip only what a machine can lack: Go, Node.js, the history of a shallow clone, or what a seccomp profile refuses.
 GATE_SKIPS = re.compile(r": needs (Go|Node|the commit|setarch)|io_uring")
@@ -294,6 +294,8 @@ SUITES = {
         "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL),
                                          pytest("migration", "migration", CHECKS, env=with_nats_server(), workers=2)]),
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), *by_marks("crash", "crash", RELEASE, "--rounds=6", env=ALL)[1:]]),
+        "limits": (["release"], lambda: [simulator("limits", "simulated", "--seeds", "1..64", build="build"),
+                                         pytest("processes", "limits", RELEASE, env=ALL, workers=3)]),
         "costs": (["release"], lambda: [Job("requests", ["sh", "tests/costs/count.sh", "build"], skip=lacks("valgrind", "valgrind"))]),
         "wide": (["release"], lambda: [simulator("wide", "small", "--seeds", "3..40", build="build"),
                                        simulator("wide", "128_servers", "--seed", "9000000", build="build")]),

@@ -146,6 +146,10 @@ bool rb_msgstore_home_pressure(const struct rb_msgstore_home *home);
 uint64_t rb_msgstore_home_behind(const struct rb_msgstore_home *home);
 /** The second of the two: it is over when a write succeeds again. */
 bool rb_msgstore_home_full(const struct rb_msgstore_home *home);
+/** False while memory has no room for a checkpoint beside those that are under way. */
+bool rb_msgstore_home_affords_checkpoint(const struct rb_msgstore_home *home);
+/** Makes the next poll shrink the memory of small stores that nobody uses. */
+void rb_msgstore_home_rest_soon(struct rb_msgstore_home *home);
 /** Segments end at `bytes` from now on, or at the options' size if that is less. */
 void rb_msgstore_home_limit_segments(struct rb_msgstore_home *home, uint64_t bytes);
 /** The disk has told its free space: compaction whose claim was refused tries again. */

@@ -256,8 +256,9 @@ static bool set_limits(struct rb_js_account *own, const struct rb_js_limits limi
     return own->tiers != NULL || limits[0].tier_mask == 0;
 }
 
-void rb_js_account_lacks_memory(const struct rb_js *js, const struct rb_account *account)
+void rb_js_account_lacks_memory(struct rb_js *js, const struct rb_account *account)
 {
+    js->accounts.lacked_memory = true;
     rb_log_err(js->text_log, "memory budget spent: JetStream is off for account \"%.*s\"",
                RB_S_ARG(account->name));
 }

@@ -89,6 +89,8 @@ struct rb_js_accounts {
     struct rb_list reviewed, spare; /* struct rb_js_account.review_link */
     struct rb_list orphans; /* requests of deleted accounts that wait for an outcome (api.c) */
     struct rb_js_tally tally;
+    bool lacked_memory; /* JetStream is off for one, until the upkeep reviews them all */
+    uint32_t retry_at;
 };
 
 void rb_js_accounts_init(struct rb_js *js);
@@ -112,8 +114,8 @@ bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, rb_inbo
 struct rb_js_account *rb_js_account_hidden(struct rb_js *js);
 /** Reads whether the account has JetStream, and its limits. Its API follows in this turn or the next. */
 void rb_js_account_review(struct rb_js *js, struct rb_account *account);
-/** Logs that JetStream is off for the account. */
-void rb_js_account_lacks_memory(const struct rb_js *js, const struct rb_account *account);
+/** Logs that JetStream is off for the account, until there is memory. */
+void rb_js_account_lacks_memory(struct rb_js *js, const struct rb_account *account);
 /** Call when its streams and assignments are freed. */
 void rb_js_account_free(struct rb_js_account *own);
 /** Adds js->accounts.tally to the sums of account and server. */

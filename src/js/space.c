@@ -259,7 +259,6 @@ void rb_js_space_complete(struct rb_js *js)
         space->share.known = false;
         space->reserve_bytes = space->used_bytes = 0; /* the log and the stores get the error */
     } else if (log.serial != 0 && log.serial == space->log_serial) { /* else it was reused */
-
         rb_wal_fail(js->log, RB_ERR_MISSING);
     }
     end_claims(&space->share, space->asking_claimed_bytes);

@@ -26,6 +26,7 @@
 #include "storage/store/store_writing.h"
 
 #define TABLE_WRITE_BYTES (512u << 10)
+#define WRITING_BYTES (512u << 10) /* about what a checkpoint takes */
 #define SYNCS_MAX 32u
 
 /* ---- memory ---- */
@@ -53,6 +54,13 @@ static void free_writing(struct rb_msgstore *store, struct store_writing *w)
     rb_checkpoint_sum_destroy(w->sum);
     rb_store_give_aligned(home, w->block, CHECKPOINT_PAGES_AT);
     rb_free(home->budget, w, sizeof(*w));
+    home->writing_count--;
+}
+
+bool rb_msgstore_home_affords_checkpoint(const struct rb_msgstore_home *home)
+{
+    return !rb_budget_is_short(home->budget, 2) ||
+           home->writing_count < rb_budget_left(home->budget) / WRITING_BYTES;
 }
 
 void rb_store_writing_free(struct rb_msgstore *store)
@@ -73,6 +81,7 @@ static struct store_writing *create_writing(struct rb_msgstore *store)
     if (w == NULL) {
         return NULL;
     }
+    home->writing_count++;
     rb_list_init(&w->to_sync);
     for (uint32_t i = 0; i < PIECES; i++) {
         w->pieces[i].store = store;

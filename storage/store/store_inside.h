@@ -372,6 +372,7 @@ struct rb_msgstore_home {
     struct rb_list wiping;       /* store_wipe.link */
     struct rb_list seen, unseen; /* all stores: whether store_rest.c has looked in this round */
     uint64_t round_ns;           /* when its next round begins */
+    uint32_t writing_count;      /* checkpoints and views */
     struct rb_list writes, loads, dying, files;
     struct store_cache cache;
     struct rb_list damages, damages_given;

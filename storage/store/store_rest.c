@@ -7,10 +7,13 @@
  * 2. A block rests only while it waits for more records: nothing of it is lent to the disk. Its
  *    bytes are reached through rb_store_block_bytes(), which wakes it.
  * 3. No timer begins a round: the first poll that finds it due does.
+ * 4. No budget can refuse a store that wakes. So while memory is short, rounds follow each other.
  */
 #include "storage/store/store_inside.h"
 
 #define ROUND_NS UINT64_C(4000000000)
+#define SHORT_ROUND_NS UINT64_C(100000)
+#define SHORT_PARTS 8u /* of the budget */
 #define LOOKS_MAX 256u /* stores in a poll */
 #define RESTS_MAX 16u  /* of which so many may begin to rest, some 20 us each */
 
@@ -24,11 +27,17 @@ static void rest_tail(struct rb_msgstore *store)
     }
 }
 
+void rb_msgstore_home_rest_soon(struct rb_msgstore_home *home)
+{
+    home->round_ns = 0;
+}
+
 void rb_store_rest(struct rb_msgstore_home *home)
 {
     if (rb_list_empty(&home->unseen)) {
         uint64_t now_ns = rb_env_now(home->env);
-        if (now_ns < home->round_ns) {
+        const bool is_short = rb_budget_is_short(home->budget, SHORT_PARTS);
+        if (now_ns + (is_short ? ROUND_NS - SHORT_ROUND_NS : 0) < home->round_ns) {
             return;
         }
         home->round_ns = now_ns + ROUND_NS;

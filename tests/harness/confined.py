@@ -1,19 +1,50 @@
 """Servers that the system's limits bind, also when root runs the tests, and a load on many streams."""
 
+import collections
+import contextlib
 import json
 import os
+import pathlib
+import resource
+import subprocess
 
-from harness import js_servers
+from harness import js_servers, timing
 from harness.server import Server
 
 IN_FLIGHT = 16
 # Root keeps its files, but may neither raise a hard limit nor ignore a file's mode.
 UNPRIVILEGED = ["setpriv", "--bounding-set=-sys_resource,-dac_override", "--inh-caps=-all"] if os.geteuid() == 0 else []
+# The limit of threads does not bind root. This user still reaches the program and the store.
+NOBODY = ["setpriv", "--reuid=65534", "--securebits=+no_setuid_fixup", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"] if os.geteuid() == 0 else []
 
 
 def with_files(limit):
     """A launcher that sets the hard limit of open files."""
     return ["prlimit", "--nofile=%d" % limit, *UNPRIVILEGED]
+
+
+def threads(server):
+    """How many have each name. That of an io_uring worker has its shard's id."""
+    def name(task):
+        try:
+            return (task / "comm").read_text().strip()
+        except OSError:
+            return "ended"
+    return collections.Counter(map(name, pathlib.Path("/proc/%d/task" % server.pid).iterdir()))
+
+
+def limit_threads(server, count):
+    subprocess.run([*NOBODY, "prlimit", "--pid", str(server.pid), "--nproc=%s:" % (count if count >= 0 else "unlimited")], check=True)
+
+
+@contextlib.contextmanager
+def without_new_threads(server):
+    """For a server that NOBODY has launched."""
+    limit_threads(server, 1)
+    timing.until(lambda: not any(name.startswith("iou-") for name in threads(server)), 8)  # older kernels keep a worker
+    yield
+    if server.ready:
+        limit_threads(server, resource.getrlimit(resource.RLIMIT_NPROC)[0])
 
 
 def alone(binary, store, shards, launcher, more="", jetstream=""):
@@ -45,6 +76,6 @@ def read_from_all(js, count):
     ask_all(js, [("$JS.API.STREAM.MSG.GET.S%d" % at, {"seq": 1}) for at in range(count)])
 
 
-def assert_reported(server, resource, user):
-    server.wait_log("Out of %s for %s" % (resource, user))
-    assert 'ringbus_refusals_total{resource="%s",user="%s"}' % (resource, user) in server.page_text("/metrics")
+def assert_reported(server, short, user):
+    server.wait_log("Out of %s for %s" % (short, user))
+    assert 'ringbus_refusals_total{resource="%s",user="%s"}' % (short, user) in server.page_text("/metrics")

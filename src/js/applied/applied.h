@@ -148,8 +148,8 @@ bool rb_js_release_some(struct rb_js_stream *stream, struct rb_js_work *work,
                         struct rb_js_outcome *outcome, uint32_t steps);
 /**
  * Follows rb_js_release_prepare() when filters or position changed. An interest stream removes
- * messages that only the old
- * filters wanted, except those that wait for an ack. Runs in slices, at the end of apply.
+ * messages that only the old filters wanted, except those that wait for an ack. Runs in slices, at
+ * the end of apply.
  */
 void rb_js_consumer_refiltered(struct rb_js_consumer *consumer);
 /** True if the filters of a consumer match the message, and that consumer still needs it. */

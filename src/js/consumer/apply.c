@@ -468,8 +468,8 @@ static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command
     rb_js_outbox_flush(consumer, UINT64_MAX); /* their DELIVERED would be ignored */
     rb_js_release_prepare(consumer, false);
     if (applied->unacked.logged + applied->unacked.spent.count > 0) {
-        consumer->stream->removals.release.cursor =
-            NULL; /* former filters may have matched those */
+        /* former filters may have matched those */
+        consumer->stream->removals.release.cursor = NULL;
     }
     applied->epoch++;
     rb_js_dead_shut(consumer);

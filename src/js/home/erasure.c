@@ -54,7 +54,7 @@ static bool step_store(struct rb_js_stream *stream, enum rb_msgwipe_state state)
     /* Their state has subjects, and a checkpoint from before the erasure may have put it into the log. */
     js->states->wipe_due |=
         stream->config->allow_msg_counter || stream->config->allow_msg_schedules;
-    rb_js_checkpoint_unless_failed(stream);
+    rb_js_checkpoint_if_able(stream);
     return stream->life->checkpointing;
 }
 

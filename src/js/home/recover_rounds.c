@@ -2,15 +2,17 @@
  *
  *   begun --> runs --its next entry lies behind the round--> parked --a round has that entry--> due --> runs
  *
- * 1. Up to RB_JS_JOBS_MAX jobs run. Only they have memory for reads, which they pass on.
+ * 1. Up to RB_JS_JOBS_MAX jobs run, or one if memory is short. Only they have memory for reads, which they pass on.
  * 2. A round is a part of the log that fits into the log's cache. It begins when all jobs are parked, at the
  *    earliest entry that one of them needs.
  */
 #include "base/number.h"
 #include "js/home/home_inside.h"
+#include "ringbus/budget.h"
 
 #define ROUND_BYTES_MIN (UINT64_C(128) << 10)
 #define ROUND_BYTES_MAX (UINT64_C(4) << 20)
+#define AMPLE_PARTS 2u /* of the pool */
 #define PIECES_BYTES (2 * sizeof(struct rb_js_piece))
 
 bool rb_js_rounds_enter(struct rb_js_recovery *job)
@@ -74,6 +76,29 @@ static void next_round(struct rb_js *js, struct rb_js_replay_rounds *rounds)
     }
 }
 
+static void free_spares(struct rb_js *js, struct rb_js_replay_rounds *rounds)
+{
+    while (rounds->spare_count > 0) {
+        struct rb_js_piece *const pieces = rounds->spares[--rounds->spare_count];
+        rb_disk_free(js->disk, pieces[0].bytes, pieces[0].cap);
+        rb_disk_free(js->disk, pieces[1].bytes, pieces[1].cap);
+        rb_free(js->budget, pieces, PIECES_BYTES);
+    }
+}
+
+/* A start must succeed with the memory that the server had when it stopped. */
+static bool may_run_another(struct rb_js *js, struct rb_js_replay_rounds *rounds)
+{
+    if (rb_budget_has_room(js->budget, AMPLE_PARTS)) {
+        return rounds->running_count < RB_JS_JOBS_MAX;
+    }
+    rb_msgstore_home_rest_soon(js->store_home);
+    if (rounds->running_count > 0) {
+        free_spares(js, rounds);
+    }
+    return rounds->running_count == 0;
+}
+
 bool rb_js_rounds_turn(struct rb_js *js)
 {
     struct rb_js_start *const start = &rb_js_home(js)->start;
@@ -81,7 +106,7 @@ bool rb_js_rounds_turn(struct rb_js *js)
     RB_LIST_EACH_SAFE (struct rb_js_recovery, job, &rounds->running, link) {
         rb_js_job_retry(job);
     }
-    while (rounds->running_count < RB_JS_JOBS_MAX && !js->failed) {
+    while (!js->failed && may_run_another(js, rounds)) {
         if (start->next < start->group_count) {
             rb_js_job_begin(js, &start->groups[start->next++]);
         } else if (!rb_list_empty(&rounds->due)) {
@@ -118,11 +143,6 @@ void rb_js_rounds_end(struct rb_js *js)
         }
         rb_js_job_free(job);
     }
-    for (uint32_t i = 0; i < rounds->spare_count; i++) {
-        struct rb_js_piece *const pieces = rounds->spares[i];
-        rb_disk_free(js->disk, pieces[0].bytes, pieces[0].cap);
-        rb_disk_free(js->disk, pieces[1].bytes, pieces[1].cap);
-        rb_free(js->budget, pieces, PIECES_BYTES);
-    }
+    free_spares(js, rounds);
     rb_js_rounds_init(rounds);
 }

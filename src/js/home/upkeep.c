@@ -4,9 +4,23 @@
 
 #define PERIOD_NS UINT64_C(1000000000)
 
+static bool retries_accounts(const struct rb_js *js)
+{
+    return js->accounts.lacked_memory || js->accounts.retry_at > 0;
+}
+
+static void retry_accounts(struct rb_js *js)
+{
+    uint32_t steps = js->core->chores.slice_steps;
+    js->accounts.lacked_memory &= js->accounts.retry_at > 0;
+    if (rb_js_accounts_changed(js, &js->accounts.retry_at, &steps)) {
+        js->accounts.retry_at = 0;
+    }
+}
+
 static bool needs_timer(const struct rb_js *js)
 {
-    return js->reclaim->stream_count > 0 || rb_js_space_watches(js) ||
+    return js->reclaim->stream_count > 0 || rb_js_space_watches(js) || retries_accounts(js) ||
            rb_js_home(js)->erasure.noted || js->states->wipe_due ||
            (js->homes->erased && !rb_js_home(js)->erasure.joined);
 }
@@ -25,6 +39,9 @@ void rb_js_upkeep_timer(struct rb_js *js)
         rb_js_reserve_open(js, true); /* they free memory */
         rb_js_checkpoints_review(js);
         rb_js_reserve_open(js, false);
+        if (retries_accounts(js) && rb_js_has_memory(js, RB_JS_URGENT, false, 0)) {
+            retry_accounts(js);
+        }
         rb_js_stagings_timer(js);
         rb_js_erasure_step(js);
         rb_js_reclaim_step(js);

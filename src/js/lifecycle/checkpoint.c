@@ -262,9 +262,14 @@ void rb_js_checkpoint(struct rb_js_stream *stream, bool force)
     }
 }
 
-void rb_js_checkpoint_unless_failed(struct rb_js_stream *stream)
+static bool is_affordable(const struct rb_js_stream *stream)
 {
-    if (!failed_lately(stream)) {
+    return rb_msgstore_home_affords_checkpoint(stream->account->js->store_home);
+}
+
+void rb_js_checkpoint_if_able(struct rb_js_stream *stream)
+{
+    if (!failed_lately(stream) && is_affordable(stream)) {
         rb_js_checkpoint(stream, true);
     }
 }
@@ -364,7 +369,7 @@ static struct rb_js_stream *stream_of_group(struct rb_js *js, uint64_t group)
 
 static void checkpoint_twice(struct rb_js_stream *stream)
 {
-    if (!stream->life->checkpointing) {
+    if (!stream->life->checkpointing && is_affordable(stream)) {
         rb_js_checkpoint(stream, true);
         stream->life->checkpoint_again = rb_js_stream_saves(stream);
     }
@@ -372,7 +377,7 @@ static void checkpoint_twice(struct rb_js_stream *stream)
 
 bool rb_js_checkpoint_twice(struct rb_js_stream *stream)
 {
-    if (!may_begin(stream) || failed_lately(stream)) {
+    if (!may_begin(stream) || failed_lately(stream) || !is_affordable(stream)) {
         return false;
     }
     checkpoint_twice(stream);
@@ -453,7 +458,7 @@ static void shorten_log(struct rb_js *js)
         }
         uint64_t bytes = rb_msgstore_checkpoint_bytes(stream->store);
         if (bytes <= CHEAP_BYTES || stream->group.log_bytes >= bytes / COST_PARTS) {
-            rb_js_checkpoint_unless_failed(stream);
+            rb_js_checkpoint_if_able(stream);
             begun++;
         }
     }

@@ -19,8 +19,8 @@ struct rb_js_saving {
 /* checkpoint.c */
 /** Begins a checkpoint if it is due; `force`: in any case. */
 void rb_js_checkpoint(struct rb_js_stream *stream, bool force);
-/** Forces one, unless one has failed in the last seconds. */
-void rb_js_checkpoint_unless_failed(struct rb_js_stream *stream);
+/** For callers that come again: not soon after a failure, nor while other checkpoints need the memory. */
+void rb_js_checkpoint_if_able(struct rb_js_stream *stream);
 /** False: none has begun, as one is under way or has failed in the last seconds. */
 bool rb_js_checkpoint_twice(struct rb_js_stream *stream);
 /** Has the log drop the stream's entries that no checkpoint needs. True: two checkpoints would free more. */

@@ -265,7 +265,7 @@ bool rb_js_stream_may_add_replica(struct rb_js_stream *stream)
         stream->life->grown_index = 0;
         return true;
     }
-    rb_js_checkpoint_unless_failed(stream);
+    rb_js_checkpoint_if_able(stream);
     return false;
 }
 

@@ -257,7 +257,8 @@ void rb_js_reclaim_step(struct rb_js *js)
         }
     }
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
-    while (count < WORKING_MAX && !rb_list_empty(&reclaim->unseen) && rb_pass_goes_on(&pass)) {
+    while (count < WORKING_MAX && !rb_list_empty(&reclaim->unseen) &&
+           rb_msgstore_home_affords_checkpoint(js->store_home) && rb_pass_goes_on(&pass)) {
         struct rb_js_waste *const waste =
             RB_CONTAINER(reclaim->unseen.next, struct rb_js_waste, link);
         const bool works = look_at(stream_of(waste)) && work_on(stream_of(waste));

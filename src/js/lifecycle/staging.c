@@ -95,7 +95,7 @@ void rb_js_staging_step(struct rb_js_stream *stream)
         /* invariant 2 */
         bool keeps_all = rb_msgstore_durable_index(store) == 0 && stream->group.applied > 0;
         if (!rb_msgstage_ready(store) || keeps_all) {
-            rb_js_checkpoint_unless_failed(stream);
+            rb_js_checkpoint_if_able(stream);
         }
         struct rb_wal_group_info info;
         if (rb_wal_group(stream->account->js->log, stream->group.options.id, &info) &&
@@ -105,7 +105,7 @@ void rb_js_staging_step(struct rb_js_stream *stream)
     } else if (rb_msgstage_busy(store) || rb_js_staging_keeps(stream)) {
         return;
     } else if (rb_msgstage_flagged(store)) {
-        rb_js_checkpoint_unless_failed(stream);
+        rb_js_checkpoint_if_able(stream);
     } else {
         rb_js_staging_free(stream);
     }

@@ -23,8 +23,8 @@
 struct rb_js_claims {
     struct rb_subject_set set;
     struct rb_arena *arena; /* holds this struct and the subjects' texts */
-    struct rb_slice
-        *names; /* of the stream that has claimed a subject last, by its number in the set */
+    /* of the stream that has claimed a subject last, by its number in the set */
+    struct rb_slice *names;
     uint32_t name_cap;
     uint64_t subject_count, given_up_count;
     int64_t streams[RB_JS_TIERS];

@@ -357,8 +357,7 @@ static enum rb_err start_threads(struct rb_node *node, char error[RB_NODE_ERROR_
         if (!rb_thread_start(&s->thread, rb_node_shard_main, s)) {
             (void)snprintf(error, RB_NODE_ERROR_MAX,
                            "cannot start the thread of shard %u; raise the limit of threads "
-                           "(TasksMax=, ulimit -u) "
-                           "or lower shards",
+                           "(TasksMax=, ulimit -u) or lower shards",
                            started);
             err = RB_ERR_LIMIT;
             break;

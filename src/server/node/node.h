@@ -66,8 +66,7 @@ struct rb_node_options {
     const struct rb_system_hooks *system; /* rb_system_account (server/system/events.h) */
     /** An embedding program's decision about clients; NULL: none. Must outlive the node. */
     struct rb_auth_hook *hook;
-    bool
-        exits; /* the process ends with the node, whose stop leaves the memory of shards to the system */
+    bool exits;      /* the process ends with the node, so a stop frees no shard */
     bool in_process; /* rb_node_connect will be used; else shards pay nothing for it */
     /** Set to true to make rb_node_open give up soon; NULL: never. Must live until that returns. */
     const _Atomic bool *cancel;

@@ -170,20 +170,22 @@ static void submit(struct rb_service *service, struct rb_account *account, const
     }
     struct rb_request *request =
         rb_request_create(limiting_account(service, account, msg), msg->reply, body);
-    if (request != NULL) {
+    enum rb_err err = RB_ERR_FULL;
+    if (request != NULL && events->shared->services != NULL) {
         request->kind = (enum rb_request_kind)service->kind;
         request->doc = (enum rb_monitor_doc)service->doc;
         request->encoding = rb_request_encoding(rb_slice_of(msg->payload.ptr, msg->header_len));
         request->home = events->core->options.shard_index;
         request->reply_account = account->id;
         request->target_account = msg->from == NULL ? account->id : msg->from->account->id;
-        if (events->shared->services != NULL &&
-            rb_services_submit(events->shared->services, request)) {
-            return;
-        }
+        err = rb_services_submit(events->shared->services, request);
     }
-    free(request);
-    answer_error(events, account, msg->reply, 500, "too many requests are waiting");
+    if (err != RB_OK) {
+        free(request);
+        answer_error(events, account, msg->reply, 500,
+                     err == RB_ERR_LIMIT ? "the server is out of threads"
+                                         : "too many requests are waiting");
+    }
 }
 
 /* Asks all servers. False: there are no others, or only this server can answer. */

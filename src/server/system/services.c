@@ -173,10 +173,11 @@ static void *services_main(void *arg)
     return NULL;
 }
 
-bool rb_services_submit(struct rb_services *services, struct rb_request *request)
+enum rb_err rb_services_submit(struct rb_services *services, struct rb_request *request)
 {
     pthread_mutex_lock(&services->lock);
     bool accepted = !services->stopping && services->count < RB_SERVICES_QUEUE_MAX;
+    const enum rb_err refusal = accepted ? RB_ERR_LIMIT : RB_ERR_FULL;
     if (accepted && !services->running) {
         accepted = services->running = rb_thread_start(&services->thread, services_main, services);
         if (!accepted) {
@@ -196,7 +197,7 @@ bool rb_services_submit(struct rb_services *services, struct rb_request *request
         pthread_cond_signal(&services->changed);
     }
     pthread_mutex_unlock(&services->lock);
-    return accepted;
+    return accepted ? RB_OK : refusal;
 }
 
 enum rb_err rb_services_create(struct rb_node *node, struct rb_services **ret_services)

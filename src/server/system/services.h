@@ -71,8 +71,8 @@ struct rb_resolver *rb_services_resolver(const struct rb_services *services);
 /** See rb_system_hooks. */
 RB_MUST_CHECK enum rb_err rb_services_prepare(struct rb_services *services, char *error);
 void rb_services_configure(struct rb_services *services);
-/** Any thread. False: the queue is full, or the node stops; `request` stays the caller's. */
-bool rb_services_submit(struct rb_services *services, struct rb_request *request);
+/** Any thread. RB_ERR_FULL, also if the node stops; RB_ERR_LIMIT: no thread. `request` then stays the caller's. */
+enum rb_err rb_services_submit(struct rb_services *services, struct rb_request *request);
 /** Returns RB_PAGE_COUNTED counters for the HTTP monitor, which VARZ shows as http_req_stats. */
 struct rb_counter *rb_services_page_requests(struct rb_services *services);
 /** Ends the thread and drops waiting requests. Call while the shards still run. */

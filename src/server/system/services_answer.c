@@ -80,9 +80,7 @@ static void begin(struct answer *a)
 
 static bool fail_memory(struct answer *a)
 {
-    struct rb_env env;
-    rb_env_init_system(&env);
-    rb_shortage_report(rb_budget_shortages(a->by->source.budget), rb_env_now(&env),
+    rb_shortage_report(rb_budget_shortages(a->by->source.budget), rb_env_system_now(),
                        RB_RESOURCE_MEMORY, RB_GROWTH_PAGES,
                        "the request with reply subject '%.*s' is refused (memory_budget)",
                        RB_S_ARG(a->request->reply));

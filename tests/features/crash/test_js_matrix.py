@@ -416,7 +416,7 @@ def forget_large(scene):
 @check("disk: the leader's is full")
 def full_disk(scene):
     leader, _, _ = scene.begin()
-    fill_until_refused(scene, [leader], lambda _: "the disk is full" in leader.log())
+    fill_until_refused(scene, [leader], lambda _: "Out of disk space" in leader.log())
     goes_on_without(scene, leader)
     fill = iter(range(150)) # more than its log has room for
     with scene.client() as js:

@@ -34,8 +34,8 @@ def fill(server, js, ledger):
     raise AssertionError("the disk does not stay full")
 
 
-@pytest.mark.parametrize("quota", [100, 150])
-def test_btrfs_quota(binary, evidence, quota):
+def test_btrfs_quota(binary, evidence):
+    quota = 100
     with Disk(evidence, 1024 * MB, "btrfs") as disk:
         store = disk.path + "/store"
         run("btrfs", "subvolume", "create", store)

@@ -10,11 +10,11 @@ import pytest
 from harness import confined, js_servers, prom
 from harness.checks import until
 from harness.jetstream import Js
+from harness.marks import LONG
 from harness.natsclient import Client
 from harness.server import ServerError, connect
 
 REFUSAL = b"-ERR 'maximum connections exceeded'\r\n"
-LONG = pytest.mark.part("long")
 KINDS = {"uring": {}, "epoll": {"more": "transport: epoll"}, "encrypted": {"jetstream": 'key: "%s"' % ("0123456789abcdef" * 2)}}
 
 

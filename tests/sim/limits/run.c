@@ -13,8 +13,8 @@ const char *stream_config(const struct world *w, const char *name, const char *s
 {
     static char config[256];
     return sim_format(config,
-                      "{\"name\":\"%s\",\"subjects\":[\"%s\"],\"num_replicas\":%u,\"max_"
-                      "consumers\":99999,\"duplicate_window\":%llu}",
+                      "{\"name\":\"%s\",\"subjects\":[\"%s\"],\"num_replicas\":%u,"
+                      "\"max_consumers\":99999,\"duplicate_window\":%llu}",
                       name, subject, w->role == SINGLE ? 1 : SERVERS_MAX,
                       (unsigned long long)window_ns);
 }
@@ -179,11 +179,9 @@ static void run_seed(struct world *w)
 {
     static const char *const resources[] = { "disk", "quota", "memory" };
     static const char *const roles[] = { "single server", "leader", "follower", "all servers" };
-    static const uint32_t least_mib[] = { 16, 16, 16 };
     const struct growth *growth = choose_cell(w);
     w->seed.now_ns = &w->now_ns;
-    w->capacity_bytes =
-        (least_mib[w->resource] + (w->role == SINGLE ? 0 : 8) + seed_below(&w->seed, 4)) * MIB;
+    w->capacity_bytes = ((w->role == SINGLE ? 16 : 24) + seed_below(&w->seed, 4)) * MIB;
     (void)snprintf(w->wanted_line, sizeof(w->wanted_line),
                    "Out of %s for %s: ", rb_resource_name(reported(w)),
                    rb_growth_name(growth->reported_as));

@@ -380,7 +380,7 @@ static struct js_rig *open_nearly_full(uint64_t free_bytes)
 
 TEST(a_purge_frees_the_open_segment)
 {
-    struct js_rig *rig = open_nearly_full(2u << 20);
+    struct js_rig *rig = open_nearly_full(1280u << 10);
     js_rig_expect(rig, "$JS.API.STREAM.PURGE.K", NULL, "{\"keep\":30}", "\"purged\":470");
     js_rig_advance(rig, UINT64_C(6000000000));
     assert_true(is_taken(rig));
