@@ -32,5 +32,5 @@ bool rb_msgtidy_must_unpack(const struct rb_msgstore *store);
 uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_bytes);
 /** Begins to compact sparse segments, also the open one, and to build a sparse index anew. */
 void rb_msgtidy_begin(struct rb_msgstore *store);
-/** True until that has ended. Two checkpoints then free the space. */
+/** True until that has ended, or waits for room. Two checkpoints then free the space. */
 bool rb_msgtidy_works(const struct rb_msgstore *store);

@@ -146,7 +146,8 @@ void rb_msgtidy_begin(struct rb_msgstore *store)
 
 bool rb_msgtidy_works(const struct rb_msgstore *store)
 {
-    return store->moving != NULL || !rb_list_empty(&store->candidates) ||
+    return store->moving != NULL ||
+           (!rb_list_empty(&store->candidates) && rb_list_empty(&store->refused_link)) ||
            rb_index_rebuilds(store->index);
 }
 

@@ -1,8 +1,10 @@
 """Volumes that are small, hide a quota or tell no size: what tests/sim/limits cannot show."""
 
 import contextlib
+import itertools
 import os
 import pathlib
+import random
 import signal
 
 import pytest
@@ -151,3 +153,17 @@ def test_small_follower(binary, evidence):
         assert timing.until(lambda: FULL in findings(small) and disk.free() > 2 * MB and small.page("/healthz") == {"status": "ok"})
         assert js.raw("STREAM.PURGE.S", {"keep": 1500}).get("success")
         assert timing.until(lambda: small.page("/jsz")["messages"] == 1500 and not findings(small), 60), small.log()
+
+
+def test_scattered_purge_of_a_packed_index(binary, evidence):
+    """It makes the packed pages longer before it frees anything."""
+    with Disk(evidence, 100 * MB) as disk, server_in(binary, disk.path + "/store") as server, Js(server) as js:
+        js.stream("S")
+        chance, numbers = random.Random(1), itertools.count()
+        for _ in range(4):  # a calm server packs the index, and has room again
+            while "error" not in js.store("s.a"):
+                js.send(b"".join(b"PUB s.%d.%d 100\r\n%s\r\n" % (next(numbers), chance.random() < 0.7, bytes(100)) for _ in range(2000)))
+            timing.pause(12)
+        assert js.raw("STREAM.PURGE.S", {"filter": "s.*.1"})["purged"] > 100_000
+        assert timing.until(lambda: disk.free() > 30 * MB), server.log()
+        until_taken(js, Ledger("s.a"))

@@ -162,3 +162,20 @@ def test_more_idle_streams_than_could_be_busy(binary, tmp_path):
     assert count * (64 << 10) > 32 << 20 and "checkpoint failed" not in server.log()
     with server, Js(server, user="app") as js:
         confined.read_from_all(js, count)
+
+
+def test_interest_of_a_larger_server(binary):
+    """A server that had no memory for a subscription elsewhere learns of it later."""
+    with Cluster([binary] * 2, ["memory_budget: 16MB", ""], shards=2) as cluster:
+        small, large = cluster.start().nodes
+        with Js(large) as reader:
+            with Loads(large.port) as loads:
+                loads.feeder.socket.sendall(b"".join(b"SUB %01000d %d\r\n" % (i, i) for i in range(2, 20_000)))
+                confined.assert_reported(small, MEMORY, "subscriptions")
+                reader.subscribe("late")
+
+            def arrives():
+                with Js(small) as writer:
+                    writer.publish("late")
+                    return reader.next("late", LOST)
+            until("a message arrives", arrives)
