@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <time.h>
 
-#include <cmocka.h>
-
 #include "consumer_rig.h"
 #include "js/consumer/consumer.h"
+
+#include <cmocka.h>
 
 #define MESSAGES 1000000u
 #define BATCH 100u

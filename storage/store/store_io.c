@@ -10,7 +10,7 @@
  */
 #include <string.h>
 
-#include "storage/store/store_inside.h"
+#include "storage/store/store_opening.h"
 
 #define LOOKED_AT_MAX 64u
 #define AHEAD_BLOCKS 4u /* for a reader that has crossed a block, if the cache has room */

@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ringbus/bounds.h"
 #include "ringbus/check.h"
 #include "ringbus/ring.h"
 #include "server/config/config.h"
