@@ -17,7 +17,7 @@
 #define SEGMENT_BYTES_MAX (UINT64_C(32) << 20)
 /* For logs, reserve and ballast. */
 #define FIXED_BYTES_MAX (UINT64_C(1) << 30)
-#define FIXED_BYTES_MIN (UINT64_C(48) << 20)
+#define FIXED_BYTES_MIN (UINT64_C(80) << 20)
 #define FIXED_PARTS 8u
 #define UNSIZED_BYTES                                                                              \
     (UINT64_C(1) << 40) /* nats-server's limit for a disk that it cannot measure */
