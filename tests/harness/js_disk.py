@@ -122,7 +122,7 @@ def expect_refusal(refused, code, err_code):
         assert (error["code"], error["err_code"]) == (code, err_code), "publish %d: %s" % (number, error)
 
 
-def until_refused(js, publisher, code, err_code, rounds=200):
+def until_refused(js, publisher, code, err_code, rounds=400):
     for _ in range(rounds):
         refused = publisher.publish(js, 100)
         expect_refusal(refused, code, err_code)

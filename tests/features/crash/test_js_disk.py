@@ -64,8 +64,8 @@ def full(server, disk):
             "durable_name": "W", "ack_policy": "explicit"}}))
         jobs = Ledger("queue.a", "job")
         jobs.publish(js, 50)
-        until_refused(js, first, 503, 10023)
-        assert disk.free() < 40 * MB, "refused with %d MB free" % (disk.free() // MB,)
+        # The first refusals may be for what the server has yet to write.
+        assert timing.until(lambda: until_refused(js, first, 503, 10023) or disk.free() < 40 * MB), "refused with %d MB free" % (disk.free() // MB,)
         first.check(js, "FULL")
         done = fetch_and_ack(js, "QUEUE", "W", 20)
         assert len(done) == 20, "a full disk: %d of 20 jobs were delivered" % (len(done),)

@@ -371,9 +371,11 @@ static struct js_rig *open_nearly_full(uint64_t free_bytes)
     struct rb_sim_disk_options disk = { .capacity_bytes = 1u << 30 };
     rb_sim_disk_set(rig->disk, &disk);
     js_rig_advance(rig, UINT64_C(2000000000));
-    disk.capacity_bytes -= rig->js->space.free_bytes - free_bytes;
-    rb_sim_disk_set(rig->disk, &disk);
-    js_rig_advance(rig, UINT64_C(2000000000));
+    while (rig->js->space.free_bytes > free_bytes) { /* the log gives up its spare files, too */
+        disk.capacity_bytes -= rig->js->space.free_bytes - free_bytes;
+        rb_sim_disk_set(rig->disk, &disk);
+        js_rig_advance(rig, UINT64_C(4000000000));
+    }
     assert_false(is_taken(rig));
     return rig;
 }
