@@ -118,6 +118,7 @@ static bool find_checked(const struct rb_js_stream *stream, const struct rb_js_r
         *ret_seq = rb_msgstore_next(stream->store, walk->at + 1);
         return true;
     }
+    *steps += *steps == 0; /* or a short slice would make no progress */
     return rb_msgstore_cursor_find(walk->cursor, walk->at + 1, steps, ret_seq);
 }
 
