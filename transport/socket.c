@@ -286,10 +286,11 @@ int rb_listen_socket_accept(const struct rb_listen_socket *listener,
     };
     int error;
     if (rb_descriptors_take(descriptors, listener->reserve, &ret_socket->pool)) {
-        /* Past the C library, because ThreadSanitizer watches descriptors there and does not see
-         * that a message of a ring hands this one to another thread. */
-        ret_socket->fd =
-            (int)syscall(SYS_accept4, listener->fd, NULL, NULL, SOCK_CLOEXEC | type_flags);
+        /* A ring's blocking socket goes past the C library, because ThreadSanitizer watches
+         * descriptors there and does not see that the ring hands this one to another thread. */
+        ret_socket->fd = type_flags == 0
+                             ? (int)syscall(SYS_accept4, listener->fd, NULL, NULL, SOCK_CLOEXEC)
+                             : accept4(listener->fd, NULL, NULL, SOCK_CLOEXEC | type_flags);
         if (ret_socket->fd >= 0) {
             return 0;
         }
