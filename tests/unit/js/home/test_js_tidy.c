@@ -311,3 +311,19 @@ TEST(a_start_reads_the_log_once_for_all_streams)
         assert_int_equal(found.last_seq, ROUNDS);
     }
 }
+
+TEST(an_account_that_lacked_memory_resumes)
+{
+    struct js_rig *rig = *state;
+    js_rig_advance(rig, 60 * SECOND_NS);
+    rig->limits.tier_mask = 1;
+    rig->budget.limit_bytes = 1;
+    js_rig_accounts_changed(rig);
+    js_rig_advance(rig, 5 * SECOND_NS);
+    assert_true(js_rig_logged(rig, "JetStream is off for account \"A\""));
+    assert_false(js_rig_js_account(rig)->enabled);
+    rig->budget.limit_bytes = 0;
+    js_rig_advance(rig, 2 * SECOND_NS);
+    js_rig_expect(rig, "$JS.API.STREAM.NAMES", NULL, "", "\"total\":0");
+    assert_true(js_rig_js_account(rig)->enabled);
+}
