@@ -85,6 +85,8 @@ static inline bool rb_budget_is_short(const struct rb_budget *budget, uint32_t p
 
 /** Zeroed heap memory counted against `budget` (may be NULL). NULL when refused. */
 void *rb_alloc(struct rb_budget *budget, size_t bytes);
+/** As rb_alloc, by rb_budget_force. NULL only when the system refuses. */
+void *rb_alloc_forced(struct rb_budget *budget, size_t bytes);
 /** `bytes` must be what rb_alloc got. `ptr` may be NULL. */
 void rb_free(struct rb_budget *budget, void *ptr, size_t bytes);
 /** Grows or shrinks; keeps the old block on failure. New bytes are not zeroed. */

@@ -88,6 +88,13 @@ void *rb_alloc(struct rb_budget *budget, size_t bytes)
     return ptr;
 }
 
+void *rb_alloc_forced(struct rb_budget *budget, size_t bytes)
+{
+    void *const ptr = rb_alloc(NULL, bytes);
+    rb_budget_force(budget, ptr == NULL ? 0 : bytes);
+    return ptr;
+}
+
 void rb_free(struct rb_budget *budget, void *ptr, size_t bytes)
 {
     if (ptr != NULL) {

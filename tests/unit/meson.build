@@ -17,7 +17,7 @@ unit_files = {
   'jwt': ['jwt'],
   'tls': ['tls', 'tls_context', 'tls_data', 'tls_resumed', 'tls_verify'],
   'raft': ['raft', 'raft_members', 'raft_search'],
-  'cluster': ['dedicated', 'discovery', 'members', 'renewal', 'replication', 'replication_frame', 'replication_login'],
+  'cluster': ['dedicated', 'dialer', 'discovery', 'members', 'renewal', 'replication', 'replication_frame', 'replication_login'],
   'core': ['accounts', 'churn', 'deliver', 'gates', 'interest', 'kinds', 'large', 'link', 'mapping', 'memory', 'perms', 'settle',
     'stall', 'sublist', 'sublist_cache', 'sublist_memory', 'sublist_walk', 'trace', 'visit', 'watermark'],
   'transport': ['dpdk_sender', 'mux', 'pipe_mux', 'pipe_threads', 'sim_net', 'transport_epoll', 'transport_pipe', 'transport_sim',

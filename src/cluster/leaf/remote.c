@@ -315,7 +315,7 @@ void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_info *info)
 static void add_remote(struct rb_leafs *leafs, uint32_t index, uint64_t key)
 {
     struct rb_core *core = leafs->core;
-    struct remote *remote = rb_alloc(core->budget, sizeof(*remote));
+    struct remote *remote = rb_alloc_forced(core->budget, sizeof(*remote));
     if (remote != NULL) {
         remote->port = (struct rb_link_port){ .core = core,
                                               .label = "Leafnode",

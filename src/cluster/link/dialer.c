@@ -9,10 +9,14 @@
 #define MISDIRECTED_MAX 200u
 #define MISDIRECTED_NS UINT32_C(10000000)
 #define OUTDATED_NS (RB_SECOND_NS / 20)
+/* Only a dialer tries again, so the budget refuses none, unless gossip names servers without end. */
+#define FORCED_USES_MAX 512u
 
 void *rb_dialer_acquire(struct rb_link_port *port, const struct rb_dialer_kind *kind)
 {
-    struct rb_dialer *dialer = rb_alloc(port->core->budget, kind->bytes);
+    struct rb_dialer *dialer = port->use_count < FORCED_USES_MAX
+                                   ? rb_alloc_forced(port->core->budget, kind->bytes)
+                                   : rb_alloc(port->core->budget, kind->bytes);
     if (dialer != NULL) {
         dialer->port = port;
         dialer->kind = kind;
