@@ -23,6 +23,11 @@ def with_files(limit):
     return ["prlimit", "--nofile=%d" % limit, *UNPRIVILEGED]
 
 
+def allow_all_files():
+    """Lets the test itself open as many as it may."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+
+
 def threads(server):
     """How many have each name. That of an io_uring worker has its shard's id."""
     def name(task):

@@ -11,6 +11,7 @@
 #include "cluster/gateway/gateway_inside.h"
 
 #include "base/base64.h"
+#include "cluster/link/interest.h"
 #include "cluster/link/message.h"
 #include "core/account/leaf_interest.h"
 #include "proto/subject.h"
@@ -161,13 +162,14 @@ void rb_gateway_apply_interest(struct rb_gateway *gateway, const struct rb_route
     if (entry == NULL || rb_account_weights(account, &key, dest).of_dest == wanted) {
         return;
     }
-    uint32_t step = wanted ? 1 : UINT32_MAX;
     entry->used = true;
-    entry->sub_count += step;
-    entry->queue_count += op->queue.len > 0 ? step : 0;
-    gateway->sub_count += wanted ? 1 : UINT64_MAX;
     rb_gateway_note_subject(gateway, op->subject);
-    gateway->link.lacks_interest |= !rb_account_remote(account, &key, dest, wanted);
+    if (rb_link_set_interest(&gateway->link, account, &key, dest, wanted ? 1U : 0U, true)) {
+        const uint32_t step = wanted ? 1 : UINT32_MAX;
+        entry->sub_count += step;
+        entry->queue_count += op->queue.len > 0 ? step : 0;
+        gateway->sub_count += wanted ? 1 : UINT64_MAX;
+    }
     rb_conn_count_change(&gateway->link.conn);
 }
 

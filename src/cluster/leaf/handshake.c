@@ -12,6 +12,7 @@
 
 #include "base/duration.h"
 #include "core/client/identity.h"
+#include "core/conn/admit.h"
 #include "core/conn/codec.h"
 #include "proto/encode.h"
 #include "proto/node_hash.h"
@@ -262,6 +263,10 @@ static bool join(struct rb_leaf *leaf, struct rb_account *account, struct rb_sli
     struct rb_link *link = &leaf->link;
     struct rb_conn *conn = &link->conn;
     struct rb_budget *budget = conn->core->budget;
+    if (!link->dialled && !rb_admit_leaf_node(conn->core, leaf->leafs->conns.count)) {
+        rb_leaf_refuse(leaf, RB_CLOSE_MEMORY, "maximum connections exceeded");
+        return false;
+    }
     leaf->end.name = rb_slice_text(link->peer_name);
     if (!rb_slice_set(budget, &leaf->domain, domain) ||
         !rb_slice_set(budget, &leaf->remote_account, remote_account) ||

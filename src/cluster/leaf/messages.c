@@ -2,6 +2,7 @@
 #include "cluster/leaf/leaf_inside.h"
 
 #include "base/duration.h"
+#include "cluster/link/interest.h"
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
 #include "core/account/replies.h"
@@ -107,13 +108,15 @@ static void apply_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
     if (op->kind == RB_ROUTE_UNSUB) {
         if (sub != NULL) {
             rb_conn_unsubscribe(conn, sub);
+            rb_link_release_interest(&leaf->link, op->subject, op->queue);
         }
     } else if (sub != NULL) {
         rb_account_weigh(conn->account, sub, weight);
     } else if (check_interest(leaf, op) &&
-               rb_conn_subscribe_leaf(conn, op->subject, op->queue, weight) != RB_OK) {
-        rb_conn_log(conn, RB_LOG_ERR, "memory budget spent: interest of a leaf node refused");
-        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+               (!rb_link_admit_interest(&leaf->link, op->subject, op->queue) ||
+                rb_conn_subscribe_leaf(conn, op->subject, op->queue, weight) != RB_OK)) {
+        rb_conn_report_memory(conn, RB_GROWTH_SUBSCRIPTIONS, "is a leaf node, and is closed");
+        rb_leaf_refuse(leaf, RB_CLOSE_MEMORY, "maximum subscriptions exceeded");
     }
     rb_conn_count_change(conn);
 }

@@ -20,6 +20,7 @@
  */
 #include "cluster/route/route_inside.h"
 
+#include "cluster/link/interest.h"
 #include "cluster/link/message.h"
 #include "core/account/leaf_interest.h"
 #include "proto/subject.h"
@@ -181,7 +182,10 @@ void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *o
     const bool leafs = op->origin.len > 0;
     const struct rb_interest_key key = { op->subject, op->queue, op->origin,
                                          leafs ? RB_OF_LEAFS : RB_OF_CLUSTER, 0 };
-    route->link.lacks_interest |= !rb_account_remote(
-        account, &key, dest, leafs && weight > RB_LEAF_WEIGHT_MAX ? RB_LEAF_WEIGHT_MAX : weight);
+    /* Each message is checked against the denied subjects, but not against the allowed ones. */
+    const bool may_widen = rb_routes_options(route->routes)->export.allow_count == 0;
+    (void)rb_link_set_interest(&route->link, account, &key, dest,
+                               leafs && weight > RB_LEAF_WEIGHT_MAX ? RB_LEAF_WEIGHT_MAX : weight,
+                               may_widen);
     rb_conn_count_change(&route->link.conn);
 }

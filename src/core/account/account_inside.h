@@ -22,8 +22,6 @@ void rb_account_withdraw(struct rb_account *account, struct rb_slice subject, st
 void rb_account_tell_watches(struct rb_account *account, struct rb_slice subject);
 /** Sets `beyond_cluster` on all shards. */
 void rb_accounts_reach_beyond(struct rb_core *core);
-/** Logs that memory was refused for a key. */
-void rb_account_say_unknown(const struct rb_account *account, const struct rb_interest_key *key);
 
 /* copy.c */
 /** Brings one weight of the copy up to date, if there is a copy. */

@@ -280,11 +280,7 @@ bool rb_account_remote(struct rb_account *account, const struct rb_interest_key 
                        uint32_t weight)
 {
     account->took_peers |= key->kind != RB_OF_GATEWAYS;
-    if (rb_account_share(account, key, dest, weight) != RB_OK) {
-        rb_account_say_unknown(account, key);
-        return false;
-    }
-    return true;
+    return rb_account_share(account, key, dest, weight) == RB_OK;
 }
 
 static void withdraw(struct rb_account *account, struct rb_slice subject, struct rb_slice queue)

@@ -12,12 +12,11 @@
 
 #include "core/account/account.h"
 
-/**
- * Sets the interest of a peer or gateway whose connection this shard has. Without memory it logs
- * that and returns false, and the interest stays unknown.
- */
+/** Sets the interest of a peer or gateway whose connection this shard has. False: no memory. */
 bool rb_account_remote(struct rb_account *account, const struct rb_interest_key *key, uint32_t dest,
                        uint32_t weight);
+/** Reports that memory was refused for a key. */
+void rb_account_say_unknown(const struct rb_account *account, const struct rb_interest_key *key);
 /** Takes a notice of another shard. */
 void rb_account_notice(struct rb_account *account, const struct rb_interest_notice *notice);
 

@@ -8,7 +8,8 @@
 #define EARLY_PARTS 6u
 #define LATE_PARTS 32u
 #define MUCH_PARTS 16u /* of the budget */
-#define SUBSCRIPTION_BYTES 256u
+#define LEAF_OUTPUT_BYTES                                                                          \
+    4096u /* in server and kernel: all leaf nodes get a new subscription at once */
 #define FEW_SUBSCRIPTIONS 16u
 #define BUDGET_BYTES_PER_PLACE (2u << 20)
 #define PLACES_MIN 4u
@@ -23,14 +24,19 @@ static uint64_t equal_budget(const struct rb_core *core)
 static bool clients_take_much(const struct rb_core *core)
 {
     return rb_counter_get(&core->stats.conns) * (sizeof(struct rb_conn) + RB_SOCKET_IDLE_BYTES) +
-               rb_counter_get(&core->stats.subs) * SUBSCRIPTION_BYTES >
+               rb_counter_get(&core->stats.subs) * RB_SUBSCRIPTION_BYTES >
            equal_budget(core) / MUCH_PARTS;
+}
+
+bool rb_admit_is_ample(const struct rb_core *core)
+{
+    return rb_budget_has_room(core->budget, EARLY_PARTS);
 }
 
 /* Invariant 1. */
 static bool clients_may_grow(const struct rb_core *core)
 {
-    return rb_budget_has_room(core->budget, EARLY_PARTS) ||
+    return rb_admit_is_ample(core) ||
            (rb_budget_has_room(core->budget, LATE_PARTS) && !clients_take_much(core));
 }
 
@@ -102,4 +108,13 @@ bool rb_admit_subscription(const struct rb_conn *conn)
            (conn->subs.count < FEW_SUBSCRIPTIONS &&
             (rb_admit_is_reserved(conn) || rb_budget_has_room(core->budget, LATE_PARTS) ||
              !clients_take_much(core)));
+}
+
+bool rb_admit_leaf_node(const struct rb_core *core, uint64_t count)
+{
+    const uint64_t output_bytes = count * LEAF_OUTPUT_BYTES;
+    return clients_may_grow(core) &&
+           (output_bytes < equal_budget(core) / LATE_PARTS ||
+            rb_budget_has_room_beside(core->budget, EARLY_PARTS, output_bytes,
+                                      output_bytes * core->options.shard_count));
 }

@@ -1,4 +1,4 @@
-/* admit.h - admits clients and subscriptions against the memory budget.
+/* admit.h - admits clients, leaf nodes and subscriptions against the memory budget.
  *
  * 1. Where they have taken much memory, they stop before JetStream has to refuse anything. Where
  *    others have taken it, they go on for a while after that.
@@ -10,9 +10,15 @@
 
 #include "core/conn/conn.h"
 
+#define RB_SUBSCRIPTION_BYTES 256u
+
+/** True while any connection and subscription is admitted. */
+bool rb_admit_is_ample(const struct rb_core *core);
 /** For a new client. False: it is refused, and that is reported. */
 bool rb_admit_client(struct rb_conn *conn);
 bool rb_admit_subscription(const struct rb_conn *conn);
+/** For a leaf node that dials a shard which has `count` of them. */
+bool rb_admit_leaf_node(const struct rb_core *core, uint64_t count);
 /** Frees the client's place in the reserve, if it has one. */
 void rb_admit_leave(struct rb_conn *conn);
 

@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import resource
 import socket
 
 import pytest
@@ -119,7 +118,7 @@ def make_jobs(cluster, leader):
 @pytest.mark.parametrize("role", ["single", "leader", "follower"])
 @pytest.mark.parametrize(("short", "grow", "user"), CELLS, ids=["%s-%s" % (short.split()[-1], grow.__name__) for short, grow, _ in CELLS])
 def test_cell(binary, short, grow, user, role):
-    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    confined.allow_all_files()
     texts = [CONFIG % {"name": at} for at in range(1 if role == "single" else 3)]
     texts[0] += "server_tags: [short]\n" + "memory_budget: 32MB" * (short == MEMORY)
     with Cluster([binary] * len(texts), texts, None if role == "single" else "", shards=2) as cluster:
@@ -162,20 +161,3 @@ def test_more_idle_streams_than_could_be_busy(binary, tmp_path):
     assert count * (64 << 10) > 32 << 20 and "checkpoint failed" not in server.log()
     with server, Js(server, user="app") as js:
         confined.read_from_all(js, count)
-
-
-def test_interest_of_a_larger_server(binary):
-    """A server that had no memory for a subscription elsewhere learns of it later."""
-    with Cluster([binary] * 2, ["memory_budget: 16MB", ""], shards=2) as cluster:
-        small, large = cluster.start().nodes
-        with Js(large) as reader:
-            with Loads(large.port) as loads:
-                loads.feeder.socket.sendall(b"".join(b"SUB %01000d %d\r\n" % (i, i) for i in range(2, 20_000)))
-                confined.assert_reported(small, MEMORY, "subscriptions")
-                reader.subscribe("late")
-
-            def arrives():
-                with Js(small) as writer:
-                    writer.publish("late")
-                    return reader.next("late", LOST)
-            until("a message arrives", arrives)
