@@ -115,6 +115,20 @@ static inline bool rb_budget_has_room(const struct rb_budget *budget, uint32_t p
     return rb_budget_has_room_beside(budget, parts, 0, 0);
 }
 
+#define RB_BUDGET_AMPLE_PARTS 6u    /* of the pool */
+#define RB_BUDGET_REQUEST_PARTS 64u /* of what is left */
+/** True while connections, subscriptions and requests may grow, whatever they have taken. JetStream stops later. */
+static inline bool rb_budget_is_ample(const struct rb_budget *budget)
+{
+    return rb_budget_has_room(budget, RB_BUDGET_AMPLE_PARTS);
+}
+/** True if an account, connection or consumer whose waiting requests take `own_bytes` may have one more. */
+static inline bool rb_budget_admits_request(const struct rb_budget *budget, uint64_t own_bytes)
+{
+    return rb_budget_is_ample(budget) ||
+           own_bytes <= rb_budget_left(budget) / RB_BUDGET_REQUEST_PARTS;
+}
+
 /**
  * The size from which a shard derives the limits of its queues: an equal part of the budget while
  * half of the pool is free, and more or less with that. UINT64_MAX: there is no limit.

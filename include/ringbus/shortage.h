@@ -27,6 +27,7 @@ enum rb_growth {
     RB_GROWTH_DELIVERIES, /* unacknowledged messages */
     RB_GROWTH_CONNECTIONS,
     RB_GROWTH_SUBSCRIPTIONS,
+    RB_GROWTH_REQUESTS, /* that wait for their answers */
     RB_GROWTH_SESSIONS,
     RB_GROWTH_RECEIVERS, /* the output of slow ones */
     RB_GROWTH_PAGES,     /* of the monitor */

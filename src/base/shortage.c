@@ -25,11 +25,17 @@ const char *rb_resource_name(enum rb_resource resource)
 const char *rb_growth_name(enum rb_growth growth)
 {
     static const char *const names[RB_GROWTHS] = {
-        [RB_GROWTH_MESSAGES] = "messages",       [RB_GROWTH_STREAMS] = "streams",
-        [RB_GROWTH_CONSUMERS] = "consumers",     [RB_GROWTH_DELIVERIES] = "unacknowledged messages",
-        [RB_GROWTH_CONNECTIONS] = "connections", [RB_GROWTH_SUBSCRIPTIONS] = "subscriptions",
-        [RB_GROWTH_SESSIONS] = "MQTT sessions",  [RB_GROWTH_RECEIVERS] = "slow receivers",
-        [RB_GROWTH_PAGES] = "monitor pages",     [RB_GROWTH_FILES] = "files",
+        [RB_GROWTH_MESSAGES] = "messages",
+        [RB_GROWTH_STREAMS] = "streams",
+        [RB_GROWTH_CONSUMERS] = "consumers",
+        [RB_GROWTH_DELIVERIES] = "unacknowledged messages",
+        [RB_GROWTH_CONNECTIONS] = "connections",
+        [RB_GROWTH_SUBSCRIPTIONS] = "subscriptions",
+        [RB_GROWTH_SESSIONS] = "MQTT sessions",
+        [RB_GROWTH_RECEIVERS] = "slow receivers",
+        [RB_GROWTH_PAGES] = "monitor pages",
+        [RB_GROWTH_FILES] = "files",
+        [RB_GROWTH_REQUESTS] = "waiting requests",
     };
     return names[growth];
 }

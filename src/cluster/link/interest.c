@@ -18,7 +18,7 @@ static uint64_t interest_bytes(struct rb_slice subject, struct rb_slice queue)
 bool rb_link_admit_interest(struct rb_link *link, struct rb_slice subject, struct rb_slice queue)
 {
     const struct rb_core *const core = link->conn.core;
-    if (rb_admit_is_ample(core)) {
+    if (rb_budget_is_ample(core->budget)) {
         link->late_interest_bytes = 0;
         return true;
     }
@@ -39,7 +39,7 @@ void rb_link_release_interest(struct rb_link *link, struct rb_slice subject, str
 static bool admit_weight(struct rb_link *link, const struct rb_account *account,
                          const struct rb_interest_key *key, uint32_t dest, uint32_t weight)
 {
-    if (link->late_interest_bytes == 0 && rb_admit_is_ample(link->conn.core)) {
+    if (link->late_interest_bytes == 0 && rb_budget_is_ample(link->conn.core->budget)) {
         return true;
     }
     const bool known = rb_account_weights(account, key, dest).of_dest > 0;

@@ -17,6 +17,7 @@
 #include "core/account/perms.h"
 #include "core/account/share.h"
 #include "jwt/account.h"
+#include "ringbus/budget.h"
 #include "ringbus/check.h"
 
 #define SWEEP_NS (5 * UINT64_C(1000000000))
@@ -369,4 +370,17 @@ void rb_accounts_deinit(struct rb_core *core)
     rb_free(core->budget, core->accounts, core->account_cap * sizeof(struct rb_account *));
     core->accounts = NULL;
     core->account_cap = 0;
+}
+
+bool rb_account_admit_request(const struct rb_account *account, uint64_t own_bytes,
+                              const char *what)
+{
+    const struct rb_core *const core = account->core;
+    if (rb_budget_admits_request(core->budget, own_bytes)) {
+        return true;
+    }
+    rb_shortage_report(rb_budget_shortages(core->budget), core->now_ns, RB_RESOURCE_MEMORY,
+                       RB_GROWTH_REQUESTS, "%s in account '%.*s' (memory_budget)", what,
+                       RB_S_ARG(account->name));
+    return false;
 }

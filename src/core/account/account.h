@@ -66,6 +66,8 @@ struct rb_account {
     struct rb_perms *default_perms; /* of its JWT, with a count; NULL: not compiled yet */
     /** "_R_.<shard>.>", once this shard called a service of the account. */
     struct rb_internal_sub *responses;
+    uint64_t
+        awaited_bytes; /* of its requests through imports, until their answers (deliver/response.h) */
     const struct rb_passage
         *passage; /* innermost request under way through an export (service.c) */
     uint32_t watch_count;
@@ -242,3 +244,7 @@ size_t rb_shadow_subject(const struct rb_shadow *shadow, struct rb_slice subject
 /** The export of `exporter` that an import of `subject` uses; NULL: none (its defaults then). */
 const struct rb_export *rb_service_export(const struct rb_policy_account *exporter,
                                           struct rb_slice subject);
+
+/** As rb_budget_admits_request, and reports a refusal with `what` the requests are. */
+bool rb_account_admit_request(const struct rb_account *account, uint64_t own_bytes,
+                              const char *what);

@@ -115,7 +115,12 @@ void rb_replies_add(const struct rb_account *account, struct rb_slice mapped)
         reply = NULL;
     }
     if (reply == NULL) {
-        reply = rb_alloc(core->budget, sizeof(*reply) + mapped.len);
+        const size_t bytes = sizeof(*reply) + mapped.len;
+        if (!rb_account_admit_request(account, core->reply_map.count * bytes,
+                                      "requests from gateways")) {
+            free_reply(core, RB_CONTAINER(core->replies.next, struct reply, item)); /* the oldest */
+        }
+        reply = rb_alloc(core->budget, bytes);
         if (reply == NULL) {
             return;
         }

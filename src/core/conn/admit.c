@@ -4,8 +4,7 @@
 #include "base/number.h"
 #include "core/conn/sockets.h"
 
-/* Parts of the pool that stay free; those of JetStream lie between the two (js/space.c). */
-#define EARLY_PARTS 6u
+/* The part of the pool that stays free; those of JetStream lie between it and an ample one (js/space.c). */
 #define LATE_PARTS 32u
 #define MUCH_PARTS 16u /* of the budget */
 #define LEAF_OUTPUT_BYTES                                                                          \
@@ -28,15 +27,10 @@ static bool clients_take_much(const struct rb_core *core)
            equal_budget(core) / MUCH_PARTS;
 }
 
-bool rb_admit_is_ample(const struct rb_core *core)
-{
-    return rb_budget_has_room(core->budget, EARLY_PARTS);
-}
-
 /* Invariant 1. */
 static bool clients_may_grow(const struct rb_core *core)
 {
-    return rb_admit_is_ample(core) ||
+    return rb_budget_is_ample(core->budget) ||
            (rb_budget_has_room(core->budget, LATE_PARTS) && !clients_take_much(core));
 }
 
@@ -115,6 +109,6 @@ bool rb_admit_leaf_node(const struct rb_core *core, uint64_t count)
     const uint64_t output_bytes = count * LEAF_OUTPUT_BYTES;
     return clients_may_grow(core) &&
            (output_bytes < equal_budget(core) / LATE_PARTS ||
-            rb_budget_has_room_beside(core->budget, EARLY_PARTS, output_bytes,
+            rb_budget_has_room_beside(core->budget, RB_BUDGET_AMPLE_PARTS, output_bytes,
                                       output_bytes * core->options.shard_count));
 }

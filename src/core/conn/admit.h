@@ -12,8 +12,6 @@
 
 #define RB_SUBSCRIPTION_BYTES 256u
 
-/** True while any connection and subscription is admitted. */
-bool rb_admit_is_ample(const struct rb_core *core);
 /** For a new client. False: it is refused, and that is reported. */
 bool rb_admit_client(struct rb_conn *conn);
 bool rb_admit_subscription(const struct rb_conn *conn);

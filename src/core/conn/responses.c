@@ -1,8 +1,9 @@
 /* responses.c - allow_responses: the reply subjects that a connection may publish to, because it
  * received them with a message.
  *
- * Entries are in the order of their arrival, so the oldest expire first; beyond ENTRIES_MAX the
- * oldest is removed. The number of answers and their time limit are read from the permissions when
+ * Entries are in the order of their arrival, so the oldest expire first; beyond ENTRIES_MAX, or
+ * while memory is short, the oldest is removed.
+ * The number of answers and their time limit are read from the permissions when
  * an answer comes: a reload may have changed or removed them.
  */
 #include "core/conn/conn.h"
@@ -24,6 +25,7 @@ struct response_entry {
 struct rb_responses {
     struct rb_map map;
     struct rb_list order;
+    uint64_t bytes; /* of the entries */
 };
 
 static bool entry_equal(const void *item, struct rb_slice key)
@@ -43,6 +45,7 @@ static void remove_entry(struct rb_conn *conn, struct response_entry *entry)
     bool found = rb_map_remove(&conn->responses->map, entry_hash(entry), entry);
     rb_assert(found);
     rb_list_remove(&entry->link);
+    conn->responses->bytes -= sizeof(*entry) + entry->reply_len;
     rb_free(conn->core->budget, entry, sizeof(*entry) + entry->reply_len);
 }
 
@@ -61,6 +64,18 @@ static void prune(struct rb_conn *conn, int64_t ttl_ns)
             return;
         }
         remove_entry(conn, oldest);
+    }
+}
+
+/* While memory is short, a new entry of `bytes` replaces the oldest. */
+static void make_room_for_entry(struct rb_conn *conn, uint64_t bytes)
+{
+    const struct rb_responses *const responses = conn->responses;
+    const uint64_t before = responses->bytes;
+    while (
+        responses->bytes + bytes > before &&
+        !rb_account_admit_request(conn->account, responses->bytes, "replies of allow_responses")) {
+        remove_entry(conn, RB_CONTAINER(responses->order.next, struct response_entry, link));
     }
 }
 
@@ -88,6 +103,7 @@ void rb_conn_allow_response(struct rb_conn *conn, struct rb_slice reply)
     struct rb_responses *responses = conn->responses;
     struct response_entry *entry = rb_map_find(&responses->map, rb_slice_hash(reply), reply);
     if (entry == NULL) {
+        make_room_for_entry(conn, sizeof(*entry) + reply.len);
         entry = rb_alloc(conn->core->budget, sizeof(*entry) + reply.len);
         if (entry == NULL) {
             return;
@@ -98,6 +114,7 @@ void rb_conn_allow_response(struct rb_conn *conn, struct rb_slice reply)
             rb_free(conn->core->budget, entry, sizeof(*entry) + reply.len);
             return;
         }
+        responses->bytes += sizeof(*entry) + reply.len;
     } else {
         rb_list_remove(&entry->link);
     }

@@ -110,10 +110,11 @@ void rb_response_free(struct rb_core *core, struct rb_response *response)
     rb_list_remove(&response->link);
     rb_wheel_disarm(&core->wheel, &response->timer);
     rb_latency_free(core, response->latency);
+    const size_t bytes = sizeof(*response) + response->reply_len + response->subject_len;
+    response->requestor->awaited_bytes -= bytes;
     rb_account_release(response->requestor);
     rb_account_release(response->exporter);
-    rb_free(core->budget, response,
-            sizeof(*response) + response->reply_len + response->subject_len);
+    rb_free(core->budget, response, bytes);
 }
 
 /* Invariant 4. The exporter may have mapped the request's subject; then the import must be the same. */
@@ -396,11 +397,13 @@ struct rb_response *rb_response_await(struct rb_account *requestor, struct rb_ac
                                       struct rb_slice reply, struct rb_slice subject)
 {
     struct rb_core *core = requestor->core;
-    if (!listen_for_responses(exporter)) {
+    if (!rb_account_admit_request(requestor, requestor->awaited_bytes,
+                                  "requests through imports") ||
+        !listen_for_responses(exporter)) {
         return NULL;
     }
-    struct rb_response *response =
-        rb_alloc(core->budget, sizeof(*response) + reply.len + subject.len);
+    const size_t bytes = sizeof(struct rb_response) + reply.len + subject.len;
+    struct rb_response *response = rb_alloc(core->budget, bytes);
     if (response == NULL) {
         return NULL;
     }
@@ -421,9 +424,10 @@ struct rb_response *rb_response_await(struct rb_account *requestor, struct rb_ac
         rb_response_token(core->env, response->token);
     } while (rb_response_find(core, response->token) != NULL);
     if (rb_map_insert(&core->response_map, response_hash(response), response) != RB_OK) {
-        rb_free(core->budget, response, sizeof(*response) + reply.len + subject.len);
+        rb_free(core->budget, response, bytes);
         return NULL;
     }
+    requestor->awaited_bytes += bytes;
     response->requestor = rb_account_hold(requestor);
     response->exporter = rb_account_hold(exporter);
     rb_timer_init(&response->timer, RB_TIMER_RESPONSE);

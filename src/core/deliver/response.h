@@ -5,8 +5,8 @@
  *    other.
  * 2. The wait ends with the first answer (single), with an answer without headers and body (stream,
  *    chunked), or when no answer came for the threshold.
- * 3. At most RESPONSES_MAX answers are awaited per shard; beyond that a request finds no
- *    responders.
+ * 3. At most RESPONSES_MAX answers are awaited per shard, and fewer while memory is short; beyond
+ *    that a request finds no responders.
  * 4. Answers pass only while the account has an import for their request: a pull may wait for ever.
  * 5. The interest of 1 outlasts the worker that has sent a pull. So the shard watches the worker's
  *    inbox. When that ends, it subscribes to "_R_.<s>.<n>.GONE", which the consumer sees on any server.

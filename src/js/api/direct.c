@@ -350,7 +350,11 @@ static void put_aside(struct get *get, enum get_step step)
     struct rb_js_api *api = get->api;
     struct rb_js *js = api->account->js;
     size_t bytes = sizeof(*get) + get->reply.len + get->filter.len;
-    struct get *copy = api->get_count < GETS_MAX ? rb_alloc(js->budget, bytes) : NULL;
+    struct get *copy =
+        api->get_count < GETS_MAX && rb_account_admit_request(api->account->account,
+                                                              api->get_count * bytes, "direct gets")
+            ? rb_alloc(js->budget, bytes)
+            : NULL;
     if (copy == NULL) {
         send_status(get, "429 Too Many Requests", RB_S(""));
         free_get(get);

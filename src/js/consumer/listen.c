@@ -16,8 +16,11 @@
 
 #include "js/consumer/consumer_inside.h"
 #include "js/delivery/leader.h"
+#include "js/stream/growth.h"
 
 #define UNDERWAY_NS UINT64_C(100000000)
+#define COMPARED_MAX                                                                               \
+    512u /* of the newest pulls; an older one with the same inbox is kept beside it */
 
 struct overheard {
     struct rb_list link; /* in consumer->life->overheard, oldest first */
@@ -50,7 +53,9 @@ static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice repl
 {
     struct rb_js_consumer_life *life = consumer->life;
     struct rb_js *js = rb_js_consumer_js(consumer);
-    for (struct rb_list *at = life->overheard.prev; at != &life->overheard; at = at->prev) {
+    uint32_t compared = 0;
+    for (struct rb_list *at = life->overheard.prev;
+         at != &life->overheard && compared++ < COMPARED_MAX; at = at->prev) {
         if (rb_slice_equal(rb_slice_of(of_link(at)->reply, of_link(at)->reply_len), reply)) {
             forget(consumer, of_link(at));
             break;
@@ -60,7 +65,11 @@ static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice repl
                                          !may_be_open(consumer, of_link(life->overheard.next)))) {
         forget(consumer, of_link(life->overheard.next));
     }
-    struct overheard *one = rb_alloc(js->budget, sizeof(*one) + reply.len);
+    const size_t bytes = sizeof(struct overheard) + reply.len;
+    if (!rb_js_growth_admit_request(consumer->stream, life->overheard_count * bytes)) {
+        forget(consumer, of_link(life->overheard.next));
+    }
+    struct overheard *one = rb_alloc(js->budget, bytes);
     if (one == NULL) {
         return;
     }

@@ -16,6 +16,7 @@
 #include "core/deliver/service.h"
 #include "js/delivery/delivery_inside.h"
 #include "js/stream/barrier.h"
+#include "js/stream/growth.h"
 #include "proto/header.h"
 
 #define STATUS_LINE_MAX 600
@@ -177,18 +178,30 @@ static bool check_no_wait(struct rb_js_consumer *consumer, struct rb_slice reply
     return true;
 }
 
+static size_t pull_bytes(struct rb_slice reply)
+{
+    return sizeof(struct rb_js_pull) + reply.len + RB_NUID_LEN;
+}
+
+static bool has_room_for_pull(const struct rb_js_consumer *consumer, struct rb_slice reply)
+{
+    const uint64_t waiting = consumer->leader->waiting;
+    return waiting < (uint64_t)consumer->config->max_waiting &&
+           rb_js_growth_admit_request(consumer->stream, waiting * pull_bytes(reply));
+}
+
 static bool admits_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
                         const struct pull_body *body)
 {
     struct rb_js_consumer_leader *leader = consumer->leader;
-    uint64_t max = (uint64_t)consumer->config->max_waiting,
-             now_ns = rb_js_consumer_js(consumer)->now_ns;
-    if (leader->waiting >= max &&
-        (leader->pruned_ns == 0 || now_ns >= leader->pruned_ns + RB_SECOND_NS)) {
+    const uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns;
+    bool fits = has_room_for_pull(consumer, reply);
+    if (!fits && (leader->pruned_ns == 0 || now_ns >= leader->pruned_ns + RB_SECOND_NS)) {
         rb_js_pulls_prune(consumer);
         leader->pruned_ns = now_ns;
+        fits = has_room_for_pull(consumer, reply);
     }
-    if (leader->waiting < max) {
+    if (fits) {
         return true;
     }
     if (body->idle_heartbeat <= 0) {
@@ -214,7 +227,7 @@ static void add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
     struct rb_js *js = rb_js_consumer_js(consumer);
     struct rb_slice pin = body->group.id;
     pin.len = rb_min(pin.len, RB_NUID_LEN); /* longer ids are wrong in any case */
-    size_t bytes = sizeof(struct rb_js_pull) + reply.len + RB_NUID_LEN;
+    const size_t bytes = pull_bytes(reply);
     struct rb_js_pull *pull = rb_alloc(js->budget, bytes);
     if (pull == NULL) {
         rb_js_pull_refuse(consumer, reply, RB_S("409 Exceeded MaxWaiting"));

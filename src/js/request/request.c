@@ -152,7 +152,12 @@ struct rb_js_request *rb_js_request_receive(struct rb_js_account *account,
                                             const struct rb_js_request_parts *parts)
 {
     struct rb_js_request *request =
-        is_allowed(account, endpoint) ? rb_js_request_create(account, endpoint, parts) : NULL;
+        is_allowed(account, endpoint) &&
+                rb_account_admit_request(account->account,
+                                         account->requests.count * parts->payload.len,
+                                         "requests to JetStream")
+            ? rb_js_request_create(account, endpoint, parts)
+            : NULL;
     if (request == NULL) {
         rb_js_request_dropped(account);
     }

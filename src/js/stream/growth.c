@@ -50,6 +50,15 @@ enum rb_err rb_js_growth_report(const struct rb_js_stream *stream, enum rb_growt
     return report_refusal(stream->account, stream->name, growth, err);
 }
 
+bool rb_js_growth_admit_request(const struct rb_js_stream *stream, uint64_t own_bytes)
+{
+    if (rb_budget_admits_request(stream->account->js->budget, own_bytes)) {
+        return true;
+    }
+    (void)rb_js_growth_report(stream, RB_GROWTH_REQUESTS, RB_ERR_MEMORY);
+    return false;
+}
+
 /* A home without streams does not ask the disk, so the word of the others counts, too. */
 enum rb_err rb_js_growth_admit_stream(const struct rb_js_account *account, struct rb_slice name,
                                       bool in_memory, enum rb_js_urgency urgency)

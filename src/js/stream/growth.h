@@ -12,7 +12,9 @@ RB_MUST_CHECK enum rb_err rb_js_growth_check(const struct rb_js_stream *stream,
 RB_MUST_CHECK enum rb_err rb_js_growth_admit_stream(const struct rb_js_account *account,
                                                     struct rb_slice name, bool in_memory,
                                                     enum rb_js_urgency urgency);
-/** Tells operators if `err` is one of those two. Returns `err`. */
+/** As rb_budget_admits_request; reports a refusal. */
+bool rb_js_growth_admit_request(const struct rb_js_stream *stream, uint64_t own_bytes);
+/** Tells operators if `err` is RB_ERR_SPACE or RB_ERR_MEMORY. Returns `err`. */
 enum rb_err rb_js_growth_report(const struct rb_js_stream *stream, enum rb_growth growth,
                                 enum rb_err err);
 

@@ -81,7 +81,8 @@ def test_permissions_hold_without_memory(binary, export):
         subscribe_too_much(site.enter_context(Loads(large.port)), small)
         writer.publish("secret")
         writer.publish("open", "last")
-        assert reader.take(lambda one: one.body == b"last") and not reader.came("secret")
+        until("the last message", lambda: reader.next("open").body == b"last")
+        assert not reader.came("secret")
 
 
 def test_interest_of_a_larger_leaf_node(binary):

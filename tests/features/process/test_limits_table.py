@@ -10,7 +10,7 @@ from harness import confined, js_servers, timing
 from harness.checks import until
 from harness.clusters import LOST, Cluster
 from harness.dashboards import findings
-from harness.jetstream import Js
+from harness.jetstream import Js, Message
 from harness.memory_loads import Loads
 from harness.mqtt_wire import MqttClient
 from harness.natsclient import Client
@@ -20,7 +20,12 @@ pytestmark = [pytest.mark.part("limits"), pytest.mark.timed]
 
 CONFIG = """
 jetstream { store_dir: "STORE/%(name)s", max_file_store: 1G }, unix_socket: "STORE/%(name)s.sock", mqtt { listen: "127.0.0.1:-1" }
-accounts { APP { jetstream: enabled, users: [{user: app, password: app}] }, SYS { users: [{user: sys, password: sys}] } }
+accounts {
+  APP { jetstream: enabled, imports: [{service: {account: FAR, subject: far}}]
+        users: [{user: app, password: app}, {user: near, password: near, permissions: {allow_responses: true}}] }
+  FAR { users: [{user: far, password: far}], exports: [{service: far}] }
+  SYS { users: [{user: sys, password: sys}] }
+}
 system_account: SYS, no_auth_user: app, write_deadline: "100s"
 """
 MEMORY, DESCRIPTORS, THREADS = "memory", "file descriptors", "threads"
@@ -63,6 +68,46 @@ def slow_receivers(server, crowd):
     assert crowd.enter_context(Loads(server.port)).subscribers(30, 30, 40) > 0
 
 
+def unanswered(server, crowd, subject, services=()):
+    """Sends more requests than the budget holds, and returns the statuses that come back."""
+    js, statuses = crowd.enter_context(Js(server, user="app")), set()
+    js.subscribe("reply.>")
+    for _ in range(120):
+        for name in itertools.islice(NAMES, 100):
+            js.publish(subject, reply="reply.%s.%s" % (name, "x" * 3000))
+        for one in (js, *services):
+            one.flush()
+            statuses |= {message.status for message in one.got if isinstance(message, Message)}
+            one.got.clear()
+    return statuses
+
+
+def silent_service(server, crowd, name):
+    service = crowd.enter_context(Js(server, user=name))
+    service.subscribe(name)
+    return service
+
+
+def imported_requests(server, crowd):
+    assert "503" in unanswered(server, crowd, "far", [silent_service(server, crowd, "far")])
+
+
+def allowed_responses(server, crowd):
+    service = silent_service(server, crowd, "near")
+    unanswered(server, crowd, "near", [service])
+    js = crowd.enter_context(Js(server, user="app"))
+    inbox = js.inbox()
+    js.publish("near", reply=inbox)
+    service.publish(service.take(lambda one: isinstance(one, Message) and one.reply == inbox).reply, "yes")
+    assert js.answer(inbox).body == b"yes"
+
+
+def pulls(server, crowd):
+    config = {"durable_name": "idle", "filter_subject": "w.none", "max_waiting": 1_000_000}
+    js_servers.ask(crowd.enter_context(Js(server, user="app")), "CONSUMER.CREATE.W.idle", {"stream_name": "W", "config": config})
+    assert unanswered(server, crowd, "$JS.API.CONSUMER.MSG.NEXT.W.idle") <= {"409 Exceeded MaxWaiting"}  # a follower refuses none
+
+
 def pages(server, crowd):
     subscriptions(server, crowd)
     status, *_, text = server.fetch("/subsz?subs=1&limit=1000000")
@@ -87,6 +132,7 @@ def streams(server, crowd):
 # resource, growth, the user that the server reports
 CELLS = [(MEMORY, connections, "connections"), (MEMORY, subscriptions, "subscriptions"), (MEMORY, sessions, "MQTT sessions"),
          (MEMORY, slow_receivers, "slow receivers"), (MEMORY, pages, "monitor pages"),
+         *((MEMORY, grow, "waiting requests") for grow in (imported_requests, allowed_responses, pulls)),
          (DESCRIPTORS, connections, "connections"), (DESCRIPTORS, sessions, "connections"), (DESCRIPTORS, streams, None),
          (THREADS, streams, None), (THREADS, system_pages, "monitor pages")]
 
