@@ -266,6 +266,7 @@ enum rb_js_timer {
     RB_JS_TIMER_UPKEEP,       /* home/upkeep.c */
     RB_JS_TIMER_API,          /* api: snapshot flow and the like */
     RB_JS_TIMER_SOURCE,
+    RB_JS_TIMER_SOURCES,
     RB_JS_TIMER_SCHEDULE, /* schedule.c: one is due */
     RB_JS_TIMER_ASSIGN,   /* meta/assign.c: a decision is looked at again */
     RB_JS_TIMER_ERASURE,

@@ -221,6 +221,9 @@ static void on_timer(struct rb_js *js, struct rb_timer *timer)
     case RB_JS_TIMER_SOURCE:
         rb_js_source_timer(alarm->owner);
         break;
+    case RB_JS_TIMER_SOURCES:
+        rb_js_sources_timer(alarm->owner);
+        break;
     case RB_JS_TIMER_ASSIGN:
         rb_js_assign_timer(alarm->owner);
         break;

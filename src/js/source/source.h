@@ -53,6 +53,8 @@ void rb_js_sources_resume(struct rb_js_stream *stream);
 /** Call when the stream `origin` begins to serve, or its promise to readers changes: its sources ask at once. */
 void rb_js_sources_wake(struct rb_js_account *account, struct rb_slice origin);
 void rb_js_source_timer(struct rb_js_source *source);
+/** RB_JS_TIMER_SOURCES: tries again to create the sources for which there was no memory. */
+void rb_js_sources_timer(struct rb_js_stream *stream);
 /**
  * The n-th source, or the mirror; NULL: there is none. Also returns how many messages it is behind,
  * and when the origin was last heard (-1: never).

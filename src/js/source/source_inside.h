@@ -83,10 +83,11 @@ enum rb_js_source_state {
 /** The mirror or the sources of a stream that has led with some. */
 struct rb_js_sources {
     struct rb_js_stream *stream;
-    struct rb_list list;    /* struct rb_js_source, as configured; ended ones after them */
-    struct rb_map map;      /* by configuration, without the ended ones */
-    struct rb_chore making; /* creates the sources of a long list */
-    uint32_t made;          /* sources created so far, in the configuration's order */
+    struct rb_list list;      /* struct rb_js_source, as configured; ended ones after them */
+    struct rb_map map;        /* by configuration, without the ended ones */
+    struct rb_chore making;   /* creates the sources of a long list */
+    struct rb_js_alarm retry; /* of that, while memory is short */
+    uint32_t made;            /* sources created so far, in the configuration's order */
     struct rb_msgstore_wait compared; /* of sources that read the stream; they poll */
 };
 

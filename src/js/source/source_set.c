@@ -2,11 +2,13 @@
  * shown in stream info. */
 #include <stdio.h>
 
+#include "base/duration.h"
 #include "base/map.h"
 #include "base/steps.h"
 #include "js/doc/short_hash.h"
 #include "js/source/source_inside.h"
 #include "js/state/state.h"
+#include "js/stream/growth.h"
 #include "proto/transform.h"
 #include "ringbus/check.h"
 
@@ -65,6 +67,8 @@ static bool need_set(struct rb_js_stream *stream)
         (stream->sources = rb_alloc(budget, sizeof(*stream->sources))) != NULL) {
         stream->sources->stream = stream;
         rb_chore_init(&stream->sources->making, "making sources", go_on_making);
+        rb_timer_init(&stream->sources->retry.timer, RB_JS_TIMER_SOURCES);
+        stream->sources->retry.owner = stream;
         rb_list_init(&stream->sources->list);
         rb_map_init(&stream->sources->map, budget, 0, equal_source, hash_source);
     }
@@ -240,32 +244,41 @@ static enum rb_err end_others(struct rb_js_stream *stream)
     return err;
 }
 
-/* Creates up to `most` missing sources, continuing where it stopped. False: memory refused. */
+/* Creates up to `most` missing sources, continuing where it stopped. True: more can follow at once. */
 static bool make_some(struct rb_js_stream *stream, uint32_t most)
 {
+    struct rb_js *const js = stream->account->js;
     uint32_t *at = &stream->sources->made;
     for (uint32_t i = 0; i < most && *at < rb_js_source_count(stream->config); i++) {
         const struct rb_js_source_config *const config = rb_js_nth_source(stream->config, *at);
         rb_steps_take(1);
-        if (find(stream, config) == NULL && make(stream, config) != RB_OK) {
+        if (find(stream, config) == NULL &&
+            (!rb_js_has_memory(js, RB_JS_ORDINARY, false, *at * sizeof(struct rb_js_source)) ||
+             make(stream, config) != RB_OK)) {
+            (void)rb_js_growth_report(stream, RB_GROWTH_STREAMS, RB_ERR_MEMORY);
+            rb_wheel_arm(&js->wheel, &stream->sources->retry.timer, js->now_ns + RB_SECOND_NS);
             return false;
         }
         (*at)++;
     }
-    return true;
+    return *at < rb_js_source_count(stream->config);
 }
 
 static bool go_on_making(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_stream *stream = RB_CONTAINER(chore, struct rb_js_sources, making)->stream;
-    if (stream->phase == RB_JS_STREAM_DELETING) {
-        return false;
-    }
-    if (!make_some(stream, steps / MAKE_STEPS + 1)) {
-        rb_js_stream_go_offline(stream, "memory budget spent: its sources are not pulled");
-        return false;
-    }
-    return stream->sources->made < rb_js_source_count(stream->config);
+    return stream->phase != RB_JS_STREAM_DELETING && make_some(stream, steps / MAKE_STEPS + 1);
+}
+
+static void stop_making(struct rb_js_sources *sources)
+{
+    rb_chore_cancel(&sources->making);
+    rb_wheel_disarm(&sources->stream->account->js->wheel, &sources->retry.timer);
+}
+
+void rb_js_sources_timer(struct rb_js_stream *stream)
+{
+    rb_chores_add(&stream->account->js->core->chores, &stream->sources->making);
 }
 
 enum rb_err rb_js_sources_configure(struct rb_js_stream *stream)
@@ -278,10 +291,7 @@ enum rb_err rb_js_sources_configure(struct rb_js_stream *stream)
     }
     stream->sources->made = 0;
     enum rb_err err = end_others(stream);
-    if (err == RB_OK && !make_some(stream, MADE_AT_ONCE)) {
-        err = RB_ERR_MEMORY;
-    }
-    if (err == RB_OK && stream->sources->made < rb_js_source_count(stream->config)) {
+    if (err == RB_OK && make_some(stream, MADE_AT_ONCE)) {
         rb_chores_add(&stream->account->js->core->chores, &stream->sources->making);
     }
     return err;
@@ -293,7 +303,7 @@ void rb_js_sources_stop(struct rb_js_stream *stream)
     if (stream->sources == NULL) {
         return;
     }
-    rb_chore_cancel(&stream->sources->making);
+    stop_making(stream->sources);
     RB_LIST_EACH_SAFE (struct rb_js_source, source, &stream->sources->list, of_stream) {
         end(source, false);
     }
@@ -321,7 +331,7 @@ void rb_js_sources_free(struct rb_js_stream *stream)
         return;
     }
     struct rb_list *all = &stream->sources->list;
-    rb_chore_cancel(&stream->sources->making);
+    stop_making(stream->sources);
     while (!rb_list_empty(all)) {
         rb_js_source_free(of_stream(all->next));
     }
@@ -392,7 +402,8 @@ struct rb_slice rb_js_source_why(const struct rb_js_stream *stream, uint32_t n, 
     const struct rb_js_source_config *config = rb_js_nth_source(stream->config, n);
     const struct rb_js_source *source = find(stream, config);
     if (source == NULL) {
-        return RB_S("");
+        const bool waits = stream->sources != NULL && rb_timer_armed(&stream->sources->retry.timer);
+        return waits ? RB_S("the server has no memory for it") : RB_S("");
     }
     if (source->error.code != 0) {
         return rb_slice_text(source->error.text);

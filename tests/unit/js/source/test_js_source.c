@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "js/source/source.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
 #include "test.h"
@@ -519,4 +520,25 @@ TEST(many_sources_end_in_slices)
     js_rig_settle(rig);
     js_rig_advance(rig, SECOND_NS);
     assert_int_equal(origin->consumer_map.count, 0);
+}
+
+TEST(a_source_waits_for_memory)
+{
+    struct js_rig *rig = *state;
+    char why[128];
+    js_rig_make(rig, "{\"name\":\"O\"}");
+    js_rig_make(rig, "{\"name\":\"S\"}");
+    publish(rig, "O", 0, 3);
+    const uint64_t taken_bytes = 60u << 20;
+    rig->budget.limit_bytes = rig->budget.used_bytes + (64u << 20);
+    rb_budget_force(&rig->budget, taken_bytes);
+    js_rig_expect(rig, "$JS.API.STREAM.UPDATE.S", NULL,
+                  "{\"name\":\"S\",\"sources\":[{\"name\":\"O\"}]}", "\"config\"");
+    js_rig_advance(rig, 5 * SECOND_NS / 2);
+    expect_info(rig, "S", "\"messages\":0");
+    assert_true(rb_slice_equal(rb_js_source_why(js_rig_stream(rig, "S"), 0, why, sizeof(why)),
+                               RB_S("the server has no memory for it")));
+    rb_budget_give(&rig->budget, taken_bytes);
+    wait_for(rig, "S", 3);
+    expect_bodies(rig, "S", 3);
 }
