@@ -23,6 +23,7 @@ struct rb_js_requests {
     struct rb_list all, transfers;            /* of request/ and backup/ */
     struct rb_list gathers, listings, fenced; /* of control/ */
     uint32_t count, query_count, transfer_count, listing_count;
+    uint64_t large_bytes;              /* of the requests with long bodies */
     uint64_t dropped, dropped_told_ns; /* since the last advisory; its time */
 };
 

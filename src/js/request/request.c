@@ -9,6 +9,8 @@
 #include "core/deliver/letter_guard.h"
 #include "proto/subject.h"
 
+#define LARGE_REQUEST_BYTES 4096u /* of payload; the count alone bounds smaller requests */
+
 /* Wildcards in requests ("CONSUMER.CREATE.S.C.>") are ordinary words. */
 const struct rb_js_endpoint *rb_js_endpoint_find(const struct rb_js *js, struct rb_slice path,
                                                  bool system)
@@ -85,6 +87,11 @@ static bool is_allowed(const struct rb_js_account *account, const struct rb_js_e
            (most == 0 ? RB_JS_REQUESTS_MAX : most);
 }
 
+static uint64_t large_bytes_of(const struct rb_js_request *request)
+{
+    return request->bytes < sizeof(*request) + LARGE_REQUEST_BYTES ? 0 : request->bytes;
+}
+
 struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
                                            const struct rb_js_endpoint *endpoint,
                                            const struct rb_js_request_parts *parts)
@@ -126,6 +133,7 @@ struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
     rb_timer_init(&request->timed.timer, RB_JS_TIMER_API);
     rb_list_append(&account->requests.all, &request->link);
     account->requests.count++;
+    account->requests.large_bytes += large_bytes_of(request);
     account->requests.query_count += (endpoint->flags & RB_JS_QUERY) != 0;
     return request;
 }
@@ -153,9 +161,9 @@ struct rb_js_request *rb_js_request_receive(struct rb_js_account *account,
 {
     struct rb_js_request *request =
         is_allowed(account, endpoint) &&
-                rb_account_admit_request(account->account,
-                                         account->requests.count * parts->payload.len,
-                                         "requests to JetStream")
+                (parts->payload.len < LARGE_REQUEST_BYTES ||
+                 rb_account_admit_request(account->account, account->requests.large_bytes,
+                                          "requests to JetStream"))
             ? rb_js_request_create(account, endpoint, parts)
             : NULL;
     if (request == NULL) {
@@ -195,6 +203,7 @@ static void detach(struct rb_js_request *request)
     }
     if (request->account != NULL) {
         request->account->requests.count--;
+        request->account->requests.large_bytes -= large_bytes_of(request);
         request->account->requests.query_count -= (request->endpoint->flags & RB_JS_QUERY) != 0;
         request->account = NULL;
     }
