@@ -105,12 +105,13 @@ bool rb_js_has_memory(const struct rb_js *js, enum rb_js_urgency urgency, bool i
 }
 
 /* It may come to any shard, so this one's floor does not count. */
-bool rb_js_has_memory_for_stream(const struct rb_js *js, enum rb_js_urgency urgency)
+bool rb_js_has_memory_for_stream(const struct rb_js *js, enum rb_js_urgency urgency,
+                                 uint64_t config_bytes)
 {
     const bool shares = js->budget != NULL && js->budget->pool != NULL;
-    return rb_budget_has_room_beside(js->budget, FILE_STREAM_PARTS << urgency,
-                                     shares ? INT64_MAX : 0,
-                                     js->shared->resources.state_bytes + OPENING_BYTES);
+    return rb_budget_has_room_beside(
+        js->budget, FILE_STREAM_PARTS << urgency, shares ? INT64_MAX : 0,
+        js->shared->resources.state_bytes + OPENING_BYTES + config_bytes);
 }
 
 /* True after a second, so that a burst moves no leads. */

@@ -81,8 +81,9 @@ bool rb_js_space_watches(const struct rb_js *js);
  * not fail.
  */
 void rb_js_reserve_open(struct rb_js *js, bool open);
-/** False: refuse a new stream. */
-bool rb_js_has_memory_for_stream(const struct rb_js *js, enum rb_js_urgency urgency);
+/** False: refuse a new stream, or a configuration that takes `config_bytes`. */
+bool rb_js_has_memory_for_stream(const struct rb_js *js, enum rb_js_urgency urgency,
+                                 uint64_t config_bytes);
 /** False: refuse growth to one whose state takes `own_bytes`. `in_memory`: it adds messages that stay there. */
 bool rb_js_has_memory(const struct rb_js *js, enum rb_js_urgency urgency, bool in_memory,
                       uint64_t own_bytes);

@@ -9,12 +9,6 @@
 #define PLAIN_INTEREST_PARTS 16u
 #define QUEUE_INTEREST_PARTS 8u
 
-/* The table has the names, and so may a sublist. */
-static uint64_t interest_bytes(struct rb_slice subject, struct rb_slice queue)
-{
-    return RB_SUBSCRIPTION_BYTES + 2 * (subject.len + queue.len);
-}
-
 bool rb_link_admit_interest(struct rb_link *link, struct rb_slice subject, struct rb_slice queue)
 {
     const struct rb_core *const core = link->conn.core;
@@ -22,7 +16,7 @@ bool rb_link_admit_interest(struct rb_link *link, struct rb_slice subject, struc
         link->late_interest_bytes = 0;
         return true;
     }
-    const uint64_t bytes = link->late_interest_bytes + interest_bytes(subject, queue);
+    const uint64_t bytes = link->late_interest_bytes + rb_subscription_bytes(subject, queue);
     const uint32_t parts = queue.len == 0 ? PLAIN_INTEREST_PARTS : QUEUE_INTEREST_PARTS;
     if (bytes > rb_budget_left(core->budget) / parts) {
         return false;
@@ -33,7 +27,8 @@ bool rb_link_admit_interest(struct rb_link *link, struct rb_slice subject, struc
 
 void rb_link_release_interest(struct rb_link *link, struct rb_slice subject, struct rb_slice queue)
 {
-    link->late_interest_bytes -= rb_min(link->late_interest_bytes, interest_bytes(subject, queue));
+    link->late_interest_bytes -=
+        rb_min(link->late_interest_bytes, rb_subscription_bytes(subject, queue));
 }
 
 static bool admit_weight(struct rb_link *link, const struct rb_account *account,

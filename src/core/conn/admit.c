@@ -23,7 +23,7 @@ static uint64_t equal_budget(const struct rb_core *core)
 static bool clients_take_much(const struct rb_core *core)
 {
     return rb_counter_get(&core->stats.conns) * (sizeof(struct rb_conn) + RB_SOCKET_IDLE_BYTES) +
-               rb_counter_get(&core->stats.subs) * RB_SUBSCRIPTION_BYTES >
+               core->sub_bytes >
            equal_budget(core) / MUCH_PARTS;
 }
 

@@ -10,7 +10,11 @@
 
 #include "core/conn/conn.h"
 
-#define RB_SUBSCRIPTION_BYTES 256u
+/** About what a subscription takes. A sublist has its names, and so has the interest table. */
+static inline uint64_t rb_subscription_bytes(struct rb_slice subject, struct rb_slice queue)
+{
+    return 256 + 2 * (subject.len + queue.len);
+}
 
 /** For a new client. False: it is refused, and that is reported. */
 bool rb_admit_client(struct rb_conn *conn);

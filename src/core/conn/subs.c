@@ -1,5 +1,6 @@
 /* subs.c - the subscriptions of one connection, by their sid. */
 #include "base/steps.h"
+#include "core/conn/admit.h"
 #include "core/conn/conn.h"
 #include "core/conn/visit.h"
 #include "core/conn/wire_log.h"
@@ -37,8 +38,15 @@ static struct rb_sub *make_sub(struct rb_conn *conn, struct rb_slice sid)
     return sub;
 }
 
-static void count_sub(const struct rb_conn *conn)
+static uint64_t bytes_of_sub(const struct rb_sub *sub)
 {
+    return sub->sid_len +
+           rb_subscription_bytes(rb_sublist_subject(&sub->ref), rb_sublist_queue(&sub->ref));
+}
+
+static void count_sub(const struct rb_conn *conn, const struct rb_sub *sub)
+{
+    conn->core->sub_bytes += bytes_of_sub(sub);
     rb_counter_add(&conn->core->stats.subs, 1);
     atomic_fetch_add_explicit(&conn->account->record->subs, 1, memory_order_relaxed);
 }
@@ -63,7 +71,7 @@ enum rb_err rb_conn_subscribe(struct rb_conn *conn, const struct rb_op *op, bool
         rb_conn_free_sub(core, sub);
         return err;
     }
-    count_sub(conn);
+    count_sub(conn, sub);
     return RB_OK;
 }
 
@@ -81,7 +89,7 @@ enum rb_err rb_conn_subscribe_leaf(struct rb_conn *conn, struct rb_slice subject
     if (err == RB_OK) {
         err = rb_map_insert(&conn->subs, conn->subs.hash(sub), sub);
         if (err == RB_OK) {
-            count_sub(conn);
+            count_sub(conn, sub);
             return RB_OK;
         }
         rb_account_unsubscribe(conn->account, sub);
@@ -111,8 +119,10 @@ void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub)
     conn->unchecked -= rb_conn_unchecked(conn, sub);
     bool found = rb_map_remove(&conn->subs, conn->subs.hash(sub), sub);
     rb_assert(found);
+    core->sub_bytes -= bytes_of_sub(sub);
     rb_account_unsubscribe(conn->account, sub);
     rb_counter_sub(&core->stats.subs, 1);
+    rb_assert_slow((core->sub_bytes == 0) == (rb_counter_get(&core->stats.subs) == 0));
     atomic_fetch_sub_explicit(&conn->account->record->subs, 1, memory_order_relaxed);
     rb_conn_free_sub(core, sub);
 }

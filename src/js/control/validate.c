@@ -23,6 +23,7 @@
 #include "js/meta/claims.h"
 #include "js/meta/place.h"
 #include "js/source/source.h"
+#include "js/stream/growth.h"
 #include "js/stream/metadata.h"
 #include "js/stream/rules.h"
 #include "js/stream/tiers.h"
@@ -69,7 +70,10 @@ static bool compare(struct rb_js_validation *v)
     if (others.overlap) {
         return refuse(v, RB_JS_E_SUBJECT_OVERLAP);
     }
-    return check_limits(v, &others) && rb_js_source_filters(v->config, &v->error);
+    return check_limits(v, &others) && rb_js_source_filters(v->config, &v->error) &&
+           rb_js_growth_admit_config(v->request->account, v->config,
+                                     v->assignment == NULL ? NULL : &v->assignment->doc->config,
+                                     &v->error);
 }
 
 /* ---- proposals ---- */

@@ -67,7 +67,7 @@ static void free_state(struct rb_js_stream *stream)
 static void end_job(struct rb_js_recovery *job)
 {
     if (job->stream != NULL && job->stream->phase == RB_JS_STREAM_OFFLINE &&
-        !rb_js_has_memory_for_stream(job->js, RB_JS_ORDINARY)) {
+        !rb_js_has_memory_for_stream(job->js, RB_JS_ORDINARY, 0)) {
         free_state(job->stream);
     }
     if (job->stream != NULL) {

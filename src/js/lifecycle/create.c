@@ -5,9 +5,9 @@
 #include "js/lifecycle/lifecycle_inside.h"
 #include "js/source/source.h"
 #include "js/state/tables.h"
+#include "js/stream/growth.h"
 #include "js/stream/rules.h"
 #include "ringbus/check.h"
-#include "js/stream/growth.h"
 
 #define ARENA_BYTES 1024
 
@@ -67,8 +67,10 @@ static bool still_fits(const struct rb_js_account *account, struct rb_js_admissi
                                account->js->closing ? RB_JS_E_RESOURCES : RB_JS_E_NO_STREAM, NULL);
     }
     return (admission->exists && !updates) ||
-           rb_js_stream_room_check(account, admission->config, admission->before, 0,
-                                   &admission->error);
+           (rb_js_stream_room_check(account, admission->config, admission->before, 0,
+                                    &admission->error) &&
+            rb_js_growth_admit_config(account, admission->config, admission->before,
+                                      &admission->error));
 }
 
 void rb_js_stream_admitted(struct rb_js_account *account, struct rb_js_admission *admission,

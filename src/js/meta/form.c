@@ -123,7 +123,7 @@ static uint8_t own_faults(const struct rb_js *js)
 {
     const struct rb_js_resources *const all = &js->shared->resources;
     return (all->full_homes != 0 ? RB_JS_FAULT_DISK_FULL : 0) |
-           (all->short_homes != 0 || !rb_js_has_memory_for_stream(js, RB_JS_ORDINARY)
+           (all->short_homes != 0 || !rb_js_has_memory_for_stream(js, RB_JS_ORDINARY, 0)
                 ? RB_JS_FAULT_NO_MEMORY
                 : 0) |
            (all->failed_homes != 0 ? RB_JS_FAULT_LOG_FAILED : 0);

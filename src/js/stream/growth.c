@@ -6,7 +6,12 @@
 #include "ringbus/msgtidy.h"
 
 #define STATE_STEP_BYTES UINT64_C(4096) /* smaller changes do not touch what the homes share */
-#define CHECKPOINT_BYTES (UINT64_C(24) << 10) /* beside index and state */
+#define CHECKPOINT_BYTES (UINT64_C(24) << 10)  /* beside index and state */
+#define CONFIG_STEP_BYTES (UINT64_C(16) << 10) /* so that an operator can always lower a limit */
+#define CONFIG_COPIES                                                                              \
+    4u /* in the stream, the catalog or assignment, a sublist and the interest table */
+#define CAPTURE_BYTES UINT64_C(512) /* for a subject of a stream, beside its text */
+#define SOURCE_BYTES (UINT64_C(8) << 10)
 #define FULL_NS UINT64_C(5000000000)
 #define READERS_BYTES                                                                              \
     (UINT64_C(64) << 10) /* a stream with less in consumers can be read on any disk */
@@ -66,10 +71,40 @@ enum rb_err rb_js_growth_admit_stream(const struct rb_js_account *account, struc
     const struct rb_js *const js = account->js;
     const bool full = rb_js_space_left(js, urgency) == 0 ||
                       (urgency == RB_JS_ORDINARY && js->shared->resources.full_homes != 0);
-    const enum rb_err err = !in_memory && full                         ? RB_ERR_SPACE
-                            : rb_js_has_memory_for_stream(js, urgency) ? RB_OK
-                                                                       : RB_ERR_MEMORY;
+    const enum rb_err err = !in_memory && full                            ? RB_ERR_SPACE
+                            : rb_js_has_memory_for_stream(js, urgency, 0) ? RB_OK
+                                                                          : RB_ERR_MEMORY;
     return report_refusal(account, name, RB_GROWTH_STREAMS, err);
+}
+
+/* About what the long lists of a configuration take on the stream's leader. */
+static uint64_t memory_of_config(const struct rb_js_stream_config *config)
+{
+    uint64_t text_bytes = 0;
+    for (uint32_t i = 0; i < config->subjects.count; i++) {
+        text_bytes += config->subjects.items[i].len;
+    }
+    for (uint32_t i = 0; i < config->metadata.count; i++) {
+        const struct rb_doc_pair *const pair = &config->metadata.items[i];
+        text_bytes += sizeof(*pair) + pair->key.len + pair->value.len;
+    }
+    const uint64_t bytes = CONFIG_COPIES * text_bytes + CAPTURE_BYTES * config->subjects.count +
+                           SOURCE_BYTES * config->sources.count;
+    return bytes - bytes % CONFIG_STEP_BYTES;
+}
+
+/* The former configuration stays until the new one is in force. */
+bool rb_js_growth_admit_config(const struct rb_js_account *account,
+                               const struct rb_js_stream_config *config,
+                               const struct rb_js_stream_config *before, struct rb_js_error *error)
+{
+    const uint64_t bytes = memory_of_config(config);
+    if (bytes <= (before == NULL ? 0 : memory_of_config(before)) ||
+        rb_js_has_memory_for_stream(account->js, RB_JS_ORDINARY, bytes)) {
+        return true;
+    }
+    (void)report_refusal(account, config->name, RB_GROWTH_STREAMS, RB_ERR_MEMORY);
+    return rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
 }
 
 uint64_t rb_js_checkpoint_size(const struct rb_js_stream *stream)

@@ -12,6 +12,10 @@ RB_MUST_CHECK enum rb_err rb_js_growth_check(const struct rb_js_stream *stream,
 RB_MUST_CHECK enum rb_err rb_js_growth_admit_stream(const struct rb_js_account *account,
                                                     struct rb_slice name, bool in_memory,
                                                     enum rb_js_urgency urgency);
+/** Admits many subjects, sources or metadata; reports a refusal. `before`: what is updated, or NULL. */
+bool rb_js_growth_admit_config(const struct rb_js_account *account,
+                               const struct rb_js_stream_config *config,
+                               const struct rb_js_stream_config *before, struct rb_js_error *error);
 /** As rb_budget_admits_request; reports a refusal. */
 bool rb_js_growth_admit_request(const struct rb_js_stream *stream, uint64_t own_bytes);
 /** Tells operators if `err` is RB_ERR_SPACE or RB_ERR_MEMORY. Returns `err`. */

@@ -18,6 +18,7 @@
 #include "core/account/perms.h"
 #include "proto/header.h"
 #include "proto/subject.h"
+#include "ringbus/budget.h"
 
 #define H_SUBJECT "Nmqtt-Subject"
 #define H_ONCE "Nmqtt-Id"
@@ -316,7 +317,9 @@ void rb_mqtt_hold(struct rb_mqtt_session *session, uint16_t id,
                      "too many messages wait for their PUBREL");
         return;
     }
-    struct rb_mqtt_held *held = add_held(session, id, message);
+    struct rb_mqtt_held *held = rb_budget_admits_request(core->budget, session->held_bytes)
+                                    ? add_held(session, id, message)
+                                    : NULL;
     struct rb_mqtt_owed *owed =
         held == NULL ? NULL : rb_mqtt_owe(session, RB_MQTT_PUBREC, id, message->payload.len);
     if (owed == NULL) {

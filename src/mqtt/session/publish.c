@@ -18,6 +18,7 @@
 #include "core/deliver/letter_guard.h"
 #include "mqtt/wire/sparkplug.h"
 #include "mqtt/wire/topic.h"
+#include "ringbus/budget.h"
 
 #define RELEASE_STEPS 16 /* of the chore, for a message of QoS 2 to connected subscribers */
 
@@ -345,7 +346,10 @@ static struct rb_mqtt_fault use_alias(struct rb_mqtt_session *session,
         session->aliases = rb_alloc(budget, RB_MQTT_ALIAS_MAX * sizeof(*session->aliases));
     }
     if (session->aliases == NULL ||
-        (packet->topic.len > 0 && !rb_slice_set(budget, &session->aliases[alias - 1], *subject))) {
+        (packet->topic.len > 0 &&
+         (!rb_budget_admits_request(budget, RB_MQTT_ALIAS_MAX * subject->len) ||
+          !rb_slice_set(budget, &session->aliases[alias - 1], *subject)))) {
+        rb_conn_report_memory(session->conn, RB_GROWTH_SESSIONS, "gets no more topic aliases");
         return (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED, "memory budget spent" };
     }
     *subject = session->aliases[alias - 1];
