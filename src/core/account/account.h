@@ -66,8 +66,7 @@ struct rb_account {
     struct rb_perms *default_perms; /* of its JWT, with a count; NULL: not compiled yet */
     /** "_R_.<shard>.>", once this shard called a service of the account. */
     struct rb_internal_sub *responses;
-    uint64_t
-        awaited_bytes; /* of its requests through imports, until their answers (deliver/response.h) */
+    uint64_t awaited_bytes; /* of its unanswered requests through imports */
     const struct rb_passage
         *passage; /* innermost request under way through an export (service.c) */
     uint32_t watch_count;

@@ -4,11 +4,11 @@
 #include "base/number.h"
 #include "core/conn/sockets.h"
 
-/* The part of the pool that stays free; those of JetStream lie between it and an ample one (js/space.c). */
+/* Of the pool. The parts that JetStream leaves free (js/space.c) lie between this and RB_BUDGET_AMPLE_PARTS. */
 #define LATE_PARTS 32u
 #define MUCH_PARTS 16u /* of the budget */
-#define LEAF_OUTPUT_BYTES                                                                          \
-    4096u /* in server and kernel: all leaf nodes get a new subscription at once */
+/* In server and kernel: all leaf nodes get a new subscription at once. */
+#define LEAF_OUTPUT_BYTES 4096u
 #define FEW_SUBSCRIPTIONS 16u
 #define BUDGET_BYTES_PER_PLACE (2u << 20)
 #define PLACES_MIN 4u

@@ -2,9 +2,8 @@
  * received them with a message.
  *
  * Entries are in the order of their arrival, so the oldest expire first; beyond ENTRIES_MAX, or
- * while memory is short, the oldest is removed.
- * The number of answers and their time limit are read from the permissions when
- * an answer comes: a reload may have changed or removed them.
+ * while memory is short, the oldest is removed. The number of answers and their time limit are read
+ * from the permissions when an answer comes: a reload may have changed or removed them.
  */
 #include "core/conn/conn.h"
 

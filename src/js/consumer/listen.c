@@ -19,8 +19,8 @@
 #include "js/stream/growth.h"
 
 #define UNDERWAY_NS UINT64_C(100000000)
-#define COMPARED_MAX                                                                               \
-    512u /* of the newest pulls; an older one with the same inbox is kept beside it */
+/* Of the newest pulls; an older one with the same inbox is kept beside it. */
+#define COMPARED_MAX 512u
 
 struct overheard {
     struct rb_list link; /* in consumer->life->overheard, oldest first */

@@ -87,6 +87,14 @@ static bool is_allowed(const struct rb_js_account *account, const struct rb_js_e
            (most == 0 ? RB_JS_REQUESTS_MAX : most);
 }
 
+static bool has_memory_for_request(const struct rb_js_account *account,
+                                   const struct rb_js_request_parts *parts)
+{
+    return parts->payload.len < LARGE_REQUEST_BYTES ||
+           rb_account_admit_request(account->account, account->requests.large_bytes,
+                                    "requests to JetStream");
+}
+
 static uint64_t large_bytes_of(const struct rb_js_request *request)
 {
     return request->bytes < sizeof(*request) + LARGE_REQUEST_BYTES ? 0 : request->bytes;
@@ -160,10 +168,7 @@ struct rb_js_request *rb_js_request_receive(struct rb_js_account *account,
                                             const struct rb_js_request_parts *parts)
 {
     struct rb_js_request *request =
-        is_allowed(account, endpoint) &&
-                (parts->payload.len < LARGE_REQUEST_BYTES ||
-                 rb_account_admit_request(account->account, account->requests.large_bytes,
-                                          "requests to JetStream"))
+        is_allowed(account, endpoint) && has_memory_for_request(account, parts)
             ? rb_js_request_create(account, endpoint, parts)
             : NULL;
     if (request == NULL) {

@@ -8,8 +8,8 @@
 #define STATE_STEP_BYTES UINT64_C(4096) /* smaller changes do not touch what the homes share */
 #define CHECKPOINT_BYTES (UINT64_C(24) << 10)  /* beside index and state */
 #define CONFIG_STEP_BYTES (UINT64_C(16) << 10) /* so that an operator can always lower a limit */
-#define CONFIG_COPIES                                                                              \
-    4u /* in the stream, the catalog or assignment, a sublist and the interest table */
+/* In the stream, the catalog or assignment, a sublist and the interest table. */
+#define CONFIG_COPIES 4u
 #define CAPTURE_BYTES UINT64_C(512) /* for a subject of a stream, beside its text */
 #define SOURCE_BYTES (UINT64_C(8) << 10)
 #define FULL_NS UINT64_C(5000000000)
