@@ -428,7 +428,7 @@ def test_queue(binary, ca):
     for cert in certs[::2]:
         cert.status = "revoked"
     with checking(binary, ca, "ca_timeout: 4, allow_when_ca_unreachable: true") as server, contextlib.ExitStack() as stack:
-        resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE, (160, 160))
+        resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE, (168, 168))  # just enough for these clients, beside the reserves
         clients = [stack.enter_context(begin(server, ca, cert)) for cert in certs]
         assert [answered(client) for client in clients] == [cert.status == "good" for cert in certs], server.log()
 
