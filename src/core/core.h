@@ -133,6 +133,7 @@ struct rb_buffers {
     struct rb_chore pass;
     uint8_t pressure;             /* for which the timer is set */
     uint64_t weight, freed_bytes; /* of this pass: the highest; by those that it has closed */
+    uint64_t waiting_bytes;       /* of this pass: input that waits only for the shard */
     uint64_t closing_weight;      /* of this pass; UINT64_MAX: it closes none */
 };
 

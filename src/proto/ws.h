@@ -108,6 +108,11 @@ struct rb_ws_reader {
 
 void rb_ws_reader_init(struct rb_ws_reader *reader, const struct rb_ws_read_options *options);
 void rb_ws_reader_deinit(struct rb_ws_reader *reader);
+/** The memory that it holds while a compressed message is under way. */
+static inline uint32_t rb_ws_reader_bytes(const struct rb_ws_reader *reader)
+{
+    return reader->inflater == NULL ? 0 : 64u << 10;
+}
 
 enum rb_ws_result {
     RB_WS_DATA, /* *ret_data: plain message bytes (a part or all of a message) */

@@ -2,6 +2,7 @@
  * end. */
 #include <stdio.h>
 
+#include "base/number.h"
 #include "base/steps.h"
 #include "core/conn/admit.h"
 #include "core/conn/buffers.h"
@@ -293,8 +294,12 @@ static struct rb_slice parse_client(struct rb_conn *conn, struct rb_slice input)
 static struct rb_unfinished client_unfinished(const struct rb_conn *conn)
 {
     const struct rb_parser *const parser = &conn->parser;
-    const size_t bytes = parser->hold == NULL ? 0 : parser->hold->cap;
-    return (struct rb_unfinished){ .bytes = bytes, .grows = bytes < parser->pending.total_len };
+    const struct rb_buf *const hold = parser->hold;
+    const size_t total = parser->pending.total_len;
+    return hold == NULL ? (struct rb_unfinished){ 0 }
+                        : (struct rb_unfinished){ .bytes = hold->cap,
+                                                  .missing_bytes = total - rb_min(total, hold->len),
+                                                  .grows = hold->cap < total };
 }
 
 uint64_t rb_client_ping_interval(const struct rb_conn *conn)

@@ -3,6 +3,7 @@
 
 #include "base/number.h"
 #include "base/steps.h"
+#include "core/conn/codec.h"
 #include "core/conn/sockets.h"
 
 #define MILLISECOND_NS UINT64_C(1000000)
@@ -100,6 +101,22 @@ static struct rb_unfinished unfinished_of(const struct rb_conn *conn)
                                                                  : conn->kind->unfinished(conn);
 }
 
+/* What the client has sent and the shard has not parsed, as memory. */
+static uint64_t queued_input(const struct rb_conn *conn)
+{
+    uint64_t bytes = conn->buffers.receive_bytes;
+    for (const struct rb_buf *buf = conn->held_head; buf != NULL; buf = buf->next) {
+        bytes += buf->cap;
+    }
+    return bytes;
+}
+
+/* Invariant 4. */
+static bool waits_for_shard(const struct rb_conn *conn)
+{
+    return queued_input(conn) > unfinished_of(conn).missing_bytes;
+}
+
 bool rb_buffers_hold_input(struct rb_conn *conn)
 {
     struct rb_core *const core = conn->core;
@@ -107,7 +124,8 @@ bool rb_buffers_hold_input(struct rb_conn *conn)
     const uint64_t if_all_grew =
         input.bytes * GROWTH_FACTOR * core->buffers.watched_count * core->options.shard_count;
     if (!input.grows || if_all_grew <= core->budget->spare_bytes ||
-        input.bytes < LARGE_INPUT_BYTES || rb_buffers_pressure(core) < RB_PRESSURE_CLOSES) {
+        input.bytes < LARGE_INPUT_BYTES || rb_buffers_pressure(core) < RB_PRESSURE_CLOSES ||
+        waits_for_shard(conn)) {
         return false;
     }
     if (!rb_timer_armed(&core->pace_timer)) {
@@ -143,11 +161,8 @@ static struct backlog output_backlog(const struct rb_conn *conn)
 static struct backlog input_backlog(struct rb_conn *conn)
 {
     struct rb_conn_buffers *const own = &conn->buffers;
-    uint64_t queued = own->receive_bytes;
-    for (const struct rb_buf *buf = conn->held_head; buf != NULL; buf = buf->next) {
-        queued += buf->cap;
-    }
-    const uint64_t bytes = unfinished_of(conn).bytes + rb_min(queued, RB_SOCKET_WINDOW_MIN);
+    const uint64_t bytes = unfinished_of(conn).bytes + rb_codec_input_bytes(conn->codec) +
+                           rb_min(queued_input(conn), RB_SOCKET_WINDOW_MIN);
     if (own->input_ns <= conn->last_in_ns) {
         own->input_ns = conn->core->now_ns;
     }
@@ -164,13 +179,26 @@ static bool frees_more(const struct rb_core *core)
            freed + CLOSES_FACTOR * (spare_for_buffers(core) + freed);
 }
 
+static uint64_t weigh_input(const struct rb_conn *conn, struct backlog input)
+{
+    struct rb_core *const core = conn->core;
+    if (waits_for_shard(conn)) { /* invariant 4 */
+        core->buffers.waiting_bytes += input.bytes;
+        if (core->buffers.waiting_bytes * core->options.shard_count <=
+            rb_budget_total(core->budget) / HARMLESS_PARTS) {
+            return 0;
+        }
+    }
+    return weight_of(input) / (conn->credit ? 1 : EXCUSED_PARTS);
+}
+
 static void visit_watched(struct rb_conn *conn)
 {
     struct rb_core *const core = conn->core;
     struct rb_buffers *const buffers = &core->buffers;
     const bool in_kernel = rb_sockets_measure(conn, core->now_ns - conn->last_in_ns >= REST_NS);
     const struct backlog output = output_backlog(conn), input = input_backlog(conn);
-    const uint64_t input_weight = weight_of(input) / (conn->credit ? 1 : EXCUSED_PARTS);
+    const uint64_t input_weight = weigh_input(conn, input);
     const bool receives = weight_of(output) >= input_weight;
     const struct backlog worse = receives ? output : input;
     const uint64_t weight = rb_max(weight_of(output), input_weight) /
@@ -228,7 +256,7 @@ static void begin_pass(struct rb_core *core, struct rb_timer *timer)
         }
     }
     buffers->closing_weight = highest == 0 ? UINT64_MAX : highest / 2;
-    buffers->weight = buffers->freed_bytes = 0;
+    buffers->weight = buffers->freed_bytes = buffers->waiting_bytes = 0;
     rb_list_splice(&buffers->due, &buffers->watched);
     rb_chores_add(&core->chores, &buffers->pass);
 }

@@ -521,6 +521,15 @@ bool rb_codec_busy(const struct rb_codec *codec)
     return codec != NULL && codec->step != NULL;
 }
 
+uint64_t rb_codec_input_bytes(const struct rb_codec *codec)
+{
+    if (codec == NULL) {
+        return 0;
+    }
+    return (uint64_t)(codec->in == NULL ? 0 : codec->in->cap) +
+           (codec->ws ? rb_ws_reader_bytes(&codec->reader) : 0);
+}
+
 void rb_codec_free(struct rb_conn *conn)
 {
     struct rb_codec *codec = conn->codec;

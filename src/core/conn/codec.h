@@ -80,6 +80,8 @@ void rb_codec_sent(struct rb_conn *conn, uint64_t bytes);
 void rb_codec_drop_output(struct rb_conn *conn);
 /** A job of a helper thread is under way: the connection must not be freed. */
 bool rb_codec_busy(const struct rb_codec *codec);
+/** The memory that it holds for input that has arrived in part. `codec` may be NULL. */
+uint64_t rb_codec_input_bytes(const struct rb_codec *codec);
 void rb_codec_free(struct rb_conn *conn);
 
 /** Why the TLS handshake failed; NULL: it has not. */

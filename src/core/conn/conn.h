@@ -105,7 +105,8 @@ struct rb_conn_buffers {
 /** The memory of a message that has arrived in part. */
 struct rb_unfinished {
     size_t bytes;
-    bool grows; /* the rest needs more */
+    size_t missing_bytes; /* of the message */
+    bool grows;           /* the rest needs more memory */
 };
 
 struct rb_delivery;

@@ -159,6 +159,9 @@ void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event)
     if (conn->codec != NULL) {
         take_encoded(conn, event->bytes);
         large_count = core->large_count; /* they are not in the transport's buffer */
+        if (rb_codec_input_bytes(conn->codec) > core->buffers.grain_bytes) {
+            rb_buffers_watch(conn);
+        }
     } else {
         core->keepable = event->common == NULL ? NULL : event;
         rb_conn_receive(conn, event->bytes);

@@ -7,6 +7,7 @@
 #include "mqtt/client/client.h"
 
 #include "base/duration.h"
+#include "base/number.h"
 #include "core/client/identity.h"
 #include "core/client/shared.h"
 #include "core/conn/admit.h"
@@ -235,9 +236,10 @@ static void take_piece(struct rb_mqtt_session *session, struct rb_slice *input)
 static struct rb_unfinished unfinished(const struct rb_conn *conn)
 {
     const struct rb_out *const partial = &conn->mqtt->partial;
+    const size_t total = rb_mqtt_packet_size(rb_out_slice(partial));
     return (struct rb_unfinished){ .bytes = partial->cap,
-                                   .grows =
-                                       partial->cap < rb_mqtt_packet_size(rb_out_slice(partial)) };
+                                   .missing_bytes = total - rb_min(total, partial->len),
+                                   .grows = partial->cap < total };
 }
 
 static struct rb_slice parse(struct rb_conn *conn, struct rb_slice input)

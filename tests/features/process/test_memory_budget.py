@@ -73,6 +73,15 @@ def test_other_kinds_of_clients_are_closed_and_no_stranger(binary: str, folder: 
         assert server.logged("take the rest of memory_budget")
 
 
+def test_unfinished_compressed_messages_are_closed_and_no_stranger(binary: str) -> None:
+    begun = wsclient.deflate(b'CONNECT {"verbose":false}\r\n')
+    with Server(binary, config=SMALL + 'websocket { listen: "127.0.0.1:-1", no_tls: true, compression: true }') as server, Loads(server.port) as loads:
+        for _ in range(500):
+            loads.enter_context(wsclient.connect(server.port_of("websocket"), deflate=True)).send_frame(wsclient.BINARY, begun, fin=False, rsv=4)
+            loads.stand_by()
+        assert server.logged("take the rest of memory_budget")
+
+
 def test_pages_and_sessions_at_the_limit(binary: str, folder: pathlib.Path) -> None:
     accounts = "accounts { A { jetstream: true, users: [{user: a}] }, SYS { users: [{user: s, password: s}] } }, system_account: SYS, no_auth_user: a"
     with Server(binary, config=SMALL + with_mqtt(folder) + accounts) as server, Loads(server.port) as loads:

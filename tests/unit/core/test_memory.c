@@ -1,4 +1,5 @@
 /* test_memory.c - clients that use the memory budget up, and a stranger beside them. */
+#include "core/conn/buffers.h"
 #include "core/conn/sockets.h"
 #include "shards_rig.h"
 
@@ -205,4 +206,36 @@ TEST(receive_window_is_limited_only_while_it_is_too_large)
     pass(f, 2 * SECOND_NS);
     assert_int_equal(window_limit, 0);
     assert_true(f->budgets[0].used_bytes <= used_bytes - BUDGET_BYTES / 8);
+}
+
+static struct rb_conn_id stranger;
+
+static struct rb_socket_usage stranger_has_input(struct rb_transport *t, struct rb_conn_id conn)
+{
+    return (struct rb_socket_usage){ .receive_bytes = conn.slot == stranger.slot ? 2000 : 0 };
+}
+
+/* Its unfinished message is the oldest by far, but the rest is in its socket. */
+TEST(a_client_that_waits_for_the_shard_is_not_closed)
+{
+    static const uint8_t body[16000];
+    static struct rb_transport_ops ops;
+    struct fixture *const f = *state;
+    ops = *f->transports[0]->ops;
+    ops.usage = stranger_has_input;
+    ops.limit = fake_limit;
+    f->transports[0]->ops = &ops;
+    stranger = conn_of(f, 0)->id;
+    rb_sockets_add(conn_of(f, 0));
+    say(f, 0, "PUB nobody 16100\r\n");
+    rb_sim_peer_send(f->peers[0], rb_slice_of(body, sizeof(body)));
+    step(f);
+    rb_buffers_watch(conn_of(f, 0));
+    pass(f, 5 * SECOND_NS);
+    for (uint32_t i = 0; i < 80; i++) {
+        begin_publish(join(f, LOGIN), "nobody", 100000);
+        pass(f, 5 * MILLISECOND_NS);
+    }
+    assert_true(reported(RB_GROWTH_CONNECTIONS) > 0);
+    assert_false(rb_sim_peer_ended(f->peers[0]));
 }
