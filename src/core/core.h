@@ -249,7 +249,7 @@ struct rb_core {
     struct rb_buffers buffers;
     struct rb_list reserved; /* clients in the reserve, oldest first (conn/admit.h) */
     uint32_t reserved_count, reserve_round;
-    uint64_t sub_bytes; /* about what the subscriptions of its connections take */
+    uint64_t sub_bytes, tls_bytes; /* about what its connections take for subscriptions, and TLS */
     struct rb_buf *shared_blocks[RB_CORE_SHARED_BLOCKS];
     /** The RECEIVED that is being parsed, if its bytes may be kept (transport.h, rule 8). */
     const struct rb_event *keepable;

@@ -23,7 +23,7 @@ static uint64_t equal_budget(const struct rb_core *core)
 static bool clients_take_much(const struct rb_core *core)
 {
     return rb_counter_get(&core->stats.conns) * (sizeof(struct rb_conn) + RB_SOCKET_IDLE_BYTES) +
-               core->sub_bytes >
+               core->sub_bytes + core->tls_bytes >
            equal_budget(core) / MUCH_PARTS;
 }
 
@@ -93,6 +93,15 @@ bool rb_admit_client(struct rb_conn *conn)
     rb_list_append(&core->reserved, &conn->reserved_link);
     core->reserved_count++;
     return true;
+}
+
+bool rb_admit_handshake(struct rb_conn *conn)
+{
+    if (rb_admit_is_reserved(conn) || clients_may_grow(conn->core)) {
+        return true;
+    }
+    return (conn->type & RB_TYPE_LINK) == 0 ? rb_admit_client(conn)
+                                            : (conn->type & RB_TYPE_LEAF) == 0;
 }
 
 bool rb_admit_subscription(const struct rb_conn *conn)

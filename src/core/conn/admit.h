@@ -18,6 +18,8 @@ static inline uint64_t rb_subscription_bytes(struct rb_slice subject, struct rb_
 
 /** For a new client. False: it is refused, and that is reported. */
 bool rb_admit_client(struct rb_conn *conn);
+/** For the TLS handshake of an accepted connection. Routes and gateways always pass. */
+bool rb_admit_handshake(struct rb_conn *conn);
 bool rb_admit_subscription(const struct rb_conn *conn);
 /** For a leaf node that dials a shard which has `count` of them. */
 bool rb_admit_leaf_node(const struct rb_core *core, uint64_t count);

@@ -546,8 +546,7 @@ void rb_codec_free(struct rb_conn *conn)
         rb_codec_set_kept(conn, NULL);
     }
     rb_codec_free_s2(conn);
-    rb_budget_give(core->budget,
-                   RB_CODEC_TLS_BYTES * ((uint64_t)(codec->tls != NULL) + (codec->tunnel != NULL)));
+    rb_codec_uncount_tls(conn, codec->tls_bytes);
     rb_tls_destroy(codec->tls);
     rb_tls_destroy(codec->tunnel);
     rb_tls_peer_free(codec->peer);

@@ -6,8 +6,6 @@
 #include "proto/ws.h"
 #include "tls/tls.h"
 
-#define RB_CODEC_TLS_BYTES (16u << 10) /* what OpenSSL allocates for a connection */
-
 enum rb_codec_state {
     RB_LINK_FIRST, /* handshake_first with a fallback: nothing was sent or received */
     RB_LINK_PROXY,
@@ -49,6 +47,7 @@ struct rb_codec {
     bool checking; /* the handshake only waits for an OCSP responder, which has its own timeout */
     uint64_t mask_state; /* the generator of masks */
     struct rb_tls *tls, *tunnel;
+    uint32_t tls_bytes; /* of those two, as the budget counts them */
     struct rb_tls_peer *peer;
     struct rb_handshake *step;
     bool dials;            /* the handshake begins on this side */
@@ -96,6 +95,7 @@ void rb_codec_receive_kept(struct rb_conn *conn);
 void rb_codec_open(struct rb_conn *conn, bool send_info);
 bool rb_codec_need_scratch(struct rb_core *core);
 void rb_codec_begin_handshake(struct rb_conn *conn);
+void rb_codec_uncount_tls(struct rb_conn *conn, uint32_t bytes);
 void rb_codec_step_handshake(struct rb_conn *conn);
 void rb_codec_step_upgrade(struct rb_conn *conn);
 void rb_codec_upgrade_timer(struct rb_conn *conn);

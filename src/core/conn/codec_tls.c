@@ -2,8 +2,13 @@
  * 2). */
 #include <stdlib.h>
 
+#include "core/conn/admit.h"
 #include "core/conn/codec_inside.h"
 #include "ringbus/check.h"
+
+/* What OpenSSL allocates for a connection, and in addition until its handshake ends. */
+#define TLS_BYTES (16u << 10)
+#define HANDSHAKE_BYTES (40u << 10)
 
 static void finish_step(struct rb_job *job);
 
@@ -30,12 +35,20 @@ static bool rate_allows(struct rb_core *core)
 
 static bool create_tls(struct rb_conn *conn, struct rb_tls_context *context)
 {
-    if (!rb_budget_take(conn->core->budget, RB_CODEC_TLS_BYTES)) {
+    const uint32_t bytes = TLS_BYTES + HANDSHAKE_BYTES;
+    if (!rb_budget_take(conn->core->budget, bytes)) {
         return false;
     }
-    const bool made = rb_tls_create(context, &conn->codec->tls) == RB_OK;
-    rb_budget_give(conn->core->budget, made ? 0 : RB_CODEC_TLS_BYTES);
-    return made;
+    conn->codec->tls_bytes += bytes;
+    conn->core->tls_bytes += bytes;
+    return rb_tls_create(context, &conn->codec->tls) == RB_OK;
+}
+
+void rb_codec_uncount_tls(struct rb_conn *conn, uint32_t bytes)
+{
+    conn->codec->tls_bytes -= bytes;
+    conn->core->tls_bytes -= bytes;
+    rb_budget_give(conn->core->budget, bytes);
 }
 
 void rb_codec_begin_handshake(struct rb_conn *conn)
@@ -44,6 +57,10 @@ void rb_codec_begin_handshake(struct rb_conn *conn)
     if (!rate_allows(conn->core)) {
         rb_conn_send_err(conn, "Connection throttling is active. Please try again later.");
         rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, false);
+        return;
+    }
+    if (!rb_admit_handshake(conn)) {
+        rb_conn_end_with_err(conn, "maximum connections exceeded", RB_CLOSE_MAX_CONNS);
         return;
     }
     if (!rb_codec_need_scratch(conn->core) || !create_tls(conn, rb_codec_context_of(conn))) {
@@ -149,6 +166,7 @@ static void finish_handshake(struct rb_conn *conn)
     rb_conn_log(conn, RB_LOG_DBG, "TLS version %s, cipher suite %s", rb_tls_version(codec->tls),
                 rb_tls_cipher(codec->tls));
     codec->secure = true;
+    rb_codec_uncount_tls(conn, HANDSHAKE_BYTES);
     if (rb_codec_websocket(conn)) {
         codec->state = RB_LINK_UPGRADE;
         rb_codec_arm(conn, conn->core->options.ws_handshake_timeout_ns);
@@ -222,7 +240,8 @@ bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const
     rb_assert(codec->tls == NULL && codec->state == RB_LINK_OPEN);
     codec->state = RB_LINK_HANDSHAKE;
     codec->dials = host != NULL;
-    if (!rb_codec_need_scratch(core) || !create_tls(conn, context) ||
+    if ((host == NULL && !rb_admit_handshake(conn)) || !rb_codec_need_scratch(core) ||
+        !create_tls(conn, context) ||
         (host != NULL && rb_tls_set_host(codec->tls, host) != RB_OK)) {
         return false;
     }
