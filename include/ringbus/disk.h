@@ -20,8 +20,7 @@
  *     power cut once a later sync_directory() of the directory they are in has completed.
  *  7. After a failed write or sync the lost bytes are unknown until they are written again; a second
  *     sync proves nothing.
- *  8. read_now() alone waits for the disk, for index pages that have left memory and are needed at
- *     once.
+ *  8. Only read_now() and scratch() wait for the disk, for index pages that do not fit into memory.
  *  9. A file is written through one handle at a time. Other handles that read it meanwhile were
  *     opened after its first write had completed.
  * 10. A lack of descriptors or threads may delay an operation. A driver may close an open file and
@@ -99,6 +98,8 @@ struct rb_disk_ops {
     enum rb_err (*start)(struct rb_disk *disk, struct rb_disk_op *op);
     enum rb_err (*read_now)(struct rb_disk *disk, const char *name, uint64_t offset, void *bytes,
                             uint32_t len, uint64_t *ret_size);
+    enum rb_err (*scratch)(struct rb_disk *disk, enum rb_disk_kind kind, uint32_t block,
+                           void *bytes, uint32_t len); /* NULL: the driver writes nothing */
     void (*close)(struct rb_disk *disk, struct rb_disk_file *file);
     void *(*alloc)(struct rb_disk *disk, size_t bytes);
     void (*pin)(struct rb_disk *disk, void *ptr, size_t bytes); /* NULL: it would change nothing */
@@ -266,7 +267,8 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_list(struct rb_disk *disk, struc
 
 /**
  * Result: `size`, the free bytes of the file system the disk's directory is on; INT64_MAX or more if it
- * tells no size. Completes with RB_ERR_MISSING if one of the two names is gone; each may be NULL.
+ * tells no size. `len`: its free inodes, UINT32_MAX if it has more or tells none.
+ * Completes with RB_ERR_MISSING if one of the two names is gone; each may be NULL.
  * It also allocates `probe_bytes` and frees them, where that is cheap and a quota may hide. Result: `offset`, how many it got.
  */
 RB_MUST_CHECK static inline enum rb_err rb_disk_check_space(struct rb_disk *disk,
@@ -278,6 +280,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_check_space(struct rb_disk *disk
     op->name = name;
     op->name_to = other_name;
     op->offset = probe_bytes;
+    op->len = UINT32_MAX;
     return disk->ops->start(disk, op);
 }
 RB_MUST_CHECK static inline enum rb_err rb_disk_space(struct rb_disk *disk, struct rb_disk_op *op)
@@ -295,6 +298,19 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_read_now(struct rb_disk *disk, c
                                                          uint64_t *ret_size)
 {
     return disk->ops->read_now(disk, name, offset, bytes, len, ret_size);
+}
+
+/**
+ * Uses the disk's scratch file before it returns. That file has no name, so it ends with the process.
+ * RB_DISK_WRITE and RB_DISK_READ take its block with this number, and RB_DISK_REMOVE frees all blocks.
+ * All blocks have the same `len`, at most 256 KiB. Errors: as of a write or read; RB_ERR_UNSUPPORTED.
+ */
+RB_MUST_CHECK static inline enum rb_err rb_disk_scratch(struct rb_disk *disk,
+                                                        enum rb_disk_kind kind, uint32_t block,
+                                                        void *bytes, uint32_t len)
+{
+    return disk->ops->scratch == NULL ? RB_ERR_UNSUPPORTED
+                                      : disk->ops->scratch(disk, kind, block, bytes, len);
 }
 
 /** At once. No operation on `file` is in flight. */

@@ -296,6 +296,7 @@ static const struct rb_disk_ops crypt_ops = {
     .loses_pages = true,
     .start = crypt_start,
     .read_now = rb_crypt_read_now,
+    .scratch = rb_crypt_scratch,
     .close = rb_crypt_close,
     .alloc = crypt_alloc,
     .free = crypt_free,

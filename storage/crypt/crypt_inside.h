@@ -114,6 +114,7 @@ struct crypt_disk {
     struct pool pools[2];                            /* durable files never wait for others */
     uint8_t *now_buffer;                             /* these two: of read_now() */
     struct crypt_file now_file;                      /* the last one; no name: none */
+    struct rb_seal_header scratch_header;            /* no cipher: not drawn yet */
     uint64_t seal_uses;
     struct seals seals[SEALS_MAX];
     uint8_t seal_pages[SEALS_MAX][PAGE];
@@ -151,3 +152,7 @@ RB_MUST_CHECK enum rb_err rb_crypt_read_now(struct rb_disk *disk, const char *na
 /** Drops a file's pages of seals from memory, of the groups `from` to before `end`. */
 void rb_crypt_drop_seals(struct crypt_disk *d, const struct crypt_file *file, uint64_t from,
                          uint64_t end);
+
+/* crypt_scratch.c */
+RB_MUST_CHECK enum rb_err rb_crypt_scratch(struct rb_disk *disk, enum rb_disk_kind kind,
+                                           uint32_t block, void *bytes, uint32_t len);

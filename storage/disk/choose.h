@@ -15,7 +15,7 @@ struct rb_disk_options {
     uint32_t op_max;         /* 0: 1024 */
     void (*wake)(void *ctx); /* see rb_posix_disk_options */
     void *wake_ctx;
-    const struct rb_descriptors *descriptors; /* NULL: no limit, and no lines in the log */
+    struct rb_descriptors *descriptors; /* NULL: no limit, and no lines in the log */
 };
 
 /**

@@ -27,6 +27,7 @@
 #define BTRFS_TYPE 0x9123683eu
 #define EXT4_TYPE 0xef53u
 #define XFS_TYPE 0x58465342u
+#define TMPFS_TYPE 0x01021994u
 #define ERROR_LINE_NS UINT64_C(10000000000)
 #define ERROR_LINES_MAX 4 /* in that time */
 #define FILE_MODE 0640
@@ -331,6 +332,10 @@ static enum rb_err run_space(struct disk_base *base, struct rb_disk_op *op)
     op->size =
         space.f_blocks == 0 ? INT64_MAX : (uint64_t)space.f_bavail * (uint64_t)space.f_frsize;
     const uint32_t type = (uint32_t)space.f_type;
+    /* Network and FUSE file systems make their number of inodes up. */
+    if (space.f_files != 0 && (type == EXT4_TYPE || type == XFS_TYPE || type == TMPFS_TYPE)) {
+        op->len = (uint32_t)rb_min(space.f_ffree, UINT32_MAX);
+    }
     if (op->offset > 0 && (type == BTRFS_TYPE || type == EXT4_TYPE || type == XFS_TYPE)) {
         op->offset = probe_space(base, op->offset);
     }
@@ -382,8 +387,9 @@ static enum rb_err disk_run(struct disk_base *base, struct rb_disk_op *op)
 /* ---- the owner's side ---- */
 
 enum rb_err rb_disk_base_init(struct disk_base *base, const char *path,
-                              const struct rb_descriptors *descriptors, char why[128])
+                              struct rb_descriptors *descriptors, char why[128])
 {
+    base->scratch_fd = -1;
     base->descriptors = descriptors;
     base->shortages = descriptors == NULL ? NULL : descriptors->shortages;
     base->error_limit =
@@ -441,8 +447,54 @@ void rb_disk_base_stop(struct disk_base *base)
     rb_disk_take_jobs(base);
 }
 
+/* It takes the descriptor of a socket, since a home may have no more than its checkpoints need. */
+static int open_scratch_file(struct disk_base *base)
+{
+    static const char name[] = ".scratch"; /* not every file system has O_TMPFILE */
+    if (!rb_descriptors_take(base->descriptors, RB_FD_CLIENTS, &base->scratch_pool)) {
+        return EMFILE;
+    }
+    base->scratch_fd = open_file(base, name, false, O_RDWR | O_CREAT);
+    const int error = base->scratch_fd < 0 ? errno : 0;
+    if (error != 0) {
+        rb_descriptors_give(base->descriptors, base->scratch_pool);
+    }
+    (void)unlinkat(base->root_fd, name, 0);
+    return error;
+}
+
+static void close_scratch_file(struct disk_base *base)
+{
+    if (base->scratch_fd >= 0) {
+        close(base->scratch_fd);
+        base->scratch_fd = -1;
+        rb_descriptors_give(base->descriptors, base->scratch_pool);
+    }
+}
+
+enum rb_err rb_disk_file_scratch(struct rb_disk *disk, enum rb_disk_kind kind, uint32_t block,
+                                 void *bytes, uint32_t len)
+{
+    struct disk_base *const base = (struct disk_base *)disk;
+    const uint64_t offset = (uint64_t)block * len;
+    if (kind == RB_DISK_REMOVE) {
+        close_scratch_file(base);
+        return RB_OK;
+    }
+    uint64_t size = len;
+    int error = base->scratch_fd < 0 ? open_scratch_file(base) : 0;
+    if (error == 0 &&
+        (kind == RB_DISK_WRITE ? write_all(base->scratch_fd, bytes, len, offset)
+                               : read_all(base->scratch_fd, bytes, len, offset, &size)) != RB_OK) {
+        error = errno == 0 ? EIO : errno;
+    }
+    rb_disk_log_error(base, kind, "(scratch file)", error);
+    return size < len ? RB_ERR_IO : rb_disk_err(error);
+}
+
 void rb_disk_base_deinit(struct disk_base *base)
 {
+    close_scratch_file(base);
     while (!rb_list_empty(&base->files)) {
         rb_disk_file_close(&base->disk, RB_CONTAINER(base->files.next, struct rb_disk_file, link));
     }

@@ -37,12 +37,14 @@ struct disk_base {
     /** Carries out an operation that has its descriptor; rb_disk_finish follows. */
     void (*run)(struct disk_base *base, struct rb_disk_op *op);
     struct rb_work *work;
-    const struct rb_descriptors *descriptors; /* these two may be NULL */
+    struct rb_descriptors *descriptors; /* these two may be NULL */
     struct rb_shortages *shortages;
     struct disk_handles handles;
     struct rb_log_limit error_limit;
     char *path;
     int root_fd;
+    int scratch_fd; /* -1: there is no scratch file */
+    enum rb_fd_pool scratch_pool;
     int open_flags;         /* for every file, in addition to its own */
     int durable_open_flags; /* for files with RB_DISK_DURABLE */
     bool sync_after_write;  /* the files' flags do not sync each write */
@@ -63,8 +65,7 @@ _Static_assert(sizeof(struct disk_job) <= 6 * sizeof(uint64_t), "the rest is the
 enum rb_err rb_disk_err(int error);
 /** Opens the directory; creates it if missing (its parent must exist). */
 RB_MUST_CHECK enum rb_err rb_disk_base_init(struct disk_base *base, const char *path,
-                                            const struct rb_descriptors *descriptors,
-                                            char why[128]);
+                                            struct rb_descriptors *descriptors, char why[128]);
 /** Ends the helper threads, and the operations that still wait for a descriptor. */
 void rb_disk_base_stop(struct disk_base *base);
 /** Closes every file. */
@@ -75,6 +76,9 @@ bool rb_disk_direct_works(struct disk_base *base, char why[128]);
 RB_MUST_CHECK enum rb_err rb_disk_file_read_now(struct rb_disk *disk, const char *name,
                                                 uint64_t offset, void *bytes, uint32_t len,
                                                 uint64_t *ret_size);
+/** rb_disk_scratch of those drivers. */
+RB_MUST_CHECK enum rb_err rb_disk_file_scratch(struct rb_disk *disk, enum rb_disk_kind kind,
+                                               uint32_t block, void *bytes, uint32_t len);
 /** rb_disk_alloc and rb_disk_free of drivers that register no memory. */
 void *rb_disk_file_alloc(struct rb_disk *disk, size_t bytes);
 void rb_disk_file_free(struct rb_disk *disk, void *ptr, size_t bytes);

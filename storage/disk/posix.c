@@ -80,6 +80,7 @@ static const struct rb_disk_ops posix_ops = {
     .name = "posix",
     .start = rb_disk_file_start,
     .read_now = rb_disk_file_read_now,
+    .scratch = rb_disk_file_scratch,
     .close = rb_disk_file_close,
     .alloc = rb_disk_file_alloc,
     .free = rb_disk_file_free,

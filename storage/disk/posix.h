@@ -14,7 +14,7 @@ struct rb_posix_disk_options {
      */
     void (*wake)(void *ctx);
     void *wake_ctx;
-    const struct rb_descriptors *descriptors; /* NULL: no limit, and no lines in the log */
+    struct rb_descriptors *descriptors; /* NULL: no limit, and no lines in the log */
 };
 
 /** `why` is the error's text. */

@@ -58,6 +58,43 @@ static enum rb_err sim_read_now(struct rb_disk *base, const char *name, uint64_t
     return RB_OK;
 }
 
+static void free_scratch(struct rb_sim_disk *d)
+{
+    free(d->scratch);
+    d->scratch = NULL;
+    d->scratch_bytes = 0;
+}
+
+static enum rb_err sim_scratch(struct rb_disk *base, enum rb_disk_kind kind, uint32_t block,
+                               void *bytes, uint32_t len)
+{
+    struct rb_sim_disk *const d = rb_sim_disk_of(base);
+    const uint64_t offset = (uint64_t)block * len, end = offset + len;
+    if (kind == RB_DISK_REMOVE) {
+        free_scratch(d);
+        return RB_OK;
+    }
+    const enum rb_err err = draw_fault(d, kind);
+    if (err != RB_OK) {
+        return err;
+    }
+    if (end > d->scratch_bytes) {
+        rb_assert(kind == RB_DISK_WRITE);
+        if (!rb_sim_disk_space_for(d, end - d->scratch_bytes)) {
+            return RB_ERR_SPACE;
+        }
+        d->scratch = realloc(d->scratch, end);
+        rb_assert(d->scratch != NULL);
+        d->scratch_bytes = end;
+    }
+    if (kind == RB_DISK_WRITE) {
+        memcpy(d->scratch + offset, bytes, len);
+    } else {
+        memcpy(bytes, d->scratch + offset, len);
+    }
+    return RB_OK;
+}
+
 static enum rb_err sim_start(struct rb_disk *base, struct rb_disk_op *op)
 {
     struct rb_sim_disk *d = rb_sim_disk_of(base);
@@ -159,6 +196,7 @@ void rb_sim_disk_forget_ops(struct rb_sim_disk *d)
         d->ops[i]->in_flight = false;
     }
     d->op_count = 0;
+    free_scratch(d);
     for (uint32_t i = 0; i < OPEN_MAX; i++) {
         if (d->open[i].inode != NULL) {
             rb_sim_disk_drop_inode(d->open[i].inode);
@@ -204,6 +242,7 @@ static const struct rb_disk_ops sim_ops = {
     .name = "sim",
     .start = sim_start,
     .read_now = sim_read_now,
+    .scratch = sim_scratch,
     .close = sim_close,
     .alloc = sim_alloc,
     .free = sim_free,

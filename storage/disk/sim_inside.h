@@ -79,6 +79,8 @@ struct rb_sim_disk {
     uint32_t op_count;
     uint64_t order;
     bool held;
+    uint8_t *scratch;
+    uint64_t scratch_bytes;
     enum rb_err fail_next[KINDS];
     struct rb_disk_op *done[RB_DISK_DONE_MAX];
 };

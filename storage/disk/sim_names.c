@@ -208,7 +208,7 @@ void rb_sim_disk_sync_names(struct rb_sim_disk *d, const char *directory)
 
 static uint64_t own_bytes(const struct rb_sim_disk *d)
 {
-    uint64_t used = 0;
+    uint64_t used = d->scratch_bytes;
     for (uint32_t i = 0; i < d->now.count; i++) {
         used += d->now.item[i].inode->held_bytes;
     }

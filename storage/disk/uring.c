@@ -293,6 +293,7 @@ static const struct rb_disk_ops uring_ops = {
     .name = "uring",
     .start = rb_disk_file_start,
     .read_now = rb_disk_file_read_now,
+    .scratch = rb_disk_file_scratch,
     .close = rb_disk_file_close,
     .alloc = uring_alloc,
     .pin = uring_pin,

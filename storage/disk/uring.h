@@ -20,7 +20,7 @@ struct rb_uring_disk_options {
     uint32_t op_max;         /* in flight; 0: 1024 */
     void (*wake)(void *ctx); /* ends the wait of that other user; NULL: the disk takes an eventfd */
     void *wake_ctx;
-    const struct rb_descriptors *descriptors; /* NULL: no limit, and no lines in the log */
+    struct rb_descriptors *descriptors; /* NULL: no limit, and no lines in the log */
 };
 
 /**

@@ -234,8 +234,33 @@ static void check_many(struct disk_suite *s)
     free(ops);
 }
 
+/* The second round uses a new file. */
+static void check_scratch(struct disk_suite *s)
+{
+    static const uint32_t blocks[] = { 0, 1, 2, 1 };
+    uint8_t *const bytes = rb_disk_alloc(s->disk, 2 * BLOCK);
+    for (uint32_t round = 0; round < 2; round++) {
+        uint8_t last[3];
+        for (uint32_t i = 0; i < sizeof(blocks) / sizeof(blocks[0]); i++) {
+            last[blocks[i]] = (uint8_t)(10 * round + i + 1);
+            memset(bytes, last[blocks[i]], 2 * BLOCK);
+            assert_int_equal(rb_disk_scratch(s->disk, RB_DISK_WRITE, blocks[i], bytes, 2 * BLOCK),
+                             RB_OK);
+        }
+        for (uint32_t block = 0; block < sizeof(last); block++) {
+            assert_int_equal(rb_disk_scratch(s->disk, RB_DISK_READ, block, bytes, 2 * BLOCK),
+                             RB_OK);
+            assert_int_equal(bytes[0], last[block]);
+            assert_memory_equal(bytes, bytes + 1, 2 * BLOCK - 1);
+        }
+        assert_int_equal(rb_disk_scratch(s->disk, RB_DISK_REMOVE, 0, NULL, 0), RB_OK);
+    }
+    rb_disk_free(s->disk, bytes, 2 * BLOCK);
+}
+
 void disk_suite_run(struct disk_suite *s)
 {
+    check_scratch(s);
     check_names(s);
     check_bytes(s, true);
     check_bytes(s, false);

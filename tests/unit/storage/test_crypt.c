@@ -355,6 +355,21 @@ TEST(a_file_outlives_the_page_of_its_header)
     rig_deinit(&rig);
 }
 
+TEST(scratch_blocks_are_hidden_and_bound_to_their_place)
+{
+    uint8_t *const sealed = buffer + PAGE;
+    begin(1, 0);
+    memset(buffer, 'x', PAGE);
+    assert_int_equal(rb_disk_scratch(rig.crypt, RB_DISK_WRITE, 0, buffer, PAGE), RB_OK);
+    assert_int_equal(rb_disk_scratch(rig.disk, RB_DISK_READ, 0, sealed, 2 * PAGE), RB_OK);
+    assert_null(memmem(sealed, 2 * PAGE, buffer, 8));
+    assert_int_equal(rb_disk_scratch(rig.disk, RB_DISK_WRITE, 1, sealed, 2 * PAGE), RB_OK);
+    assert_int_equal(rb_disk_scratch(rig.crypt, RB_DISK_READ, 1, buffer, PAGE), RB_ERR_IO);
+    assert_int_equal(rb_disk_scratch(rig.crypt, RB_DISK_READ, 0, buffer, PAGE), RB_OK);
+    assert_int_equal(byte_of(buffer), 'x');
+    rig_deinit(&rig);
+}
+
 TEST(files_that_are_not_its_own_are_refused)
 {
     struct rb_disk_op op = { 0 };

@@ -40,7 +40,7 @@ static struct rb_ring *make_ring(void)
 }
 
 static struct rb_disk *make_uring(const char *path, struct rb_ring *ring, uint32_t op_max,
-                                  const struct rb_descriptors *descriptors)
+                                  struct rb_descriptors *descriptors)
 {
     struct rb_disk *disk = NULL;
     struct rb_uring_disk_options options = {
@@ -59,7 +59,7 @@ static struct rb_disk *make_uring(const char *path, struct rb_ring *ring, uint32
 }
 
 static struct rb_disk *make_posix(const char *path, uint32_t op_max,
-                                  const struct rb_descriptors *descriptors)
+                                  struct rb_descriptors *descriptors)
 {
     struct rb_disk *disk = NULL;
     struct rb_posix_disk_options options = { .path = path,
@@ -291,7 +291,7 @@ static void check_many_files(struct rb_disk *disk)
 
 TEST(three_descriptors_are_enough)
 {
-    const struct rb_descriptors crowded = { .home_count = 1u << 29 };
+    struct rb_descriptors crowded = { .home_count = 1u << 29 };
     struct rb_ring *ring = NULL;
     for (int on_ring = 0; on_ring < 2; on_ring++) {
         char path[64];
