@@ -20,9 +20,9 @@
  *     as RB_ERR_CORRUPT from then on. Damaged checkpoints: the other one is used; when both are bad
  *     the index is built again by scanning the segments, and DAMAGED says so. Files in doubt are
  *     renamed, never removed.
- *  5. No call waits for the disk, but for pages of the index that left memory, of 64 KiB each
- *     (rb_msgstore_charge). Writes behind that fail for want of space are kept in memory and tried
- *     again; pressure() says it.
+ *  5. No call waits for the disk, but for pages of the index that leave memory or return, of
+ *     64 KiB each (rb_msgstore_charge). Writes behind that fail for want of space are kept in memory
+ *     and tried again; pressure() says it.
  *  6. Nothing a call does depends on the clock or on addresses.
  */
 #pragma once
@@ -140,6 +140,13 @@ uint64_t rb_msgstore_home_due(const struct rb_msgstore_home *home);
 void rb_msgstore_home_flush(struct rb_msgstore_home *home);
 /** rb_free() with the home's budget; large memory is freed over several polls. */
 void rb_msgstore_home_discard(struct rb_msgstore_home *home, void *ptr, size_t bytes);
+/**
+ * Call between two changes of stores, without anything borrowed from one: drops pages of indexes.
+ * True: the last change has waited for the disk, and this turn has waited long enough.
+ */
+bool rb_msgstore_home_stalls(struct rb_msgstore_home *home);
+/** True while changed pages of indexes are in the scratch file, for lack of memory. */
+bool rb_msgstore_home_spills(const struct rb_msgstore_home *home);
 /** True when too many bytes wait for the disk, or the disk is full: append no more for now. */
 bool rb_msgstore_home_pressure(const struct rb_msgstore_home *home);
 /** The first of the two, in bytes. */

@@ -81,10 +81,11 @@ bool rb_index_needs_page(const struct rb_index *index, uint64_t seq, uint32_t *r
         return false;
     }
     uint32_t handle = rb_runs_first_away(pages, index->table.root, number);
-    if (handle != 0) {
-        *ret_page = handle >> 13;
+    if (handle == 0 || pages->use[handle >> 13].block != 0) { /* no checkpoint has a spilled page */
+        return false;
     }
-    return handle != 0;
+    *ret_page = handle >> 13;
+    return true;
 }
 
 void rb_index_read_page(struct rb_index *index, uint32_t page)

@@ -30,6 +30,7 @@
 /** Steps of a slice that reading a page counts as. */
 #define RB_INDEX_LOAD_STEPS 64u
 
+struct rb_disk;
 struct rb_index;
 
 /**
@@ -41,6 +42,17 @@ static inline uint64_t rb_index_us(uint64_t time_ns)
     return time_ns / 1000 + (time_ns % 1000 != 0);
 }
 
+/* Where changed pages go when memory is short (pages_spill.c). Zeroed at first. */
+struct rb_pages_spill {
+    struct rb_disk *disk; /* NULL: they stay in memory */
+    uint8_t *room;        /* aligned memory for one page; its owner sets both */
+    uint64_t above_bytes; /* they go while the home holds more; not below its limit */
+    uint64_t *sums;       /* for each block: its checksum, or the next free block */
+    uint32_t cap, end, free, count;
+    uint64_t writes;
+    uint32_t stalls; /* reads and writes since the owner has set it to 0 */
+};
+
 /* State shared by the indexes of one home. */
 struct rb_pages_home {
     uint64_t bytes, limit_bytes; /* of pages, huge pages, and copies aside */
@@ -48,6 +60,7 @@ struct rb_pages_home {
     struct rb_list queue;        /* bulk pages that may leave (pages_cache.c); its owner inits it */
     /* length of the queue; what it may always hold; what it may hold beyond that for now */
     uint64_t queued, cache_pages, more_pages;
+    struct rb_pages_spill spill;
 };
 /** True if rb_pages_home_trim has work to do. */
 static inline bool rb_pages_home_crowded(const struct rb_pages_home *home)
@@ -67,7 +80,7 @@ void rb_pages_home_keep_less(struct rb_pages_home *home, uint64_t count);
 /**
  * Reads a dropped page into zeroed memory. *ret_again: one of its copies on disk is bad, so the
  * page has to be written again. An error: the page is lost; always so if `bytes` is NULL, which
- * means that there was no memory.
+ * means that there was no memory, or that the scratch file has failed.
  */
 typedef enum rb_err rb_pages_read(void *ctx, uint32_t page, uint8_t *bytes, bool *ret_again);
 

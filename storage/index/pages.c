@@ -10,7 +10,7 @@
  * 3. A page changed since freeze n has a stamp above n. `now` is one more than the number of the
  *    last freeze.
  * 4. While the region is frozen, a page below frozen_count with the stamp `now` was copied, or the
- *    freeze is lost for want of memory: changes never fail because of a freeze.
+ *    freeze is lost for want of room: changes never fail because of a freeze.
  */
 #include <string.h>
 
@@ -89,17 +89,27 @@ static void unlink_free(struct rb_pages *pages, uint32_t frame)
     pages->use[frame / RB_PAGES_FRAMES].free_frames--;
 }
 
-/* Copies a frozen page before its change (invariant 4). */
+static bool is_aside(const struct rb_pages *pages, uint32_t page)
+{
+    return pages->aside[page].bytes != NULL || pages->aside[page].block != 0;
+}
+
+/* Copies a frozen page before its first change (invariant 4). */
 static void keep_aside(struct rb_pages *pages, uint32_t page)
 {
-    uint8_t *copy = pages->frozen_lost ? NULL : rb_pages_copy_take(pages);
-    if (copy == NULL) {
-        pages->frozen_lost = true;
+    if (!pages->frozen || pages->frozen_lost || page >= pages->frozen_count ||
+        is_aside(pages, page)) {
         return;
     }
-    memcpy(copy, pages->page[page].bytes, RB_PAGE_BYTES);
-    pages->aside[page] = copy;
-    pages->aside_stamp[page] = pages->page[page].stamp;
+    uint8_t *const bytes = pages->page[page].bytes;
+    struct rb_page_aside *const aside = &pages->aside[page];
+    aside->stamp = pages->page[page].stamp;
+    aside->block = rb_pages_spills(pages) ? rb_pages_spill_write(&pages->home->spill, bytes) : 0;
+    aside->bytes = aside->block == 0 ? rb_pages_copy_take(pages) : NULL;
+    if (aside->bytes != NULL) {
+        memcpy(aside->bytes, bytes, RB_PAGE_BYTES);
+    }
+    pages->frozen_lost = !is_aside(pages, page);
 }
 
 static enum rb_err add_page(struct rb_pages *pages)
@@ -122,9 +132,7 @@ static enum rb_err add_page(struct rb_pages *pages)
     for (; roots->fresh < roots->fresh_end; roots->fresh++) {
         link_free(pages, roots->fresh);
     }
-    if (pages->frozen && page < pages->frozen_count && pages->aside[page] == NULL) {
-        keep_aside(pages, page); /* the page was a hole when it was frozen, and is still empty */
-    }
+    keep_aside(pages, page); /* the page was a hole when it was frozen, and is still empty */
     pages->page[page].stamp = pages->now;
     pages->use[page].free_frames = 0;
     if (was_hole) {
@@ -198,9 +206,8 @@ bool rb_pages_shrink(struct rb_pages *pages, uint32_t count)
 
 uint64_t rb_pages_bytes(const struct rb_pages *pages)
 {
-    uint64_t of_aside = sizeof(*pages->aside) + sizeof(*pages->aside_stamp);
     return pages->bytes + pages->page_cap * sizeof(*pages->page) +
-           pages->use_cap * sizeof(*pages->use) + pages->frozen_count * of_aside;
+           pages->use_cap * sizeof(*pages->use) + pages->frozen_count * sizeof(*pages->aside);
 }
 
 /* ---- blocks ---- */
@@ -314,9 +321,7 @@ void rb_pages_touch(struct rb_pages *pages, uint32_t page)
     if (pages->page[page].bytes == NULL) {
         (void)rb_pages_fetch(pages, page);
     }
-    if (pages->frozen && page < pages->frozen_count && pages->aside[page] == NULL) {
-        keep_aside(pages, page);
-    }
+    keep_aside(pages, page);
     pages->page[page].stamp = pages->now;
 }
 
@@ -330,11 +335,8 @@ enum rb_err rb_pages_freeze(struct rb_pages *pages)
         pages->hole_count--;
     }
     uint32_t count = pages->page_count;
-    uint8_t **aside = rb_alloc(pages->budget, count * sizeof(*aside));
-    uint64_t *stamp = rb_alloc(pages->budget, count * sizeof(*stamp));
-    if (aside == NULL || stamp == NULL) {
-        rb_free(pages->budget, aside, count * sizeof(*aside));
-        rb_free(pages->budget, stamp, count * sizeof(*stamp));
+    struct rb_page_aside *const aside = rb_alloc(pages->budget, count * sizeof(*aside));
+    if (aside == NULL) {
         return RB_ERR_MEMORY;
     }
     pages->roots.magic = PAGES_MAGIC;
@@ -343,7 +345,6 @@ enum rb_err rb_pages_freeze(struct rb_pages *pages)
     memcpy((uint8_t *)rb_pages_edit(pages, 0) + sizeof(struct rb_pages_frame), &pages->roots,
            sizeof(pages->roots));
     pages->aside = aside;
-    pages->aside_stamp = stamp;
     pages->frozen_count = count;
     pages->frozen = true;
     pages->frozen_lost = false;
@@ -357,12 +358,11 @@ void rb_pages_thaw(struct rb_pages *pages)
         return;
     }
     for (uint32_t i = 0; i < pages->frozen_count; i++) {
-        rb_pages_copy_give(pages, pages->aside[i]);
+        rb_pages_copy_give(pages, pages->aside[i].bytes);
+        rb_pages_spill_free(pages, &pages->aside[i].block);
     }
     rb_free(pages->budget, pages->aside, pages->frozen_count * sizeof(*pages->aside));
-    rb_free(pages->budget, pages->aside_stamp, pages->frozen_count * sizeof(*pages->aside_stamp));
     pages->aside = NULL;
-    pages->aside_stamp = NULL;
     pages->frozen_count = 0;
     pages->frozen = pages->frozen_lost = false;
 }
@@ -370,10 +370,7 @@ void rb_pages_thaw(struct rb_pages *pages)
 bool rb_pages_frozen_changed(const struct rb_pages *pages, uint32_t page, uint64_t since)
 {
     rb_assert(pages->frozen && page < pages->frozen_count);
-    if (pages->aside[page] != NULL) {
-        return pages->aside_stamp[page] > since;
-    }
-    return pages->page[page].stamp > since;
+    return (is_aside(pages, page) ? pages->aside[page].stamp : pages->page[page].stamp) > since;
 }
 
 uint32_t rb_pages_changed(const struct rb_pages *pages, uint64_t since)
@@ -388,10 +385,16 @@ uint32_t rb_pages_changed(const struct rb_pages *pages, uint64_t since)
 const uint8_t *rb_pages_frozen_page(const struct rb_pages *pages, uint32_t page)
 {
     rb_assert(!rb_pages_frozen_away(pages, page));
-    if (pages->aside[page] != NULL) {
-        return pages->aside[page];
+    if (pages->aside[page].bytes != NULL) {
+        return pages->aside[page].bytes;
     }
-    if (pages->page[page].stamp == pages->now) {
+    const bool changed = pages->page[page].stamp == pages->now;
+    const uint32_t block = changed ? pages->aside[page].block : pages->use[page].block;
+    if (block != 0) {
+        struct rb_pages_spill *const spill = &pages->home->spill;
+        return rb_pages_spill_read(spill, block, spill->room) ? spill->room : NULL;
+    }
+    if (changed) {
         return NULL; /* the freeze is lost */
     }
     if (pages->use[page].idle != NULL) {
@@ -403,5 +406,5 @@ const uint8_t *rb_pages_frozen_page(const struct rb_pages *pages, uint32_t page)
 bool rb_pages_frozen_away(const struct rb_pages *pages, uint32_t page)
 {
     rb_assert(pages->frozen && page < pages->frozen_count);
-    return pages->use[page].away;
+    return pages->use[page].away && pages->use[page].block == 0;
 }

@@ -1,6 +1,7 @@
 /* pages.h - an allocator for small blocks in a growing region of pages, addressed by 32-bit
  * handles. The region can be frozen, and may have less memory than pages: unchanged pages that are
- * on disk may be dropped from memory, and are read again when needed.
+ * on disk may be dropped from memory, changed ones may be spilled, and both are read again when
+ * needed.
  *
  *   handle: page (19 bits) | 8-byte unit in the page (13); 0 is none
  *   page of 64 KiB: 16 frames of 4 KiB
@@ -67,6 +68,14 @@ struct rb_page_use {
     bool huge_split, away;          /* away: only on disk */
     bool stale, bare; /* a hole whose memory is not zero; page without memory in the huge page */
     bool queued, was_read; /* pages_cache.c: in the home's queue; read since the opening */
+    uint32_t block;        /* of a page that is away with changes (pages_spill.c); 0: none */
+};
+
+/* The copy of a frozen page that has changed since: in memory, spilled, or none. */
+struct rb_page_aside {
+    uint8_t *bytes;
+    uint64_t stamp; /* of the page at the freeze */
+    uint32_t block;
 };
 
 struct rb_pages {
@@ -81,8 +90,7 @@ struct rb_pages {
     uint64_t found_number; /* sequences.c: the block that it looked up last */
     uint32_t found_handle; /* 0: none */
     /* while frozen */
-    uint8_t **aside;       /* copies of pages that changed since */
-    uint64_t *aside_stamp; /* stamps of these pages at the freeze */
+    struct rb_page_aside *aside;
     uint32_t frozen_count;
     bool frozen, frozen_lost;
     /* dropping pages from memory (pages_memory.c) */
@@ -114,8 +122,8 @@ uint64_t rb_pages_bytes(const struct rb_pages *pages);
 /* ---- pages that leave ---- */
 
 /**
- * Adds the region to `home`, which counts its memory; `read` reads dropped pages. `home` outlives
- * the region.
+ * Adds the region to `home`, which counts its memory; `read` reads dropped pages, and without it
+ * none is spilled. `home` outlives the region.
  */
 void rb_pages_join(struct rb_pages *pages, struct rb_pages_home *home, rb_pages_read *read,
                    void *ctx);
@@ -235,14 +243,17 @@ uint32_t rb_pages_room(const struct rb_pages *pages, uint32_t handle);
  */
 RB_MUST_CHECK enum rb_err rb_pages_freeze(struct rb_pages *pages);
 void rb_pages_thaw(struct rb_pages *pages);
-/** True if the frozen page is only on disk. */
+/** True if the frozen page is only in the checkpoints. */
 bool rb_pages_frozen_away(const struct rb_pages *pages, uint32_t page);
 bool rb_pages_frozen_changed(const struct rb_pages *pages, uint32_t page, uint64_t since);
 /**
  * Number of pages that changed since the freeze number `since`, frozen or not. Checks all pages.
  */
 uint32_t rb_pages_changed(const struct rb_pages *pages, uint64_t since);
-/** The frozen bytes of a page in memory. NULL: there was no memory for its copy. */
+/**
+ * The frozen bytes of any other page, until the next call. NULL: there was no room for its copy, or
+ * that is damaged.
+ */
 const uint8_t *rb_pages_frozen_page(const struct rb_pages *pages, uint32_t page);
 
 /**

@@ -76,6 +76,9 @@ void rb_pages_set_durable(struct rb_pages *pages, uint64_t durable)
         if (pages->page[page].stamp > before) {
             enqueue(pages, page);
         }
+        if (pages->page[page].stamp <= durable) {
+            rb_pages_spill_free(pages, &pages->use[page].block);
+        }
     }
 }
 

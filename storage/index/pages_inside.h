@@ -40,7 +40,7 @@ uint8_t *rb_pages_copy_take(struct rb_pages *pages);
 void rb_pages_copy_give(struct rb_pages *pages, uint8_t *copy);
 /** Notes that a page which has no memory yet stays on disk. */
 void rb_pages_leave_away(struct rb_pages *pages, uint32_t page);
-/** One turn of a clock: marks a durable page as idle, or drops an idle one (true). */
+/** One turn of a clock: marks a page that may leave as idle, or drops an idle one (true). */
 bool rb_pages_pass(struct rb_pages *pages, uint32_t page);
 
 /* ---- pages_cache.c ---- */
@@ -50,3 +50,15 @@ bool rb_pages_is_bulk(const uint8_t *bytes);
 void rb_pages_cache_read(struct rb_pages *pages, uint32_t page);
 /** Removes the region's pages from the queue of its home. */
 void rb_pages_cache_forget(struct rb_pages *pages);
+
+/* ---- pages_spill.c ---- */
+
+/** True if the region's changed pages are to leave memory. */
+bool rb_pages_spills(const struct rb_pages *pages);
+/** Writes a page. Returns its block, or 0 if it has to stay in memory. */
+uint32_t rb_pages_spill_write(struct rb_pages_spill *spill, uint8_t *bytes);
+/** False: the block cannot be read, or is damaged. */
+RB_MUST_CHECK bool rb_pages_spill_read(struct rb_pages_spill *spill, uint32_t block,
+                                       uint8_t *bytes);
+/** Frees the block, unless it is 0, and sets it to 0. */
+void rb_pages_spill_free(struct rb_pages *pages, uint32_t *block);

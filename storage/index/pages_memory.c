@@ -8,7 +8,8 @@
  * 1. A page is HERE (page.bytes), IDLE (use.idle: unused lately, but still in memory), AWAY (only
  *    on disk) or a hole. Access to a page that is HERE costs nothing extra: only one without
  *    `bytes` needs rb_pages_fetch().
- * 2. Only pages that are unchanged on disk are dropped: those with a stamp of at most `durable`.
+ * 2. Pages that are unchanged on disk are dropped: those with a stamp of at most `durable`. Others
+ *    leave only when they are spilled (pages_spill.c).
  * 3. A page is dropped only while there are no pointers into pages: at the beginning of a call, and
  *    between two steps of a long walk (rb_pages_breathe). Fetching a page never drops another. A
  *    call that did not use rb_pages_enter_slowly() drops none, because none was AWAY when it began.
@@ -29,7 +30,8 @@
 #include "storage/index/pages_inside.h"
 
 #define HUGE_BYTES ((size_t)RB_PAGES_HUGE * RB_PAGE_BYTES)
-#define LOOKS 256u /* pages that the clock algorithm passes for each page read */
+#define LOOKS 256u     /* pages that the clock algorithm passes for each page read */
+#define SPILLS_MAX 32u /* pages that one call spills, some 50 us each */
 
 /* ---- counting ---- */
 
@@ -292,6 +294,7 @@ void rb_pages_unmake(struct rb_pages *pages, uint32_t page)
     pages->page[page].bytes = use->idle = NULL;
     pages->away_count -= use->away;
     use->away = false;
+    rb_pages_spill_free(pages, &use->block);
     if (bytes != NULL) {
         give_memory(pages, page, bytes, false);
     }
@@ -316,6 +319,17 @@ static void lose(struct rb_pages *pages)
     longjmp(pages->entry, 1); /* invariant 4 */
 }
 
+/* Without bytes, `read` tells the owner that the page is lost. */
+static enum rb_err read_away(struct rb_pages *pages, uint32_t page, uint8_t *bytes, bool *ret_again)
+{
+    uint32_t *const block = &pages->use[page].block;
+    if (*block != 0 && bytes != NULL && rb_pages_spill_read(&pages->home->spill, *block, bytes)) {
+        rb_pages_spill_free(pages, block);
+        return RB_OK;
+    }
+    return pages->read(pages->read_ctx, page, *block == 0 ? bytes : NULL, ret_again);
+}
+
 uint8_t *rb_pages_fetch(const struct rb_pages *region, uint32_t page)
 {
     /* the region's content does not change */
@@ -335,7 +349,7 @@ uint8_t *rb_pages_fetch(const struct rb_pages *region, uint32_t page)
         }
 #endif
         bool again = false;
-        if (pages->read(pages->read_ctx, page, bytes, &again) != RB_OK) {
+        if (read_away(pages, page, bytes, &again) != RB_OK) {
             if (bytes != NULL) {
                 give_memory(pages, page, bytes, true);
             }
@@ -361,14 +375,22 @@ bool rb_pages_pass(struct rb_pages *pages, uint32_t page)
 {
     struct rb_page_use *use = &pages->use[page];
     uint8_t *bytes = pages->page[page].bytes;
+    const bool changed = pages->page[page].stamp > pages->durable;
+    if (changed && !rb_pages_spills(pages)) {
+        return use->away;
+    }
     if (use->idle != NULL) {
         bytes = use->idle;
+        use->block = changed ? rb_pages_spill_write(&pages->home->spill, bytes) : 0;
+        if (changed && use->block == 0) {
+            return false;
+        }
         use->idle = NULL;
         use->away = true;
         pages->away_count++;
         pages->home->drops++;
         give_memory(pages, page, bytes, true);
-    } else if (bytes != NULL && pages->page[page].stamp <= pages->durable) {
+    } else if (bytes != NULL) {
         use->idle = bytes;
         pages->page[page].bytes = NULL;
     }
@@ -378,10 +400,12 @@ bool rb_pages_pass(struct rb_pages *pages, uint32_t page)
 bool rb_pages_relieve(struct rb_pages *pages, uint32_t looks)
 {
     const struct rb_pages_home *home = pages->home;
-    if (pages->durable == 0 || pages->lost) {
+    if ((pages->durable == 0 && !rb_pages_spills(pages)) || pages->lost) {
         return true;
     }
-    for (; looks > 0 && home->bytes > home->limit_bytes; looks--) {
+    const uint64_t writes_end = home->spill.writes + SPILLS_MAX;
+    for (; looks > 0 && home->bytes > home->limit_bytes && home->spill.writes < writes_end;
+         looks--) {
         if (pages->hand >= pages->page_count) {
             pages->hand = 0;
             return true;

@@ -14,9 +14,12 @@
  *    both files and is written only after changes, any copy with that checksum is right, whatever
  *    happened to the rest of its file.
  * 3. A page with a damaged copy counts as changed, so the next checkpoints write it again.
+ * 4. The budget cannot refuse a page that a call needs. So the limits follow what is left of it:
+ *    changed pages are spilled early, and all pages give way before file streams are refused.
  */
 #include <string.h>
 
+#include "base/number.h"
 #include "storage/store/store_opening.h"
 
 #define READ_TRIES 4u
@@ -25,6 +28,10 @@
 #define RELIEVE_ROUNDS 3u /* of the clock: the rest of one, and two that drop a page */
 /* last pages of a large index that are kept in memory when it is opened */
 #define OPEN_PAGES 16u
+/* Invariant 4: the parts of the budget that changed pages leave free, and that all pages do. */
+#define SPILL_PARTS 4u
+#define YIELD_PARTS 12u
+#define TURN_TRANSFERS 16u /* pages that changes may read and spill in one turn */
 
 /* ---- reading ---- */
 
@@ -63,8 +70,8 @@ bool rb_store_read_copy(struct rb_msgstore *store, int slot, uint32_t page)
 enum rb_err rb_store_read_page(void *ctx, uint32_t page, uint8_t *bytes, bool *ret_again)
 {
     struct rb_msgstore *store = ctx;
-    rb_assert(store->newest >= 0 && page < store->slots[store->newest].page_count);
     if (bytes != NULL) {
+        rb_assert(store->newest >= 0 && page < store->slots[store->newest].page_count);
         const uint32_t len = store->slots[store->newest].pages[page].len;
         const uint8_t *const fetched = rb_store_fetched(store, page);
         if (fetched != NULL || rb_store_read_copy(store, store->newest, page)) {
@@ -80,7 +87,8 @@ enum rb_err rb_store_read_page(void *ctx, uint32_t page, uint8_t *bytes, bool *r
         }
     }
     rb_store_damage(store, NULL, "page %u of the index cannot be had again: %s", page,
-                    bytes == NULL ? "no memory" : "neither checkpoint has it");
+                    bytes == NULL ? "memory or the scratch file has failed"
+                                  : "neither checkpoint has it");
     rb_index_lose(store->index);
     rb_store_tell(store, TELL_LOST);
     return RB_ERR_CORRUPT;
@@ -88,9 +96,10 @@ enum rb_err rb_store_read_page(void *ctx, uint32_t page, uint8_t *bytes, bool *r
 
 void rb_msgstore_charge(struct rb_msgstore *store, uint32_t *steps)
 {
-    uint64_t cost = (uint64_t)store->stalls * RB_INDEX_LOAD_STEPS;
+    struct rb_pages_spill *const spill = &store->home->index.spill;
+    uint64_t cost = ((uint64_t)store->stalls + spill->stalls) * RB_INDEX_LOAD_STEPS;
     *steps = *steps > cost ? *steps - (uint32_t)cost : 0;
-    store->stalls = 0;
+    store->stalls = spill->stalls = 0;
 }
 
 /* ---- leaving ---- */
@@ -104,18 +113,36 @@ void rb_store_pages_durable(struct rb_msgstore *store)
     }
 }
 
+/* What the indexes may hold so that one of so many `parts` stays free, if `users` grow at once. */
+static uint64_t room_for_pages(const struct rb_msgstore_home *home, uint32_t parts, uint32_t users)
+{
+    const struct rb_budget *const budget = home->budget;
+    const uint64_t bytes = home->index.bytes, left = rb_budget_left(budget);
+    const uint64_t kept = budget->reach_bytes / parts + budget->open_count * budget->reserve_bytes;
+    return left >= kept ? bytes + (left - kept) / users : bytes - rb_min(bytes, kept - left);
+}
+
 void rb_store_limit_index(struct rb_msgstore_home *home)
 {
     struct rb_pages_home *const index = &home->index;
+    const struct rb_budget_pool *const pool = home->budget == NULL ? NULL : home->budget->pool;
     const uint64_t before = index->limit_bytes;
     index->limit_bytes =
         rb_budget_index_limit(home->budget, &home->user, home->options.index_bytes, index->bytes);
+    index->spill.above_bytes = UINT64_MAX;
+    if (pool != NULL) {
+        index->limit_bytes =
+            rb_min(index->limit_bytes, rb_max(room_for_pages(home, YIELD_PARTS, 1),
+                                              (uint64_t)OPEN_PAGES * RB_PAGE_BYTES));
+        index->spill.above_bytes = rb_max(
+            index->limit_bytes, room_for_pages(home, SPILL_PARTS, pool->options.shard_count));
+    }
     if (index->limit_bytes < before && index->bytes > index->limit_bytes) {
         home->relieve_count = RELIEVE_ROUNDS * home->store_count;
     }
 }
 
-void rb_store_relieve(struct rb_msgstore_home *home)
+static void drop_pages(struct rb_msgstore_home *home)
 {
     rb_pages_home_trim(&home->index);
     for (uint32_t i = 0;
@@ -132,6 +159,33 @@ void rb_store_relieve(struct rb_msgstore_home *home)
     if (home->index.bytes <= home->index.limit_bytes || home->store_count == 0) {
         home->relieve_count = 0;
     }
+}
+
+static uint64_t page_transfers(const struct rb_msgstore_home *home)
+{
+    return home->index.loads + home->index.spill.writes;
+}
+
+void rb_store_relieve(struct rb_msgstore_home *home)
+{
+    drop_pages(home);
+    home->turn_transfers = home->seen_transfers = page_transfers(home);
+}
+
+/* A call drops pages only of its own store, and a turn may change thousands of stores. */
+bool rb_msgstore_home_stalls(struct rb_msgstore_home *home)
+{
+    if (page_transfers(home) == home->seen_transfers) {
+        return false;
+    }
+    drop_pages(home);
+    home->seen_transfers = page_transfers(home);
+    return home->seen_transfers >= home->turn_transfers + TURN_TRANSFERS;
+}
+
+bool rb_msgstore_home_spills(const struct rb_msgstore_home *home)
+{
+    return home->index.spill.count > 0;
 }
 
 uint32_t rb_store_first_page(const struct rb_msgstore_home *home, uint32_t page_count)

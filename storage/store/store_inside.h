@@ -391,6 +391,7 @@ struct rb_msgstore_home {
     uint8_t *page_room;    /* aligned memory for one page, from the first store with files on */
     uint8_t *page_scratch; /* the same, for packing and unpacking */
     uint64_t index_stalls; /* pages that were read while the shard stood still */
+    uint64_t turn_transfers, seen_transfers; /* of pages: until the last poll; the last change */
     struct store_fetch fetches[STORE_FETCHES];
     uint64_t load_total, load_bytes, write_total, write_errors, checkpoints;
     bool disk_full;

@@ -69,11 +69,13 @@ enum rb_err rb_msgstore_open(struct rb_msgstore_home *home,
         err = rb_index_create(home->budget, &store->index);
     }
     if (err == RB_OK) {
-        rb_index_join(store->index, &home->index, rb_store_read_page, store);
+        rb_index_join(store->index, &home->index, store->memory ? NULL : rb_store_read_page, store);
     }
     if (err == RB_OK && !store->memory && home->page_room == NULL) {
         home->page_room = rb_store_take_aligned(home, (size_t)2 * RB_PAGE_BYTES);
         home->page_scratch = home->page_room == NULL ? NULL : home->page_room + RB_PAGE_BYTES;
+        home->index.spill.room = home->page_room;
+        home->index.spill.disk = home->disk;
         err = home->page_room == NULL ? RB_ERR_MEMORY : RB_OK;
     }
     if (err == RB_OK && !store->memory) {

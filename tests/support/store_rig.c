@@ -11,6 +11,7 @@
 
 #define IDLE_NS 1000000
 #define TURNS_MAX 200000
+#define POOL_BYTES (UINT64_C(1) << 30)
 
 static uint64_t virtual_now(void *ctx)
 {
@@ -39,6 +40,28 @@ void store_rig_encrypt(struct store_rig *rig, enum rb_seal_cipher cipher)
 {
     rig->keys = crypt_rig_keys("the key", "", cipher);
     rig->crypt = crypt_rig_over(rig->disk, &rig->keys, &rig->env);
+}
+
+/* The rig takes turns anyway. */
+static void wake(void *ctx, uint32_t shard)
+{
+}
+
+void store_rig_join(struct store_rig *rig, uint32_t shard_count)
+{
+    static struct rb_budget_pool pool;
+    const struct rb_budget_pool_options options = { .total_bytes = POOL_BYTES,
+                                                    .shard_count = shard_count,
+                                                    .wake = wake };
+    rb_budget_pool_init(&pool, &options);
+    rb_budget_join(&rig->budget, &pool, 0);
+}
+
+void store_rig_crowd(struct store_rig *rig)
+{
+    store_rig_join(rig, 1);
+    rig->budget.pool->lent_bytes += POOL_BYTES / 5 * 4;
+    rb_budget_settle(&rig->budget, rig->now_ns);
 }
 
 void store_rig_home(struct store_rig *rig)

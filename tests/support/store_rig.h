@@ -61,3 +61,7 @@ bool store_rig_on_disk(const struct store_rig *rig, const char *text);
 void store_rig_deinit(struct store_rig *rig);
 /** For the homes that are made from now on. */
 void store_rig_encrypt(struct store_rig *rig, enum rb_seal_cipher cipher);
+/** Makes the budget the first shard's of a pool of 1 GiB. Call before a home is made. */
+void store_rig_join(struct store_rig *rig, uint32_t shard_count);
+/** The same with a pool of which others hold so much that changed pages of indexes are spilled. */
+void store_rig_crowd(struct store_rig *rig);

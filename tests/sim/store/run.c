@@ -11,7 +11,8 @@
  * In two seeds of five the index has less memory than it needs: its pages leave and are read again,
  * and bits of checkpoints flip while the store works. The index may be lost then, for a reason, and
  * only then; the session ends with a cut. In one seed of twenty the same holds for an index with
- * room to spare, whose bulk pages leave and are fetched for gets.
+ * room to spare, whose bulk pages leave and are fetched for gets. In a third of the former the budget
+ * is short, too, so that changed pages are spilled.
  */
 
 #include <stdio.h>
@@ -164,6 +165,7 @@ static void work(struct run *r)
         }
         run_wipe_turn(s);
         tidy_now_and_then(r, s);
+        r->totals->spills += rb_msgstore_home_spills(r->rig.home);
         if (!any_lost(r)) {
             run_check_owed(r);
         }
@@ -317,11 +319,6 @@ static void run_deinit(struct run *r)
     store_rig_deinit(&r->rig);
 }
 
-/* The rig takes turns anyway. */
-static void wake(void *ctx, uint32_t shard)
-{
-}
-
 static void run_seed(struct run *r)
 {
     const uint64_t seed = r->seed.number;
@@ -338,13 +335,11 @@ static void run_seed(struct run *r)
     rb_msgstore_home_destroy(r->rig.home);
     r->has_pins = seed % 11 % 2 == 0 && seed % 11 < 10;
     r->heads = seed % 7 < 2;
-    if (seed % 7 == 1 || seed % 7 == 2) { /* gets change what the machine leaves to the cache */
-        static struct rb_budget_pool pool;
-        const struct rb_budget_pool_options options = { .total_bytes = UINT64_C(1) << 30,
-                                                        .shard_count = 64,
-                                                        .wake = wake };
-        rb_budget_pool_init(&pool, &options);
-        rb_budget_join(&r->rig.budget, &pool, 0);
+    if (r->rig.options.index_bytes != 0 && seed % 3 == 1) {
+        store_rig_crowd(&r->rig);
+    } else if (seed % 7 == 1 ||
+               seed % 7 == 2) { /* gets change what the machine leaves to the cache */
+        store_rig_join(&r->rig, 64);
     }
     if (seed_has_keys(seed)) {
         store_rig_encrypt(&r->rig, seed % 2 == 0 ? RB_SEAL_AES : RB_SEAL_CHACHA);

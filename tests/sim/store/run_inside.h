@@ -74,7 +74,7 @@ struct pending_get {
 
 SWEEP_TOTALS(sessions, appends, removes, gets, loads, checkpoints, checkpoint_errors, damages,
              corrupt, scans, pressure, destroyed, moved_back, page_loads, page_fetches, page_drops,
-             lost, copies, mended, wiped);
+             spills, lost, copies, mended, wiped);
 
 struct run {
     struct store_rig rig;

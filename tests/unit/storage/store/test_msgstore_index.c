@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "ringbus/msgstore.h"
 #include "storage/index/index.h"
 #include "storage/store/checkpoint.h"
@@ -185,6 +186,96 @@ TEST(away_pages_change)
         }
     }
     assert_int_equal(f->rig.damage_count, 0);
+}
+
+/* ---- changed pages, while memory is short ---- */
+
+static void crowd(struct fixture *f)
+{
+    store_rig_close(&f->rig, f->store);
+    rb_msgstore_home_destroy(f->rig.home);
+    store_rig_crowd(&f->rig);
+    store_rig_home(&f->rig);
+    assert_int_equal(store_rig_open(&f->rig, "stream", &f->store), RB_OK);
+    fill(f);
+}
+
+/* Changes every page, without a turn. Returns the most memory that the index took. */
+static uint64_t remove_thirds(struct fixture *f, uint64_t first)
+{
+    uint64_t most = 0;
+    for (uint64_t seq = first; seq <= COUNT; seq += 3) {
+        assert_true(rb_msgstore_remove(f->store, seq, false));
+        most = rb_max(most, stats_of(f).index_bytes);
+    }
+    return most;
+}
+
+static void expect_without_first_third(struct fixture *f)
+{
+    struct rb_msgstore_entry entry;
+    store_rig_cut(&f->rig, true);
+    assert_int_equal(store_rig_open(&f->rig, "stream", &f->store), RB_OK);
+    for (uint64_t seq = 1; seq <= COUNT; seq += 50) {
+        if (seq % 3 == 1) {
+            assert_false(rb_msgstore_find(f->store, seq, &entry));
+        } else {
+            check_message(f, seq);
+        }
+    }
+    assert_int_equal(f->rig.damage_count, 0);
+}
+
+TEST(changed_pages_are_spilled_until_the_checkpoints_have_them)
+{
+    struct fixture *f = *state;
+    crowd(f);
+    assert_in_range(remove_thirds(f, 1), 0, 3 * LIMIT);
+    assert_true(rb_msgstore_home_spills(f->rig.home));
+    checkpoint(f, 3);
+    checkpoint(f, 4);
+    assert_false(rb_msgstore_home_spills(f->rig.home));
+    expect_without_first_third(f);
+}
+
+TEST(a_checkpoint_has_spilled_pages_as_they_were_at_its_start)
+{
+    struct fixture *f = *state;
+    crowd(f);
+    (void)remove_thirds(f, 1);
+    f->rig.checkpointed = false;
+    assert_int_equal(rb_msgstore_checkpoint(f->store, 3, RB_S("")), RB_OK);
+    assert_in_range(remove_thirds(f, 2), 0, 3 * LIMIT);
+    assert_true(store_rig_until(&f->rig, &f->rig.checkpointed, 100000));
+    assert_int_equal(f->rig.checkpoint_err, RB_OK);
+    expect_without_first_third(f);
+}
+
+TEST(changed_pages_stay_in_memory_if_the_scratch_file_fails)
+{
+    struct fixture *f = *state;
+    crowd(f);
+    rb_sim_disk_fail_next(f->rig.disk, RB_DISK_WRITE, RB_ERR_SPACE);
+    assert_true(remove_thirds(f, 1) > 3 * LIMIT);
+    checkpoint(f, 3);
+    expect_without_first_third(f);
+}
+
+TEST(a_damaged_scratch_file_spoils_no_checkpoint)
+{
+    static uint8_t zeroes[RB_PAGE_BYTES];
+    struct fixture *f = *state;
+    crowd(f);
+    (void)remove_thirds(f, 1);
+    checkpoint(f, 3);
+    (void)remove_thirds(f, 2);
+    for (uint32_t block = 0; block < 100; block++) {
+        assert_int_equal(rb_disk_scratch(f->rig.disk, RB_DISK_WRITE, block, zeroes, RB_PAGE_BYTES),
+                         RB_OK);
+    }
+    assert_int_not_equal(store_rig_checkpoint(&f->rig, f->store, 4, RB_S("")), RB_OK);
+    f->rig.damage_count = 0;
+    expect_without_first_third(f);
 }
 
 /* An index is opened within its memory, and the first checkpoint after that writes what never came into it. */
