@@ -30,6 +30,7 @@ static void take_flags(struct rb_js_peers *p, struct rb_js_peer *peer,
         struct rb_js_remote *remote = &peer->remotes[home];
         const bool full = (news->pulse.full >> home & 1) != 0;
         p->full_remotes = p->full_remotes - remote->full + full;
+        remote->full_ns = remote->full == full ? remote->full_ns : p->now_ns;
         remote->full = full;
         remote->silent = news->silent || (news->pulse.hung >> home & 1) != 0;
         remote->lame_duck = (news->pulse.lame_duck >> home & 1) != 0;

@@ -1,6 +1,8 @@
 /* replica_ask.c - what the owner of a group asks of it: who leads, members, reads. */
 #include "js/replica/replica_inside.h"
 
+#define ROOM_NS UINT64_C(5000000000) /* for which a full disk has had room before it gets a lead */
+
 struct rb_js_group_status rb_js_replica_get_status(const struct rb_js_group *group)
 {
     const struct rb_js_replica *r = group->replica;
@@ -192,6 +194,13 @@ void rb_js_replica_tend_members(struct rb_js_replica *r)
 
 /* ---------------------------------------------------------------- the lead */
 
+/* Disks at their limit have room for moments. Without the wait, the lead would go round among them. */
+static bool has_room(const struct rb_js_peers *p, const struct rb_js_remote *remote)
+{
+    return !remote->full && (p->disk.space == RB_JS_DISK_FREE || remote->full_ns == 0 ||
+                             remote->full_ns + ROOM_NS <= p->now_ns);
+}
+
 /* The voter that has most, on a home that is there, stays and has space. */
 uint64_t rb_js_replica_best_member(struct rb_js_replica *r, bool linked)
 {
@@ -206,8 +215,8 @@ uint64_t rb_js_replica_best_member(struct rb_js_replica *r, bool linked)
             (member.match_index == match && other - r->self.node < node - r->self.node);
         const struct rb_js_remote *remote =
             other == r->self.node ? NULL : rb_js_replica_remote(r, other);
-        if (remote != NULL && member.member.voter && !remote->full && !remote->silent &&
-            !remote->lame_duck && !(linked && remote->cut_off) && better) {
+        if (remote != NULL && member.member.voter && has_room(r->peers, remote) &&
+            !remote->silent && !remote->lame_duck && !(linked && remote->cut_off) && better) {
             node = other;
             match = member.match_index;
         }

@@ -359,6 +359,7 @@ struct rb_js_remote {
     struct rb_home_id end;
     uint64_t session; /* of the last frame; 0: none yet */
     struct rb_js_log_mark known;
+    uint64_t full_ns; /* when `full` last changed; 0: never */
     bool full, silent, lame_duck, cut_off;
     bool votes_full, appends_full; /* the link has no space */
     bool beats;                    /* a frame is due, with or without messages */

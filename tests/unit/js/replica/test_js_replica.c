@@ -230,6 +230,22 @@ TEST(a_disk_with_only_its_reserve_gives_the_lead_away)
     end(world);
 }
 
+TEST(a_disk_that_has_just_been_full_gets_no_lead)
+{
+    struct world *world = make(3, false);
+    struct group *old = leader_of(world);
+    for (uint32_t i = 0; i < 4; i++) {
+        rb_js_peers_spent(other_home(world, old, i % 2)->peers, i < 2);
+        run_for(world, 200);
+    }
+    rb_js_peers_spent(old->home->peers, true);
+    run_for(world, 2000);
+    assert_ptr_equal(leader_of(world), old);
+    run_for(world, 4000);
+    assert_ptr_not_equal(wait_for_leader(world), old);
+    end(world);
+}
+
 #define SECOND_NS INT64_C(1000000000)
 #define DAY_NS (86400 * SECOND_NS)
 
