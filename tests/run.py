@@ -57,7 +57,7 @@ GATE_SKIPS = re.compile(r": needs (Go|Node|the commit|setarch)|io_uring")
 SIMULATORS = {
     "system": ("system", "21..23", "24..80"),
     "wide": ("wide", "1..2", "3..60"),
-    "limits": ("limits", "1..4", "65..256"),
+    "limits": ("limits", "1..4", "73..288"),
     "cluster": ("cluster", "1..6", "7..60"),
     "links": ("links", "1..6", "7..60"),
     "meta": ("meta", "1..4", "5..60"),
@@ -294,7 +294,7 @@ SUITES = {
         "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL),
                                          pytest("migration", "migration", CHECKS, env=with_nats_server(), workers=2)]),
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), *by_marks("crash", "crash", RELEASE, "--rounds=6", env=ALL)[1:]]),
-        "limits": (["release"], lambda: [simulator("limits", "simulated", "--seeds", "1..64", build="build"),
+        "limits": (["release"], lambda: [simulator("limits", "simulated", "--seeds", "1..72", build="build"),
                                          pytest("processes", "limits", RELEASE, env=ALL, workers=3)]),
         "costs": (["release"], lambda: [Job("requests", ["sh", "tests/costs/count.sh", "build"], skip=lacks("valgrind", "valgrind"))]),
         "wide": (["release"], lambda: [simulator("wide", "small", "--seeds", "3..40", build="build"),

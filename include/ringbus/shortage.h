@@ -25,6 +25,7 @@ enum rb_growth {
     RB_GROWTH_STREAMS,
     RB_GROWTH_CONSUMERS,
     RB_GROWTH_DELIVERIES, /* unacknowledged messages */
+    RB_GROWTH_INDEXES,    /* their changes are slowed, not refused */
     RB_GROWTH_CONNECTIONS,
     RB_GROWTH_SUBSCRIPTIONS,
     RB_GROWTH_REQUESTS, /* that wait for their answers */

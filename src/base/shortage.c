@@ -29,6 +29,7 @@ const char *rb_growth_name(enum rb_growth growth)
         [RB_GROWTH_STREAMS] = "streams",
         [RB_GROWTH_CONSUMERS] = "consumers",
         [RB_GROWTH_DELIVERIES] = "unacknowledged messages",
+        [RB_GROWTH_INDEXES] = "indexes",
         [RB_GROWTH_CONNECTIONS] = "connections",
         [RB_GROWTH_SUBSCRIPTIONS] = "subscriptions",
         [RB_GROWTH_SESSIONS] = "MQTT sessions",

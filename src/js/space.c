@@ -13,7 +13,8 @@
  * claim their space from the same figures (ringbus/space.h).
  *
  * Other programs may still fill the disk. Then the log and the stores get errors, and continue when
- * there is space. A quota counts as the size of the disk (quota.c).
+ * there is space. A quota counts as the size of the disk (quota.c), and a disk without
+ * inodes as full.
  *
  * Memory: a durable command must be applied, and a stream that cannot apply one goes offline. So a
  * part of the shard's floor and of the pool (budget.h) is reserved for applying. A checkpoint and a
@@ -39,6 +40,8 @@
 #define COMMAND_BYTES UINT64_C(80)            /* that log or store adds to a message */
 #define LOGGED_BYTES_MAX (UINT64_C(16) << 20) /* bounds the time of a restart */
 #define LOGGED_BYTES_MIN (UINT64_C(1) << 20)
+#define RESERVE_FILES 32 /* inodes, and so many more for the log of each home */
+#define HOME_RESERVE_FILES 8
 #define SEGMENT_PARTS 128u /* of the disk: removed messages stay until their segment goes */
 #define SEGMENT_BYTES_MIN (UINT64_C(1) << 20)
 #define LOGGED_PARTS 8u /* of the space left: a log and a store each keep two such spans */
@@ -142,10 +145,24 @@ static bool is_index_pressed(const struct rb_js *js)
 
 /* ---- the disk ---- */
 
+bool rb_js_space_lacks_files(const struct rb_js *js, enum rb_js_urgency urgency)
+{
+    return js->space.reserve_bytes != 0 &&
+           atomic_load_explicit(&js->shared->resources.spare_files, memory_order_relaxed) <
+               (int64_t)(js->space.reserve_files >> urgency);
+}
+
+void rb_js_space_owe_files(struct rb_js *js, uint32_t before, uint32_t count)
+{
+    struct rb_js_resources *const all = &js->shared->resources;
+    all->owed_files += (uint64_t)count - before;
+    all->spare_files -= count > before ? count - before : 0;
+}
+
 uint64_t rb_js_space_left(const struct rb_js *js, enum rb_js_urgency urgency)
 {
     const struct rb_js_space *const space = &js->space;
-    if (rb_msgstore_home_full(js->store_home)) {
+    if (rb_msgstore_home_full(js->store_home) || rb_js_space_lacks_files(js, urgency)) {
         return 0;
     }
     const uint64_t ballast_bytes =
@@ -227,6 +244,8 @@ static void on_answer(struct rb_js *js, const struct rb_msgstore_home_stats *sto
     struct rb_js_resources *const all = &js->shared->resources;
     const uint32_t home_count = js->homes->options.home_count;
     all->disk.free_bytes = space->free_bytes = free_bytes;
+    all->spare_files = (int64_t)space->op.len - (int64_t)all->owed_files;
+    space->reserve_files = RESERVE_FILES + HOME_RESERVE_FILES * home_count;
     space->used_bytes -= space->asking_bytes;
     space->reserve_bytes =
         rb_min((space->free_bytes + all->file_bytes) / RESERVE_PARTS + 1, RESERVE_MAX);

@@ -13,8 +13,8 @@ struct rb_js;
 
 /** Each may use half of the reserve that the one before leaves. */
 enum rb_js_urgency {
-    RB_JS_ORDINARY, /* messages, streams, durable consumers, unacknowledged messages */
-    RB_JS_URGENT,   /* readers, and what another server has admitted */
+    RB_JS_ORDINARY, /* messages, streams, durable consumers; memory for unacknowledged messages */
+    RB_JS_URGENT,   /* readers, disk space for those messages; what another server has admitted */
     RB_JS_CRITICAL, /* what frees space: the purge of a key, a smaller snapshot */
 };
 
@@ -26,6 +26,8 @@ struct rb_js_resources {
     _Atomic uint64_t quota_bytes; /* what they may take under a quota; 0: there is none */
     _Atomic uint64_t probe_at_bytes, probed_ns; /* quota.c; the time is UINT64_MAX during a probe */
     _Atomic uint64_t ballast_missing_bytes;     /* of a server that has given it up */
+    _Atomic uint64_t owed_files;                /* that streams have yet to make */
+    _Atomic int64_t spare_files; /* free inodes less those, and less the streams since the answer */
     _Atomic uint64_t state_bytes; /* of memory, for the next checkpoints and the next start */
     _Atomic uint64_t full_homes, short_homes, failed_homes; /* as bits: disk, memory, log */
     _Atomic uint64_t
@@ -58,9 +60,10 @@ struct rb_js_space {
     uint64_t declined_bytes;       /* the state of a follower that has no memory for more */
     uint64_t short_ns;             /* since when memory is short; 0: it is not */
     uint64_t
-        unsaved_bytes;  /* by which the checkpoints of its streams will grow (stream/growth.h) */
-    bool refused;       /* the disk has refused a write since the last probe */
-    bool index_pressed; /* changed pages of indexes exceed their limit while memory is short */
+        unsaved_bytes; /* by which the checkpoints of its streams will grow (stream/growth.h) */
+    uint32_t reserve_files;  /* inodes */
+    bool refused;            /* the disk has refused a write since the last probe */
+    bool index_pressed;      /* changed pages of indexes exceed their limit while memory is short */
     bool full, lacks_memory; /* its bits of full_homes and short_homes */
     struct rb_js_ballast ballast;
     struct rb_js_pace pace; /* bounds the memory of commands that wait for the log */
@@ -97,6 +100,10 @@ uint64_t rb_js_space_left(const struct rb_js *js, enum rb_js_urgency urgency);
  * Asks the disk again when its last answer is out of date.
  */
 void rb_js_space_use(struct rb_js *js, uint32_t count, uint64_t bytes);
+/** Counts the files that a stream has yet to make; `before` is what it has counted so far. */
+void rb_js_space_owe_files(struct rb_js *js, uint32_t before, uint32_t count);
+/** True if the file system has too few inodes for such growth. */
+bool rb_js_space_lacks_files(const struct rb_js *js, enum rb_js_urgency urgency);
 /** An operation has ended with RB_ERR_SPACE. */
 void rb_js_space_refused(struct rb_js *js);
 /** Asks the disk; once a second. */

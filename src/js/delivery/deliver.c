@@ -416,24 +416,34 @@ static bool load(struct delivery_run *run, const struct next_delivery *choice,
 }
 
 /* At a limit a consumer keeps the table that it has, so one whose workers acknowledge goes on. */
-static bool reserve_unacked(struct rb_js_consumer *consumer)
+static enum rb_err reserve_unacked(struct rb_js_consumer *consumer)
 {
-    const uint64_t bytes = rb_js_unacked_growth(&consumer->applied.unacked);
-    return (bytes == 0 || rb_js_growth_check(consumer->stream, RB_GROWTH_DELIVERIES, RB_JS_ORDINARY,
-                                             2 * bytes) == RB_OK) &&
-           rb_js_unacked_reserve(&consumer->applied.unacked);
+    struct rb_js_unacked_table *const unacked = &consumer->applied.unacked;
+    const uint64_t bytes = rb_js_unacked_growth(unacked);
+    if (bytes == 0) {
+        return rb_js_unacked_reserve(unacked) ? RB_OK : RB_ERR_MEMORY;
+    }
+    enum rb_err err =
+        rb_js_growth_check(consumer->stream, RB_GROWTH_DELIVERIES, RB_JS_ORDINARY, 2 * bytes);
+    if (err == RB_OK && !rb_js_unacked_reserve(unacked)) {
+        err = RB_ERR_MEMORY;
+    }
+    rb_js_growth_count(consumer->stream); /* other tables may grow in the same turn */
+    return err;
 }
 
-/* Reserves memory for the delivery's state. */
+/* Reserves room for the delivery's state. */
 static bool reserve(struct delivery_run *run, const struct next_delivery *choice)
 {
     struct rb_js_consumer *const consumer = run->consumer;
-    if (rb_js_deliveries_reserve(consumer) &&
-        (choice->entry != NULL || consumer->config->ack_policy == RB_JS_ACK_NONE ||
-         reserve_unacked(consumer))) {
+    enum rb_err err = rb_js_deliveries_reserve(consumer) ? RB_OK : RB_ERR_MEMORY;
+    if (err == RB_OK && choice->entry == NULL && consumer->config->ack_policy != RB_JS_ACK_NONE) {
+        err = reserve_unacked(consumer);
+    }
+    if (err == RB_OK) {
         return true;
     }
-    (void)rb_js_growth_report(consumer->stream, RB_GROWTH_DELIVERIES, RB_ERR_MEMORY);
+    (void)rb_js_growth_report(consumer->stream, RB_GROWTH_DELIVERIES, err);
     rb_js_consumer_retry(consumer, RB_SECOND_NS);
     return false;
 }

@@ -347,7 +347,7 @@ bool rb_js_group_apply_committed(struct rb_js_group *group, uint32_t count_max)
     uint32_t count = 0;
     for (; group->state == RB_JS_GROUP_READY && group->applied < group->committed; count++) {
         struct rb_list *first = group->pending.next;
-        if (count == count_max) {
+        if (count == count_max || group->yields) {
             group_want_turn(group);
             break;
         }
@@ -420,7 +420,9 @@ void rb_js_group_written(struct rb_wal_write *write)
                entry->index == group->applied + 1;
     group->io_count--;
     rb_js_group_release(group, entry, RB_JS_HOLD_WRITE);
-    if (due) {
+    if (due && group->yields) {
+        group_want_turn(group);
+    } else if (due) {
         rb_js_group_apply(group, entry);
     }
     check_group(group);
@@ -429,6 +431,7 @@ void rb_js_group_written(struct rb_wal_write *write)
 bool rb_js_group_turn(struct rb_js_group *group)
 {
     rb_list_remove(&group->link);
+    group->yields = false;
     check_group(group);
     bool worked = !rb_js_group_stopped(group) && group->engine->turn(group);
     check_group(group);

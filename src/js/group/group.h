@@ -111,6 +111,7 @@ struct rb_js_group {
     enum rb_js_group_state state;
     bool no_space;    /* the log has refused an entry for lack of space */
     bool log_busy;    /* a turn can do nothing before the disk's writes go on */
+    bool yields;      /* apply() sets it: further commands wait for the group's next turn */
     uint32_t version; /* of the last VERSION command that its owner has applied; 0: there is none */
     uint64_t term;
     uint64_t last;      /* index of the newest command that has one */

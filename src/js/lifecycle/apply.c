@@ -7,6 +7,7 @@
  */
 #include "js/lifecycle/lifecycle_inside.h"
 #include "js/source/source.h"
+#include "js/stream/growth.h"
 
 static void carry_out(struct rb_js_stream *stream)
 {
@@ -125,5 +126,6 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
             rb_js_checkpoint(stream, false);
         }
     }
+    stream->group.yields = rb_js_growth_stalls(stream);
     rb_js_check_stream(stream);
 }

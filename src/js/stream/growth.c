@@ -7,6 +7,7 @@
 
 #define STATE_STEP_BYTES UINT64_C(4096) /* smaller changes do not touch what the homes share */
 #define CHECKPOINT_BYTES (UINT64_C(24) << 10)  /* beside index and state */
+#define STREAM_FILES 4u                        /* its directory, two checkpoints and a segment */
 #define CONFIG_STEP_BYTES (UINT64_C(16) << 10) /* so that an operator can always lower a limit */
 /* In the stream, the catalog or assignment, a sublist and the interest table. */
 #define CONFIG_COPIES 4u
@@ -21,9 +22,9 @@ enum rb_err rb_js_growth_check(const struct rb_js_stream *stream, enum rb_growth
 {
     const struct rb_js *const js = stream->account->js;
     const bool reads = growth == RB_GROWTH_DELIVERIES ||
-                       (growth == RB_GROWTH_CONSUMERS && urgency != RB_JS_ORDINARY &&
-                        stream->usage.consumer_bytes < READERS_BYTES);
-    if (!stream->in_memory && !reads && rb_js_space_left(js, urgency) == 0) {
+                       (growth == RB_GROWTH_CONSUMERS && urgency != RB_JS_ORDINARY);
+    if (!stream->in_memory && !(reads && stream->usage.consumer_bytes < READERS_BYTES) &&
+        rb_js_space_left(js, reads ? RB_JS_URGENT : urgency) <= more_bytes) {
         return RB_ERR_SPACE;
     }
     return rb_js_has_memory(js, urgency, stream->in_memory && growth == RB_GROWTH_MESSAGES,
@@ -37,10 +38,11 @@ static enum rb_err report_refusal(const struct rb_js_account *account, struct rb
 {
     struct rb_js *const js = account->js;
     if (err == RB_ERR_SPACE || err == RB_ERR_MEMORY) {
+        const bool inodes = err == RB_ERR_SPACE && rb_js_space_lacks_files(js, RB_JS_ORDINARY);
         rb_shortage_report(rb_budget_shortages(js->budget), js->now_ns,
                            err == RB_ERR_SPACE ? RB_RESOURCE_DISK : RB_RESOURCE_MEMORY, growth,
-                           "stream \"%.*s\" of account \"%.*s\"", RB_S_ARG(name),
-                           RB_S_ARG(account->ledger->name));
+                           "stream \"%.*s\" of account \"%.*s\"%s", RB_S_ARG(name),
+                           RB_S_ARG(account->ledger->name), inodes ? " (inodes)" : "");
     }
     if (err == RB_ERR_SPACE &&
         js->now_ns >= atomic_exchange(&js->shared->resources.full_until_ns, js->now_ns + FULL_NS)) {
@@ -62,6 +64,16 @@ bool rb_js_growth_admit_request(const struct rb_js_stream *stream, uint64_t own_
     }
     (void)rb_js_growth_report(stream, RB_GROWTH_REQUESTS, RB_ERR_MEMORY);
     return false;
+}
+
+bool rb_js_growth_stalls(const struct rb_js_stream *stream)
+{
+    struct rb_msgstore_home *const home = stream->account->js->store_home;
+    const bool stalls = rb_msgstore_home_stalls(home);
+    if (stalls && rb_msgstore_home_spills(home)) {
+        (void)rb_js_growth_report(stream, RB_GROWTH_INDEXES, RB_ERR_MEMORY);
+    }
+    return stalls;
 }
 
 /* A home without streams does not ask the disk, so the word of the others counts, too. */
@@ -132,6 +144,13 @@ void rb_js_growth_count(struct rb_js_stream *stream)
                                    rb_min(size, usage->saved_bytes[1]);
     js->space.unsaved_bytes += unsaved_bytes - usage->unsaved_bytes;
     usage->unsaved_bytes = unsaved_bytes;
+    const uint32_t owed_files = size == 0 || usage->saved_bytes[0] != 0 ? 0
+                                : usage->saved_bytes[1] != 0            ? 1
+                                                                        : STREAM_FILES;
+    if (owed_files != usage->owed_files) {
+        rb_js_space_owe_files(js, usage->owed_files, owed_files);
+        usage->owed_files = owed_files;
+    }
 }
 
 void rb_js_growth_saved(struct rb_js_stream *stream, uint64_t bytes)

@@ -4,7 +4,7 @@
 #include "js/stream/stream.h"
 #include "ringbus/shortage.h"
 
-/** RB_ERR_SPACE, RB_ERR_MEMORY. `more_bytes`: memory that it would take at once. */
+/** RB_ERR_SPACE, RB_ERR_MEMORY. `more_bytes`: what its state would take at once. */
 RB_MUST_CHECK enum rb_err rb_js_growth_check(const struct rb_js_stream *stream,
                                              enum rb_growth growth, enum rb_js_urgency urgency,
                                              uint64_t more_bytes);
@@ -18,6 +18,8 @@ bool rb_js_growth_admit_config(const struct rb_js_account *account,
                                const struct rb_js_stream_config *before, struct rb_js_error *error);
 /** As rb_budget_admits_request; reports a refusal. */
 bool rb_js_growth_admit_request(const struct rb_js_stream *stream, uint64_t own_bytes);
+/** As rb_msgstore_home_stalls, after a change of the stream; reports a lack of memory. */
+bool rb_js_growth_stalls(const struct rb_js_stream *stream);
 /** Tells operators if `err` is RB_ERR_SPACE or RB_ERR_MEMORY. Returns `err`. */
 enum rb_err rb_js_growth_report(const struct rb_js_stream *stream, enum rb_growth growth,
                                 enum rb_err err);

@@ -129,6 +129,7 @@ struct rb_js_stream_usage {
     uint64_t saved_bytes[2],
         saving_bytes;       /* its last two checkpoints, older first; one under way */
     uint64_t unsaved_bytes; /* what those two lack */
+    uint32_t owed_files;    /* until it has both */
     /* snapshot/room.c */
     bool gives_way; /* the replica is to be removed, since its snapshot needs that space */
     uint64_t no_room_until_ns; /* it asks for no snapshot before then; 0: none was too large */

@@ -122,6 +122,24 @@ def test_volume_without_size(binary, evidence):
         run("umount", evidence)
 
 
+def test_volume_without_inodes(binary, evidence):
+    run("mount", "-t", "tmpfs", "-o", "size=2G,nr_inodes=400", "none", evidence)
+    try:
+        with server_in(binary, evidence) as server:
+            with Js(server) as js:
+                count = next(i for i in range(400) if "error" in js.raw("STREAM.CREATE.S%d" % i, {"name": "S%d" % i}) or "error" in js.store("S%d" % i))
+                assert count > 50 and server.logged(r"Out of disk space for .*\(inodes\)")
+            server.stop()
+            server.start()
+            with Js(server) as js:
+                assert all(js.state("S%d" % i)["messages"] == 1 for i in range(count))
+                assert server.page("/healthz") == {"status": "ok"} and js.raw("STREAM.PURGE.S0").get("success")
+                assert all(js.raw("STREAM.DELETE.S%d" % i).get("success") for i in range(1, 30))
+                until_taken(js, Ledger("S0"))
+    finally:
+        run("umount", evidence)
+
+
 def test_limit_of_file_size(binary, evidence):
     server = server_in(binary, evidence)
     server.launcher = ["prlimit", "--fsize=%d" % (10 * MB)]

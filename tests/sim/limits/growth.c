@@ -114,7 +114,17 @@ static void delete_consumers(struct world *w)
 /* ---- unacknowledged messages ---- */
 
 #define HOLDERS 16u
+#define BACKLOG 80000u
 
+static bool add_backlog(struct world *w)
+{
+    for (uint32_t i = 0; i < PULLED; i++) {
+        request(w, "g.b", "", "");
+    }
+    return end_publishes(w);
+}
+
+/* On a disk they take little, so messages fill it first, unless the other servers would go on. */
 static void begin_holders(struct world *w)
 {
     for (uint32_t i = 0; i < HOLDERS; i++) {
@@ -124,16 +134,20 @@ static void begin_holders(struct world *w)
                            "\"max_ack_pending\":-1,\"ack_wait\":3600000000000}}",
                            i));
     }
+    while (w->resource != MEMORY && w->stored < BACKLOG && add_backlog(w)) {
+    }
+    for (uint32_t refusals = 0;
+         w->resource != MEMORY && (w->role == SINGLE || w->role == ALL) && refusals < 3;) {
+        refusals = add_messages(w) && !w->seed.failed ? 0 : refusals + 1;
+        sim_hosts_run(&w->hosts, refusals > 0 ? SECOND : 0);
+    }
 }
 
 /* The pull gets no error: it waits, as at max_ack_pending. */
 static bool add_unacked(struct world *w)
 {
     const uint32_t holder = w->made++ % HOLDERS;
-    for (uint32_t i = 0; holder == 0 && i < PULLED; i++) {
-        request(w, "g.a", "", "");
-    }
-    if (holder == 0 && !end_publishes(w)) {
+    if (holder == 0 && w->resource == MEMORY && !add_backlog(w)) {
         w->made--;
         return true;
     }
@@ -153,6 +167,8 @@ static void ack_all(struct world *w)
                            (unsigned long long)sim_number_after(info, "\"consumer_seq\":")),
                   "");
     }
+    w->stored -=
+        sim_number_after(ask(w, "$JS.API.STREAM.PURGE.G", "{\"filter\":\"g.a\"}"), "\"purged\":");
 }
 
 const struct growth growths[] = {
@@ -161,7 +177,7 @@ const struct growth growths[] = {
     { "message ids", RB_GROWTH_MESSAGES, ON_DISK | IN_MEMORY, 0, add_ids, forget_ids },
     { "streams", RB_GROWTH_STREAMS, ON_DISK | IN_MEMORY, 0, add_stream, delete_streams },
     { "consumers", RB_GROWTH_CONSUMERS, ON_DISK | IN_MEMORY, 0, add_consumers, delete_consumers },
-    { "unacknowledged messages", RB_GROWTH_DELIVERIES, IN_MEMORY, 0, add_unacked, ack_all,
+    { "unacknowledged messages", RB_GROWTH_DELIVERIES, ON_DISK | IN_MEMORY, 0, add_unacked, ack_all,
       begin_holders },
 };
 const uint32_t growth_count = sizeof(growths) / sizeof(growths[0]);
