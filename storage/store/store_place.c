@@ -46,13 +46,22 @@ uint8_t *rb_store_memory_take(struct rb_msgstore_home *home, uint32_t bytes)
     return ptr;
 }
 
+/* The budget does not count them, so many shards with little memory keep few. */
+static bool keeps_spare_block(const struct rb_msgstore_home *home)
+{
+    const struct rb_budget_pool *const pool = home->budget == NULL ? NULL : home->budget->pool;
+    return home->spare_count < STORE_SPARE_MAX &&
+           (pool == NULL ||
+            (uint64_t)home->spare_count * STORE_BLOCK_BYTES < pool->floor_bytes / 2);
+}
+
 void rb_store_memory_give(struct rb_msgstore_home *home, uint8_t *ptr, uint32_t bytes)
 {
     if (ptr == NULL) {
         return;
     }
     rb_budget_give(home->budget, bytes);
-    if (bytes == STORE_BLOCK_BYTES && home->spare_count < STORE_SPARE_MAX) {
+    if (bytes == STORE_BLOCK_BYTES && keeps_spare_block(home)) {
         home->spare[home->spare_count++] = ptr;
     } else if (bytes == STORE_BLOCK_BYTES && home->disk != NULL) {
         rb_disk_free(home->disk, ptr, bytes);

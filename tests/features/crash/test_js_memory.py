@@ -12,83 +12,24 @@ Each ends with a look at the cgroup: nothing was killed, and the server still an
 """
 
 import json
-import os
-import shutil
 import signal
 import socket
 import subprocess
 import sys
-import tempfile
 
 import pytest
 
 from harness import timing
-from harness.checks import Skipped
+from harness.cgroups import limited
 from harness.jetstream import Js
 from harness.js_disk import MB, Ledger, expect_refusal, make, until_refused, until_taken
-from harness.js_kill import Gone, answer
-from harness.server import Server
+from harness.js_kill import answer
 
 pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
 
-CGROUPS = "/sys/fs/cgroup"
 USERS = "abcdef"
 ACCOUNTS = "accounts { SYS { users: [ { user: s, password: s } ] }, %s }\nsystem_account: SYS\n" % ", ".join(
     "%s { jetstream: enabled, users: [ { user: %s, password: %s } ] }" % (name.upper(), name, name) for name in USERS)
-
-
-class Cgroup:
-    """A cgroup with a limit, of version 1 or 2, while the block runs."""
-
-    def __init__(self, limit):
-        self.limit = limit
-        self.old = os.path.isdir(os.path.join(CGROUPS, "memory"))
-        self.path = os.path.join(CGROUPS, "memory" if self.old else "", "js-memory-%d" % os.getpid())
-
-    def put(self, name, text):
-        with open(os.path.join(self.path, name), "w", encoding="ascii") as file:
-            file.write(text)
-
-    def get(self, name):
-        with open(os.path.join(self.path, name), encoding="ascii") as file:
-            return file.read()
-
-    def __enter__(self):
-        try:
-            os.mkdir(self.path)
-            self.put("memory.limit_in_bytes" if self.old else "memory.max", str(self.limit))
-        except OSError as error:
-            self.__exit__()
-            raise Skipped("no cgroup with a limit can be made: %s" % error) from error
-        for name in () if self.old else ("memory.swap.max",):
-            try:
-                self.put(name, "0")
-            except OSError:
-                pass # no swap
-        return self
-
-    def __exit__(self, *unused):
-        for _ in range(50):
-            try:
-                os.rmdir(self.path)
-                return
-            except FileNotFoundError:
-                return
-            except OSError:
-                timing.pause(0.1) # its last process is still going
-
-    def launcher(self):
-        return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', os.path.join(self.path, "cgroup.procs")]
-
-    def peak(self):
-        try:
-            return int(self.get("memory.max_usage_in_bytes" if self.old else "memory.peak"))
-        except OSError:
-            return 0
-
-    def killed(self):
-        text = self.get("memory.oom_control" if self.old else "memory.events")
-        return int(dict(line.split() for line in text.splitlines()).get("oom_kill", 0))
 
 
 def memory(server, _limit):
@@ -243,24 +184,5 @@ PARTS = {"cache": cache, "memory": memory, "subjects": subjects, "file": file, "
 @pytest.mark.parametrize("name", PARTS)
 @pytest.mark.parametrize("limit", [128, 512])
 def test_memory(options, name, limit):
-    directory = tempfile.mkdtemp(prefix="js-memory-", dir=options.directory )
-    server = Server(options.server, config="server_name: one\njetstream { store_dir: \"%s\" }\n%s\n" % (
-        directory,  {"memory": ACCOUNTS, "cache": "shards: %d" % (limit // 64)}.get(name, "")))
-    try:
-        with Cgroup(limit * MB) as cgroup:
-            server.launcher = cgroup.launcher()
-            try:
-                server.start()
-                try:
-                    PARTS[name](server, limit * MB)
-                except (Gone, OSError) as gone:
-                    raise AssertionError("the server is gone (%d killed): %r" % (cgroup.killed(), gone)) from gone
-                finally:
-                    print("     %d MiB: peak %d MiB, server %s MiB" % (limit, cgroup.peak() // MB,
-                                                                       server.rss_bytes() // MB if server.process.poll() is None else "-"))
-                assert cgroup.killed() == 0 and server.process.poll() is None, "the server was killed for its memory"
-            finally:
-                server.stop()
-                print("\n".join(server.lines[-30:]))
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
+    with limited(options, limit * MB, {"memory": ACCOUNTS, "cache": "shards: %d" % (limit // 64)}.get(name, "")) as server:
+        PARTS[name](server, limit * MB)
