@@ -60,6 +60,7 @@ struct rb_pages_home {
     struct rb_list queue;        /* bulk pages that may leave (pages_cache.c); its owner inits it */
     /* length of the queue; what it may always hold; what it may hold beyond that for now */
     uint64_t queued, cache_pages, more_pages;
+    uint64_t away_count; /* pages that are not in memory */
     struct rb_pages_spill spill;
 };
 /** True if rb_pages_home_trim has work to do. */

@@ -86,6 +86,15 @@ void rb_pages_join(struct rb_pages *pages, struct rb_pages_home *home, rb_pages_
     pages->read = read;
     pages->read_ctx = ctx;
     home->bytes += pages->bytes;
+    home->away_count += pages->away_count;
+}
+
+static void count_away(struct rb_pages *pages, int change)
+{
+    pages->away_count += (uint32_t)change;
+    if (pages->home != NULL) {
+        pages->home->away_count += (uint64_t)change;
+    }
 }
 
 /* ---- tables ---- */
@@ -292,7 +301,7 @@ void rb_pages_unmake(struct rb_pages *pages, uint32_t page)
     }
     uint8_t *bytes = use->idle != NULL ? use->idle : pages->page[page].bytes;
     pages->page[page].bytes = use->idle = NULL;
-    pages->away_count -= use->away;
+    count_away(pages, -(int)use->away);
     use->away = false;
     rb_pages_spill_free(pages, &use->block);
     if (bytes != NULL) {
@@ -306,7 +315,7 @@ void rb_pages_leave_away(struct rb_pages *pages, uint32_t page)
 {
     struct rb_page_use *use = &pages->use[page];
     use->away = true;
-    pages->away_count++;
+    count_away(pages, 1);
     if (page >= RB_PAGES_HUGE && pages->use[page - page % RB_PAGES_HUGE].huge != NULL &&
         !use->bare) { /* a neighbour has mapped the whole huge page */
         give_memory(pages, page, take_memory(pages, page, true), true);
@@ -356,7 +365,7 @@ uint8_t *rb_pages_fetch(const struct rb_pages *region, uint32_t page)
             lose(pages);
         }
         use->away = false;
-        pages->away_count--;
+        count_away(pages, -1);
         pages->fetched++;
         pages->home->loads++;
         pages->page[page].bytes = bytes;
@@ -387,7 +396,7 @@ bool rb_pages_pass(struct rb_pages *pages, uint32_t page)
         }
         use->idle = NULL;
         use->away = true;
-        pages->away_count++;
+        count_away(pages, 1);
         pages->home->drops++;
         give_memory(pages, page, bytes, true);
     } else if (bytes != NULL) {

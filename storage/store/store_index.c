@@ -142,6 +142,18 @@ void rb_store_limit_index(struct rb_msgstore_home *home)
     }
 }
 
+uint64_t rb_store_spill_debt(const struct rb_msgstore_home *home)
+{
+    const struct rb_pages_home *const index = &home->index;
+    if (home->budget == NULL || home->budget->pool == NULL) {
+        return 0;
+    }
+    const uint64_t all = index->bytes + index->away_count * RB_PAGE_BYTES;
+    const uint64_t room = rb_max(room_for_pages(home, SPILL_PARTS, 1), index->bytes) +
+                          (uint64_t)index->spill.end * RB_PAGE_BYTES;
+    return all - rb_min(all, room);
+}
+
 static void drop_pages(struct rb_msgstore_home *home)
 {
     rb_pages_home_trim(&home->index);

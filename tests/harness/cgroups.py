@@ -68,10 +68,10 @@ class Cgroup:
 
 
 @contextlib.contextmanager
-def limited(options, limit, config="", jetstream="", certs=None):
-    """The budget is not configured. Ends with a look at the cgroup: nothing was killed."""
-    with tempfile.TemporaryDirectory(prefix="js-memory-", dir=options.directory) as directory, Cgroup(limit) as cgroup:
-        server = Server(options.server, config='server_name: one, http: "127.0.0.1:-1"\njetstream { store_dir: "%s"\n%s }\n%s\n' % (directory, jetstream, config),
+def limited(binary, parent, limit, config="", jetstream="", certs=None):
+    """A server with a store below `parent`, and the default budget. Ends with a look at the cgroup: nothing was killed."""
+    with tempfile.TemporaryDirectory(prefix="js-memory-", dir=parent) as directory, Cgroup(limit) as cgroup:
+        server = Server(binary, config='server_name: one, http: "127.0.0.1:-1"\njetstream { store_dir: "%s"\n%s }\n%s\n' % (directory, jetstream, config),
                         certs=certs, launcher=cgroup.launcher())
         try:
             yield server.start()

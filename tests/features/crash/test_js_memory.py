@@ -184,5 +184,5 @@ PARTS = {"cache": cache, "memory": memory, "subjects": subjects, "file": file, "
 @pytest.mark.parametrize("name", PARTS)
 @pytest.mark.parametrize("limit", [128, 512])
 def test_memory(options, name, limit):
-    with limited(options, limit * MB, {"memory": ACCOUNTS, "cache": "shards: %d" % (limit // 64)}.get(name, "")) as server:
+    with limited(options.server, options.directory, limit * MB, {"memory": ACCOUNTS, "cache": "shards: %d" % (limit // 64)}.get(name, "")) as server:
         PARTS[name](server, limit * MB)

@@ -14,48 +14,63 @@ from harness import natsclient, timing
 from harness.cgroups import limited
 from harness.confined import allow_all_files
 from harness.jetstream import Js
-from harness.js_disk import MB, make
+from harness.js_disk import MB, Disk, make
 from harness.memory_loads import Loads, publish
 
 pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
 
 
+def key(number, streams=1):
+    return "k%d.%07d.%d.%s" % (number % streams, number, number // streams % 10, hashlib.sha512(b"%d" % number).hexdigest())
+
+
 def put(server, subjects):
-    """In bursts. Sends again what the server refuses for the moment."""
+    """In bursts. Sends again what the server refuses; False if it takes nothing for ten seconds."""
     subjects, burst, idle_rounds = iter(subjects), [], 0
     with Loads(server.port) as loads:
         peer = loads.peer("acks.*")
-        while burst := burst + list(itertools.islice(subjects, 5000 - len(burst))):
+        while idle_rounds < 45 and (burst := burst + list(itertools.islice(subjects, 5000 - len(burst)))):
             peer.socket.sendall(b"PONG\r\n" + b"".join(publish(subject, b"x", "acks.%d" % i) for i, subject in enumerate(burst)))
             answers = [(peer.expect(b"MSG").split()[1], peer.lines.readline()) for _ in burst]
             refused = [burst[int(reply[5:])] for reply, body in answers if b'"error"' in body]
             idle_rounds = idle_rounds + 1 if len(refused) == len(burst) else 0
-            assert idle_rounds < 100, answers[0]
             timing.pause(idle_rounds / 100)
             burst = refused
+    return not burst
 
 
-@pytest.mark.parametrize(("streams", "jetstream"), [(1, ""), (1, 'key: "%s"' % ("k" * 32)), (150, "")], ids=["one", "encrypted", "many"])
-def test_updates_all_over_an_index_that_exceeds_the_memory(options, streams, jetstream):
-    count, updates, names = 600_000 if streams == 1 else 240_000, 6000, ["K%d" % i for i in range(streams)]
-
-    def key(number):
-        return "k%d.%07d.%d.%s" % (number % streams, number, number // streams % 10, hashlib.sha512(b"%d" % number).hexdigest())
-
-    with limited(options, 128 * MB, jetstream=jetstream) as server:
+@pytest.mark.parametrize(("streams", "count", "jetstream"), [(1, 600_000, ""), (1, 600_000, 'key: "%s"' % ("k" * 32)), (150, 240_000, "")],
+                         ids=["one", "encrypted", "many"])
+def test_updates_all_over_an_index_that_exceeds_the_memory(options, streams, count, jetstream):
+    updates, names = random.Random(1).sample(range(count), 6000), ["K%d" % i for i in range(streams)]
+    with limited(options.server, options.directory, 128 * MB, jetstream=jetstream) as server:
         with Js(server) as js:
             for name in names:
                 make(js, name, max_msgs_per_subject=1)
-        put(server, map(key, range(count)))
-        put(server, map(key, random.Random(1).sample(range(count), updates)))
+        assert put(server, (key(number, streams) for number in itertools.chain(range(count), updates)))
         assert "Out of memory for indexes" in server.log()
         server.stop(signal.SIGKILL)
         server.start()
         with Js(server) as js:
-            assert sum(js.raw("STREAM.INFO." + name)["state"]["last_seq"] for name in names) == count + updates
+            assert sum(js.raw("STREAM.INFO." + name)["state"]["last_seq"] for name in names) == count + len(updates)
             assert sum(js.raw("STREAM.PURGE." + name, {"filter": "*.*.3.*"})["purged"] for name in names) == count // 10
-        put(server, [key(0)])
-        assert server.page("/healthz") == {"status": "ok"}
+        assert put(server, [key(0)]) and server.page("/healthz") == {"status": "ok"}
+
+
+def test_scattered_purge_of_such_an_index_on_a_full_disk(binary, evidence):
+    with Disk(evidence, 400 * MB) as disk, limited(binary, disk.path, 128 * MB, jetstream="max_file: 10G") as server:
+        with Js(server) as js:
+            make(js, "K0")
+        assert not put(server, map(key, range(2_000_000)))
+        with Js(server) as js:
+            count = js.state("K0")["messages"]
+            purged = js.raw("STREAM.PURGE.K0", {"filter": "*.*.3.*"})["purged"]
+            assert purged > 40_000
+        server.stop(signal.SIGKILL)
+        server.start()
+        with Js(server) as js:
+            assert js.raw("STREAM.PURGE.K0")["purged"] == count - purged
+        assert put(server, [key(0)])
 
 
 def test_clients_that_stop_in_their_handshake(options, certs):
@@ -65,7 +80,7 @@ def test_clients_that_stop_in_their_handshake(options, certs):
         natsclient.tls().wrap_bio(ssl.MemoryBIO(), output, server_hostname="localhost").do_handshake()
     hello = output.read()
     config = 'tls { cert_file: "CERTS/server-ecdsa.pem", key_file: "CERTS/server-ecdsa-key.pem", timeout: 100 }'
-    with limited(options, 128 * MB, config, certs=certs) as server, contextlib.ExitStack() as stack:
+    with limited(options.server, options.directory, 128 * MB, config, certs=certs) as server, contextlib.ExitStack() as stack:
         for _ in range(3500):
             sock = stack.enter_context(socket.create_connection((server.host, server.port), timing.LIMIT))
             with contextlib.suppress(ConnectionError):
@@ -79,7 +94,7 @@ def test_clients_that_stop_in_their_handshake(options, certs):
 
 @pytest.mark.parametrize("shards", [16, 64])
 def test_many_busy_shards(options, shards):
-    with limited(options, shards * 16 * MB, "shards: %d" % shards) as server, Loads(server.port) as loads:
+    with limited(options.server, options.directory, shards * 16 * MB, "shards: %d" % shards) as server, Loads(server.port) as loads:
         peers = [loads.peer("in.%d" % i) for i in range(2 * shards)]
         for i in range(len(peers)):
             loads.stream(name="F%d" % i)
@@ -95,5 +110,5 @@ def test_many_busy_shards(options, shards):
 
 
 def test_start_warns_of_too_many_shards(options):
-    with limited(options, 256 * MB, "shards: 32") as server:
+    with limited(options.server, options.directory, 256 * MB, "shards: 32") as server:
         assert '32 busy shards need 192 MiB beside memory_budget, and the server has 256 MiB: lower "shards"' in server.log()
