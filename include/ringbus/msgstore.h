@@ -165,8 +165,10 @@ struct rb_msgstore_home_stats {
     uint64_t cache_bytes, behind_bytes, index_bytes; /* in memory */
     uint64_t disk_bytes;                             /* files of all stores */
     uint64_t moving_bytes; /* what compaction has yet to move of the segments that it has begun */
-    /* to keep free for scattered removals: they make packed pages longer, and may spill pages */
+    /* to keep free for checkpoints: scattered removals make packed pages longer */
     uint64_t index_growth_bytes;
+    /* pages that only checkpoints have; the memory that could take them if they changed */
+    uint64_t index_away_bytes, index_room_bytes;
     uint64_t load_bytes;
     uint64_t loads, writes, write_errors, checkpoints;
     uint64_t index_limit_bytes;        /* 0: none */

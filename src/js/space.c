@@ -5,7 +5,8 @@
  * messages can be deleted. A full disk allows neither, and even a purge would free nothing. So
  * growth is refused earlier:
  *
- *   free >= reserve + bytes that all homes have yet to write, to segments and checkpoints
+ *   free >= reserve + bytes that all homes have yet to write, to segments and checkpoints, also
+ *             those of commands that they have not applied yet
  *           + twice the bytes admitted here since the disk was asked (log and store)
  *           + what the ballast lacks (ballast.c)
  *
@@ -159,6 +160,12 @@ void rb_js_space_owe_files(struct rb_js *js, uint32_t before, uint32_t count)
     all->spare_files -= count > before ? count - before : 0;
 }
 
+static uint64_t unwritten_bytes(const struct rb_js *js)
+{
+    return js->space.pace.unapplied_bytes + rb_msgstore_home_behind(js->store_home) +
+           js->space.unsaved_bytes;
+}
+
 uint64_t rb_js_space_left(const struct rb_js *js, enum rb_js_urgency urgency)
 {
     const struct rb_js_space *const space = &js->space;
@@ -168,8 +175,7 @@ uint64_t rb_js_space_left(const struct rb_js *js, enum rb_js_urgency urgency)
     const uint64_t ballast_bytes =
         atomic_load_explicit(&js->shared->resources.ballast_missing_bytes, memory_order_relaxed);
     const uint64_t needed_bytes = (space->reserve_bytes >> urgency) + space->others_bytes +
-                                  space->unsaved_bytes + rb_msgstore_home_behind(js->store_home) +
-                                  2 * space->used_bytes +
+                                  unwritten_bytes(js) + 2 * space->used_bytes +
                                   (urgency == RB_JS_ORDINARY ? ballast_bytes : 0);
     return space->reserve_bytes == 0 ? INT64_MAX
                                      : space->free_bytes - rb_min(space->free_bytes, needed_bytes);
@@ -224,7 +230,7 @@ void rb_js_space_ask(struct rb_js *js)
     space->asking_bytes = space->used_bytes;
     space->asking_claimed_bytes = space->share.claimed_bytes;
     /* less counts only with the new answer */
-    owe(&space->share, rb_max(stores.behind_bytes + space->unsaved_bytes, space->share.owed_bytes));
+    owe(&space->share, rb_max(unwritten_bytes(js), space->share.owed_bytes));
     space->log_serial = log.serial;
     (void)snprintf(space->log_file, sizeof(space->log_file), "log/%016" PRIx64 ".wal", log.serial);
     space->probe_bytes = rb_js_quota_probe(js);
@@ -235,6 +241,20 @@ void rb_js_space_ask(struct rb_js *js)
         space->op.err = err;
         (void)rb_js_quota_answer(js);
     }
+}
+
+/* One purge can change every page of an index, and the scratch file takes what memory cannot hold.
+ * The homes share that memory in proportion to their pages. */
+static uint64_t spill_debt(struct rb_js *js, const struct rb_msgstore_home_stats *stores)
+{
+    _Atomic uint64_t *const sum = &js->shared->resources.away_bytes;
+    set_part(sum, &js->space.away_bytes, stores->index_away_bytes);
+    const uint64_t all_bytes = *sum;
+    if (all_bytes <= stores->index_room_bytes) {
+        return 0;
+    }
+    const double own_part = (double)stores->index_away_bytes / (double)all_bytes;
+    return (uint64_t)(own_part * (double)(all_bytes - stores->index_room_bytes));
 }
 
 static void on_answer(struct rb_js *js, const struct rb_msgstore_home_stats *stores,
@@ -249,9 +269,9 @@ static void on_answer(struct rb_js *js, const struct rb_msgstore_home_stats *sto
     space->used_bytes -= space->asking_bytes;
     space->reserve_bytes =
         rb_min((space->free_bytes + all->file_bytes) / RESERVE_PARTS + 1, RESERVE_MAX);
-    owe(&space->share, stores->behind_bytes + stores->moving_bytes + stores->index_growth_bytes +
-                           space->unsaved_bytes);
-    space->others_bytes = all->disk.owed_bytes - stores->behind_bytes - space->unsaved_bytes;
+    owe(&space->share, unwritten_bytes(js) + stores->moving_bytes + stores->index_growth_bytes +
+                           spill_debt(js, stores));
+    space->others_bytes = all->disk.owed_bytes - unwritten_bytes(js);
 
     const uint64_t left_bytes = rb_js_space_left(js, RB_JS_ORDINARY);
     rb_msgstore_home_limit_segments(
@@ -301,10 +321,12 @@ void rb_js_space_deinit(struct rb_js *js)
     struct rb_js_space *const space = &js->space;
     struct rb_js_resources *const all = &js->shared->resources;
     const uint64_t others = ~(UINT64_C(1) << js->options.home);
+    rb_assert_slow(space->pace.unapplied_bytes == 0);
     owe(&space->share, 0);
     end_claims(&space->share, space->share.claimed_bytes);
     all->file_bytes -= space->file_bytes + space->ballast.held_bytes;
     all->store_bytes -= space->store_bytes;
+    all->away_bytes -= space->away_bytes;
     all->full_homes &= others;
     all->short_homes &= others;
     all->failed_homes &= others;

@@ -23,6 +23,7 @@ struct rb_js_resources {
     struct rb_space disk;
     _Atomic uint64_t file_bytes;  /* of all logs and stores, and the ballast */
     _Atomic uint64_t store_bytes; /* of the stores alone */
+    _Atomic uint64_t away_bytes;  /* of index pages that only checkpoints have */
     _Atomic uint64_t quota_bytes; /* what they may take under a quota; 0: there is none */
     _Atomic uint64_t probe_at_bytes, probed_ns; /* quota.c; the time is UINT64_MAX during a probe */
     _Atomic uint64_t ballast_missing_bytes;     /* of a server that has given it up */
@@ -54,7 +55,7 @@ struct rb_js_space {
     uint64_t old_bytes;     /* with so much `used_bytes` the answer is out of date */
     uint64_t others_bytes;  /* what other homes and compaction had yet to write at the answer */
     uint64_t log_bytes_max; /* that a stream logs between two checkpoints */
-    uint64_t file_bytes, store_bytes; /* its parts of the server's */
+    uint64_t file_bytes, store_bytes, away_bytes; /* its parts of the server's */
     struct rb_space_share share;
     uint64_t asking_claimed_bytes; /* the share's claims when the disk was asked */
     uint64_t declined_bytes;       /* the state of a follower that has no memory for more */

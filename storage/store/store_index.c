@@ -142,16 +142,18 @@ void rb_store_limit_index(struct rb_msgstore_home *home)
     }
 }
 
-uint64_t rb_store_spill_debt(const struct rb_msgstore_home *home)
+uint64_t rb_store_away_bytes(const struct rb_msgstore_home *home)
 {
     const struct rb_pages_home *const index = &home->index;
+    return (index->away_count - rb_min(index->away_count, index->spill.end)) * RB_PAGE_BYTES;
+}
+
+uint64_t rb_store_room_bytes(const struct rb_msgstore_home *home)
+{
     if (home->budget == NULL || home->budget->pool == NULL) {
-        return 0;
+        return UINT64_MAX;
     }
-    const uint64_t all = index->bytes + index->away_count * RB_PAGE_BYTES;
-    const uint64_t room = rb_max(room_for_pages(home, SPILL_PARTS, 1), index->bytes) +
-                          (uint64_t)index->spill.end * RB_PAGE_BYTES;
-    return all - rb_min(all, room);
+    return rb_max(room_for_pages(home, SPILL_PARTS, 1), home->index.bytes) - home->index.bytes;
 }
 
 static void drop_pages(struct rb_msgstore_home *home)

@@ -788,8 +788,10 @@ void rb_store_pages_durable(struct rb_msgstore *store);
 void rb_store_relieve(struct rb_msgstore_home *home);
 /** Sets the limit of the home's indexes to what those of other shards leave. */
 void rb_store_limit_index(struct rb_msgstore_home *home);
-/** By how much the scratch file would grow if all pages changed. */
-uint64_t rb_store_spill_debt(const struct rb_msgstore_home *home);
+/** Of pages that have no place in memory or in the scratch file. */
+uint64_t rb_store_away_bytes(const struct rb_msgstore_home *home);
+/** By how much changed pages may grow before the home spills them. */
+uint64_t rb_store_room_bytes(const struct rb_msgstore_home *home);
 /** For opening an index with so many pages: the first page to keep in memory; 0: all. */
 uint32_t rb_store_first_page(const struct rb_msgstore_home *home, uint32_t page_count);
 

@@ -37,6 +37,7 @@ struct rb_js_entry {
     uint8_t type;
     uint8_t holds;        /* enum rb_js_hold */
     bool own;             /* proposed here, and counted in pending_count */
+    bool received;        /* from a leader, and counted in the pace's unapplied_bytes */
     bool may_wait;        /* rb_command.may_wait */
     bool urgent;          /* likewise */
     bool commit_on_write; /* the engine needs no confirmation but that of the disk */
@@ -183,5 +184,12 @@ static inline void group_writing(struct rb_js_group *group, struct rb_js_entry *
     if (entry->own && group->options.pace != NULL) {
         entry->sent_ns = now_ns;
         rb_js_pace_add(group->options.pace, entry->body_bytes, now_ns);
+    }
+}
+
+static inline void group_count_unapplied(const struct rb_js_group *group, uint64_t change_bytes)
+{
+    if (group->options.pace != NULL) {
+        group->options.pace->unapplied_bytes += change_bytes;
     }
 }

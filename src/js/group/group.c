@@ -101,7 +101,21 @@ void rb_js_group_deinit(struct rb_js_group *group)
     rb_list_remove(&group->link);
 }
 
+void rb_js_group_set_log(struct rb_js_group *group, struct rb_wal *log, struct rb_js_pace *pace)
+{
+    group_count_unapplied(group, 0 - group->pending_bytes);
+    group->options.log = log;
+    group->options.pace = pace;
+    group_count_unapplied(group, group->pending_bytes);
+}
+
 /* ---------------------------------------------------------------- the end of an entry */
+
+static void count_pending(struct rb_js_group *group, uint64_t change_bytes)
+{
+    group->pending_bytes += change_bytes;
+    group_count_unapplied(group, change_bytes);
+}
 
 void rb_js_group_unlink(struct rb_js_group *group, struct rb_js_entry *entry)
 {
@@ -112,7 +126,7 @@ void rb_js_group_unlink(struct rb_js_group *group, struct rb_js_entry *entry)
     if (entry->own && (entry->holds & RB_JS_HOLD_WRITE) == 0) {
         entry->own = false;
         group->pending_count--;
-        group->pending_bytes -= entry->body_bytes;
+        count_pending(group, 0 - (uint64_t)entry->body_bytes);
     }
 }
 
@@ -219,7 +233,7 @@ static enum rb_err enqueue(struct rb_js_group *group, struct rb_js_entry *entry)
     entry->holds = RB_JS_HOLD_COMMAND;
     rb_list_append(&group->pending, &entry->link);
     group->pending_count++;
-    group->pending_bytes += entry->body_bytes;
+    count_pending(group, entry->body_bytes);
     if (group->unsent_count++ == 0) {
         group->unsent = entry;
     }

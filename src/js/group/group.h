@@ -157,6 +157,8 @@ static inline bool rb_js_group_idle(const struct rb_js_group *group)
 void rb_js_group_init(struct rb_js_group *group, const struct rb_js_group_options *options);
 /** Call when the group is idle. */
 void rb_js_group_deinit(struct rb_js_group *group);
+/** For a local group whose stream gets a log, or loses it (both NULL); commands may be pending. */
+void rb_js_group_set_log(struct rb_js_group *group, struct rb_wal *log, struct rb_js_pace *pace);
 /**
  * Proposes a command and copies its bytes. `waiter` may be NULL; it is lent until done(). Errors:
  * RB_ERR_FULL: too much waits (pending_max, and for commands that enlarge the stream also the

@@ -7,8 +7,9 @@
 
 /** The pace of one log, shared by its groups. Zeroed at first. */
 struct rb_js_pace {
-    uint64_t waiting_bytes;        /* of commands in the log that are not durable yet */
-    uint64_t window_bytes;         /* limit for waiting_bytes; 0: not known yet */
+    uint64_t waiting_bytes;   /* of commands in the log that are not durable yet */
+    uint64_t unapplied_bytes; /* of commands that were proposed or received, and are not applied */
+    uint64_t window_bytes;    /* limit for waiting_bytes; 0: not known yet */
     uint64_t since_ns, done_bytes; /* start and durable bytes of the present measurement */
     uint64_t moment_max;           /* memory for waiting commands; 0: enough */
 };

@@ -57,8 +57,7 @@ static void end(struct rb_js_stream *stream, uint16_t code, const char *detail)
     stream->life->growth = NULL;
     rb_js_spill_end(stream);
     if (growth->stage == SAVE) { /* the log has nothing of it, so it goes on without */
-        stream->group.options.log = NULL;
-        stream->group.options.pace = NULL;
+        rb_js_group_set_log(&stream->group, NULL, NULL);
         stream->group.options.must_wait = NULL;
     }
     rb_js_group_hold(&stream->group, false);

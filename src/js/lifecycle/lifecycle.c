@@ -201,9 +201,8 @@ void rb_js_stream_be_durable(struct rb_js_stream *stream)
     struct rb_js_group_options *options = &stream->group.options;
     struct rb_js *js = stream->account->js;
     stream->in_memory = options->lazy = false;
-    options->log = js->log;
-    options->pace = &js->space.pace;
     options->must_wait = must_wait;
+    rb_js_group_set_log(&stream->group, js->log, &js->space.pace);
 }
 
 uint64_t rb_js_stream_files(const struct rb_js_stream *stream)

@@ -142,8 +142,12 @@ void rb_js_tail_add(struct rb_js_replica *r, struct rb_js_entry *entry, uint64_t
     *slot_at(tail, entry->index) = (struct rb_js_tail_slot){ entry, term };
     tail->bytes += entry->bytes;
     r->peers->tail_bytes += entry->bytes;
-    if (!entry->own && entry->body_bytes > tail->largest_bytes) {
-        tail->largest_bytes = entry->body_bytes;
+    entry->received = !entry->own;
+    if (entry->received) {
+        group_count_unapplied(r->group, entry->body_bytes);
+        if (entry->body_bytes > tail->largest_bytes) {
+            tail->largest_bytes = entry->body_bytes;
+        }
     }
     if (__builtin_expect(r->group->stage != NULL, 0)) {
         rb_js_tail_stage(r, entry);
@@ -155,6 +159,9 @@ static void let_go(struct rb_js_replica *r, uint64_t index)
     struct rb_js_entry *entry = slot_at(&r->tail, index)->entry;
     r->tail.bytes -= entry->bytes;
     r->peers->tail_bytes -= entry->bytes;
+    if (entry->received) {
+        group_count_unapplied(r->group, 0 - (uint64_t)entry->body_bytes);
+    }
     if (entry->staged != NULL && entry != r->group->current) {
         rb_js_tail_unstage(r, entry);
     }

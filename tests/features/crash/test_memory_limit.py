@@ -1,5 +1,6 @@
 """Under a real limit: what takes memory outside the budget, and indexes that do not fit."""
 
+import concurrent.futures
 import contextlib
 import hashlib
 import itertools
@@ -53,23 +54,32 @@ def test_updates_all_over_an_index_that_exceeds_the_memory(options, streams, cou
         server.start()
         with Js(server) as js:
             assert sum(js.raw("STREAM.INFO." + name)["state"]["last_seq"] for name in names) == count + len(updates)
-            assert sum(js.raw("STREAM.PURGE." + name, {"filter": "*.*.3.*"})["purged"] for name in names) == count // 10
+            assert sum(purge_a_tenth(server, name) for name in names) == count // 10
         assert put(server, [key(0)]) and server.page("/healthz") == {"status": "ok"}
 
 
-def test_scattered_purge_of_such_an_index_on_a_full_disk(binary, evidence):
-    with Disk(evidence, 400 * MB) as disk, limited(binary, disk.path, 128 * MB, jetstream="max_file: 10G") as server:
+def purge_a_tenth(server, name):
+    with Js(server) as js:
+        return js.raw("STREAM.PURGE." + name, {"filter": "*.*.3.*"})["purged"]
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_scattered_purge_of_such_an_index_on_a_full_disk(binary, evidence, shards):
+    names = ["K%d" % i for i in range(shards)]
+    with Disk(evidence, 400 * MB) as disk, limited(binary, disk.path, 128 * MB, "shards: %d" % shards, "max_file: 10G") as server:
         with Js(server) as js:
-            make(js, "K0")
-        assert not put(server, map(key, range(2_000_000)))
+            for name in names:
+                make(js, name)
+        assert not put(server, (key(number, shards) for number in range(2_000_000)))
         with Js(server) as js:
-            count = js.state("K0")["messages"]
-            purged = js.raw("STREAM.PURGE.K0", {"filter": "*.*.3.*"})["purged"]
-            assert purged > 40_000
+            count = sum(js.state(name)["messages"] for name in names)
+        with concurrent.futures.ThreadPoolExecutor(shards) as pool:
+            purged = sum(pool.map(lambda name: purge_a_tenth(server, name), names))
+        assert purged > 40_000
         server.stop(signal.SIGKILL)
         server.start()
         with Js(server) as js:
-            assert js.raw("STREAM.PURGE.K0")["purged"] == count - purged
+            assert sum(js.raw("STREAM.PURGE." + name)["purged"] for name in names) == count - purged
         assert put(server, [key(0)])
 
 

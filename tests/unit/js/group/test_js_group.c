@@ -396,6 +396,27 @@ static uint64_t offer(struct rb_js_pace *pace, uint64_t *now_ns, uint64_t rate, 
 }
 
 /* What waits for a slow disk is what it writes in a few seconds; a fast one gets its work back. */
+/* A memory stream gets a log when it gains replicas, and loses it if that fails. */
+TEST(pending_commands_follow_the_log)
+{
+    struct rb_js_pace pace = { 0 };
+    struct fixture *f = make(false, false);
+    rb_js_group_pause(&f->group, true);
+    assert_int_equal(propose(f, 1, RB_S("x")), RB_OK);
+    rb_js_group_set_log(&f->group, f->rig.log, &pace);
+    assert_int_equal(propose(f, 2, RB_S("x")), RB_OK);
+    assert_int_equal(f->group.pending_count, 2);
+    assert_int_equal(pace.unapplied_bytes, f->group.pending_bytes);
+    rb_js_group_set_log(&f->group, NULL, NULL);
+    assert_int_equal(pace.unapplied_bytes, 0);
+    rb_js_group_set_log(&f->group, f->rig.log, &pace);
+    rb_js_group_pause(&f->group, false);
+    settle(f);
+    assert_int_equal(f->done_count, 2);
+    assert_int_equal(pace.unapplied_bytes, 0);
+    end(f);
+}
+
 TEST(pace_is_that_of_the_disk)
 {
     struct rb_js_pace pace = { 0 };

@@ -349,6 +349,31 @@ TEST(room_is_asked_again)
     close_rig(rig);
 }
 
+/* The disk's answers know nothing of commands that wait for the log. */
+TEST(waiting_commands_keep_their_room)
+{
+    struct js_rig *rig = open_rig();
+    const struct rb_sim_disk_options disk = { .delay_min_ns = 10000,
+                                              .delay_max_ns = 100000,
+                                              .capacity_bytes = 64u << 20 };
+    static char body[20001];
+    memset(body, 'b', sizeof(body) - 1);
+    struct rb_js_stream *stream = js_rig_create(rig, "{\"name\":\"R\",\"subjects\":[\"r\"]}", NULL);
+    rb_sim_disk_set(rig->disk, &disk);
+    js_rig_advance(rig, UINT64_C(2000000000));
+    const uint64_t left_bytes = rb_js_space_left(rig->js, RB_JS_ORDINARY);
+    rb_js_group_hold(&stream->group, true);
+    for (int i = 0; i < 50; i++) {
+        js_rig_publish(rig, "r", NULL, NULL, body);
+    }
+    js_rig_advance(rig, UINT64_C(2000000000));
+    assert_true(rb_js_space_left(rig->js, RB_JS_ORDINARY) <= left_bytes - 1000000);
+    rb_js_group_hold(&stream->group, false);
+    js_rig_settle(rig);
+    assert_int_equal(messages(rig, "R"), 50);
+    close_rig(rig);
+}
+
 static bool is_taken(struct js_rig *rig)
 {
     return strstr(js_rig_request(rig, "k", NULL, "x"), "error") == NULL;

@@ -111,6 +111,26 @@ TEST(a_majority_must_have_it_on_disk)
     end(world);
 }
 
+/* The owner of the disk's space must know of them: each has yet to be written to a store. */
+TEST(a_follower_counts_the_commands_that_it_has_not_applied)
+{
+    struct rb_js_pace pace = { 0 };
+    struct world *world = make(3, false);
+    struct group *leader = leader_of(world);
+    struct home *slow = other_home(world, leader, 0);
+    slow->groups[0].group.options.pace = &pace;
+    rb_sim_disk_hold(slow->disk, true);
+    assert_int_equal(publish(leader), RB_OK);
+    const uint64_t bytes = leader->group.pending_bytes;
+    run_for(world, 50);
+    assert_true(bytes > 0);
+    assert_int_equal(pace.unapplied_bytes, bytes);
+    rb_sim_disk_hold(slow->disk, false);
+    run_for(world, 100);
+    assert_int_equal(pace.unapplied_bytes, 0);
+    end(world);
+}
+
 TEST(a_follower_refuses_and_names_the_leader)
 {
     struct world *world = make(3, false);
