@@ -100,8 +100,11 @@ bool rb_admit_handshake(struct rb_conn *conn)
     if (rb_admit_is_reserved(conn) || clients_may_grow(conn->core)) {
         return true;
     }
-    return (conn->type & RB_TYPE_LINK) == 0 ? rb_admit_client(conn)
-                                            : (conn->type & RB_TYPE_LEAF) == 0;
+    if ((conn->type & RB_TYPE_LEAF) != 0) {
+        rb_conn_report_memory(conn, RB_GROWTH_CONNECTIONS, "is a leaf node, and is refused");
+        return false;
+    }
+    return (conn->type & RB_TYPE_LINK) != 0 || rb_admit_client(conn);
 }
 
 bool rb_admit_subscription(const struct rb_conn *conn)

@@ -83,21 +83,24 @@ def test_scattered_purge_of_such_an_index_on_a_full_disk(binary, evidence, shard
         assert put(server, [key(0)])
 
 
-def test_clients_that_stop_in_their_handshake(options, certs):
+@pytest.mark.parametrize("kind", ["client", "leafnode"])
+def test_peers_that_stop_in_their_handshake(options, certs, kind):
     allow_all_files()
     output = ssl.MemoryBIO()
     with contextlib.suppress(ssl.SSLWantReadError):
         natsclient.tls().wrap_bio(ssl.MemoryBIO(), output, server_hostname="localhost").do_handshake()
     hello = output.read()
     config = 'tls { cert_file: "CERTS/server-ecdsa.pem", key_file: "CERTS/server-ecdsa-key.pem", timeout: 100 }'
+    config += "" if kind == "client" else '\nleafnodes { listen: "127.0.0.1:-1", %s }' % config
     with limited(options.server, options.directory, 128 * MB, config, certs=certs) as server, contextlib.ExitStack() as stack:
+        port = server.port_of(kind)
         for _ in range(3500):
-            sock = stack.enter_context(socket.create_connection((server.host, server.port), timing.LIMIT))
+            sock = stack.enter_context(socket.create_connection((server.host, port), timing.LIMIT))
             with contextlib.suppress(ConnectionError):
                 sock.recv(4096)
                 sock.sendall(hello)
                 sock.recv(1)
-        assert "Out of memory for connections" in server.log()
+        assert server.logged("Out of memory for connections: .* is refused")
         with Js(server, server.client(tls=natsclient.tls())) as js:
             assert "error" not in js.raw("INFO")
 
