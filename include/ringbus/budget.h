@@ -38,7 +38,7 @@ struct rb_budget_user {
 struct rb_budget_part {
     _Alignas(64) _Atomic uint64_t rank; /* of what its cache would evict next */
     _Atomic uint64_t held_bytes, peak_bytes, index_bytes;
-    _Atomic uint64_t buffer_bytes, weight; /* core/conn/buffers.h */
+    _Atomic uint64_t buffer_bytes, weight, waiting_bytes; /* core/conn/buffers.h */
     uint64_t cached_bytes;
     uint64_t most_bytes; /* in use, since the shard last asked for a trim */
     struct rb_budget_user *users;

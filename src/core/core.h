@@ -126,7 +126,7 @@ struct rb_buffers {
     uint32_t grain_bytes; /* of a connection's traffic, after which its socket is measured */
     uint32_t watched_count;
     uint64_t other_bytes;     /* outside `bufs`: in the kernel, and unfinished MQTT packets */
-    uint64_t uncharged_bytes; /* of sockets, which the budget has refused */
+    uint64_t uncharged_bytes; /* of sockets, for which the budget has no room */
     uint64_t ample_bytes;     /* with so much free in the pool there is no pressure; 0: no pool */
     struct rb_list watched, due; /* the pass takes them from `due` */
     struct rb_timer timer;
@@ -134,6 +134,7 @@ struct rb_buffers {
     uint8_t pressure;             /* for which the timer is set */
     uint64_t weight, freed_bytes; /* of this pass: the highest; by those that it has closed */
     uint64_t waiting_bytes;       /* of this pass: input that waits only for the shard */
+    uint64_t waiting_bytes_max;   /* of this pass: so much of that weighs nothing */
     uint64_t closing_weight;      /* of this pass; UINT64_MAX: it closes none */
 };
 

@@ -9,7 +9,7 @@
 #define MILLISECOND_NS UINT64_C(1000000)
 #define REST_NS (1000 * MILLISECOND_NS)
 #define DELAYED_ACK_NS (200 * MILLISECOND_NS) /* the kernel keeps delivered bytes for so long */
-#define HARMLESS_PARTS 32u                    /* of the budget: buffers may always have so much */
+#define HARMLESS_PARTS 32u /* of the budget: buffers may have so much, if it is left */
 #define CLOSES_FACTOR 3u
 #define URGENT_FACTOR 7u
 #define EXCUSED_PARTS 16u /* of the weight of a link, and of input that the shard holds back */
@@ -50,7 +50,8 @@ static void tell_buffers(const struct rb_core *core)
 static uint64_t spare_for_buffers(const struct rb_core *core)
 {
     const uint64_t under_way = rb_min(core->budget->pool->buffer_bytes / 4, UNDER_WAY_BYTES);
-    return core->budget->spare_bytes - rb_min(core->budget->spare_bytes, under_way);
+    return core->budget->spare_bytes -
+           rb_min(core->budget->spare_bytes, under_way + core->buffers.uncharged_bytes);
 }
 
 enum rb_pressure rb_buffers_pressure(struct rb_core *core)
@@ -60,7 +61,9 @@ enum rb_pressure rb_buffers_pressure(struct rb_core *core)
         return RB_PRESSURE_NONE;
     }
     const uint64_t bytes = core->budget->pool->buffer_bytes, spare = spare_for_buffers(core);
-    return bytes <= rb_max(spare, rb_budget_total(core->budget) / HARMLESS_PARTS) ? RB_PRESSURE_NONE
+    const uint64_t harmless =
+        rb_min(rb_budget_total(core->budget) / HARMLESS_PARTS, rb_budget_left(core->budget));
+    return bytes <= rb_max(spare, harmless) ? RB_PRESSURE_NONE
            : bytes <= CLOSES_FACTOR * spare ? RB_PRESSURE_SLOWS
            : bytes <= URGENT_FACTOR * spare ? RB_PRESSURE_CLOSES
                                             : RB_PRESSURE_URGENT;
@@ -82,6 +85,7 @@ static void unwatch(struct rb_conn *conn)
     if (--core->buffers.watched_count == 0) {
         rb_wheel_disarm(&core->wheel, &core->buffers.timer);
         budget_part(core)->weight = core->buffers.weight = 0;
+        budget_part(core)->waiting_bytes = 0;
         core->buffers.pressure = RB_PRESSURE_NONE;
         tell_buffers(core);
     }
@@ -181,11 +185,10 @@ static bool frees_more(const struct rb_core *core)
 
 static uint64_t weigh_input(const struct rb_conn *conn, struct backlog input)
 {
-    struct rb_core *const core = conn->core;
+    struct rb_buffers *const buffers = &conn->core->buffers;
     if (waits_for_shard(conn)) { /* invariant 4 */
-        core->buffers.waiting_bytes += input.bytes;
-        if (core->buffers.waiting_bytes * core->options.shard_count <=
-            rb_budget_total(core->budget) / HARMLESS_PARTS) {
+        buffers->waiting_bytes += input.bytes;
+        if (buffers->waiting_bytes <= buffers->waiting_bytes_max) {
             return 0;
         }
     }
@@ -233,6 +236,7 @@ static bool visit_some(struct rb_chore *chore, uint32_t steps)
         struct rb_list *const link = rb_list_pop(&core->buffers.due);
         if (link == NULL) {
             budget_part(core)->weight = core->buffers.weight;
+            budget_part(core)->waiting_bytes = core->buffers.waiting_bytes;
             return false;
         }
         rb_steps_take(VISIT_STEPS);
@@ -247,15 +251,19 @@ static void begin_pass(struct rb_core *core, struct rb_timer *timer)
 {
     struct rb_buffers *const buffers = &core->buffers;
     struct rb_budget_pool *const pool = core->budget->pool;
-    uint64_t highest = 0;
+    const uint64_t harmless = rb_budget_total(core->budget) / HARMLESS_PARTS;
+    uint64_t highest = 0, others_bytes = 0;
     for (uint32_t i = 0; buffers->pressure != RB_PRESSURE_NONE && i < pool->options.shard_count;
          i++) {
         highest = rb_max(highest, pool->parts[i].weight);
         if (i != core->budget->shard && pool->parts[i].buffer_bytes > 0) {
+            others_bytes += pool->parts[i].waiting_bytes;
             rb_budget_wake(pool, i);
         }
     }
     buffers->closing_weight = highest == 0 ? UINT64_MAX : highest / 2;
+    buffers->waiting_bytes_max =
+        rb_max(harmless / core->options.shard_count, harmless - rb_min(harmless, others_bytes));
     buffers->weight = buffers->freed_bytes = buffers->waiting_bytes = 0;
     rb_list_splice(&buffers->due, &buffers->watched);
     rb_chores_add(&core->chores, &buffers->pass);

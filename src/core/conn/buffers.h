@@ -8,7 +8,7 @@
  *    highest, and closes only connections with half the highest of all shards. So one that takes
  *    or sends its messages promptly outlasts those that do not, also if they are many and small.
  * 4. A client whose message has arrived waits only for the shard. That message may grow, and the
- *    shard closes such clients only while many of them wait.
+ *    shard closes such clients only while many of them wait, on all shards together.
  */
 #pragma once
 

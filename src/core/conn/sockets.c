@@ -12,6 +12,8 @@
 #define WINDOW_MAX (1u << 30)
 #define UNSENT_BYTES (16u << 10)
 #define SEND_BYTES_MIN 4096u
+#define INPUT_PARTS 16u /* invariant 5 */
+#define INPUT_BYTES_MAX (4u << 20)
 
 static bool counts_sockets(const struct rb_core *core)
 {
@@ -31,13 +33,15 @@ static uint64_t buffer_room(const struct rb_core *core)
     return core->budget->pool->buffer_bytes + core->budget->spare_bytes;
 }
 
-/* What the budget refuses counts only for the pressure: a debt would take the reserve for applying. */
-static void charge_sockets(struct rb_core *core, uint64_t before, uint64_t bytes)
+/* What the budget refuses counts only for the pressure: a debt would take the reserve for applying.
+ * So does what would leave less than `kept` bytes. */
+static void charge_sockets(struct rb_core *core, uint64_t before, uint64_t bytes, uint64_t kept)
 {
     const uint64_t uncharged = rb_min(before, core->buffers.uncharged_bytes);
     core->buffers.uncharged_bytes -= uncharged;
     rb_budget_give(core->budget, before - uncharged);
-    if (bytes > 0 && !rb_budget_take(core->budget, bytes)) {
+    if (bytes > 0 &&
+        (rb_budget_left(core->budget) < bytes + kept || !rb_budget_take(core->budget, bytes))) {
         core->buffers.uncharged_bytes += bytes;
     }
 }
@@ -49,7 +53,8 @@ static void count_usage(struct rb_conn *conn, struct rb_socket_usage usage)
     struct rb_conn_buffers *const own = &conn->buffers;
     const uint64_t before = (uint64_t)own->send_bytes + own->receive_bytes;
     const uint64_t bytes = (uint64_t)usage.send_bytes + usage.receive_bytes;
-    charge_sockets(core, before, bytes);
+    charge_sockets(core, before, bytes,
+                   rb_min(rb_budget_total(core->budget) / INPUT_PARTS, INPUT_BYTES_MAX));
     core->buffers.other_bytes += bytes - before;
     if (usage.send_bytes != own->send_bytes) {
         pool->send_bytes += (uint64_t)usage.send_bytes - own->send_bytes;
@@ -69,7 +74,7 @@ void rb_sockets_add(struct rb_conn *conn)
         set_grain(conn->core);
     }
     if (counts_sockets(conn->core)) {
-        charge_sockets(conn->core, 0, RB_SOCKET_IDLE_BYTES);
+        charge_sockets(conn->core, 0, RB_SOCKET_IDLE_BYTES, 0);
     }
 }
 
@@ -77,7 +82,7 @@ void rb_sockets_remove(struct rb_conn *conn)
 {
     if (counts_sockets(conn->core)) {
         count_usage(conn, (struct rb_socket_usage){ 0 });
-        charge_sockets(conn->core, RB_SOCKET_IDLE_BYTES, 0);
+        charge_sockets(conn->core, RB_SOCKET_IDLE_BYTES, 0, 0);
     }
 }
 

@@ -8,6 +8,8 @@
  *    unlimited, so a far link keeps its rate.
  * 4. A window fills as soon as the shard stops reading, so its size is limited and not its content:
  *    each gets an equal part.
+ * 5. Sockets do not take the last of the budget. A shard needs that to hold input which the
+ *    transport has taken already; without it the shard would have to close the sender.
  */
 #pragma once
 

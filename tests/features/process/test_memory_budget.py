@@ -42,6 +42,14 @@ def test_sockets_of_stopped_subscribers(binary: str, transport: str) -> None:
         assert server.logged(r"Out of memory for slow receivers: connection \d+")
 
 
+def test_stopped_subscribers_beside_a_full_memory_stream(binary: str, folder: pathlib.Path) -> None:
+    """One burst of the feeder takes a third of what the stream leaves."""
+    with Server(binary, config=f'memory_budget: 64MB, shards: 2, jetstream {{ store_dir: "{folder}" }}') as server, Loads(server.port) as loads:
+        loads.memory_stream(70)
+        loads.subscribers(20, 20, 40)
+        assert server.logged("Out of memory for slow receivers")
+
+
 @LONG
 def test_many_subscribers_with_small_messages(binary: str) -> None:
     with Server(binary, config=SMALL) as server, Loads(server.port) as loads:

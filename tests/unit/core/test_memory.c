@@ -215,10 +215,11 @@ static struct rb_socket_usage stranger_has_input(struct rb_transport *t, struct 
     return (struct rb_socket_usage){ .receive_bytes = conn.slot == stranger.slot ? 2000 : 0 };
 }
 
-/* Its unfinished message is the oldest by far, but the rest is in its socket. */
+/* Its unfinished message is the oldest by far, and takes more than one shard's part of what may
+ * wait. But the rest is in its socket. */
 TEST(a_client_that_waits_for_the_shard_is_not_closed)
 {
-    static const uint8_t body[16000];
+    static const uint8_t body[120000];
     static struct rb_transport_ops ops;
     struct fixture *const f = *state;
     ops = *f->transports[0]->ops;
@@ -227,7 +228,7 @@ TEST(a_client_that_waits_for_the_shard_is_not_closed)
     f->transports[0]->ops = &ops;
     stranger = conn_of(f, 0)->id;
     rb_sockets_add(conn_of(f, 0));
-    say(f, 0, "PUB nobody 16100\r\n");
+    say(f, 0, "PUB nobody 120100\r\n");
     rb_sim_peer_send(f->peers[0], rb_slice_of(body, sizeof(body)));
     step(f);
     rb_buffers_watch(conn_of(f, 0));
