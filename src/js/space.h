@@ -13,8 +13,8 @@ struct rb_js;
 
 /** Each may use half of the reserve that the one before leaves. */
 enum rb_js_urgency {
-    RB_JS_ORDINARY, /* messages, streams, durable consumers; memory for unacknowledged messages */
-    RB_JS_URGENT,   /* readers, disk space for those messages; what another server has admitted */
+    RB_JS_ORDINARY, /* messages, streams, durable consumers; the memory of deliveries */
+    RB_JS_URGENT,   /* readers; the disk space of deliveries; what another server has admitted */
     RB_JS_CRITICAL, /* what frees space: the purge of a key, a smaller snapshot */
 };
 
@@ -28,7 +28,7 @@ struct rb_js_resources {
     _Atomic uint64_t probe_at_bytes, probed_ns; /* quota.c; the time is UINT64_MAX during a probe */
     _Atomic uint64_t ballast_missing_bytes;     /* of a server that has given it up */
     _Atomic uint64_t owed_files;                /* that streams have yet to make */
-    _Atomic int64_t spare_files; /* free inodes less those, and less the streams since the answer */
+    _Atomic int64_t spare_files;                /* free inodes that no stream has been promised */
     _Atomic uint64_t state_bytes; /* of memory, for the next checkpoints and the next start */
     _Atomic uint64_t full_homes, short_homes, failed_homes; /* as bits: disk, memory, log */
     _Atomic uint64_t

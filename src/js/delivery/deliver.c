@@ -420,15 +420,15 @@ static enum rb_err reserve_unacked(struct rb_js_consumer *consumer)
 {
     struct rb_js_unacked_table *const unacked = &consumer->applied.unacked;
     const uint64_t bytes = rb_js_unacked_growth(unacked);
-    if (bytes == 0) {
-        return rb_js_unacked_reserve(unacked) ? RB_OK : RB_ERR_MEMORY;
-    }
-    enum rb_err err =
-        rb_js_growth_check(consumer->stream, RB_GROWTH_DELIVERIES, RB_JS_ORDINARY, 2 * bytes);
+    enum rb_err err = bytes == 0 ? RB_OK
+                                 : rb_js_growth_check(consumer->stream, RB_GROWTH_DELIVERIES,
+                                                      RB_JS_ORDINARY, 2 * bytes);
     if (err == RB_OK && !rb_js_unacked_reserve(unacked)) {
         err = RB_ERR_MEMORY;
     }
-    rb_js_growth_count(consumer->stream); /* other tables may grow in the same turn */
+    if (bytes > 0) {
+        rb_js_growth_count(consumer->stream); /* other tables may grow in the same turn */
+    }
     return err;
 }
 

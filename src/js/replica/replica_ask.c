@@ -1,7 +1,8 @@
 /* replica_ask.c - what the owner of a group asks of it: who leads, members, reads. */
 #include "js/replica/replica_inside.h"
 
-#define ROOM_NS UINT64_C(5000000000) /* for which a full disk has had room before it gets a lead */
+/* A full leader hands over only to a server whose disk has had room for so long. */
+#define ROOM_NS UINT64_C(5000000000)
 
 struct rb_js_group_status rb_js_replica_get_status(const struct rb_js_group *group)
 {
