@@ -332,6 +332,24 @@ void rb_js_space_deinit(struct rb_js *js)
     all->failed_homes &= others;
 }
 
+/* Once a majority has no room, a leader refuses messages in this server's place, and cannot tell
+ * for which resource. The first second is left to refusals here, which name their stream. */
+static void report_replicas(struct rb_js *js)
+{
+    struct rb_js_space *const space = &js->space;
+    struct rb_shortages *const shortages = rb_budget_shortages(js->budget);
+    const enum rb_resource resource = space->full ? RB_RESOURCE_DISK : RB_RESOURCE_MEMORY;
+    char user[RB_SHORTAGE_USER_MAX];
+    if (js->now_ns < space->report_ns || !js->shared->replicates) {
+        return;
+    }
+    space->report_ns = js->now_ns + RB_SECOND_NS;
+    if (!rb_shortage_lasts(shortages, js->now_ns, resource, RB_GROWTH_MESSAGES, user)) {
+        rb_shortage_report(shortages, js->now_ns, resource, RB_GROWTH_MESSAGES,
+                           "replicated streams take them only while a majority has room");
+    }
+}
+
 void rb_js_space_turn(struct rb_js *js)
 {
     struct rb_js_space *const space = &js->space;
@@ -345,6 +363,10 @@ void rb_js_space_turn(struct rb_js *js)
         space->lacks_memory = is_short;
         set_bit(js, &all->full_homes, full);
         set_bit(js, &all->short_homes, is_short);
+        space->report_ns = js->now_ns + RB_SECOND_NS;
+    }
+    if (full || is_short) {
+        report_replicas(js);
     }
 }
 

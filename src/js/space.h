@@ -59,6 +59,7 @@ struct rb_js_space {
     struct rb_space_share share;
     uint64_t asking_claimed_bytes; /* the share's claims when the disk was asked */
     uint64_t declined_bytes;       /* the state of a follower that has no memory for more */
+    uint64_t report_ns;            /* when a home without room next reports that for its replicas */
     uint64_t short_ns;             /* since when memory is short; 0: it is not */
     uint64_t
         unsaved_bytes; /* by which the checkpoints of its streams will grow (stream/growth.h) */
