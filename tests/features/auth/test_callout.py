@@ -155,12 +155,14 @@ def test_timeouts(binary):
     with OperatorSite() as site:
         node, service = start(site, binary, timeout="1s")
         ending = granted(site, node, service, top={"exp": now() + 2})
+        assert node.page("/connz?auth=1&user=auth")["num_connections"] == 1
         for reason in ("not received in time", "no service listens"):
             began = time.monotonic()
             client = site.try_login(node, "joe", waits=False)
             assert client.end() in (VIOLATION, ["-ERR 'Authentication Timeout'"] * (not node.ringbus)), "no refusal"
             assert 0.9 < time.monotonic() - began < 2.2 and (not node.ringbus or reason in node.log()), "no time-out with %r" % reason
             service.client.close()
+            assert timing.until(lambda: node.page("/connz?auth=1&user=auth")["num_connections"] == 0), "the service stays"
         assert ending.end() == ["-ERR 'User Authentication Expired'"]
 
 
