@@ -139,6 +139,7 @@ static bool listen_and_hold_in_slices(void *shard, void *arg, uint32_t steps)
 static void unlisten(void *shard, void *arg)
 {
     struct held *held = arg;
+    rb_chore_cancel(&held->chore); /* a turn that was late has left it to the next one */
     rb_account_unlisten(rb_account_of_policy(rb_shard_core(shard), 0), &held->internal);
 }
 
