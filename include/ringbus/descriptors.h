@@ -53,5 +53,5 @@ void rb_descriptors_give(struct rb_descriptors *descriptors, enum rb_fd_pool poo
 bool rb_descriptors_spare(const struct rb_descriptors *descriptors, enum rb_fd_pool pool);
 /** Reports that `user` gets no socket. */
 void rb_descriptors_refuse(const struct rb_descriptors *descriptors, const char *user);
-/** The files that one home may have open; at least three. */
+/** The files that one home may have open; at least four. */
 uint32_t rb_descriptors_home_files(const struct rb_descriptors *descriptors);

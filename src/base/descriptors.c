@@ -9,7 +9,7 @@
 
 #define PROCESS_FDS 32u     /* listeners, the log, signals, the monitor's epoll */
 #define SHARD_FDS 2u        /* its ring or epoll, and its eventfd */
-#define HOME_FILES_MIN 3u   /* the log, a page that is read at once, and all others in turn */
+#define HOME_FILES_MIN 4u   /* log, scratch file, a page that is read at once, others in turn */
 #define HOME_FILES_MAX 384u /* with these a home rarely opens a file again */
 #define SHARD_LINK_FDS 8u   /* a busy home's replication links in a cluster of three */
 /* Reserves have a number of units, whose size follows the limit. */

@@ -447,18 +447,21 @@ void rb_disk_base_stop(struct disk_base *base)
     rb_disk_take_jobs(base);
 }
 
-/* It takes the descriptor of a socket, since a home may have no more than its checkpoints need. */
+/* For the descriptors that handles.c leaves free. Returns an errno, or 0. */
+static int open_at_once(struct disk_base *base, const char *name, int flags, int *ret_fd)
+{
+    int error;
+    do {
+        *ret_fd = open_file(base, name, false, flags);
+        error = *ret_fd < 0 ? errno : 0;
+    } while (rb_disk_err(error) == RB_ERR_LIMIT && rb_disk_give_way(base, name, error));
+    return error;
+}
+
 static int open_scratch_file(struct disk_base *base)
 {
     static const char name[] = ".scratch"; /* not every file system has O_TMPFILE */
-    if (!rb_descriptors_take(base->descriptors, RB_FD_CLIENTS, &base->scratch_pool)) {
-        return EMFILE;
-    }
-    base->scratch_fd = open_file(base, name, false, O_RDWR | O_CREAT);
-    const int error = base->scratch_fd < 0 ? errno : 0;
-    if (error != 0) {
-        rb_descriptors_give(base->descriptors, base->scratch_pool);
-    }
+    const int error = open_at_once(base, name, O_RDWR | O_CREAT, &base->scratch_fd);
     (void)unlinkat(base->root_fd, name, 0);
     return error;
 }
@@ -468,7 +471,6 @@ static void close_scratch_file(struct disk_base *base)
     if (base->scratch_fd >= 0) {
         close(base->scratch_fd);
         base->scratch_fd = -1;
-        rb_descriptors_give(base->descriptors, base->scratch_pool);
     }
 }
 
@@ -544,11 +546,8 @@ enum rb_err rb_disk_file_read_now(struct rb_disk *disk, const char *name, uint64
 {
     struct disk_base *base = (struct disk_base *)disk;
     rb_assert(rb_disk_transfer_fits(offset, bytes, len));
-    int fd, error;
-    do {
-        fd = open_file(base, name, false, O_RDONLY);
-        error = fd < 0 ? errno : 0;
-    } while (rb_disk_err(error) == RB_ERR_LIMIT && rb_disk_give_way(base, name, error));
+    int fd;
+    int error = open_at_once(base, name, O_RDONLY, &fd);
     if (fd >= 0) {
         error = read_all(fd, bytes, len, offset, ret_size) == RB_OK ? 0 : errno;
         close(fd);

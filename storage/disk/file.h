@@ -43,8 +43,7 @@ struct disk_base {
     struct rb_log_limit error_limit;
     char *path;
     int root_fd;
-    int scratch_fd; /* -1: there is no scratch file */
-    enum rb_fd_pool scratch_pool;
+    int scratch_fd;         /* -1: there is no scratch file */
     int open_flags;         /* for every file, in addition to its own */
     int durable_open_flags; /* for files with RB_DISK_DURABLE */
     bool sync_after_write;  /* the files' flags do not sync each write */

@@ -1,7 +1,8 @@
 /* handles.c - lets a disk have any number of open files with few descriptors.
  *
  * 1. fd_count counts the files that have a descriptor, and the running operations that open one. It
- *    stays below the home's part of the descriptors, which leaves one for read_now().
+ *    stays below the home's part of the descriptors, which leaves one each for read_now() and the
+ *    scratch file.
  * 2. An operation that needs a descriptor takes that of the file that was idle for longest, or waits.
  *    Later ones wait behind it, so that busy files become idle.
  * 3. Commits do not wait for other files: the durable file of the last write keeps its descriptor,
@@ -21,6 +22,7 @@
 #include "storage/disk/file.h"
 
 #define REFUSED_PAUSE_NS 5000000
+#define FDS_LEFT_FREE 2u /* invariant 1 */
 
 static bool opens_descriptor(const struct rb_disk_op *op)
 {
@@ -66,7 +68,7 @@ static bool can_run(struct disk_base *base, const struct rb_disk_op *op)
     if (handles->pauses || (reopens && handles->rename_count > 0)) {
         return false;
     }
-    const uint32_t fd_max = rb_descriptors_home_files(base->descriptors) - 1;
+    const uint32_t fd_max = rb_descriptors_home_files(base->descriptors) - FDS_LEFT_FREE;
     while (handles->fd_count >= fd_max) {
         if (!close_idle(handles)) {
             return false;

@@ -289,9 +289,10 @@ static void check_many_files(struct rb_disk *disk)
     rb_disk_free(disk, bytes, RB_DISK_ALIGN);
 }
 
-TEST(three_descriptors_are_enough)
+/* Sockets have all others. */
+TEST(four_descriptors_are_enough)
 {
-    struct rb_descriptors crowded = { .home_count = 1u << 29 };
+    struct rb_descriptors crowded = { .home_count = 1u << 29, .used[RB_FD_CLIENTS] = UINT32_MAX };
     struct rb_ring *ring = NULL;
     for (int on_ring = 0; on_ring < 2; on_ring++) {
         char path[64];
