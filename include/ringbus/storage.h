@@ -184,6 +184,7 @@ struct rb_wal_ops {
     enum rb_err (*term)(struct rb_wal *log, uint64_t group, uint64_t index, uint64_t *ret_term);
     bool (*lost)(struct rb_wal *log, uint64_t group, uint64_t index, uint8_t *ret_type);
     uint64_t (*position)(struct rb_wal *log, uint64_t group, uint64_t index);
+    uint64_t (*body_bytes)(struct rb_wal *log, uint64_t group, uint64_t from, uint64_t end);
     bool (*state_next)(struct rb_wal *log, uint64_t group, struct rb_wal_state_at *at);
     uint32_t (*pinned_by)(struct rb_wal *log, uint64_t *ret_groups, uint32_t max);
     void (*stats)(struct rb_wal *log, struct rb_wal_stats *ret_stats);
@@ -375,6 +376,13 @@ static inline bool rb_wal_lost(struct rb_wal *log, uint64_t group, uint64_t inde
 static inline uint64_t rb_wal_position(struct rb_wal *log, uint64_t group, uint64_t index)
 {
     return log->ops->position(log, group, index);
+}
+
+/** The size of the bodies that the log has of the entries `from` to `end` - 1, each rounded up to 8. */
+static inline uint64_t rb_wal_body_bytes(struct rb_wal *log, uint64_t group, uint64_t from,
+                                         uint64_t end)
+{
+    return log->ops->body_bytes(log, group, from, end);
 }
 
 /** The states of a group: `at` starts zeroed. No write meanwhile. */

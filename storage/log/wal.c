@@ -862,6 +862,7 @@ static const struct rb_wal_ops wal_ops = {
     .term = rb_wal_info_term,
     .lost = rb_wal_info_lost,
     .position = rb_wal_info_position,
+    .body_bytes = rb_wal_info_body_bytes,
     .state_next = rb_wal_info_state_next,
     .pinned_by = rb_wal_info_pinned_by,
     .stats = rb_wal_info_stats,

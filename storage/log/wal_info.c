@@ -2,6 +2,8 @@
  * anything. */
 #include "storage/log/wal_inside.h"
 
+#include "base/number.h"
+
 /* A group without entries, base and states leaves no trace in the log, so no call reports it. */
 static bool holds_something(const struct wal_group *g)
 {
@@ -79,6 +81,20 @@ uint64_t rb_wal_info_position(struct rb_wal *log, uint64_t group, uint64_t index
     }
     const wal_place place = rb_wal_index_place(g, index);
     return wal_place_lost(place) ? 0 : wal_position_of(wal_of(log), place);
+}
+
+uint64_t rb_wal_info_body_bytes(struct rb_wal *log, uint64_t group, uint64_t from, uint64_t end)
+{
+    const struct wal_group *const g = rb_wal_group_find(wal_of(log), group);
+    uint64_t bytes = 0;
+    if (g == NULL) {
+        return 0;
+    }
+    for (uint64_t index = rb_max(from, g->base + 1); index < end && index <= g->last; index++) {
+        const wal_place place = rb_wal_index_place(g, index);
+        bytes += wal_place_lost(place) ? 0 : wal_place_body(place);
+    }
+    return bytes;
 }
 
 bool rb_wal_info_state_next(struct rb_wal *log, uint64_t group, struct rb_wal_state_at *at)

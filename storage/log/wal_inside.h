@@ -465,6 +465,7 @@ enum rb_err rb_wal_info_term(struct rb_wal *log, uint64_t group, uint64_t index,
                              uint64_t *ret_term);
 bool rb_wal_info_lost(struct rb_wal *log, uint64_t group, uint64_t index, uint8_t *ret_type);
 uint64_t rb_wal_info_position(struct rb_wal *log, uint64_t group, uint64_t index);
+uint64_t rb_wal_info_body_bytes(struct rb_wal *log, uint64_t group, uint64_t from, uint64_t end);
 bool rb_wal_info_state_next(struct rb_wal *log, uint64_t group, struct rb_wal_state_at *at);
 uint32_t rb_wal_info_pinned_by(struct rb_wal *log, uint64_t *ret_groups, uint32_t max);
 void rb_wal_info_stats(struct rb_wal *log, struct rb_wal_stats *ret_stats);

@@ -228,12 +228,14 @@ static bool apply_other(struct rb_js_group *group)
         return false;
     }
     if (item.type >= RB_JS_ENTRY_TERM) {
+        rb_js_tail_count_applied(r, &item);
         group->applied = index;
         return true;
     }
     struct rb_js_entry *entry = item.entry != NULL ? item.entry : copy_item(r, &item);
     if (entry != NULL) {
         entry->index = index;
+        rb_js_tail_count_applied(r, &item);
         rb_js_group_apply(group, entry);
     }
     return entry != NULL;

@@ -177,6 +177,7 @@ void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica
             ends != NULL && rb_js_replica_set_terms(r, rb_slice_of(ends->bytes, ends->len));
     } /* else the log has all that follows, which is applied again */
     group->applied = point->index;
+    rb_js_tail_recount(r);
     group->committed = point->index > group->committed ? point->index : group->committed;
     if (r->state == RB_JS_REPLICA_STATELESS) {
         rb_js_replica_set_state(r, RB_JS_REPLICA_RUNNING);

@@ -46,6 +46,7 @@ struct rb_js_tail {
     uint32_t cap;                  /* a power of two, or 0 */
     uint64_t first;                /* last + 1: none is in memory */
     uint64_t bytes;
+    uint64_t logged_bytes;  /* of the entries before `first` that are not applied */
     uint32_t largest_bytes; /* of the leader's entries since the last turn */
     uint64_t given; /* entries up to here went to the log, which may still be writing them */
     uint64_t lost;  /* the newest applied entry that is unreadable, or withheld; 0: none */
@@ -227,6 +228,10 @@ void rb_js_tail_write_terms(struct rb_js_replica *r);
 bool rb_js_tail_durable(struct rb_js_replica *r, struct rb_raft_mark *ret_mark);
 /** RB_ERR_BUSY: being read; the group gets a turn then. RB_ERR_CORRUPT: lost. RB_ERR_MISSING. */
 enum rb_err rb_js_tail_item(struct rb_js_replica *r, uint64_t index, struct rb_js_item *ret_item);
+/** Call it before the group applies `item`, its next entry. */
+void rb_js_tail_count_applied(struct rb_js_replica *r, const struct rb_js_item *item);
+/** Counts the entries that are not applied anew, after a snapshot has changed which they are. */
+void rb_js_tail_recount(struct rb_js_replica *r);
 /** Counts how long own commands took that are committed when the group moves on to `committed`. */
 void rb_js_tail_measure(struct rb_js_replica *r, uint64_t committed);
 /** Lets go of entries that nobody needs, and of others when they are too many bytes. */

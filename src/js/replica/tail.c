@@ -9,8 +9,12 @@
  * 2. An entry stays in memory until it is durable and applied here, and longer for followers, as far
  *    as tail_bytes allows. Beyond that, durable entries are read from the log (fetch.c), also those
  *    that are not applied yet.
+ * 3. The pace counts each entry until it is applied: own commands in the group's pending_bytes, other
+ *    entries in memory while they are `counted`, and those in the log only in logged_bytes.
  */
 #include "js/replica/replica_inside.h"
+
+#include "base/number.h"
 
 #define GROUP_BYTES_MAX (4u << 20)    /* kept for followers that are behind, per group */
 #define STAGING_BYTES_MAX (32u << 20) /* the same while it stages: those are dearer to read */
@@ -95,6 +99,52 @@ static uint32_t log_span(void *ctx, uint64_t index, uint32_t bytes_max, uint32_t
 
 const struct rb_raft_log rb_js_tail_log = { log_first, log_last, log_term, log_span };
 
+/* ---------------------------------------------------------------- invariant 3 */
+
+static void set_counted(const struct rb_js_replica *r, struct rb_js_entry *entry, bool counted)
+{
+    if (entry->counted != counted) {
+        const uint64_t bytes = entry->body_bytes;
+        entry->counted = counted;
+        group_count_unapplied(r->group, counted ? bytes : 0 - bytes);
+    }
+}
+
+static void set_logged(struct rb_js_replica *r, uint64_t bytes)
+{
+    group_count_unapplied(r->group, bytes - r->tail.logged_bytes);
+    r->tail.logged_bytes = bytes;
+}
+
+/* The log's sizes leave out staged bodies, which are in their segments already. */
+static uint64_t bytes_in_log(const struct rb_js_replica *r, uint64_t from, uint64_t end)
+{
+    return rb_wal_body_bytes(log_of(r), r->group->options.id, from, end);
+}
+
+void rb_js_tail_recount(struct rb_js_replica *r)
+{
+    const struct rb_js_group *const group = r->group;
+    const uint64_t from = rb_max(group->applied, rb_js_tail_base(r)) + 1;
+    set_logged(r, bytes_in_log(r, from, r->tail.first));
+    for (uint64_t index = r->tail.first; index <= group->last; index++) {
+        struct rb_js_entry *const entry = slot_at(&r->tail, index)->entry;
+        set_counted(r, entry, !entry->own && index > group->applied);
+    }
+}
+
+void rb_js_tail_count_applied(struct rb_js_replica *r, const struct rb_js_item *item)
+{
+    const uint64_t index = r->group->applied + 1, bytes = r->tail.logged_bytes;
+    if (item->entry != NULL) {
+        set_counted(r, item->entry, false);
+    } else if (index + 1 == r->tail.first) { /* damage may have changed the log's sizes */
+        set_logged(r, 0);
+    } else {
+        set_logged(r, bytes - rb_min(bytes, bytes_in_log(r, index, index + 1)));
+    }
+}
+
 /* ---------------------------------------------------------------- entries in memory */
 
 struct rb_js_entry *rb_js_tail_entry(const struct rb_js_replica *r, uint64_t index)
@@ -106,6 +156,7 @@ void rb_js_tail_begin(struct rb_js_replica *r, uint64_t last)
 {
     r->group->last = r->tail.given = last;
     r->tail.first = last + 1;
+    rb_js_tail_recount(r);
 }
 
 enum rb_err rb_js_tail_reserve(struct rb_js_replica *r, uint32_t count)
@@ -142,9 +193,8 @@ void rb_js_tail_add(struct rb_js_replica *r, struct rb_js_entry *entry, uint64_t
     *slot_at(tail, entry->index) = (struct rb_js_tail_slot){ entry, term };
     tail->bytes += entry->bytes;
     r->peers->tail_bytes += entry->bytes;
-    entry->received = !entry->own;
-    if (entry->received) {
-        group_count_unapplied(r->group, entry->body_bytes);
+    if (!entry->own) {
+        set_counted(r, entry, true);
         if (entry->body_bytes > tail->largest_bytes) {
             tail->largest_bytes = entry->body_bytes;
         }
@@ -159,9 +209,7 @@ static void let_go(struct rb_js_replica *r, uint64_t index)
     struct rb_js_entry *entry = slot_at(&r->tail, index)->entry;
     r->tail.bytes -= entry->bytes;
     r->peers->tail_bytes -= entry->bytes;
-    if (entry->received) {
-        group_count_unapplied(r->group, 0 - (uint64_t)entry->body_bytes);
-    }
+    set_counted(r, entry, false);
     if (entry->staged != NULL && entry != r->group->current) {
         rb_js_tail_unstage(r, entry);
     }
@@ -184,6 +232,7 @@ void rb_js_tail_cut(struct rb_js_replica *r, uint64_t from)
     }
     if (tail->first > from) {
         tail->first = from;
+        rb_js_tail_recount(r);
     }
     if (from <= tail->given) {
         tail->cut_from = tail->cut_from == 0 || from < tail->cut_from ? from : tail->cut_from;
@@ -238,6 +287,9 @@ void rb_js_tail_trim(struct rb_js_replica *r)
         if (wanted && tail->bytes <= bytes_max &&
             r->peers->tail_bytes <= r->peers->options.tail_bytes) {
             return;
+        }
+        if (tail->first > r->group->applied) {
+            set_logged(r, tail->logged_bytes + bytes_in_log(r, tail->first, tail->first + 1));
         }
         let_go(r, tail->first++);
     }
@@ -500,5 +552,6 @@ void rb_js_tail_free(struct rb_js_replica *r)
             RB_JS_HOLD_ENGINE; /* a power loss ends no write */
         let_go(r, tail->first);
     }
+    set_logged(r, 0);
     rb_free(r->peers->options.budget, tail->slots, tail->cap * sizeof(*tail->slots));
 }

@@ -169,7 +169,9 @@ void group_make(struct home *home, uint32_t number)
     group->saved_at = group->snapshot_at = group->resume_at = 0;
     memset(&group->prefix, 0, sizeof(group->prefix));
     choose_state(group, info.last);
+    group->pace = (struct rb_js_pace){ 0 };
     struct rb_js_group_options options = { .log = home->log,
+                                           .pace = &group->pace,
                                            .pools = &home->pools,
                                            .env = &home->env,
                                            .ready = &home->ready,
@@ -339,12 +341,28 @@ static void fetch(struct group *group)
     }
 }
 
+/* The owner of the disk's space must know what has yet to be written to a store. The log rounds
+ * sizes up. */
+static void check_unapplied(const struct group *group)
+{
+    const struct rb_js_group *const g = &group->group;
+    const uint64_t counted = group->pace.unapplied_bytes;
+    const uint64_t committed =
+        rb_wal_body_bytes(g->options.log, g->options.id, g->applied + 1, g->committed + 1);
+    if ((committed > 0 && counted + 7 * (g->committed - g->applied) < committed) ||
+        (g->applied == g->last && counted != g->pending_bytes)) {
+        seed_fail(&group->home->world->seed, "%llu bytes count as unapplied, and %llu are",
+                  (unsigned long long)counted, (unsigned long long)committed);
+    }
+}
+
 void group_turn(struct group *group)
 {
     struct world *world = group->home->world;
     if (!group->made || rb_js_group_stopped(&group->group)) {
         return;
     }
+    check_unapplied(group);
     if (group->alone && group->group.pending_count == 0 && !rb_js_group_suspended(&group->group)) {
         open_voters(group);
     }

@@ -22,6 +22,7 @@ struct state {
 
 struct group {
     struct rb_js_group group;
+    struct rb_js_pace pace;
     struct home *home;
     uint32_t number;
     bool made;  /* rb_js_group_init was called */

@@ -111,23 +111,29 @@ TEST(a_majority_must_have_it_on_disk)
     end(world);
 }
 
-/* The owner of the disk's space must know of them: each has yet to be written to a store. */
+/* The owner of the disk's space must know of them: each has yet to be written to a store. Most of
+ * them are in the log only. */
 TEST(a_follower_counts_the_commands_that_it_has_not_applied)
 {
-    struct rb_js_pace pace = { 0 };
-    struct world *world = make(3, false);
+    struct world *world = make(3, true);
     struct group *leader = leader_of(world);
-    struct home *slow = other_home(world, leader, 0);
-    slow->groups[0].group.options.pace = &pace;
-    rb_sim_disk_hold(slow->disk, true);
-    assert_int_equal(publish(leader), RB_OK);
-    const uint64_t bytes = leader->group.pending_bytes;
-    run_for(world, 50);
-    assert_true(bytes > 0);
-    assert_int_equal(pace.unapplied_bytes, bytes);
-    rb_sim_disk_hold(slow->disk, false);
-    run_for(world, 100);
-    assert_int_equal(pace.unapplied_bytes, 0);
+    struct group *slow = &other_home(world, leader, 0)->groups[0];
+    struct rb_command command = {
+        .type = RB_COMMAND_CONSUMER,
+        .consumer = { .consumers_max = 60000, .json = rb_slice_of(world->body, 40001) },
+    };
+    uint64_t bytes = 0;
+    rb_js_group_pause(&slow->group, true);
+    for (uint32_t i = 0; i < 20; i++) {
+        assert_int_equal(rb_js_group_propose(&leader->group, &command, NULL), RB_OK);
+        bytes += leader->group.pending_bytes;
+        run_for(world, 50);
+        assert_in_range(slow->pace.unapplied_bytes, bytes, bytes + 7 * i); /* the log rounds up */
+    }
+    assert_true(bytes > 800000);
+    rb_js_group_pause(&slow->group, false);
+    run_for(world, 500);
+    assert_int_equal(slow->pace.unapplied_bytes, 0);
     end(world);
 }
 
