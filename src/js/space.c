@@ -332,8 +332,9 @@ void rb_js_space_deinit(struct rb_js *js)
     all->failed_homes &= others;
 }
 
-/* Once a majority has no room, a leader refuses messages in this server's place, and cannot tell
- * for which resource. The first second is left to refusals here, which name their stream. */
+/* A leader refuses messages when a majority of the replicas has no room, but does not know what
+ * they lack. So this server reports that, unless it has refused a message itself within a second:
+ * such a report names the stream. */
 static void report_replicas(struct rb_js *js)
 {
     struct rb_js_space *const space = &js->space;
@@ -346,7 +347,7 @@ static void report_replicas(struct rb_js *js)
     space->report_ns = js->now_ns + RB_SECOND_NS;
     if (!rb_shortage_lasts(shortages, js->now_ns, resource, RB_GROWTH_MESSAGES, user)) {
         rb_shortage_report(shortages, js->now_ns, resource, RB_GROWTH_MESSAGES,
-                           "replicated streams take them only while a majority has room");
+                           "replicated streams refuse messages if most of their servers are full");
     }
 }
 

@@ -33,8 +33,8 @@ static uint64_t buffer_room(const struct rb_core *core)
     return core->budget->pool->buffer_bytes + core->budget->spare_bytes;
 }
 
-/* What the budget refuses counts only for the pressure: a debt would take the reserve for applying.
- * So does what would leave less than `kept` bytes. */
+/* Charges the budget if `kept` bytes stay free. Else the bytes only raise the pressure, since a debt
+ * would take the reserve for applying. */
 static void charge_sockets(struct rb_core *core, uint64_t before, uint64_t bytes, uint64_t kept)
 {
     const uint64_t uncharged = rb_min(before, core->buffers.uncharged_bytes);
