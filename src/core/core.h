@@ -13,6 +13,7 @@
 #include "base/wheel.h"
 #include "base/zone.h"
 #include "base/work.h"
+#include "core/move.h"
 #include "core/seams.h"
 #include "core/settings.h"
 #include "core/sublist/sublist.h"
@@ -65,6 +66,7 @@ struct rb_core_stats {
     struct rb_counter slow_gateways, stale_gateways;
     struct rb_counter broken_frames; /* of other servers: each has ended its connection */
     struct rb_counter mapping_dropped, responses_dropped, auth_failed, unpinned_logins, tls_failed;
+    struct rb_move_stats moves[RB_MOVE_KINDS];
     struct rb_histogram turn_ns; /* one turn's work, waiting not counted */
     /** From the turn that parsed a message to the end of the send that carried it. */
     struct rb_histogram delivery_ns;
