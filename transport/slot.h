@@ -49,3 +49,20 @@ static inline void rb_event_begin(struct rb_event *event, enum rb_event_kind kin
     event->bytes = (struct rb_slice){ 0 };
     event->common = NULL;
 }
+
+/** A listener's copy of `place` and `place_ctx` of its options. */
+struct rb_placer {
+    uint32_t (*place)(void *ctx);
+    void *ctx;
+};
+
+static inline struct rb_placer rb_placer_of(const struct rb_listen_options *options)
+{
+    return (struct rb_placer){ options->spread ? options->place : NULL, options->place_ctx };
+}
+
+/** The transport that gets an accepted connection; UINT32_MAX: the driver chooses. */
+static inline uint32_t rb_placer_ask(struct rb_placer placer)
+{
+    return placer.place == NULL ? UINT32_MAX : placer.place(placer.ctx);
+}

@@ -106,6 +106,12 @@ struct rb_listen_options {
     enum rb_fd_pool reserve; /* for its connections, if they need descriptors */
     bool spread; /* hand accepted connections round-robin to all transports of the group */
     /**
+     * With `spread`: returns the transport of the group that gets an accepted connection. NULL, or a
+     * result of UINT32_MAX: the next in turn. Runs on the listener's thread. DPDK does not ask.
+     */
+    uint32_t (*place)(void *ctx);
+    void *place_ctx;
+    /**
      * NULL: the address. Else the Unix-domain socket to listen at, and `addr` is not looked at.
      * A stale socket file is replaced, the new one has mode 0660 and is removed by unlisten and
      * destroy. `bound`, `peer` and `local` are of family 0 then. Borrowed during the call.

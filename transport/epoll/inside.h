@@ -65,6 +65,7 @@ _Static_assert(sizeof(struct epoll_conn) <= 256, "idle connections are small");
 struct epoll_listener {
     struct rb_listen_socket socket;
     bool used, spread;
+    struct rb_placer placer;
     uint32_t next_member;
     uint32_t pause_ms;
     uint64_t pause_until_ns; /* 0: accepting */

@@ -38,9 +38,11 @@ enum rb_err rb_epoll_listen(struct rb_transport *base, const struct rb_listen_op
         rb_listen_socket_close(&socket);
         return err;
     }
-    t->listeners[index] = (struct epoll_listener){
-        .used = true, .socket = socket, .spread = options->spread, .next_member = t->index
-    };
+    t->listeners[index] = (struct epoll_listener){ .used = true,
+                                                   .socket = socket,
+                                                   .spread = options->spread,
+                                                   .placer = rb_placer_of(options),
+                                                   .next_member = t->index };
     *ret_listener = index;
     *ret_bound = bound;
     return RB_OK;
@@ -93,9 +95,10 @@ static bool hand_over(struct epoll_member *member, struct epoll_handed handed)
 static void hand_out(struct epoll_transport *t, uint32_t index, struct rb_socket socket)
 {
     struct epoll_listener *listener = &t->listeners[index];
-    uint32_t number = listener->next_member;
-    if (listener->spread) {
-        listener->next_member = (number + 1) % t->group->member_count;
+    uint32_t number = rb_placer_ask(listener->placer);
+    if (number >= t->group->member_count) {
+        number = listener->next_member;
+        listener->next_member = (number + (listener->spread ? 1 : 0)) % t->group->member_count;
     }
     struct epoll_member *member = &t->group->members[number];
     struct epoll_handed handed = { .listener = index, .socket = socket };

@@ -202,7 +202,12 @@ static struct rb_sim_transport *deal_transport(struct rb_sim_net *net,
     if (!listener->spread) {
         return owner;
     }
-    struct rb_sim_transport *t = rb_sim_find_transport(net, owner->node, owner->deal_next);
+    struct rb_sim_transport *t =
+        rb_sim_find_transport(net, owner->node, rb_placer_ask(listener->placer));
+    if (t != NULL) {
+        return t;
+    }
+    t = rb_sim_find_transport(net, owner->node, owner->deal_next);
     if (t == NULL) {
         owner->deal_next = 0;
         t = rb_sim_find_transport(net, owner->node, 0);

@@ -284,9 +284,11 @@ static enum rb_err sim_listen(struct rb_transport *base, const struct rb_listen_
         return RB_ERR_IN_USE;
     }
     struct rb_sim_listener *listener = rb_sim_take_memory(sizeof(*listener));
-    *listener = (struct rb_sim_listener){
-        .owner = t, .id = t->next_listener++, .port = port, .spread = options->spread
-    };
+    *listener = (struct rb_sim_listener){ .owner = t,
+                                          .id = t->next_listener++,
+                                          .port = port,
+                                          .spread = options->spread,
+                                          .placer = rb_placer_of(options) };
     rb_list_append(&t->net->listeners, &listener->at_net);
     *ret_listener = listener->id;
     *ret_bound = options->addr;

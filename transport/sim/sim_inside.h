@@ -88,6 +88,7 @@ struct rb_sim_listener {
     uint32_t id;
     uint16_t port;
     bool spread;
+    struct rb_placer placer;
 };
 
 struct rb_sim_block {

@@ -75,6 +75,7 @@ struct uring_listener {
     int watch_fd; /* an epoll descriptor with the socket alone in it */
     bool used, spread, armed, ready, pausing, closing;
     uint32_t pause_ms;
+    struct rb_placer placer;
     uint32_t next_member;
     struct __kernel_timespec pause;
 };

@@ -96,6 +96,7 @@ enum rb_err rb_uring_listen(struct rb_transport *base, const struct rb_listen_op
                                                    .socket = socket,
                                                    .watch_fd = watch_fd,
                                                    .spread = options->spread,
+                                                   .placer = rb_placer_of(options),
                                                    .next_member = t->index };
     arm_accept(t, index);
     *ret_listener = index;
@@ -133,9 +134,10 @@ void rb_uring_unlisten(struct rb_transport *base, uint32_t index)
 static void hand_out(struct uring_transport *t, uint32_t index, struct rb_socket socket)
 {
     struct uring_listener *listener = &t->listeners[index];
-    uint32_t member = listener->next_member;
-    if (listener->spread) {
-        listener->next_member = (member + 1) % t->group->member_count;
+    uint32_t member = rb_placer_ask(listener->placer);
+    if (member >= t->group->member_count) {
+        member = listener->next_member;
+        listener->next_member = (member + (listener->spread ? 1 : 0)) % t->group->member_count;
     }
     int ring_fd = atomic_load_explicit(&t->group->members[member].ring_fd, memory_order_acquire);
     if (member == t->index || ring_fd < 0) {
