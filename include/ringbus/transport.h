@@ -17,6 +17,9 @@
  *  8. RECEIVED has at most RB_RECV_BYTES. Once bulk() was asked for a connection, it may have
  *     RB_RECV_BULK_BYTES and name the memory that they lie in (`common`); then a count of that keeps
  *     the bytes beyond the next poll().
+ *  9. A connection without credit and without a send comes to rest, and has no event while it rests.
+ *     Another transport of the group may then adopt() it. One of the two must forget() it before
+ *     either gives credit, sends or closes. Unread bytes and the peer's end reach the other one.
  */
 #pragma once
 
@@ -132,6 +135,14 @@ enum rb_socket_limit {
     RB_SOCKET_CLOSED, /* nothing after close(), which then resets the stream; takes no figure */
 };
 
+/** Names a resting connection to another transport of the group (rule 9). For drivers only. */
+struct rb_stream_handle {
+    int fd;
+    enum rb_fd_pool pool;
+    void *ptr;
+    uint32_t member; /* of a mux */
+};
+
 struct rb_transport;
 struct rb_transport_ops {
     const char *name;
@@ -149,6 +160,12 @@ struct rb_transport_ops {
     struct rb_socket_usage (*usage)(struct rb_transport *t, struct rb_conn_id conn);
     void (*limit)(struct rb_transport *t, struct rb_conn_id conn, enum rb_socket_limit what,
                   uint32_t bytes);
+    /* All three or none may be NULL. */
+    enum rb_err (*offer)(struct rb_transport *t, struct rb_conn_id conn,
+                         struct rb_stream_handle *ret_handle);
+    enum rb_err (*adopt)(struct rb_transport *t, const struct rb_stream_handle *handle,
+                         struct rb_conn_id *ret_conn);
+    void (*forget)(struct rb_transport *t, struct rb_conn_id conn);
     void (*set_user)(struct rb_transport *t, struct rb_conn_id conn, void *user);
     uint32_t (*poll)(struct rb_transport *t, int64_t timeout_ns, struct rb_event **ret_events);
     void (*wake)(struct rb_transport *t, uint32_t peer_index);
@@ -232,6 +249,31 @@ static inline void rb_transport_limit(struct rb_transport *t, struct rb_conn_id 
     if (t->ops->limit != NULL) {
         t->ops->limit(t, conn, what, bytes);
     }
+}
+
+/**
+ * Gives the handle of a connection that rests (rule 9), and changes nothing.
+ * Errors: RB_ERR_BUSY (it does not rest), RB_ERR_STALE (failed or closed), RB_ERR_UNSUPPORTED.
+ */
+RB_MUST_CHECK static inline enum rb_err rb_transport_offer(struct rb_transport *t,
+                                                           struct rb_conn_id conn,
+                                                           struct rb_stream_handle *ret_handle)
+{
+    return t->ops->offer == NULL ? RB_ERR_UNSUPPORTED : t->ops->offer(t, conn, ret_handle);
+}
+
+/** Makes an offered connection one of `t`, too: without credit, and without an event. RB_ERR_MEMORY. */
+RB_MUST_CHECK static inline enum rb_err rb_transport_adopt(struct rb_transport *t,
+                                                           const struct rb_stream_handle *handle,
+                                                           struct rb_conn_id *ret_conn)
+{
+    return t->ops->adopt(t, handle, ret_conn);
+}
+
+/** Leaves a connection to the other transport that has it. The id is stale, and no event follows. */
+static inline void rb_transport_forget(struct rb_transport *t, struct rb_conn_id conn)
+{
+    t->ops->forget(t, conn);
 }
 
 /** Sets `user` of later events of `conn`. */

@@ -475,3 +475,48 @@ void rb_epoll_conn_drop(struct epoll_transport *t, struct epoll_conn *conn)
     rb_outgoing_clear(&conn->out, &t->gathers);
     rb_slots_release(&t->slots, &conn->slot);
 }
+
+/* ---- to another member ---- */
+
+static bool rests(const struct epoll_conn *conn)
+{
+    return !conn->receive && !conn->sending && conn->due == 0;
+}
+
+enum rb_err rb_epoll_offer(struct rb_transport *base, struct rb_conn_id id,
+                           struct rb_stream_handle *ret_handle)
+{
+    const struct epoll_conn *const conn = find(base, id);
+    if (conn == NULL || conn->state != EPOLL_CONN_OPEN || conn->failed) {
+        return RB_ERR_STALE;
+    }
+    if (!rests(conn)) {
+        return RB_ERR_BUSY;
+    }
+    *ret_handle = (struct rb_stream_handle){ .fd = conn->fd, .pool = conn->pool };
+    return RB_OK;
+}
+
+enum rb_err rb_epoll_adopt_offered(struct rb_transport *base, const struct rb_stream_handle *handle,
+                                   struct rb_conn_id *ret_conn)
+{
+    struct epoll_conn *const conn =
+        rb_epoll_conn_open((struct epoll_transport *)base,
+                           (struct rb_socket){ handle->fd, handle->pool }, EPOLL_CONN_OPEN);
+    if (conn == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    conn->receive = false;
+    *ret_conn = conn->slot.id;
+    return RB_OK;
+}
+
+void rb_epoll_forget(struct rb_transport *base, struct rb_conn_id id)
+{
+    struct epoll_transport *const t = (struct epoll_transport *)base;
+    struct epoll_conn *const conn = find(base, id);
+    rb_assert(conn != NULL && rests(conn));
+    (void)epoll_ctl(t->epoll_fd, EPOLL_CTL_DEL, conn->fd, NULL);
+    rb_list_remove(&conn->active_link);
+    rb_slots_release(&t->slots, &conn->slot);
+}

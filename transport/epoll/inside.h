@@ -150,6 +150,11 @@ void rb_epoll_credit(struct rb_transport *base, struct rb_conn_id id, bool recei
 struct rb_socket_usage rb_epoll_usage(struct rb_transport *base, struct rb_conn_id id);
 void rb_epoll_limit(struct rb_transport *base, struct rb_conn_id id, enum rb_socket_limit what,
                     uint32_t bytes);
+enum rb_err rb_epoll_offer(struct rb_transport *base, struct rb_conn_id id,
+                           struct rb_stream_handle *ret_handle);
+enum rb_err rb_epoll_adopt_offered(struct rb_transport *base, const struct rb_stream_handle *handle,
+                                   struct rb_conn_id *ret_conn);
+void rb_epoll_forget(struct rb_transport *base, struct rb_conn_id id);
 void rb_epoll_set_user(struct rb_transport *base, struct rb_conn_id id, void *user);
 /* Takes `fd` (watched from now on), or leaves it and returns NULL when memory is refused. */
 struct epoll_conn *rb_epoll_conn_open(struct epoll_transport *t, struct rb_socket socket,

@@ -132,6 +132,36 @@ static void mux_limit(struct rb_transport *t, struct rb_conn_id id, enum rb_sock
     }
 }
 
+static enum rb_err mux_offer(struct rb_transport *t, struct rb_conn_id id,
+                             struct rb_stream_handle *ret_handle)
+{
+    const uint32_t index = id.slot >> MEMBER_SHIFT;
+    struct rb_transport *const member = route(of(t), &id.slot);
+    const enum rb_err err =
+        member == NULL ? RB_ERR_STALE : rb_transport_offer(member, id, ret_handle);
+    if (err == RB_OK) {
+        ret_handle->member = index;
+    }
+    return err;
+}
+
+static enum rb_err mux_adopt(struct rb_transport *t, const struct rb_stream_handle *handle,
+                             struct rb_conn_id *ret_conn)
+{
+    const enum rb_err err = rb_transport_adopt(of(t)->members[handle->member].t, handle, ret_conn);
+    if (err == RB_OK) {
+        ret_conn->slot |= handle->member << MEMBER_SHIFT;
+    }
+    return err;
+}
+
+static void mux_forget(struct rb_transport *t, struct rb_conn_id id)
+{
+    struct rb_transport *const member = route(of(t), &id.slot);
+    rb_assert(member != NULL);
+    rb_transport_forget(member, id);
+}
+
 static void mux_set_user(struct rb_transport *t, struct rb_conn_id id, void *user)
 {
     struct rb_transport *member = route(of(t), &id.slot);
@@ -269,6 +299,9 @@ static const struct rb_transport_ops mux_ops = {
     .bulk = mux_bulk,
     .usage = mux_usage,
     .limit = mux_limit,
+    .offer = mux_offer,
+    .adopt = mux_adopt,
+    .forget = mux_forget,
     .set_user = mux_set_user,
     .poll = mux_poll,
     .wake = mux_wake,

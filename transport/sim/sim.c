@@ -402,6 +402,51 @@ static void sim_credit(struct rb_transport *base, struct rb_conn_id id, bool rec
     conn->overrun = arrived ? overrun : 0;
 }
 
+static bool rests(const struct rb_sim_conn *conn)
+{
+    return !conn->credit && conn->overrun == 0 && !conn->send.active;
+}
+
+static enum rb_err sim_offer(struct rb_transport *base, struct rb_conn_id id,
+                             struct rb_stream_handle *ret_handle)
+{
+    struct rb_sim_conn *const conn = find_open(of(base), id);
+    if (conn == NULL || conn->failed || conn->noticed) {
+        return RB_ERR_STALE;
+    }
+    if (!rests(conn)) {
+        return RB_ERR_BUSY;
+    }
+    *ret_handle = (struct rb_stream_handle){ .ptr = conn };
+    return RB_OK;
+}
+
+static enum rb_err sim_adopt(struct rb_transport *base, const struct rb_stream_handle *handle,
+                             struct rb_conn_id *ret_conn)
+{
+    struct rb_sim_conn *const offered = handle->ptr;
+    struct rb_sim_conn *const conn = rb_sim_open_conn(of(base), offered->cable, offered->side);
+    if (conn == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    conn->announced = true;
+    conn->credit = false;
+    conn->twin = offered;
+    offered->twin = conn;
+    *ret_conn = conn->slot.id;
+    return RB_OK;
+}
+
+static void sim_forget(struct rb_transport *base, struct rb_conn_id id)
+{
+    struct rb_sim_conn *const conn = find_open(of(base), id);
+    rb_assert(conn != NULL && rests(conn) && rests(conn->twin) && !conn->twin->closing);
+    conn->cable->conn[conn->side] = conn->twin;
+    conn->twin->twin = NULL;
+    rb_list_remove(&conn->at_transport);
+    rb_slots_release(&of(base)->slots, &conn->slot);
+}
+
 static void sim_set_user(struct rb_transport *base, struct rb_conn_id id, void *user)
 {
     struct rb_slot *slot = rb_slots_find(&of(base)->slots, id);
@@ -454,6 +499,9 @@ static const struct rb_transport_ops sim_ops = {
     .send = sim_send,
     .close = sim_close,
     .credit = sim_credit,
+    .offer = sim_offer,
+    .adopt = sim_adopt,
+    .forget = sim_forget,
     .set_user = sim_set_user,
     .poll = sim_poll,
     .wake = sim_wake,

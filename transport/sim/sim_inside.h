@@ -74,6 +74,7 @@ struct rb_sim_conn {
     struct rb_list at_transport;
     struct rb_sim_transport *owner;
     struct rb_sim_cable *cable;
+    struct rb_sim_conn *twin; /* the same end in another transport (transport.h, rule 9); or NULL */
     uint32_t side, listener;
     uint32_t overrun; /* RECEIVED events that may still come without credit */
     bool announced, noticed, failed, closing, credit;

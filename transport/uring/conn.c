@@ -495,3 +495,46 @@ void rb_uring_conn_abandon(struct uring_transport *t, struct uring_conn *conn)
         begin_end(t, conn);
     }
 }
+
+/* ---- to another member ---- */
+
+static bool rests(const struct uring_conn *conn)
+{
+    return !conn->receive && !conn->sending && !conn->recv_armed && conn->due == 0;
+}
+
+enum rb_err rb_uring_offer(struct rb_transport *base, struct rb_conn_id id,
+                           struct rb_stream_handle *ret_handle)
+{
+    const struct uring_conn *const conn = find(base, id);
+    if (conn == NULL || conn->state != URING_CONN_OPEN || conn->failed) {
+        return RB_ERR_STALE;
+    }
+    if (!rests(conn)) {
+        return RB_ERR_BUSY;
+    }
+    *ret_handle = (struct rb_stream_handle){ .fd = conn->fd, .pool = conn->pool };
+    return RB_OK;
+}
+
+enum rb_err rb_uring_adopt_offered(struct rb_transport *base, const struct rb_stream_handle *handle,
+                                   struct rb_conn_id *ret_conn)
+{
+    struct uring_conn *const conn =
+        rb_uring_conn_open((struct uring_transport *)base,
+                           (struct rb_socket){ handle->fd, handle->pool }, URING_CONN_OPEN);
+    if (conn == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    conn->receive = false;
+    *ret_conn = conn->slot.id;
+    return RB_OK;
+}
+
+void rb_uring_forget(struct rb_transport *base, struct rb_conn_id id)
+{
+    struct uring_transport *const t = (struct uring_transport *)base;
+    struct uring_conn *const conn = find(base, id);
+    rb_assert(conn != NULL && rests(conn));
+    rb_slots_release(&t->slots, &conn->slot);
+}

@@ -211,6 +211,11 @@ void rb_uring_bulk(struct rb_transport *base, struct rb_conn_id id, bool on);
 struct rb_socket_usage rb_uring_usage(struct rb_transport *base, struct rb_conn_id id);
 void rb_uring_limit(struct rb_transport *base, struct rb_conn_id id, enum rb_socket_limit what,
                     uint32_t bytes);
+enum rb_err rb_uring_offer(struct rb_transport *base, struct rb_conn_id id,
+                           struct rb_stream_handle *ret_handle);
+enum rb_err rb_uring_adopt_offered(struct rb_transport *base, const struct rb_stream_handle *handle,
+                                   struct rb_conn_id *ret_conn);
+void rb_uring_forget(struct rb_transport *base, struct rb_conn_id id);
 void rb_uring_set_user(struct rb_transport *base, struct rb_conn_id id, void *user);
 /* NULL when a slot is refused; then `fd` is still the caller's. */
 struct uring_conn *rb_uring_conn_open(struct uring_transport *t, struct rb_socket socket,
