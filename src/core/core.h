@@ -13,6 +13,7 @@
 #include "base/wheel.h"
 #include "base/zone.h"
 #include "base/work.h"
+#include "core/cut.h"
 #include "core/move.h"
 #include "core/seams.h"
 #include "core/settings.h"
@@ -29,6 +30,7 @@
 enum {
     RB_TIMER_CONN = 1,
     RB_TIMER_WRITE,
+    RB_TIMER_CONN_MOVES,
     RB_TIMER_RESPONSE,
     RB_TIMER_TRACE,
     RB_TIMER_LOG,
@@ -177,6 +179,7 @@ struct rb_core {
         uint64_t hurried_ns, wakes;
         bool changed; /* `links` or their times, in this turn */
     } watermark;
+    struct rb_cut cut;
     struct rb_interest_user interest;
     struct rb_withdrawal *withdrawals, *last_withdrawal; /* account/share.c */
     uint32_t withdrawal_count;
@@ -224,6 +227,7 @@ struct rb_core {
     struct rb_chore tell;
     struct rb_reload reload;
     struct rb_updates updates;
+    uint32_t change_count;      /* of those two, that have begun */
     struct rb_visit shed_visit; /* ends connections beyond the limit: orders.c */
     struct rb_chore shed;
     int64_t shed_limit;

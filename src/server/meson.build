@@ -25,7 +25,7 @@ libraries += {'src/server': {
     'ocsp': ['cache.c', 'cache_file.c', 'fetch.c', 'ocsp.c', 'peer.c', 'query.c', 'response.c', 'staple.c'],
     'jetstream': ['jetstream.c', 'jetstream_cluster.c', 'jetstream_export.c', 'jetstream_homes.c', 'jetstream_inspect.c',
       'jetstream_keys.c', 'jetstream_store.c', 'jetstream_takeover.c', 'jetstream_volume.c'],
-    'shard': ['closed.c', 'mailbox.c', 'records.c', 'shard.c', 'trim.c'],
+    'shard': ['closed.c', 'conn_moves.c', 'mailbox.c', 'records.c', 'shard.c', 'trim.c'],
     'collect': ['collect.c', 'collect_gateways.c', 'collect_js.c', 'collect_routes.c', 'report.c'],
     'monitor': ['count_subs.c', 'dashboard.c', 'dashboard_conns.c', 'dashboard_js.c', 'dashboard_streams.c', 'docs.c',
       'docs_accounts.c', 'docs_connz.c', 'docs_health.c', 'docs_js.c', 'docs_links.c', 'docs_options.c', 'docs_process.c',

@@ -19,7 +19,7 @@ enum {
     RB_SUB_DONE = 16,     /* reached its maximum; removed at the end of the delivery under way */
     RB_SUB_MARK = 32,     /* as conn->mark, when the permissions were asked since the last reload */
     RB_SUB_LEAF = 64,     /* of a leaf node connection: it has no sid (leaf_interest.h) */
-    RB_SUB_SELECTS = 128, /* ask the connection's kind about each message */
+    RB_SUB_SELECTS = 128, /* ask the connection's kind about each message; in a move, cut.h */
 };
 /** One subscription. */
 struct rb_sub {

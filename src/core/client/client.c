@@ -455,7 +455,7 @@ static void free_client(struct rb_conn *conn)
     if (conn->again != NULL) {
         rb_buf_release(conn->again);
     }
-    rb_counter_sub(&core->stats.conns, 1);
+    rb_counter_sub(&core->stats.conns, !rb_conn_is_moving(conn)); /* else migrate.c counts it */
 }
 
 static void release_client(struct rb_conn *conn)

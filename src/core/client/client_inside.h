@@ -40,6 +40,8 @@ void rb_perms_cache_drop(struct rb_core *core);
 enum rb_err rb_conn_make_perms(struct rb_account *account, const struct rb_verdict *verdict,
                                struct rb_perms **ret_perms);
 
+/** Gives a twin the permissions that `model` has on another shard. False: it has not got them. */
+bool rb_conn_copy_perms(struct rb_conn *conn, const struct rb_perms *model);
 /** True for a client with a JWT of its own and a limit of 0 subscriptions, which nats-server closes. */
 bool rb_conn_lacks_subs(const struct rb_conn *conn);
 

@@ -162,17 +162,32 @@ enum rb_err rb_conn_make_perms(struct rb_account *account, const struct rb_verdi
                                             : rb_perms_create(core->budget, source, ret_perms);
 }
 
+static struct rb_verdict verdict_of_conn(const struct rb_conn *conn,
+                                         const struct rb_policy_user *user)
+{
+    return (struct rb_verdict){ .user = user,
+                                .name = conn->identity,
+                                .claims = conn->claims,
+                                .permissions = conn->claims != NULL ? conn->claims->permissions
+                                               : user != NULL       ? user->permissions
+                                                                    : NULL };
+}
+
+bool rb_conn_copy_perms(struct rb_conn *conn, const struct rb_perms *model)
+{
+    const struct rb_permissions *const source = rb_perms_source(model);
+    const struct rb_verdict verdict =
+        conn->custom == NULL ? verdict_of_conn(conn, conn->user)
+                             : (struct rb_verdict){ .custom = conn->custom, .permissions = source };
+    return rb_conn_make_perms(conn->account, &verdict, &conn->perms) == RB_OK &&
+           rb_permissions_equal(source, rb_perms_source(conn->perms));
+}
+
 bool rb_conn_perms_differ(struct rb_conn *conn, const struct rb_policy_user *user,
                           struct rb_perms **ret_perms)
 {
     const struct rb_permissions *own = rb_perms_source(conn->perms);
-    const struct rb_verdict verdict = { .user = user,
-                                        .name = conn->identity,
-                                        .claims = conn->claims,
-                                        .permissions = conn->claims != NULL
-                                                           ? conn->claims->permissions
-                                                       : user != NULL ? user->permissions
-                                                                      : NULL };
+    const struct rb_verdict verdict = verdict_of_conn(conn, user);
     if (conn->custom != NULL || (guard_of(conn->account, &verdict) == 0 &&
                                  rb_permissions_equal(own, source_of(conn->account, &verdict)))) {
         return false;

@@ -155,6 +155,7 @@ void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *se
     turn->account_at = 0;
     turn->conn_at = core->conns.next;
     turn->round++;
+    core->change_count++;
     rb_chores_add(&core->chores, &turn->chore);
     core->settings = settings;
     take_options(core);

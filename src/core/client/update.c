@@ -260,6 +260,7 @@ void rb_core_update_accounts(struct rb_core *core, const struct rb_account_updat
                              uint32_t count, void (*done)(void *ctx, enum rb_err err), void *ctx)
 {
     rb_assert(core->reload.before == NULL && core->updates.done == NULL);
+    core->change_count++;
     core->updates.at = updates;
     core->updates.end = updates + count;
     core->updates.err = RB_OK;

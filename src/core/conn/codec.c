@@ -530,6 +530,21 @@ uint64_t rb_codec_input_bytes(const struct rb_codec *codec)
            (codec->ws ? rb_ws_reader_bytes(&codec->reader) : 0);
 }
 
+void rb_codec_count(struct rb_conn *conn, bool counts)
+{
+    struct rb_codec *const codec = conn->codec;
+    if (codec == NULL) {
+        return;
+    }
+    rb_assert(codec->wire_head == NULL && codec->s2 == NULL && rb_codec_input_bytes(codec) == 0);
+    const struct rb_codec_cookies *const cookies = &codec->cookies;
+    rb_conn_count_bytes(conn, counts,
+                        sizeof(*codec) + codec->tls_bytes + cookies->jwt.len + cookies->user.len +
+                            cookies->pass.len + cookies->token.len);
+    conn->core->tls_bytes += counts ? codec->tls_bytes : -(uint64_t)codec->tls_bytes;
+    codec->reader.options.pool = &conn->core->bufs;
+}
+
 void rb_codec_free(struct rb_conn *conn)
 {
     struct rb_codec *codec = conn->codec;

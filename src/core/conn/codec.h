@@ -98,3 +98,8 @@ struct rb_codec_cookies {
     struct rb_slice jwt, user, pass, token;
 };
 const struct rb_codec_cookies *rb_codec_cookies(const struct rb_codec *codec);
+
+/** Makes the shard's memory for TLS, unless it is there. False: refused. */
+bool rb_codec_need_scratch(struct rb_core *core);
+/** As rb_conn_count_bytes, for a client's codec that holds no input and no output. */
+void rb_codec_count(struct rb_conn *conn, bool counts);

@@ -93,7 +93,6 @@ void rb_codec_drop_front(struct rb_conn *conn, size_t bytes);
 /** Passes bytes that came in one piece with the end of a step to the next layer. */
 void rb_codec_receive_kept(struct rb_conn *conn);
 void rb_codec_open(struct rb_conn *conn, bool send_info);
-bool rb_codec_need_scratch(struct rb_core *core);
 void rb_codec_begin_handshake(struct rb_conn *conn);
 void rb_codec_uncount_tls(struct rb_conn *conn, uint32_t bytes);
 void rb_codec_step_handshake(struct rb_conn *conn);

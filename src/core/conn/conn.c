@@ -38,15 +38,20 @@ void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_co
                   struct rb_conn_id id, const struct rb_addr *peer)
 {
     memset(conn, 0, sizeof(*conn));
-    core->unclosed_count++;
-    conn->core = core;
     conn->kind = kind;
-    conn->id = id;
     conn->peer = *peer;
     conn->credit = true;
     conn->cid = 1 + atomic_fetch_add_explicit(core->next_cid, 1, memory_order_relaxed);
     conn->last_in_ns = conn->active_ns = core->now_ns;
     conn->start_wall_ns = core->env->wall_ns(core->env->ctx);
+    rb_conn_attach(conn, core, id);
+}
+
+void rb_conn_attach(struct rb_conn *conn, struct rb_core *core, struct rb_conn_id id)
+{
+    core->unclosed_count++;
+    conn->core = core;
+    conn->id = id;
     rb_effect_init(&conn->effect);
     rb_list_init(&conn->link_all);
     rb_list_init(&conn->stalled_link);
@@ -54,10 +59,24 @@ void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_co
     rb_list_init(&conn->checking_link);
     rb_list_init(&conn->reserved_link);
     rb_list_init(&conn->buffers.link);
+    rb_list_init(&conn->move.link);
+    rb_list_init(&conn->awaited);
     rb_sockets_add(conn);
     rb_timer_init(&conn->timer, RB_TIMER_CONN);
     rb_timer_init(&conn->write_timer, RB_TIMER_WRITE);
     rb_conn_init_subs(conn);
+}
+
+void rb_conn_count_bytes(const struct rb_conn *conn, bool counts, uint64_t bytes)
+{
+    (counts ? rb_budget_force : rb_budget_give)(conn->core->budget, bytes);
+}
+
+void rb_conn_count_map(const struct rb_conn *conn, bool counts, struct rb_map *map)
+{
+    const uint64_t slots = (uint64_t)map->cap + (map->old_slots == NULL ? 0 : map->old_cap);
+    rb_conn_count_bytes(conn, counts, slots * sizeof(*map->slots));
+    map->budget = conn->core->budget;
 }
 
 /* Ending */
@@ -83,7 +102,7 @@ bool rb_conn_ends_later(struct rb_conn *conn)
     return conn->done;
 }
 
-static void free_conn(struct rb_conn *conn)
+void rb_conn_free(struct rb_conn *conn)
 {
     rb_assert(conn->subs.count == 0 && !conn->sending && conn->held_head == NULL);
     rb_map_deinit(&conn->subs);
@@ -95,6 +114,11 @@ static void free_conn(struct rb_conn *conn)
     }
     rb_list_remove(&conn->link_all);
     rb_list_remove(&conn->stalled_link);
+    rb_list_remove(&conn->awaited);
+    if (conn->move.state == RB_CONN_QUEUED) {
+        rb_list_remove(&conn->move.link);
+        rb_counter_add(&conn->core->stats.moves[RB_MOVE_CONN].given_up, 1);
+    }
     rb_codec_free(conn);
     conn->kind->release(conn);
 }
@@ -166,7 +190,7 @@ static void step_end(struct rb_conn *conn)
         return;
     }
     if (conn->closed && !rb_codec_busy(conn->codec)) {
-        free_conn(conn);
+        rb_conn_free(conn);
     }
 }
 
@@ -339,7 +363,7 @@ void rb_conn_effects(struct rb_core *core)
     uint32_t bits;
     for (struct rb_effect *effect; (effect = rb_effects_next(&now, &bits)) != NULL;) {
         struct rb_conn *conn = RB_CONTAINER(effect, struct rb_conn, effect);
-        bool ends = (bits & RB_CONN_WANT_END) != 0;
+        bool ends = (bits & RB_CONN_WANT_END) != 0 && !rb_conn_is_moving(conn);
         if (ends && conn->state < RB_CONN_ENDING && ++end_count > TURN_ENDS) {
             rb_effects_want(&core->effects, effect, bits); /* others' events go first */
         } else if (ends) {

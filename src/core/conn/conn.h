@@ -102,6 +102,23 @@ struct rb_conn_buffers {
     struct rb_list link;
 };
 
+/*  STAYS --> QUEUED --> PAUSES --> ORIGINAL --> freed      on the target: TWIN --> STAYS
+ *    ^----------'----------'----------' given up                             `--refused--> freed */
+enum rb_conn_move_state {
+    RB_CONN_STAYS,
+    RB_CONN_QUEUED,
+    RB_CONN_PAUSES,
+    RB_CONN_ORIGINAL,
+    RB_CONN_TWIN
+};
+
+/** A client's part in its move to another shard (client/migrate.h). */
+struct rb_conn_move {
+    uint8_t state, reason;
+    uint64_t not_before_ns;
+    struct rb_list link; /* while it is QUEUED */
+};
+
 /** The memory of a message that has arrived in part. */
 struct rb_unfinished {
     size_t bytes;
@@ -160,7 +177,8 @@ struct rb_conn_kind {
     void (*release)(struct rb_conn *conn);
 };
 
-/* The fields that a delivery uses stand first, in as few cache lines as possible. */
+/* The fields that a delivery uses stand first, in as few cache lines as possible.
+ * A move copies the struct: client/migrate.c must know each field that belongs to a shard. */
 struct rb_conn {
     struct rb_effect effect;
     struct rb_core *core;
@@ -211,9 +229,11 @@ struct rb_conn {
     uint64_t send_bytes, send_started_ns;
     uint32_t flushed_bytes; /* bytes of the last send: determines the size of the next block */
     uint32_t max_payload, max_subs; /* of this connection; subs 0: no limit */
+    struct rb_conn_move move;
     struct rb_conn_buffers buffers;
     uint64_t last_in_ns, ping_sent_ns, rtt_ns, start_wall_ns;
     struct rb_list link_all, stalled_link, account_link, checking_link, reserved_link;
+    struct rb_list awaited; /* struct rb_response: of its requests through imports */
     struct rb_conn_id id;
     char nonce[RB_NONCE_LEN + 1]; /* empty: none was given */
     struct rb_timer timer, write_timer;
@@ -260,6 +280,18 @@ void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event);
 /** Makes a connection for a transport event; its kind fills in the rest. */
 void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_conn_kind *kind,
                   struct rb_conn_id id, const struct rb_addr *peer);
+/** The part of rb_conn_init() that concerns the shard. */
+void rb_conn_attach(struct rb_conn *conn, struct rb_core *core, struct rb_conn_id id);
+/** Frees a connection without socket, subscriptions, input and output. */
+void rb_conn_free(struct rb_conn *conn);
+/** True while its input, output and end wait for a move. */
+static inline bool rb_conn_is_moving(const struct rb_conn *conn)
+{
+    return conn->move.state >= RB_CONN_PAUSES;
+}
+/** Makes the budget count memory that a client has brought along, or stop counting what it takes away. */
+void rb_conn_count_bytes(const struct rb_conn *conn, bool counts, uint64_t bytes);
+void rb_conn_count_map(const struct rb_conn *conn, bool counts, struct rb_map *map);
 /**
  * Counts changes of interest, or as much other work: a connection with many waits for other shards,
  * and for the next turn.
@@ -369,6 +401,10 @@ void rb_conn_allow_response(struct rb_conn *conn, struct rb_slice reply);
 /** True if a delivered message allows a publish to `subject`; uses up one answer. */
 bool rb_conn_use_response(struct rb_conn *conn, struct rb_slice subject);
 void rb_conn_drop_responses(struct rb_conn *conn);
+/** As rb_conn_count_bytes. */
+void rb_conn_count_responses(struct rb_conn *conn, bool counts);
+/** Adds the entries of `later`, which may be NULL, and frees it. */
+void rb_conn_merge_responses(struct rb_conn *conn, struct rb_responses *later);
 /** Frees a subscription that is in no list any more, with all it holds. */
 void rb_conn_free_sub(struct rb_core *core, struct rb_sub *sub);
 /** True if the permissions were not checked for `sub` since the last reload. */

@@ -126,7 +126,7 @@ void rb_conn_receive(struct rb_conn *conn, struct rb_slice bytes)
     if (!rb_conn_open(conn)) {
         return;
     }
-    if (conn->held_head == NULL) {
+    if (conn->held_head == NULL && !rb_conn_is_moving(conn)) {
         if (is_gated(conn, bytes.len)) {
             rb_counter_add(&conn->core->stats.stalled, 1);
         } else {

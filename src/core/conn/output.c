@@ -131,7 +131,7 @@ __attribute__((noinline)) static bool end_slow(struct rb_conn *conn)
 {
     const struct rb_budget *budget = conn->core->budget;
     uint64_t max = conn->kind->pending_max(conn), pending = rb_conn_pending(conn);
-    bool exceeds = pending > max + conn->stall.excused_bytes;
+    bool exceeds = pending > max + conn->stall.excused_bytes && !rb_conn_is_moving(conn);
     bool takes_rest = rb_budget_is_short(budget, 16) && pending > rb_budget_left(budget) &&
                       pending > conn->core->options.max_payload + (uint64_t)RB_CONN_SEND_BYTES;
     if (rb_list_empty(&conn->buffers.link) && pending > RB_UNKNOWN_PENDING_MAX) {
@@ -170,6 +170,10 @@ void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
     if (conn->sending || conn->failed || conn->state == RB_CONN_CLOSING) {
         return;
     }
+    const bool moves = rb_conn_is_moving(conn); /* it sends only what is encoded already */
+    if (moves && (conn->codec == NULL || rb_codec_wire(conn->codec) == NULL)) {
+        return;
+    }
     const uint32_t wanted = (uint32_t)rb_min(rb_conn_pending(conn), bytes_max);
     if (rb_sockets_moved(conn, wanted)) {
         const uint32_t admitted = rb_sockets_admit(conn, wanted);
@@ -177,7 +181,7 @@ void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
     }
     struct rb_seg *head = conn->seg_head;
     if (conn->codec != NULL) {
-        rb_codec_encode(conn, bytes_max);
+        rb_codec_encode(conn, moves ? 0 : bytes_max);
         head = rb_codec_wire(conn->codec);
     }
     if (head == NULL) {

@@ -212,3 +212,13 @@ void rb_refusals_drop(struct rb_conn *conn)
         trim(conn, 0);
     }
 }
+
+void rb_refusals_count(struct rb_conn *conn, bool counts)
+{
+    struct rb_refusals *const refusals = conn->refusals;
+    if (refusals != NULL) {
+        rb_conn_count_bytes(conn, counts,
+                            sizeof(*refusals) + refusals->entries.count * sizeof(struct refusal));
+        rb_conn_count_map(conn, counts, &refusals->entries);
+    }
+}

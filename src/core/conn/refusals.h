@@ -25,3 +25,5 @@ bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
 void rb_refusals_pass(struct rb_conn *conn, const struct rb_account *account,
                       const struct rb_msg *msg);
 void rb_refusals_drop(struct rb_conn *conn);
+/** As rb_conn_count_bytes. */
+void rb_refusals_count(struct rb_conn *conn, bool counts);

@@ -154,3 +154,25 @@ void rb_conn_drop_responses(struct rb_conn *conn)
     rb_free(conn->core->budget, responses, sizeof(*responses));
     conn->responses = NULL;
 }
+
+void rb_conn_count_responses(struct rb_conn *conn, bool counts)
+{
+    if (conn->responses != NULL) {
+        rb_conn_count_bytes(conn, counts, sizeof(*conn->responses) + conn->responses->bytes);
+        rb_conn_count_map(conn, counts, &conn->responses->map);
+    }
+}
+
+void rb_conn_merge_responses(struct rb_conn *conn, struct rb_responses *later)
+{
+    if (later == NULL) {
+        return;
+    }
+    RB_LIST_EACH (const struct response_entry, entry, &later->order, link) {
+        rb_conn_allow_response(conn, rb_slice_of(entry->reply, entry->reply_len));
+    }
+    struct rb_responses *const merged = conn->responses;
+    conn->responses = later;
+    rb_conn_drop_responses(conn);
+    conn->responses = merged;
+}

@@ -122,6 +122,9 @@ bool rb_sockets_measure(struct rb_conn *conn, bool rests)
     struct rb_conn_buffers *const own = &conn->buffers;
     own->moved_bytes = 0;
     set_grain(conn->core);
+    if (conn->move.state > RB_CONN_PAUSES) {
+        return true; /* two shards must not set its limits */
+    }
     if (!counts_sockets(conn->core)) {
         return false;
     }

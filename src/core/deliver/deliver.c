@@ -45,6 +45,13 @@ static inline bool end_delivery(struct rb_delivery *d)
 
 static bool deliver_shadow(struct rb_delivery *d, struct rb_shadow *shadow);
 
+/* True if the client moves, and the other of its two shards delivers this message (cut.h). */
+static bool is_cut_off(const struct rb_conn *conn)
+{
+    return conn->move.state > RB_CONN_PAUSES &&
+           rb_cut_is_for_twin(&conn->core->cut) != (conn->move.state == RB_CONN_TWIN);
+}
+
 /* Handles server functions, imports, filtered and finished subscriptions. True: done. */
 __attribute__((noinline)) static bool deliver_odd(struct rb_delivery *d, struct rb_sub *sub,
                                                   bool *ret_delivered)
@@ -59,7 +66,11 @@ __attribute__((noinline)) static bool deliver_odd(struct rb_delivery *d, struct 
         *ret_delivered = deliver_shadow(d, RB_CONTAINER(sub, struct rb_shadow, sub));
         return true;
     }
-    if ((sub->flags & RB_SUB_SELECTS) != 0 && !sub->conn->kind->selects(d, sub)) {
+    if (is_cut_off(sub->conn)) {
+        return true;
+    }
+    if ((sub->flags & RB_SUB_SELECTS) != 0 && !rb_conn_is_moving(sub->conn) &&
+        !sub->conn->kind->selects(d, sub)) {
         *ret_delivered = rb_sublist_queue(&sub->ref).len > 0; /* no other member gets it instead */
         return true;
     }
@@ -158,6 +169,9 @@ static bool trace_receiver(struct rb_delivery *d, struct rb_sub *sub, const stru
     struct rb_slice queue = rb_sublist_queue(&sub->ref);
     const char *error = NULL;
     bool delivered = false;
+    if (is_cut_off(conn)) {
+        return false;
+    }
     if (is_echo(conn, d->msg)) {
         error = "Not delivered because of no echo";
     } else if ((sub->flags & RB_SUB_FILTER) != 0 &&
@@ -289,6 +303,30 @@ __attribute__((noinline)) static uint32_t live_dest(const struct rb_core *core,
     return DEST_NONE;
 }
 
+static inline bool clients_move(const struct rb_core *core)
+{
+    return rb_cut_stage(core->cut.phase) != RB_CUT_IDLE;
+}
+
+/* Invariant 3 of cut.h. Returns the destination that delivers in place of `dest`; DEST_NONE: a local
+ * member has the message. */
+__attribute__((noinline, cold)) static uint32_t
+steer(struct rb_delivery *d, const struct rb_match_group *group, uint32_t dest, bool traced)
+{
+    const struct rb_cut *const cut = &d->core->cut;
+    const uint32_t source = rb_cut_source(cut->phase), target = rb_cut_target(cut->phase);
+    const uint32_t right = rb_cut_is_for_twin(cut) ? target : source;
+    if (dest != source && dest != target) {
+        return dest;
+    }
+    if (right == d->core->options.shard_index && group->sub_count > 0) {
+        return deliver_member(d, group, rb_env_below(d->core->env, group->sub_count), traced)
+                   ? DEST_NONE
+                   : dest;
+    }
+    return (shards_of(group) >> right & 1) != 0 ? right : dest;
+}
+
 /* Chooses one member of the group. Returns the destination that must deliver; DEST_NONE: a local
  * member has the message, or there is no member left. */
 INLINE uint32_t deliver_group(struct rb_delivery *d, const struct rb_match_group *group,
@@ -317,7 +355,7 @@ INLINE uint32_t deliver_group(struct rb_delivery *d, const struct rb_match_group
         }
     }
     *ret_delivered = true;
-    return dest;
+    return clients_move(d->core) ? steer(d, group, dest, traced) : dest;
 }
 
 INLINE void send_to_shards(struct rb_core *core, uint32_t account, const struct rb_msg *msg,
@@ -532,7 +570,9 @@ INLINE void deliver_chosen(struct rb_delivery *d, const struct rb_match *match,
         rb_delivery_pass_on(d, match, group);
         return;
     }
-    if (next == DEST_NONE || d->msg->hop_count > core->options.shard_count) {
+    /* It may meet a twin before the cut, and the original after it. */
+    const uint32_t rounds = clients_move(core) ? 3 : 1;
+    if (next == DEST_NONE || d->msg->hop_count > rounds * core->options.shard_count) {
         rb_delivery_drop_for(d, queue);
         return;
     }
@@ -561,6 +601,7 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
     if (rb_msg_is_remote(msg)) {
         note_measured(account, msg);
     }
+    d.core->cut.in_mail = true;
     if ((msg->flags & RB_MSG_QUEUES_ONLY) == 0) {
         for (uint32_t i = 0; i < match->plain_count; i++) {
             (void)give(&d, sub_of(match->plain[i]), traced);
@@ -573,6 +614,7 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
     for (uint32_t i = 0; i < queue_count; i++) {
         deliver_chosen(&d, match, queues[i], traced);
     }
+    d.core->cut.in_mail = false;
     (void)end_delivery(&d);
 }
 
@@ -611,7 +653,11 @@ INLINE bool choose_here(struct rb_delivery *d, const struct rb_match_group *grou
             continue;
         }
         if (pick < remote->weight) {
-            route_group(d->account, d->msg, routed, remote->dest, group->queue, traced);
+            const uint32_t dest =
+                clients_move(d->core) ? steer(d, group, remote->dest, traced) : remote->dest;
+            if (dest != DEST_NONE) {
+                route_group(d->account, d->msg, routed, dest, group->queue, traced);
+            }
             return true;
         }
         pick -= remote->weight;

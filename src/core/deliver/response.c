@@ -108,6 +108,7 @@ void rb_response_free(struct rb_core *core, struct rb_response *response)
         rb_free(core->budget, response->gone, sizeof(*response->gone));
     }
     rb_list_remove(&response->link);
+    rb_list_remove(&response->of_conn);
     rb_wheel_disarm(&core->wheel, &response->timer);
     rb_latency_free(core, response->latency);
     const size_t bytes = sizeof(*response) + response->reply_len + response->subject_len;
@@ -431,6 +432,7 @@ struct rb_response *rb_response_await(struct rb_account *requestor, struct rb_ac
     response->requestor = rb_account_hold(requestor);
     response->exporter = rb_account_hold(exporter);
     rb_timer_init(&response->timer, RB_TIMER_RESPONSE);
+    rb_list_init(&response->of_conn);
     rb_list_append(&core->responses, &response->link);
     prolong(core, response);
     return response;

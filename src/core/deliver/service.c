@@ -129,6 +129,9 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
         }
         memcpy(token, response->token, TOKEN_LEN);
         response->latency = latency;
+        if (msg->from != NULL && rb_list_empty(&response->of_conn)) {
+            rb_list_append(&msg->from->awaited, &response->of_conn);
+        }
         bool far = latency != NULL && (core->cluster.live | core->gateways.live) != 0;
         int len =
             snprintf(reply, sizeof(reply), "_R_.%.*s.%.*s%s%s%s%.*s", TOKEN_LEN, core->reply_token,

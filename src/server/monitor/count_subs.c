@@ -180,15 +180,13 @@ enum rb_err rb_count_subs(struct rb_node *node, const struct rb_count_question *
         return RB_ERR_MEMORY;
     }
     *part = (struct shard_count){ .question = *question };
-    for (uint32_t i = 0; i < rb_node_shard_count(node); i++) {
-        enum rb_err err = rb_node_ask_some(node, i, count_here, part, free, timeout_ns);
-        if (err == RB_ERR_TIMEOUT) {
-            return err; /* the shard frees it */
-        }
-        if (err != RB_OK) {
-            free(part);
-            return err;
-        }
+    const enum rb_err err = rb_node_ask_each(node, count_here, part, free, timeout_ns);
+    if (err == RB_ERR_TIMEOUT) {
+        return err; /* the shard frees it */
+    }
+    if (err != RB_OK) {
+        free(part);
+        return err;
     }
     *ret_count = part->count;
     free(part);

@@ -347,19 +347,17 @@ static enum rb_err source_collect(void *ctx, const struct rb_report_request *req
     }
     rb_report_init(report, request);
     report->budget = request->for_probe ? NULL : rb_node_page_budget(source->node);
-    for (uint32_t i = 0; i < source->shard_count; i++) {
-        enum rb_err err =
-            rb_node_ask_some(source->node, i, rb_shard_report, report, free_report, ASK_NS);
-        if (err == RB_ERR_TIMEOUT) {
-            return err; /* the shard frees it */
-        }
-        if (err == RB_OK && i + 1 == source->shard_count) {
-            rb_report_finish(report);
-        }
-        if (err != RB_OK || report->incomplete) {
-            free_report(report);
-            return err != RB_OK ? err : RB_ERR_MEMORY;
-        }
+    const enum rb_err err =
+        rb_node_ask_each(source->node, rb_shard_report, report, free_report, ASK_NS);
+    if (err == RB_ERR_TIMEOUT) {
+        return err; /* the shard frees it */
+    }
+    if (err == RB_OK && !report->incomplete) {
+        rb_report_finish(report);
+    }
+    if (err != RB_OK || report->incomplete) {
+        free_report(report);
+        return err != RB_OK ? err : RB_ERR_MEMORY;
     }
     source->report = report;
     *ret_report = report;

@@ -237,3 +237,6 @@ typedef bool (*rb_ask_some)(void *shard, void *arg, uint32_t steps);
 RB_MUST_CHECK enum rb_err rb_node_ask_some(struct rb_node *node, uint32_t index, rb_ask_some some,
                                            void *arg, void (*arg_free)(void *arg),
                                            int64_t timeout_ns);
+/** Asks one shard after the other, until the first error. No client changes its shard meanwhile. */
+RB_MUST_CHECK enum rb_err rb_node_ask_each(struct rb_node *node, rb_ask_some some, void *arg,
+                                           void (*arg_free)(void *arg), int64_t timeout_ns);

@@ -148,6 +148,18 @@ enum rb_err rb_node_ask_some(struct rb_node *node, uint32_t index, rb_ask_some s
     return ask(node, index, &model, timeout_ns);
 }
 
+enum rb_err rb_node_ask_each(struct rb_node *node, rb_ask_some some, void *arg,
+                             void (*arg_free)(void *arg), int64_t timeout_ns)
+{
+    enum rb_err err = RB_OK;
+    rb_conn_moves_hold(&node->shared.conn_moves);
+    for (uint32_t i = 0; i < node->shared.shard_count && err == RB_OK; i++) {
+        err = rb_node_ask_some(node, i, some, arg, arg_free, timeout_ns);
+    }
+    rb_conn_moves_release(&node->shared.conn_moves);
+    return err;
+}
+
 /* One client */
 
 struct client_order {
@@ -190,7 +202,9 @@ static enum rb_err order(struct rb_node *node, struct client_order wanted, const
                          char error[RB_NODE_ERROR_MAX])
 {
     enum rb_order_result result;
+    rb_conn_moves_hold(&node->shared.conn_moves);
     enum rb_err err = find_client(node, wanted, &result);
+    rb_conn_moves_release(&node->shared.conn_moves);
     error[0] = '\0';
     if (err != RB_OK) {
         (void)snprintf(error, RB_NODE_ERROR_MAX, "%s", rb_err_text(err));

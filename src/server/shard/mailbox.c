@@ -150,7 +150,9 @@ static struct rb_mail_block *begin_block(struct rb_mail *mail, uint32_t from, ui
     } else if ((block = malloc(sizeof(*block) + cap)) == NULL) {
         return NULL;
     }
-    *block = (struct rb_mail_block){ .cap = cap, .from = (uint16_t)from, .to = (uint16_t)to };
+    *block = (struct rb_mail_block){
+        .cap = cap, .from = (uint16_t)from, .to = (uint16_t)to, .phase = box->phase
+    };
     box->pairs[to].current = block;
     box->unpublished |= UINT64_C(1) << to;
     return block;
@@ -240,6 +242,12 @@ bool rb_mail_sleep(struct rb_mail *mail, uint32_t self)
 
 void rb_mail_awake(struct rb_mail *mail, uint32_t self)
 {
-    atomic_store_explicit(&mail->boxes[self].sleeping, 0, memory_order_relaxed);
+    atomic_store(&mail->boxes[self].sleeping, 0); /* before its next loads: rb_mail_is_idle */
     atomic_store_explicit(&mail->boxes[self].wants_room, 0, memory_order_relaxed);
+}
+
+bool rb_mail_is_idle(const struct rb_mail *mail, uint32_t shard)
+{
+    return atomic_load(&mail->boxes[shard].inbox) == NULL &&
+           atomic_load(&mail->boxes[shard].sleeping) != 0;
 }

@@ -32,6 +32,7 @@ struct rb_mail_block {
     struct rb_mail_block *next;
     uint32_t cap, len, record_count;
     uint16_t from, to;
+    uint64_t phase; /* of the producer, when it wrote the records (core/cut.h) */
     uint64_t attached_bytes;
     struct rb_buf *attached, *attached_tail; /* exported blocks that records speak of, in order */
     uint8_t data[];
@@ -57,6 +58,7 @@ struct rb_mail_box {
     _Atomic uint32_t wants_room; /* the shard waits, as a producer, for blocks to be given back */
     /* The shard's own: */
     _Alignas(64) uint64_t unpublished; /* consumers that have got records since the last publish */
+    uint64_t phase;                    /* for new blocks */
     struct rb_mail_block *spares;
     uint32_t spare_count;
     struct rb_mail_pair pairs[RB_SHARDS_MAX];
@@ -111,3 +113,5 @@ void rb_mail_want_room(struct rb_mail *mail, uint32_t from);
 /** Consumer: announces sleep; false (and awake) when mail is there already. */
 bool rb_mail_sleep(struct rb_mail *mail, uint32_t self);
 void rb_mail_awake(struct rb_mail *mail, uint32_t self);
+/** Any thread. True: the shard sleeps and has no mail, and will see what the caller has stored before. */
+bool rb_mail_is_idle(const struct rb_mail *mail, uint32_t shard);

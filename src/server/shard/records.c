@@ -550,9 +550,12 @@ bool rb_shard_take_mail(struct rb_shard *shard)
     struct rb_mail_block *block = rb_mail_take(mail, shard->index);
     const bool worked = block != NULL;
     rb_accounts_begin_turn(&shard->core);
+    /* What a message causes must not lie before the cut if the message lies behind it. */
+    rb_conn_moves_follow(shard, atomic_load(&shard->options.shared->conn_moves.phase));
     for (struct rb_mail_block *next; block != NULL; block = next) {
         const uint32_t from = shard->core.mail_from = block->from;
         next = block->next;
+        shard->core.cut.mail_phase = block->phase;
         rb_counter_add(&shard->core.stats.mail_records, block->record_count);
         for (uint32_t offset = 0; offset < block->len;) {
             rb_steps_take(1);
@@ -563,6 +566,7 @@ bool rb_shard_take_mail(struct rb_shard *shard)
         }
     }
     shard->core.mail_from = shard->index;
+    shard->core.cut.mail_phase = shard->core.cut.phase;
     return worked;
 }
 
@@ -597,7 +601,7 @@ static bool fits_all_mailboxes(struct rb_shard *shard, uint32_t blocks)
     return true;
 }
 
-void rb_shard_look_for_room(struct rb_shard *shard)
+bool rb_shard_look_for_room(struct rb_shard *shard)
 {
     if (shard->core.mail_tight && fits_all_mailboxes(shard, TIGHT_BLOCKS)) {
         shard->core.mail_tight = false;
@@ -608,10 +612,12 @@ void rb_shard_look_for_room(struct rb_shard *shard)
         shard->core.interest_behind = 0;
         rb_conn_interest_taken(&shard->core);
     }
+    const bool moved = rb_conn_moves_step(shard); /* before a flood takes the room again */
     rb_conn_look_at_gates(&shard->core);
     if (!shard->core.mail_tight && !rb_list_empty(&shard->core.stalled)) {
         rb_conn_resume(&shard->core);
     }
+    return moved;
 }
 
 bool rb_shard_has_mail_room(struct rb_shard *shard)

@@ -78,7 +78,8 @@ bool rb_shard_post(struct rb_shard *shard, struct rb_task *task)
 
 static bool run_tasks(struct rb_shard *shard)
 {
-    if (!atomic_load_explicit(&shard->tasks_wait, memory_order_acquire)) {
+    if (!atomic_load_explicit(&shard->tasks_wait, memory_order_acquire) ||
+        rb_conn_moves_defer_tasks(shard)) {
         return false;
     }
     pthread_mutex_lock(&shard->task_lock);
@@ -124,7 +125,7 @@ static int64_t wait_ns(struct rb_shard *shard, int64_t max_ns)
     if (!rb_list_empty(&core->effects.wanted) ||
         (!core->mail_tight && !rb_list_empty(&core->stalled)) ||
         (!shard->stopping && atomic_load(&shard->options.shared->stopping) != 0) ||
-        atomic_load(&shard->tasks_wait)) {
+        (atomic_load(&shard->tasks_wait) && !shard->moves.defers_tasks)) {
         return 0;
     }
     uint64_t now_ns = rb_env_now(core->env);
@@ -270,7 +271,7 @@ static void see_stopping(struct rb_shard *shard)
 {
     struct rb_node_shared *shared = shard->options.shared;
     uint64_t now_ns = shard->core.now_ns;
-    if (atomic_load(&shared->stopping) == 0) {
+    if (atomic_load(&shared->stopping) == 0 || rb_conn_moves_involve(shard)) {
         return;
     }
     if (!shard->stopping) {
@@ -361,6 +362,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     core->delivered = core->shared_bytes = 0;
     rb_laps_begin(&core->laps, core->now_ns);
     rb_steps_begin(RB_TURN_STEPS_MAX);
+    const bool phase_is_new = rb_conn_moves_begin_turn(shard);
     if (shard->jetstream != NULL) {
         rb_jetstream_part_begin(shard->jetstream, core->now_ns);
     }
@@ -409,7 +411,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     worked |= shard->chores_ran;
     shard->closes_on = worked || !shard->stopping;
     see_stopping(shard);
-    rb_shard_look_for_room(shard);
+    worked |= rb_shard_look_for_room(shard) || phase_is_new;
     if (!worked) {
         rb_core_drop_shared_blocks(
             core); /* idle: keep nothing that only speeds up the next burst */
@@ -532,6 +534,7 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     core->hooks.account_settled = account_settled;
     core->hooks.interest = interest;
     err = rb_core_init(core);
+    rb_conn_moves_init(shard);
     rb_shard_trim_init(shard);
     if (err == RB_OK && options->shared->members != NULL) {
         err = rb_cluster_create(core, options->shared->members, &shard->cluster);

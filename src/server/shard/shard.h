@@ -13,6 +13,7 @@
 #include "ringbus/metric.h"
 #include "ringbus/transport.h"
 #include "server/config/config.h"
+#include "server/shard/conn_moves.h"
 #include "server/shard/mailbox.h"
 #include "server/shard/system.h"
 
@@ -78,6 +79,7 @@ struct rb_node_shared {
     struct rb_services *services;
     uint32_t core_count;
     _Atomic uint64_t listener_types[RB_LISTENERS_MAX]; /* RB_LISTENER_TYPE() */
+    struct rb_conn_moves conn_moves;
     /** 1: close everything; set by any thread, then every shard is woken. */
     _Atomic uint32_t stopping;
 };
@@ -124,7 +126,7 @@ bool rb_shard_post(struct rb_shard *shard, struct rb_task *task);
 /**
  * Puts new settings in force (takes their count): for new connections at once, for accounts and old
  * connections in slices; then calls `done`. One shard of a node at a time. RB_ERR_MEMORY: some
- * imports are missing. On the shard's thread, as all functions that follow.
+ * imports are missing. In a task; all functions that follow run on the shard's thread.
  */
 void rb_shard_apply(struct rb_shard *shard, const struct rb_core_settings *settings,
                     void (*done)(void *ctx, enum rb_err err), void *ctx);
@@ -147,6 +149,16 @@ RB_MUST_CHECK enum rb_err rb_shard_bind(struct rb_shard *shard, const struct rb_
 RB_MUST_CHECK enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
                                           const char *unix_path, uint32_t type,
                                           struct rb_addr *ret_addr);
+/** True for a client that does not move, and could begin to. Cheap. */
+bool rb_shard_conn_can_move(const struct rb_conn *conn);
+/**
+ * Queues a client for a move to shard `to`; call in a turn. The move may still be given up. If it is
+ * not, `conn` is freed in a later turn. False: the client stays, and nothing is counted.
+ */
+bool rb_shard_move_conn(struct rb_shard *shard, struct rb_conn *conn, uint32_t to,
+                        enum rb_move_reason reason);
+/** True while clients wait to leave the shard, leave it or arrive. */
+bool rb_shard_moves_conns(const struct rb_shard *shard);
 /** Closes the listeners; connections stay. */
 void rb_shard_unlisten(struct rb_shard *shard);
 /** The same, but routes and gateways can still connect. */

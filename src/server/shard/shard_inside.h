@@ -43,6 +43,7 @@ struct rb_shard {
     struct rb_task *task_head, *task_tail;
     bool tasks_closed;
     struct rb_shard_trim trim;
+    struct rb_shard_moves moves;
     struct rb_closed closed;
     const struct rb_system_hooks *system;
     struct rb_events *events;
@@ -62,8 +63,8 @@ struct rb_shard {
 void rb_shard_connect_mail(struct rb_shard *shard);
 /** Carries out the records of other shards. True: there were some. */
 bool rb_shard_take_mail(struct rb_shard *shard);
-/** Resumes work that waited for room towards other shards, when there is some. */
-void rb_shard_look_for_room(struct rb_shard *shard);
+/** Resumes work that waited for room towards other shards, when there is some. True: a move went on. */
+bool rb_shard_look_for_room(struct rb_shard *shard);
 /** True if work waits for room, and there is some. */
 bool rb_shard_has_mail_room(struct rb_shard *shard);
 
