@@ -10,6 +10,7 @@
  */
 #include <stdlib.h>
 
+#include "client_moves.h"
 #include "world.h"
 
 #define STEP_NS (20 * MS)      /* of time without events */
@@ -114,7 +115,8 @@ static bool turn_all(struct world *w)
         work |= client_read(&w->clients[i]);
     }
     for (uint32_t i = 0; i < w->plan.node_count && !work; i++) {
-        work |= w->now_ns >= w->nodes[i].paused_until_ns && node_ready(&w->nodes[i]);
+        work |= w->now_ns >= w->nodes[i].paused_until_ns &&
+                (node_ready(&w->nodes[i]) || node_clients_move(&w->nodes[i]));
     }
     return work;
 }

@@ -2,6 +2,7 @@
 #include "hosts.h"
 
 #include "client.h"
+#include "client_moves.h"
 #include "disk_copy.h"
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream.h"
@@ -200,7 +201,7 @@ static uint64_t earlier(uint64_t a_ns, uint64_t b_ns)
 
 static uint64_t idle_until(const struct sim_hosts *hosts, const struct node *node)
 {
-    uint64_t due_ns = *hosts->now_ns + IDLE_NS;
+    uint64_t due_ns = *hosts->now_ns + (node_clients_move(node) ? MS : IDLE_NS);
     for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {
         due_ns = earlier(due_ns, rb_jetstream_part_due(node->parts[i]));
     }

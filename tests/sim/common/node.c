@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client_moves.h"
 #include "cluster/gateway/options.h"
 #include "cluster/leaf/options.h"
 #include "cluster/leaf/table.h"
@@ -300,11 +301,20 @@ static void note_applied(void *ctx, enum rb_err err)
     node->reload_applied = err == RB_OK;
 }
 
+static void apply_here(struct rb_shard *shard, struct rb_task *task)
+{
+    struct node *const node = RB_CONTAINER(task, struct node, reload_task);
+    rb_shard_apply(shard, rb_settings_hold(node->reload), note_applied, node);
+}
+
 static void apply_next(struct node *node)
 {
     node->reload_applied = false;
-    rb_shard_apply(node->shards[node->reload_shard], rb_settings_hold(node->reload), note_applied,
-                   node);
+    struct rb_shard *const shard = node->shards[node->reload_shard];
+    node->reload_task.run = apply_here;
+    if (!rb_conn_moves_involve(shard) || !rb_shard_post(shard, &node->reload_task)) {
+        apply_here(shard, &node->reload_task);
+    }
 }
 
 void node_reload(struct node *node, const char *config)
@@ -433,6 +443,7 @@ bool node_turn(struct node *node)
         if (*node->seed->now_ns < node->stalled_until_ns[at]) {
             continue;
         }
+        node_move_clients(node, at);
         (void)rb_sim_transport_woken(node->transports[at]);
         work |= rb_shard_turn(node->shards[at], 0);
     }

@@ -69,6 +69,10 @@ struct node {
     struct rb_config reload_config;
     uint32_t reload_shard;
     bool reload_applied;
+    struct rb_task reload_task;
+    struct node_moves {
+        uint64_t msgs, done;
+    } client_moves[RB_SHARDS_MAX]; /* counters, as client_moves.c has seen them */
     struct rb_node_shared shared;
     struct rb_mail mail;
     struct rb_account_table accounts;

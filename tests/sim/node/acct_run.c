@@ -106,6 +106,12 @@ static void reload_shard(struct sim_world *w, uint32_t shard)
     if (a->policy_done == a->policy_new || a->shard_new[shard] || shard == w->starved) {
         return;
     }
+    while (rb_conn_moves_defer_tasks(w->node.shards[shard])) {
+        w->starved = UINT32_MAX;
+        if (!sim_turn_all(w)) {
+            w->now_ns = rb_sim_net_advance(w->net, MS);
+        }
+    }
     sim_trace(w, "shard %u takes policy %u", shard, a->policy_new);
     a->shard_new[shard] = true;
     struct rb_core_settings *settings =

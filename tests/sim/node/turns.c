@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "acct.h"
+#include "client_moves.h"
 #include "core/conn/conn.h"
 #include "core/gates.h"
 
@@ -152,6 +153,7 @@ bool sim_turn(struct sim_world *w, uint32_t index)
     if (w->gates_move) {
         move_gate(w, index);
     }
+    node_move_clients(&w->node, index);
     rb_sim_transport_woken(w->node.transports[index]);
     bool work =
         rb_shard_turn(w->node.shards[index], sim_chance(w, 200) ? -1 : 0); /* never blocks */
@@ -202,6 +204,9 @@ void sim_drain(struct sim_world *w)
     for (uint32_t round = 0; !w->seed.failed; round++) {
         if (!move_all(w)) {
             uint64_t due = rb_sim_net_due(w->net), now = w->now_ns;
+            if (node_clients_move(&w->node) && due > now + MS) {
+                due = now + MS;
+            }
             if (due == UINT64_MAX) {
                 return;
             }
@@ -221,7 +226,7 @@ void sim_pass_time(struct sim_world *w, uint64_t ns)
     w->lazy_work = false;
     while (w->now_ns < end && !w->seed.failed) {
         if (!move_all(w) || ++busy_rounds > 10000) {
-            w->now_ns = rb_sim_net_advance(w->net, step);
+            w->now_ns = rb_sim_net_advance(w->net, node_clients_move(&w->node) ? MS : step);
             busy_rounds = 0;
         }
     }
