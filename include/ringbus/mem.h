@@ -53,6 +53,8 @@ void rb_mem_discard(void *ptr, size_t bytes);
 /** Bytes that a shard may hold. Not thread-safe: one per shard. limit_bytes 0 means no limit. */
 struct rb_budget {
     uint64_t limit_bytes, used_bytes, refused_count;
+    /** Of a part, which only tells how much of that budget one owner holds; else NULL. */
+    struct rb_budget *whole;
     /* The rest belongs to budget.h. */
     struct rb_budget_pool *pool; /* lends what is beyond the limit; NULL: none */
     uint32_t shard, open_count;
@@ -68,6 +70,10 @@ bool rb_budget_take(struct rb_budget *budget, uint64_t bytes);
 void rb_budget_give(struct rb_budget *budget, uint64_t bytes);
 /** Counts them whatever the limit says: for the little that must be there to go on at all. */
 void rb_budget_force(struct rb_budget *budget, uint64_t bytes);
+/** Counts bytes that come from another shard: it borrows for them if it can, and never refuses. */
+void rb_budget_adopt(struct rb_budget *budget, uint64_t bytes);
+/** Counts what `part` holds in `whole` instead of its former one; NULL: nowhere, between two shards. */
+void rb_budget_set_whole(struct rb_budget *part, struct rb_budget *whole);
 
 /** Bytes that may still be counted; `budget` has a limit. */
 static inline uint64_t rb_budget_left(const struct rb_budget *budget)

@@ -43,6 +43,9 @@ bool rb_budget_take(struct rb_budget *budget, uint64_t bytes)
     if (budget == NULL) {
         return true;
     }
+    if (budget->whole != NULL && !rb_budget_take(budget->whole, bytes)) {
+        return false;
+    }
     if (budget->of_pages) {
         return rb_budget_take_for_page(budget->pool, bytes);
     }
@@ -65,15 +68,31 @@ void rb_budget_give(struct rb_budget *budget, uint64_t bytes)
         rb_budget_give_for_page(budget->pool, bytes);
         return;
     }
-    rb_assert(bytes <= budget->used_bytes); /* invariant 1 */
-    budget->used_bytes -= bytes;
+    for (; budget != NULL; budget = budget->whole) {
+        rb_assert(bytes <= budget->used_bytes); /* invariant 1 */
+        budget->used_bytes -= bytes;
+    }
 }
 
 void rb_budget_force(struct rb_budget *budget, uint64_t bytes)
 {
-    if (budget != NULL) {
+    for (; budget != NULL; budget = budget->whole) {
         budget->used_bytes += bytes;
     }
+}
+
+void rb_budget_adopt(struct rb_budget *budget, uint64_t bytes)
+{
+    if (!rb_budget_take(budget, bytes)) {
+        rb_budget_force(budget, bytes);
+    }
+}
+
+void rb_budget_set_whole(struct rb_budget *part, struct rb_budget *whole)
+{
+    rb_budget_give(part->whole, part->used_bytes);
+    rb_budget_adopt(whole, part->used_bytes);
+    part->whole = whole;
 }
 
 void *rb_alloc(struct rb_budget *budget, size_t bytes)

@@ -18,7 +18,7 @@ void rb_js_lasts_end(struct rb_js_consumer *consumer)
     struct rb_js_consumer_applied *applied = &consumer->applied;
     if (applied->listing != NULL) {
         rb_js_starts_sort_end(&applied->starts, &applied->listing->sort);
-        rb_free(rb_js_consumer_js(consumer)->budget, applied->listing, sizeof(*applied->listing));
+        rb_free(consumer->stream->budget, applied->listing, sizeof(*applied->listing));
         applied->listing = NULL;
     }
 }
@@ -55,8 +55,7 @@ void rb_js_lasts_begin(struct rb_js_consumer *consumer, const struct rb_command 
 {
     struct rb_js_consumer_applied *applied = &consumer->applied;
     rb_js_starts_clear(&applied->starts);
-    applied->listing =
-        rb_alloc(rb_js_consumer_js(consumer)->budget, sizeof(*applied->listing)); /* 4 KiB */
+    applied->listing = rb_alloc(consumer->stream->budget, sizeof(*applied->listing)); /* 4 KiB */
     if (applied->listing != NULL) {
         applied->listing->from = from;
     }

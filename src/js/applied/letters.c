@@ -24,7 +24,7 @@ struct rb_js_letter *rb_js_dead_find(const struct rb_js_consumer *consumer, uint
 struct rb_js_letters *rb_js_dead_need(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_applied *applied = &consumer->applied;
-    struct rb_budget *budget = rb_js_consumer_js(consumer)->budget;
+    struct rb_budget *budget = consumer->stream->budget;
     if (applied->letters == NULL &&
         (applied->letters = rb_alloc(budget, sizeof(*applied->letters))) != NULL) {
         rb_map_init(&applied->letters->map, budget, 0, letter_equal, letter_hash);
@@ -38,7 +38,7 @@ struct rb_js_letter *rb_js_dead_make(struct rb_js_consumer *consumer,
                                      struct rb_js_unacked_entry *entry,
                                      const struct rb_command_dead *command)
 {
-    struct rb_budget *budget = rb_js_consumer_js(consumer)->budget;
+    struct rb_budget *budget = consumer->stream->budget;
     struct rb_js_letters *letters = rb_js_dead_need(consumer);
     size_t bytes = sizeof(struct rb_js_letter) + command->reason.len;
     struct rb_js_letter *letter = letters == NULL ? NULL : rb_alloc(budget, bytes);
@@ -68,7 +68,7 @@ void rb_js_dead_remove(struct rb_js_consumer *consumer, struct rb_js_letter *let
     entry->flags = (uint8_t)(entry->flags & ~RB_JS_UNACKED_DEAD);
     (void)rb_map_remove(&consumer->applied.letters->map, letter_hash(letter), letter);
     rb_list_remove(&letter->link);
-    rb_free(rb_js_consumer_js(consumer)->budget, letter, sizeof(*letter) + letter->reason_len);
+    rb_free(consumer->stream->budget, letter, sizeof(*letter) + letter->reason_len);
 }
 
 bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_unacked_entry *entry,
@@ -118,6 +118,6 @@ void rb_js_dead_free(struct rb_js_consumer *consumer)
     if (letters != NULL) {
         rb_js_dead_clear(consumer);
         rb_map_deinit(&letters->map);
-        rb_free(rb_js_consumer_js(consumer)->budget, letters, sizeof(*letters));
+        rb_free(consumer->stream->budget, letters, sizeof(*letters));
     }
 }

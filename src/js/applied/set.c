@@ -16,7 +16,7 @@ static uint64_t consumer_hash(const void *item)
 
 enum rb_err rb_js_consumers_init(struct rb_js_stream *stream)
 {
-    struct rb_budget *const budget = stream->account->js->budget;
+    struct rb_budget *const budget = stream->budget;
     rb_list_init(&stream->consumers);
     rb_list_init(&stream->consumers_coming);
     rb_map_init(&stream->consumer_map, budget, 0, consumer_equal, consumer_hash);
@@ -29,8 +29,7 @@ void rb_js_consumers_deinit(struct rb_js_stream *stream)
     rb_assert(rb_list_empty(&stream->consumers));
     rb_map_deinit(&stream->consumer_map);
     rb_sublist_destroy(stream->filters);
-    rb_free(stream->account->js->budget, removals->gone,
-            removals->gone_cap * sizeof(*removals->gone));
+    rb_free(stream->budget, removals->gone, removals->gone_cap * sizeof(*removals->gone));
 }
 
 struct rb_js_consumer *rb_js_consumer_find(struct rb_js_stream *stream, struct rb_slice name)

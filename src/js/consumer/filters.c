@@ -44,7 +44,7 @@ void rb_js_filters_drop(struct rb_js_stream *stream, struct rb_js_filter *added,
     for (uint32_t i = 0; i < count; i++) {
         rb_sublist_remove(stream->filters, &added[i].ref, &change);
     }
-    rb_free(stream->account->js->budget, added, slots * sizeof(*added));
+    rb_free(stream->budget, added, slots * sizeof(*added));
 }
 
 void rb_js_filters_end(struct rb_js_filters *filters)
@@ -169,8 +169,7 @@ bool rb_js_filters_add(struct rb_js_filters *filters, uint32_t *steps)
         return false;
     }
     if (filters->added == NULL) {
-        filters->added =
-            rb_alloc(stream->account->js->budget, filters->count * sizeof(*filters->added));
+        filters->added = rb_alloc(stream->budget, filters->count * sizeof(*filters->added));
         filters->refused = filters->added == NULL;
     }
     for (; !filters->refused && filters->added_count < filters->count; filters->added_count++) {

@@ -25,10 +25,9 @@ struct order_block {
 static bool configure_order(struct rb_js_consumer *consumer, uint64_t tokens)
 {
     struct rb_js_consumer_applied *applied = &consumer->applied;
-    struct rb_js *js = rb_js_consumer_js(consumer);
     if (applied->held != NULL && applied->held->tokens != tokens) {
         rb_js_order_clear(consumer);
-        rb_free(js->budget, applied->held, sizeof(struct order_block));
+        rb_free(consumer->stream->budget, applied->held, sizeof(struct order_block));
         applied->held = NULL;
         consumer->leader->order = NULL;
         consumer->stream->ordered_count--;
@@ -36,13 +35,13 @@ static bool configure_order(struct rb_js_consumer *consumer, uint64_t tokens)
     if (applied->held != NULL || tokens == 0) {
         return true;
     }
-    struct order_block *block = rb_alloc(js->budget, sizeof(*block));
+    struct order_block *block = rb_alloc(consumer->stream->budget, sizeof(*block));
     if (block == NULL) {
         return false;
     }
     block->held.tokens = tokens;
-    rb_js_keys_init(&block->held.keys, &js->pools);
-    rb_js_keys_init(&block->order.own, &js->pools);
+    rb_js_keys_init(&block->held.keys, consumer->stream->pools);
+    rb_js_keys_init(&block->order.own, consumer->stream->pools);
     applied->held = &block->held;
     consumer->leader->order = &block->order;
     consumer->stream->ordered_count++;
@@ -103,8 +102,7 @@ bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_comi
     consumer->life->config = config;
     consumer->config = config;
     consumer->life->config_arena = coming->arena;
-    consumer->life->config_bytes =
-        rb_arena_charge(coming->arena, rb_js_consumer_js(consumer)->budget);
+    consumer->life->config_bytes = rb_arena_charge(coming->arena, consumer->stream->budget);
     consumer->stream->usage.consumer_bytes += consumer->life->config_bytes;
     rb_js_overlaps_add(consumer);
     if (counted) {
@@ -138,15 +136,13 @@ static void free_block(struct rb_js_consumer *consumer)
         free_config(consumer);
         rb_msgstore_cursor_destroy(consumer->cursor);
     }
-    rb_free(rb_js_consumer_js(consumer)->budget, consumer,
-            sizeof(struct consumer_block) + consumer->name.len);
+    rb_free(consumer->stream->budget, consumer, sizeof(struct consumer_block) + consumer->name.len);
 }
 
 struct rb_js_consumer *rb_js_consumer_make(struct rb_js_stream *stream, struct rb_slice name,
                                            struct rb_js_coming *coming)
 {
-    struct rb_js *js = stream->account->js;
-    struct consumer_block *block = rb_alloc(js->budget, sizeof(*block) + name.len);
+    struct consumer_block *block = rb_alloc(stream->budget, sizeof(*block) + name.len);
     if (block == NULL) {
         return NULL;
     }
@@ -159,8 +155,8 @@ struct rb_js_consumer *rb_js_consumer_make(struct rb_js_stream *stream, struct r
     rb_list_init(&consumer->link);
     rb_list_init(&consumer->of_stream);
     rb_js_consumer_leader_init(consumer);
-    rb_js_starts_init(&consumer->applied.starts, js->budget);
-    rb_js_unacked_init(&consumer->applied.unacked, js->budget);
+    rb_js_starts_init(&consumer->applied.starts, stream->budget);
+    rb_js_unacked_init(&consumer->applied.unacked, stream->budget);
     consumer->applied.unacked.state_bytes = &stream->usage.consumer_bytes;
     if (!rb_js_consumer_configure(consumer, coming) ||
         rb_map_insert(&stream->consumer_map, rb_slice_hash(name), consumer) != RB_OK) {

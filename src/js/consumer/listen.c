@@ -38,7 +38,7 @@ static void forget(struct rb_js_consumer *consumer, struct overheard *one)
 {
     rb_list_remove(&one->link);
     consumer->life->overheard_count--;
-    rb_free(rb_js_consumer_js(consumer)->budget, one, sizeof(*one) + one->reply_len);
+    rb_free(consumer->stream->budget, one, sizeof(*one) + one->reply_len);
 }
 
 static bool may_be_open(const struct rb_js_consumer *consumer, const struct overheard *one)
@@ -69,7 +69,7 @@ static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice repl
     if (!rb_js_growth_admit_request(consumer->stream, life->overheard_count * bytes)) {
         forget(consumer, of_link(life->overheard.next));
     }
-    struct overheard *one = rb_alloc(js->budget, bytes);
+    struct overheard *one = rb_alloc(consumer->stream->budget, bytes);
     if (one == NULL) {
         return;
     }
@@ -143,12 +143,12 @@ void rb_js_consumer_listen(struct rb_js_consumer *consumer)
     }
     enum rb_err err = listen_next(consumer, &life->next, RB_S(""));
     if (err == RB_OK && js->settings->domain.len > 0) {
-        life->next_domain = rb_alloc(js->budget, sizeof(*life->next_domain));
+        life->next_domain = rb_alloc(consumer->stream->budget, sizeof(*life->next_domain));
         err = life->next_domain == NULL
                   ? RB_ERR_MEMORY
                   : listen_next(consumer, life->next_domain, js->settings->domain);
         if (err != RB_OK) {
-            rb_free(js->budget, life->next_domain, sizeof(*life->next_domain));
+            rb_free(consumer->stream->budget, life->next_domain, sizeof(*life->next_domain));
             life->next_domain = NULL;
         }
     }
@@ -170,7 +170,7 @@ void rb_js_consumer_unlisten(struct rb_js_consumer *consumer)
     }
     if (life->next_domain != NULL) {
         rb_account_unlisten(account, life->next_domain);
-        rb_free(rb_js_consumer_js(consumer)->budget, life->next_domain, sizeof(*life->next_domain));
+        rb_free(consumer->stream->budget, life->next_domain, sizeof(*life->next_domain));
         life->next_domain = NULL;
     }
 }

@@ -27,7 +27,7 @@ static void forget_overlaps(struct rb_js_stream *stream)
 {
     rb_subject_set_deinit(&stream->overlaps->set);
     rb_arena_destroy(stream->overlaps->texts);
-    rb_free(stream->account->js->budget, stream->overlaps, sizeof(*stream->overlaps));
+    rb_free(stream->budget, stream->overlaps, sizeof(*stream->overlaps));
     stream->overlaps = NULL;
 }
 
@@ -70,7 +70,7 @@ void rb_js_overlaps_remove(const struct rb_js_consumer *consumer)
 
 static void collect_overlaps(struct rb_js_stream *stream)
 {
-    struct rb_budget *const budget = stream->account->js->budget;
+    struct rb_budget *const budget = stream->budget;
     struct rb_sublist_stats stats;
     rb_sublist_stats(stream->filters, &stats);
     if (stream->consumer_count < COLLECTED_MIN || stats.sub_count > COLLECTED_MAX) {

@@ -26,7 +26,7 @@ static void record_gone(struct rb_js_stream *stream, struct rb_js_consumer *cons
     struct rb_js_removals *const removals = &stream->removals;
     if (removals->gone_count == removals->gone_cap &&
         (removals->gone_cap == GONE_MAX ||
-         !RB_GROW(stream->account->js->budget, removals->gone, removals->gone_cap, GONE_FIRST))) {
+         !RB_GROW(stream->budget, removals->gone, removals->gone_cap, GONE_FIRST))) {
         removals->gone_all = true;
         removals->gone_whole = false;
         return;

@@ -22,7 +22,7 @@
 /** Acks of one turn. Exists until its command is durable if clients wait for that. */
 struct rb_js_acks {
     struct rb_js_waiter waiter;
-    struct rb_js_account *account;
+    struct rb_js_stream *stream;
     struct rb_js_ranges ranges;
     struct rb_out times;   /* of NAKs and prolongations */
     struct rb_out replies; /* each: u16 length, subject */
@@ -54,19 +54,18 @@ void rb_js_ack_answer(struct rb_js_account *account, struct rb_slice reply, bool
 static struct rb_js_acks *need_batch(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_leader *leader = consumer->leader;
-    struct rb_js *js = rb_js_consumer_js(consumer);
     if (leader->batch == NULL &&
-        (leader->batch = rb_alloc(js->budget, sizeof(*leader->batch))) != NULL) {
-        leader->batch->account = consumer->stream->account;
-        rb_out_init(&leader->batch->times, js->budget);
-        rb_out_init(&leader->batch->replies, js->budget);
+        (leader->batch = rb_alloc(consumer->stream->budget, sizeof(*leader->batch))) != NULL) {
+        leader->batch->stream = consumer->stream;
+        rb_out_init(&leader->batch->times, consumer->stream->budget);
+        rb_out_init(&leader->batch->replies, consumer->stream->budget);
     }
     return consumer->leader->batch;
 }
 
 void rb_js_acks_free(struct rb_js_acks *acks)
 {
-    struct rb_budget *budget = acks->account->js->budget;
+    struct rb_budget *budget = acks->stream->budget;
     rb_js_ranges_deinit(&acks->ranges, budget);
     rb_out_deinit(&acks->times);
     rb_out_deinit(&acks->replies);
@@ -77,7 +76,8 @@ void rb_js_acks_answer(const struct rb_js_acks *acks, bool stored)
 {
     struct rb_reader reader = rb_reader_over(rb_out_slice(&acks->replies));
     while (reader.at < reader.end) {
-        rb_js_ack_answer(acks->account, rb_read_slice(&reader, rb_read_u16(&reader)), stored);
+        rb_js_ack_answer(acks->stream->account, rb_read_slice(&reader, rb_read_u16(&reader)),
+                         stored);
     }
 }
 
@@ -138,7 +138,7 @@ static void settle_unlogged(struct rb_js_consumer *consumer, const struct rb_js_
 static void settle_now(struct rb_js_consumer *consumer, struct rb_js_acks *acks)
 {
     struct rb_js_range range = { 0 };
-    if (rb_js_ranges_end(&acks->ranges, rb_js_consumer_js(consumer)->budget)) {
+    if (rb_js_ranges_end(&acks->ranges, consumer->stream->budget)) {
         struct rb_reader reader = rb_reader_over(rb_slice_of(acks->ranges.bytes, acks->ranges.len));
         while (rb_js_ranges_next(&reader, &range)) {
             settle_unlogged(consumer, &range);
@@ -183,7 +183,7 @@ bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer)
         consumer->leader->batch = acks;
         forget_batch(consumer);
     } else if (acks->replies.len == 0) {
-        rb_js_ranges_clear(&acks->ranges, rb_js_consumer_js(consumer)->budget);
+        rb_js_ranges_clear(&acks->ranges, consumer->stream->budget);
         consumer->leader->batch = acks;
     }
     return true;
@@ -205,7 +205,7 @@ static bool record_ack(struct rb_js_consumer *consumer, enum rb_js_range_op op, 
     }
     struct rb_js_acks *acks = need_batch(consumer);
     if (acks == NULL || !keep_reply(consumer, reply) ||
-        !rb_js_ranges_add(&acks->ranges, rb_js_consumer_js(consumer)->budget, op, seq, count)) {
+        !rb_js_ranges_add(&acks->ranges, consumer->stream->budget, op, seq, count)) {
         return false;
     }
     rb_js_consumer_ready(consumer);

@@ -20,7 +20,7 @@ void rb_js_consumer_advise(struct rb_js_consumer *consumer, const char *kind, co
     if (!rb_account_wanted(stream->account->account, rb_slice_text(subject))) {
         return;
     }
-    struct rb_out members = { .budget = stream->account->js->budget };
+    struct rb_out members = { .budget = stream->budget };
     rb_json_opt_string(&members, "account", facts->account);
     rb_json_set_string(&members, "stream", stream->name);
     rb_json_set_string(&members, "consumer", consumer->name);
@@ -115,7 +115,7 @@ void rb_js_consumer_use_config(struct rb_js_consumer *consumer)
         config->pause_until != RB_DOC_NO_TIME && config->pause_until > (int64_t)js->wall_ns;
     if (config->flow_control && leader->flow == NULL) {
         /* without memory there is no flow control */
-        leader->flow = rb_alloc(js->budget, sizeof(*leader->flow));
+        leader->flow = rb_alloc(consumer->stream->budget, sizeof(*leader->flow));
     }
     rb_js_consumer_look_for_interest(consumer);
 }
@@ -123,7 +123,7 @@ void rb_js_consumer_use_config(struct rb_js_consumer *consumer)
 void rb_js_consumer_leader_reset(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_leader *leader = consumer->leader;
-    rb_js_ranges_clear(&leader->deliveries, rb_js_consumer_js(consumer)->budget);
+    rb_js_ranges_clear(&leader->deliveries, consumer->stream->budget);
     if (leader->batch != NULL) {
         rb_js_acks_free(leader->batch);
         leader->batch = NULL;
@@ -143,9 +143,9 @@ void rb_js_consumer_leader_release(struct rb_js_consumer *consumer)
     rb_msgstore_forget(&leader->wait);
     rb_list_remove(&consumer->link);
     rb_js_consumer_leader_reset(consumer);
-    rb_js_ranges_deinit(&leader->deliveries, js->budget);
-    rb_free(js->budget, leader->flow, sizeof(*leader->flow));
-    rb_free(js->budget, leader->pin, sizeof(*leader->pin));
+    rb_js_ranges_deinit(&leader->deliveries, consumer->stream->budget);
+    rb_free(consumer->stream->budget, leader->flow, sizeof(*leader->flow));
+    rb_free(consumer->stream->budget, leader->pin, sizeof(*leader->pin));
     leader->flow = NULL;
     leader->pin = NULL;
 }

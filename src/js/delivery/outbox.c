@@ -47,7 +47,7 @@ static uint8_t *alloc_item(struct rb_js_consumer *consumer, uint32_t bytes)
     if (block == NULL || block->cap - block->len < bytes) {
         uint32_t cap = outbox->bytes > BLOCK_MAX ? BLOCK_MAX : outbox->bytes + BLOCK_MIN;
         cap = cap < bytes ? bytes : cap;
-        block = rb_alloc(rb_js_consumer_js(consumer)->budget, sizeof(*block) + cap);
+        block = rb_alloc(consumer->stream->budget, sizeof(*block) + cap);
         if (block == NULL) {
             return NULL;
         }
@@ -138,7 +138,7 @@ static void drop_first(struct rb_js_consumer *consumer)
     if (block->at == block->len) {
         outbox->first = block->next;
         outbox->last = block->next == NULL ? NULL : outbox->last;
-        rb_free(rb_js_consumer_js(consumer)->budget, block, sizeof(*block) + block->cap);
+        rb_free(consumer->stream->budget, block, sizeof(*block) + block->cap);
     }
 }
 

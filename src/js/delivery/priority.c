@@ -131,7 +131,8 @@ struct rb_slice rb_js_consumer_next_pin(struct rb_js_consumer *consumer, char ou
     if (rb_js_consumer_pinned(consumer).len > 0) {
         return rb_js_consumer_pinned(consumer); /* the pull has it, or it would not be served */
     }
-    if (leader->pin == NULL && (leader->pin = rb_alloc(js->budget, sizeof(*leader->pin))) == NULL) {
+    if (leader->pin == NULL &&
+        (leader->pin = rb_alloc(consumer->stream->budget, sizeof(*leader->pin))) == NULL) {
         return RB_S("");
     }
     rb_nuid(js->env, out);

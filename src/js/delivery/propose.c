@@ -24,7 +24,7 @@ void rb_js_deliveries_record(struct rb_js_consumer *consumer, enum rb_js_range_o
         leader->deliveries_first = consumer->delivered.consumer_seq + (op == RB_JS_RANGE_HELD);
         leader->deliveries_ns = js->wall_ns;
     }
-    bool recorded = rb_js_ranges_add(&leader->deliveries, js->budget, op, seq, count);
+    bool recorded = rb_js_ranges_add(&leader->deliveries, consumer->stream->budget, op, seq, count);
     rb_assert(recorded);
 }
 
@@ -41,7 +41,7 @@ static enum rb_err propose_progress(struct rb_js_consumer *consumer, uint8_t typ
                                     const uint64_t *numbers, uint32_t number_count,
                                     struct rb_slice body, struct rb_js_waiter *waiter)
 {
-    struct rb_budget *budget = rb_js_consumer_js(consumer)->budget;
+    struct rb_budget *budget = consumer->stream->budget;
     uint8_t small[512];
     size_t cap = 2 + number_count * RB_VARINT_MAX + body.len;
     uint8_t *text = cap <= sizeof(small) ? small : rb_alloc(budget, cap);
@@ -71,7 +71,7 @@ static enum rb_err propose_progress(struct rb_js_consumer *consumer, uint8_t typ
 bool rb_js_consumer_log_deliveries(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_leader *leader = consumer->leader;
-    struct rb_budget *budget = rb_js_consumer_js(consumer)->budget;
+    struct rb_budget *budget = consumer->stream->budget;
     if (rb_js_ranges_empty(&leader->deliveries)) {
         return true;
     }
@@ -98,7 +98,7 @@ bool rb_js_consumer_log_deliveries(struct rb_js_consumer *consumer)
 bool rb_js_deliveries_reserve(struct rb_js_consumer *consumer)
 {
     return !rb_js_consumer_logs(consumer) ||
-           rb_js_ranges_reserve(&consumer->leader->deliveries, rb_js_consumer_js(consumer)->budget);
+           rb_js_ranges_reserve(&consumer->leader->deliveries, consumer->stream->budget);
 }
 
 bool rb_js_consumer_log_position(struct rb_js_consumer *consumer)
@@ -117,7 +117,7 @@ bool rb_js_consumer_log_state(struct rb_js_consumer *consumer)
     if (!consumer->leader->silent) {
         return true;
     }
-    rb_out_init(&out, rb_js_consumer_js(consumer)->budget);
+    rb_out_init(&out, consumer->stream->budget);
     rb_js_consumer_put_view(consumer, &out, true);
     bool logged =
         !out.failed &&
@@ -139,7 +139,7 @@ enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer, struct rb_j
                                     struct rb_js_waiter *waiter)
 {
     uint64_t time_ns = rb_js_consumer_js(consumer)->wall_ns;
-    if (!rb_js_ranges_end(ranges, rb_js_consumer_js(consumer)->budget)) {
+    if (!rb_js_ranges_end(ranges, consumer->stream->budget)) {
         return RB_ERR_MEMORY;
     }
     return propose_progress(consumer, RB_COMMAND_ACKED, 0, &time_ns, 1,

@@ -62,7 +62,7 @@ static void free_pull(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
     rb_list_remove(&pull->link);
     consumer->leader->waiting--;
     consumer->leader->active_ns = rb_js_consumer_js(consumer)->now_ns;
-    rb_free(rb_js_consumer_js(consumer)->budget, pull, pull->alloc_bytes);
+    rb_free(consumer->stream->budget, pull, pull->alloc_bytes);
 }
 
 void rb_js_pull_end(struct rb_js_consumer *consumer, struct rb_js_pull *pull, struct rb_slice line,
@@ -228,7 +228,7 @@ static void add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
     struct rb_slice pin = body->group.id;
     pin.len = rb_min(pin.len, RB_NUID_LEN); /* longer ids are wrong in any case */
     const size_t bytes = pull_bytes(reply);
-    struct rb_js_pull *pull = rb_alloc(js->budget, bytes);
+    struct rb_js_pull *pull = rb_alloc(consumer->stream->budget, bytes);
     if (pull == NULL) {
         rb_js_pull_refuse(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
         return;

@@ -59,11 +59,10 @@ static uint32_t class_of(size_t bytes)
     return class;
 }
 
-void *rb_js_pools_take(struct rb_js_pools *pools, size_t bytes)
+static void *take_block(struct rb_js_pools *pools, size_t bytes)
 {
     uint32_t class = class_of(bytes);
     if (class < RB_JS_POOL_CLASSES && pools->free[class] != NULL) {
-        pools->used_count++;
         return pop_free(pools, class);
     }
     size_t real = class < RB_JS_POOL_CLASSES ? bytes_of(class) : bytes;
@@ -75,7 +74,6 @@ void *rb_js_pools_take(struct rb_js_pools *pools, size_t bytes)
         rb_budget_give(pools->budget, real);
         return NULL;
     }
-    pools->used_count++;
     pools->allocations++;
     return block;
 }
@@ -89,11 +87,9 @@ static uint64_t keep_bytes(const struct rb_budget *budget)
     return rb_budget_is_short(budget, 4) ? 0 : part < RB_JS_POOL_KEEP ? part : RB_JS_POOL_KEEP;
 }
 
-void rb_js_pools_give(struct rb_js_pools *pools, void *block, size_t bytes)
+static void give_block(struct rb_js_pools *pools, void *block, size_t bytes)
 {
     uint32_t class = class_of(bytes);
-    rb_assert(pools->used_count > 0);
-    pools->used_count--;
     size_t real = class < RB_JS_POOL_CLASSES ? bytes_of(class) : bytes;
     if (class == RB_JS_POOL_CLASSES ||
         (pools->free_count[class] + 1) * real > keep_bytes(pools->budget)) {
@@ -104,4 +100,31 @@ void rb_js_pools_give(struct rb_js_pools *pools, void *block, size_t bytes)
     pools->free[class] = block;
     pools->free_count[class]++;
     rb_mem_poison(block, real);
+}
+
+static size_t counted_bytes(size_t bytes)
+{
+    const uint32_t class = class_of(bytes);
+    return class < RB_JS_POOL_CLASSES ? bytes_of(class) : bytes;
+}
+
+/* The whole budget counts free blocks too, so only the part changes with these two. */
+void *rb_js_pools_take(struct rb_js_pools *pools, size_t bytes)
+{
+    void *const block = take_block(pools->whole != NULL ? pools->whole : pools, bytes);
+    pools->used_count += block != NULL;
+    if (pools->whole != NULL && block != NULL) {
+        pools->budget->used_bytes += counted_bytes(bytes);
+    }
+    return block;
+}
+
+void rb_js_pools_give(struct rb_js_pools *pools, void *block, size_t bytes)
+{
+    rb_assert(pools->used_count > 0);
+    pools->used_count--;
+    if (pools->whole != NULL) {
+        pools->budget->used_bytes -= counted_bytes(bytes);
+    }
+    give_block(pools->whole != NULL ? pools->whole : pools, block, bytes);
 }

@@ -13,6 +13,8 @@
 
 struct rb_js_pools {
     struct rb_budget *budget;
+    /** Has the free blocks, if this one only counts one owner's blocks in its part of the budget; else NULL. */
+    struct rb_js_pools *whole;
     void *free[RB_JS_POOL_CLASSES];
     uint32_t free_count[RB_JS_POOL_CLASSES];
     uint64_t used_count, allocations; /* blocks given out; calls of the allocator */

@@ -57,7 +57,7 @@ static void drop_batch(struct rb_js_batch *batch)
     atomic_fetch_sub_explicit(&js->shared->batches, 1, memory_order_relaxed);
     rb_out_deinit(&batch->commands);
     rb_js_group_discard(&stream->group, &batch->parts);
-    rb_free(js->budget, batch, sizeof(*batch));
+    rb_free(batch->stream->budget, batch, sizeof(*batch));
 }
 
 void rb_js_batches_drop(struct rb_js_stream *stream)
@@ -114,14 +114,14 @@ uint64_t rb_js_batches_due(struct rb_js_stream *stream)
 static struct rb_js_batch *make_batch(struct rb_js_stream *stream, struct rb_slice id)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_batch *batch = rb_alloc(js->budget, sizeof(*batch));
+    struct rb_js_batch *batch = rb_alloc(stream->budget, sizeof(*batch));
     if (batch == NULL) {
         return NULL;
     }
     batch->stream = stream;
     batch->id_len = (uint32_t)id.len;
     memcpy(batch->id, id.ptr, id.len);
-    rb_out_init(&batch->commands, js->budget);
+    rb_out_init(&batch->commands, stream->budget);
     rb_list_init(&batch->parts);
     rb_list_append(&stream->leader->batches, &batch->link);
     stream->leader->batch_count++;

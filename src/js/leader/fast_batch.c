@@ -150,7 +150,7 @@ static void say_error(struct rb_js_stream *stream, struct rb_slice to, uint64_t 
                       const struct rb_js_error *error)
 {
     struct rb_out out;
-    rb_out_init(&out, stream->account->js->budget);
+    rb_out_init(&out, stream->budget);
     rb_json_object(&out);
     rb_json_set_text(&out, "type", "err");
     rb_json_set_uint(&out, "seq", sequence);
@@ -188,7 +188,7 @@ static uint64_t hash_of(const void *item)
 /* False: memory refused. */
 static bool need_batches(struct rb_js_stream *stream)
 {
-    struct rb_budget *const budget = stream->account->js->budget;
+    struct rb_budget *const budget = stream->budget;
     if (stream->fast == NULL && (stream->fast = rb_alloc(budget, sizeof(*stream->fast))) != NULL) {
         rb_list_init(&stream->fast->open);
         rb_list_init(&stream->fast->ended);
@@ -218,7 +218,7 @@ static void end(struct rb_js_fast *fast)
 
 static void free_batch(struct rb_js_fast *fast)
 {
-    struct rb_budget *budget = fast->stream->account->js->budget;
+    struct rb_budget *budget = fast->stream->budget;
     rb_slice_free(budget, &fast->end_reply);
     rb_free(budget, fast, sizeof(*fast));
 }
@@ -243,7 +243,7 @@ void rb_js_fast_deinit(struct rb_js_stream *stream)
         free_batch(RB_CONTAINER(link, struct rb_js_fast, link)); /* the log forgot its commands */
     }
     rb_map_deinit(&stream->fast->map);
-    rb_free(stream->account->js->budget, stream->fast, sizeof(*stream->fast));
+    rb_free(stream->budget, stream->fast, sizeof(*stream->fast));
     stream->fast = NULL;
 }
 
@@ -287,7 +287,7 @@ uint64_t rb_js_fast_due(struct rb_js_stream *stream)
 static struct rb_js_fast *make_fast(struct rb_js_stream *stream, const struct ask *ask)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_fast *fast = rb_alloc(js->budget, sizeof(*fast));
+    struct rb_js_fast *fast = rb_alloc(stream->budget, sizeof(*fast));
     if (fast == NULL) {
         return NULL;
     }
@@ -300,7 +300,7 @@ static struct rb_js_fast *make_fast(struct rb_js_stream *stream, const struct as
     memcpy(fast->id, ask->id.ptr, ask->id.len);
     rb_list_init(&fast->link);
     if (rb_map_insert(&stream->fast->map, fast->id_hash, fast) != RB_OK) {
-        rb_free(js->budget, fast, sizeof(*fast));
+        rb_free(stream->budget, fast, sizeof(*fast));
         return NULL;
     }
     rb_list_append(&stream->fast->open, &fast->link);
@@ -384,7 +384,7 @@ static void end_with(struct rb_js_fast *fast, struct rb_slice reply)
     fast->ending = true;
     if (fast->end_reply.len == 0) {
         /* Without memory, the sender of the last message gets the answer. */
-        (void)rb_slice_set(fast->stream->account->js->budget, &fast->end_reply, reply);
+        (void)rb_slice_set(fast->stream->budget, &fast->end_reply, reply);
     }
 }
 

@@ -12,7 +12,7 @@ void rb_js_leaders_init(struct rb_js_leaders *leaders, struct rb_budget *budget)
 enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream)
 {
     struct rb_js *const js = stream->account->js;
-    struct rb_js_leader *const leader = rb_alloc(js->budget, sizeof(*leader));
+    struct rb_js_leader *const leader = rb_alloc(stream->budget, sizeof(*leader));
     if (leader == NULL) {
         return RB_ERR_MEMORY;
     }
@@ -45,7 +45,7 @@ void rb_js_leader_stop(struct rb_js_stream *stream)
 void rb_js_leader_release(struct rb_js_stream *stream)
 {
     struct rb_js_leader *const leader = stream->leader;
-    struct rb_budget *const budget = stream->account->js->budget;
+    struct rb_budget *const budget = stream->budget;
     rb_js_leader_stop(stream);
     if (leader != NULL) {
         rb_free(budget, leader->passed, RB_JS_PASSED_COUNT * sizeof(*leader->passed));

@@ -41,8 +41,7 @@ static void replace_captures(struct rb_js_stream *stream, struct rb_importer *ca
     for (uint32_t i = 0; i < leader->capture_count; i++) {
         unlisten_one(stream, &leader->captures[i].internal);
     }
-    rb_free(stream->account->js->budget, leader->captures,
-            leader->capture_count * sizeof(*captures));
+    rb_free(stream->budget, leader->captures, leader->capture_count * sizeof(*captures));
     leader->captures = captures;
     leader->capture_count = count;
 }
@@ -52,9 +51,7 @@ static enum rb_err listen_subjects(struct rb_js_stream *stream)
 {
     const struct rb_doc_strings *const subjects = &stream->config->subjects;
     struct rb_importer *const captures =
-        subjects->count == 0
-            ? NULL
-            : rb_alloc(stream->account->js->budget, subjects->count * sizeof(*captures));
+        subjects->count == 0 ? NULL : rb_alloc(stream->budget, subjects->count * sizeof(*captures));
     if (captures == NULL && subjects->count > 0) {
         return RB_ERR_MEMORY;
     }

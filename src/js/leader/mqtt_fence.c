@@ -77,8 +77,7 @@ static bool passes(struct rb_js_stream *stream, struct rb_slice subject,
         return false;
     }
     if (leader->passed == NULL) {
-        leader->passed =
-            rb_alloc(stream->account->js->budget, RB_JS_PASSED_COUNT * sizeof(*leader->passed));
+        leader->passed = rb_alloc(stream->budget, RB_JS_PASSED_COUNT * sizeof(*leader->passed));
     }
     if (leader->passed != NULL) {
         leader->passed[at] = (struct rb_js_passed){ order->sender, order->number, order->previous };

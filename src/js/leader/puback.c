@@ -137,5 +137,5 @@ bool rb_js_puback_prepare(struct rb_js_stream *stream)
         at += (size_t)snprintf((char *)head + at, cap - at, "\"");
     }
     at += (size_t)snprintf((char *)head + at, cap - at, ",\"seq\":");
-    return rb_slice_set(js->budget, &stream->ack_head, rb_slice_of(head, at));
+    return rb_slice_set(stream->budget, &stream->ack_head, rb_slice_of(head, at));
 }

@@ -89,7 +89,7 @@ static void count_hashed(struct rb_js_upload *upload, uint64_t bytes)
 
 static void drop_upload(struct rb_js_upload *upload)
 {
-    struct rb_budget *const budget = upload->leader->stream->account->js->budget;
+    struct rb_budget *const budget = upload->leader->stream->budget;
     rb_list_remove(&upload->link);
     rb_list_remove(&upload->busy);
     (void)rb_map_remove(&upload->leader->uploads_by_subject, hash_subject(upload), upload);
@@ -144,7 +144,7 @@ static void finish_upload(struct rb_js_upload *upload, const char *why)
         rb_js_stream_reject(stream, reply, RB_JS_E_STORE, why);
     }
     stream->contested = false;
-    rb_slice_free(stream->account->js->budget, &reply);
+    rb_slice_free(stream->budget, &reply);
 }
 
 /* ---------------------------------------------------------------- digests */
@@ -234,7 +234,7 @@ static struct rb_js_upload *find_upload(struct rb_js_leader *leader, struct rb_s
 /* Displaces the upload that has been silent longest. NULL: memory was refused, or that one's metadata waits. */
 static struct rb_js_upload *add(struct rb_js_leader *leader, struct rb_slice subject)
 {
-    struct rb_budget *const budget = leader->stream->account->js->budget;
+    struct rb_budget *const budget = leader->stream->budget;
     if (leader->uploads_by_subject.count == UPLOADS_MAX) {
         struct rb_js_upload *const oldest =
             RB_CONTAINER(leader->uploads.prev, struct rb_js_upload, link);
@@ -335,7 +335,7 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command_p
                                 struct rb_slice reply, const struct object_info *info)
 {
     struct rb_js_stream *const stream = leader->stream;
-    struct rb_budget *const budget = stream->account->js->budget;
+    struct rb_budget *const budget = stream->budget;
     const uint8_t *const bucket = command->subject.ptr + strlen("$O.");
     const uint8_t *const dot = memchr(bucket, '.', command->subject.len - strlen("$O."));
     char text[RB_MSGSTORE_SUBJECT_MAX + 1];
@@ -421,7 +421,7 @@ void rb_js_uploads_applied(struct rb_js_leader *leader, const struct rb_js_outco
     const struct rb_js *const js = leader->stream->account->js;
     if (outcome != NULL && outcome->error.code != 0 &&
         (leader->refusal != NULL ||
-         (leader->refusal = rb_alloc(js->budget, sizeof(*outcome))) != NULL)) {
+         (leader->refusal = rb_alloc(leader->stream->budget, sizeof(*outcome))) != NULL)) {
         leader->refusal->error = outcome->error;
         leader->refusal_ns = js->now_ns;
     }
@@ -438,8 +438,7 @@ void rb_js_uploads_init(struct rb_js_leader *leader)
 {
     rb_list_init(&leader->uploads);
     rb_list_init(&leader->busy_uploads);
-    rb_map_init(&leader->uploads_by_subject, leader->stream->account->js->budget, 0, has_subject,
-                hash_subject);
+    rb_map_init(&leader->uploads_by_subject, leader->stream->budget, 0, has_subject, hash_subject);
     if (leader->stream->handover != NULL) {
         leader->new_until_ns = leader->stream->account->js->now_ns + NEW_LEADER_NS;
     }

@@ -65,7 +65,7 @@ void rb_js_work_deinit(struct rb_js_stream *stream)
 {
     struct rb_js_work *const work = &stream->work;
     rb_js_state_end_work(stream);
-    rb_free(stream->account->js->budget, work->outcome, sizeof(*work->outcome));
+    rb_free(stream->budget, work->outcome, sizeof(*work->outcome));
     work->outcome = NULL;
 }
 
@@ -75,7 +75,7 @@ static bool keep_outcome(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_work *work = &stream->work;
-    work->outcome = rb_alloc(js->budget, sizeof(*work->outcome));
+    work->outcome = rb_alloc(stream->budget, sizeof(*work->outcome));
     if (work->outcome != NULL) {
         *work->outcome = js->streams->outcome;
     }

@@ -221,7 +221,6 @@ static enum rb_err leave_memory(struct rb_js_stream *stream)
 
 static enum rb_err refound_group(struct rb_js_stream *stream)
 {
-    struct rb_js *js = stream->account->js;
     const struct rb_js_growth *growth = stream->life->growth;
     struct rb_slice before = stream->group_origin;
     struct rb_slice replica = rb_slice_of(growth->replica, growth->replica_bytes);
@@ -231,7 +230,7 @@ static enum rb_err refound_group(struct rb_js_stream *stream)
     }
     enum rb_err err = rb_js_replica_refound(&stream->group, rb_read_u64(&reader));
     struct rb_slice unused = err == RB_OK ? before : stream->group_origin;
-    rb_slice_free(js->budget, &unused);
+    rb_slice_free(stream->budget, &unused);
     if (err != RB_OK) {
         stream->group_origin = before;
         return err;

@@ -13,6 +13,8 @@ struct stream_block {
     struct rb_js_stream stream;
     struct rb_js_state state;
     struct rb_js_life life;
+    struct rb_budget budget;
+    struct rb_js_pools pools;
     uint8_t name[];
 };
 
@@ -65,11 +67,12 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     rb_js_growth_count(stream);
     rb_transform_destroy(stream->transform);
     rb_transform_destroy(stream->republish);
-    rb_slice_free(js->budget, &stream->ack_head);
-    rb_slice_free(js->budget, &stream->group_origin);
+    rb_slice_free(stream->budget, &stream->ack_head);
+    rb_slice_free(stream->budget, &stream->group_origin);
     rb_arena_destroy(stream->config_arena);
     rb_js_account_release(stream->account);
-    rb_free(js->budget, stream, sizeof(struct stream_block) + stream->name.len);
+    rb_assert_slow(stream->budget->used_bytes == sizeof(struct stream_block) + stream->name.len);
+    rb_free(js->budget, stream, stream->budget->used_bytes);
 }
 
 /* Messages that are not in their segment yet stay in memory, so further commands wait until they
@@ -162,7 +165,12 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
     }
     struct rb_js_stream *const stream = &block->stream;
     memcpy(block->name, config->name.ptr, config->name.len);
+    block->budget =
+        (struct rb_budget){ .used_bytes = sizeof(*block) + config->name.len, .whole = js->budget };
+    block->pools = (struct rb_js_pools){ .budget = &block->budget, .whole = &js->pools };
     *stream = (struct rb_js_stream){ .account = account,
+                                     .budget = &block->budget,
+                                     .pools = &block->pools,
                                      .name = rb_slice_of(block->name, config->name.len),
                                      .traits = traits_of(config->name),
                                      .created_ns = created_ns,
@@ -174,7 +182,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
     rb_list_init(&stream->link);
     rb_list_init(&stream->step_link);
     rb_js_work_init(&stream->work);
-    rb_js_state_init(stream->state, js);
+    rb_js_state_init(stream);
     init_life(stream);
     init_group(stream, group, config);
     enum rb_err err = rb_js_consumers_init(stream);

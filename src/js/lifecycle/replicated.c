@@ -180,7 +180,7 @@ size_t rb_js_group_origin_encode(uint64_t number, const struct rb_raft_members *
 
 bool rb_js_stream_set_origin(struct rb_js_stream *stream, struct rb_slice replica)
 {
-    uint8_t *copy = rb_alloc(stream->account->js->budget, replica.len);
+    uint8_t *copy = rb_alloc(stream->budget, replica.len);
     if (copy == NULL) {
         return false;
     }

@@ -50,7 +50,7 @@ static struct rb_js_staging *staging_of(struct rb_js_stream *stream)
     if (life->staging != NULL) {
         return life->staging;
     }
-    struct rb_js_staging *staging = rb_alloc(js->budget, sizeof(*staging));
+    struct rb_js_staging *staging = rb_alloc(stream->budget, sizeof(*staging));
     if (staging != NULL) {
         const struct rb_js_stage_bounds *from = &js->streams->staging.from[stream->replicated];
         staging->stream = stream;
@@ -70,7 +70,7 @@ void rb_js_staging_free(struct rb_js_stream *stream)
     struct rb_js_staging *staging = stream->life->staging;
     if (staging != NULL) {
         rb_list_remove(&staging->link);
-        rb_free(stream->account->js->budget, staging, sizeof(*staging));
+        rb_free(stream->budget, staging, sizeof(*staging));
         stream->life->staging = NULL;
         stream->group.stage = NULL;
     }

@@ -62,7 +62,7 @@ static bool go_on_making(struct rb_chore *chore, uint32_t steps);
 /* False: memory refused. */
 static bool need_set(struct rb_js_stream *stream)
 {
-    struct rb_budget *const budget = stream->account->js->budget;
+    struct rb_budget *const budget = stream->budget;
     if (stream->sources == NULL &&
         (stream->sources = rb_alloc(budget, sizeof(*stream->sources))) != NULL) {
         stream->sources->stream = stream;
@@ -87,7 +87,7 @@ void rb_js_source_free(struct rb_js_source *source)
         rb_transform_destroy(source->transforms[i]);
     }
     rb_arena_destroy(source->arena);
-    rb_free(js->budget, source, sizeof(*source));
+    rb_free(source->stream->budget, source, sizeof(*source));
 }
 
 static void end(struct rb_js_source *source, bool drop)
@@ -182,7 +182,7 @@ static bool compile(struct rb_js_source *source)
 static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_config *config)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_source *source = rb_alloc(js->budget, sizeof(*source));
+    struct rb_js_source *source = rb_alloc(stream->budget, sizeof(*source));
     if (source == NULL) {
         return RB_ERR_MEMORY;
     }
@@ -192,13 +192,13 @@ static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_c
     rb_timer_init(&source->alarm.timer, RB_JS_TIMER_SOURCE);
     source->alarm.owner = source;
     if (rb_arena_create(ARENA_BYTES, &source->arena) != RB_OK) {
-        rb_free(js->budget, source, sizeof(*source));
+        rb_free(stream->budget, source, sizeof(*source));
         return RB_ERR_MEMORY;
     }
     struct rb_js_source_config *copy = rb_arena_take(source->arena, sizeof(*copy));
     if (copy == NULL || !rb_doc_copy(source->arena, &rb_js_source_config_type, config, copy)) {
         rb_arena_destroy(source->arena);
-        rb_free(js->budget, source, sizeof(*source));
+        rb_free(stream->budget, source, sizeof(*source));
         return RB_ERR_MEMORY;
     }
     source->config = copy;
@@ -224,8 +224,7 @@ static enum rb_err end_others(struct rb_js_stream *stream)
     struct rb_list *all = &stream->sources->list;
     enum rb_err err = RB_OK;
     struct rb_map configured;
-    rb_map_init(&configured, stream->account->js->budget, 0, equal_config,
-                rb_js_source_config_hash);
+    rb_map_init(&configured, stream->budget, 0, equal_config, rb_js_source_config_hash);
     for (uint32_t n = 0; err == RB_OK && n < rb_js_source_count(stream->config); n++) {
         const struct rb_js_source_config *const config = rb_js_nth_source(stream->config, n);
         err =
@@ -336,7 +335,7 @@ void rb_js_sources_free(struct rb_js_stream *stream)
         rb_js_source_free(of_stream(all->next));
     }
     rb_map_deinit(&stream->sources->map);
-    rb_free(stream->account->js->budget, stream->sources, sizeof(*stream->sources));
+    rb_free(stream->budget, stream->sources, sizeof(*stream->sources));
     stream->sources = NULL;
 }
 

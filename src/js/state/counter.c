@@ -459,7 +459,7 @@ bool rb_js_counter_add(struct rb_js_stream *stream, const struct rb_command_publ
                        const struct rb_js_counter_value *before, struct rb_js_counted *ret_counted,
                        struct rb_js_outcome *outcome)
 {
-    struct rb_budget *budget = stream->account->js->budget;
+    struct rb_budget *budget = stream->budget;
     if (!rb_js_headers_has(headers, RB_JS_H_INCR)) {
         return rb_js_refuse(outcome, RB_JS_E_INCREMENT_MISSING, NULL);
     }

@@ -63,7 +63,7 @@ void rb_js_fast_apply(struct rb_js_stream *stream, const struct rb_command_publi
         rb_js_publish_alone(stream, command, headers, outcome);
     }
     if (command->chained && outcome->error.code != 0 &&
-        !note_refused(refused, stream->account->js->budget, stream->group.applied)) {
+        !note_refused(refused, stream->budget, stream->group.applied)) {
         rb_js_stream_go_offline(stream, "memory was refused while a message was applied");
     }
 }
@@ -86,7 +86,7 @@ enum rb_err rb_js_fast_load(struct rb_js_stream *stream, struct rb_reader *reade
         if (!rb_reader_ok(reader) || index <= before) {
             return RB_ERR_CORRUPT;
         }
-        if (!note_refused(refused, stream->account->js->budget, index)) {
+        if (!note_refused(refused, stream->budget, index)) {
             return RB_ERR_MEMORY;
         }
         before = index;

@@ -22,7 +22,7 @@ void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command_let
     rb_assert(rb_js_may_apply(stream));
     struct rb_js_senders *senders = &stream->state->senders;
     const uint64_t last = rb_js_senders_recent(senders, command->sender);
-    struct rb_budget *budget = stream->account->js->budget;
+    struct rb_budget *budget = stream->budget;
     if (command->number == 0 &&
         !rb_js_senders_end(senders, budget, command->sender, command->stamp)) { /* rule 3 */
         rb_js_publish_give_up(stream, outcome);

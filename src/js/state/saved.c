@@ -292,7 +292,7 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
         err = rb_js_fast_load(stream, &reader);
     }
     if (err == RB_OK && head.version >= VERSION_WITH_SETTINGS) {
-        err = rb_js_senders_load(&stream->state->senders, stream->account->js->budget, &reader);
+        err = rb_js_senders_load(&stream->state->senders, stream->budget, &reader);
     }
     err = err == RB_OK ? rb_js_stream_load_consumers(stream, &reader) : err;
     rb_js_state_count(stream);

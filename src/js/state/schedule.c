@@ -39,7 +39,7 @@ static void free_schedule(struct rb_js_schedule *schedule)
     rb_wheel_disarm(&js->wheel, &schedule->alarm.timer);
     rb_msgstore_forget(&schedule->wait);
     rb_list_remove(&schedule->changed);
-    rb_js_pools_give(&js->pools, schedule,
+    rb_js_pools_give(schedule->stream->pools, schedule,
                      sizeof(*schedule) + schedule->subject_len + schedule->pattern_len +
                          schedule->zone_len);
 }
@@ -107,9 +107,8 @@ static struct rb_js_schedule *make(struct rb_js_stream *stream, struct rb_slice 
                                    struct rb_slice pattern, struct rb_slice zone, uint64_t seq,
                                    uint64_t base_ns)
 {
-    struct rb_js *js = stream->account->js;
     size_t text_len = subject.len + pattern.len + zone.len;
-    struct rb_js_schedule *schedule = rb_js_pools_take(&js->pools, sizeof(*schedule) + text_len);
+    struct rb_js_schedule *schedule = rb_js_pools_take(stream->pools, sizeof(*schedule) + text_len);
     if (schedule == NULL) {
         return NULL;
     }

@@ -2,15 +2,16 @@
 #include "js/state/state_inside.h"
 #include "js/state/tables.h"
 
-void rb_js_state_init(struct rb_js_state *state, struct rb_js *js)
+void rb_js_state_init(struct rb_js_stream *stream)
 {
-    rb_js_dedup_init(&state->dedup, &js->pools);
-    rb_js_counters_init(&state->counters, &js->pools);
-    rb_js_positions_init(&state->positions, js->budget);
-    rb_js_schedule_set_init(&state->schedules, js->budget);
-    rb_js_expiry_init(&state->expiry, js->budget);
-    rb_out_init(&state->parts.text, js->budget);
-    rb_out_init(&state->effects.stored, js->budget);
+    struct rb_js_state *const state = stream->state;
+    rb_js_dedup_init(&state->dedup, stream->pools);
+    rb_js_counters_init(&state->counters, stream->pools);
+    rb_js_positions_init(&state->positions, stream->budget);
+    rb_js_schedule_set_init(&state->schedules, stream->budget);
+    rb_js_expiry_init(&state->expiry, stream->budget);
+    rb_out_init(&state->parts.text, stream->budget);
+    rb_out_init(&state->effects.stored, stream->budget);
     rb_list_init(&state->effects.schedules);
 }
 
@@ -20,7 +21,7 @@ bool rb_js_state_free_some(struct rb_js_stream *stream, uint32_t steps)
     return rb_js_dedup_forget(&state->dedup, UINT64_MAX, steps) ||
            rb_js_counters_free(&state->counters, steps) ||
            rb_js_schedule_set_free(&state->schedules, steps) ||
-           rb_js_senders_free(&state->senders, stream->account->js->budget, steps) ||
+           rb_js_senders_free(&state->senders, stream->budget, steps) ||
            rb_js_tables_free(stream, steps);
 }
 
@@ -28,8 +29,7 @@ void rb_js_state_forget_latest(struct rb_js_stream *stream)
 {
     struct rb_js_fast_refused *const refused = &stream->state->fast_refused;
     (void)rb_js_remember_id(stream, RB_S(""));
-    rb_free(stream->account->js->budget, refused->indexes,
-            refused->cap * sizeof(*refused->indexes));
+    rb_free(stream->budget, refused->indexes, refused->cap * sizeof(*refused->indexes));
     *refused = (struct rb_js_fast_refused){ 0 };
 }
 
@@ -40,7 +40,7 @@ void rb_js_state_deinit(struct rb_js_stream *stream)
     rb_js_dedup_deinit(&state->dedup);
     rb_js_counters_deinit(&state->counters);
     rb_js_positions_deinit(&state->positions);
-    (void)rb_js_senders_free(&state->senders, stream->account->js->budget, UINT32_MAX);
+    (void)rb_js_senders_free(&state->senders, stream->budget, UINT32_MAX);
     rb_js_schedule_set_deinit(&state->schedules);
     (void)rb_js_tables_free(stream, UINT32_MAX);
     rb_js_parts_drop(stream);

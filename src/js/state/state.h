@@ -93,7 +93,7 @@ struct rb_js_state {
 };
 
 /** `state` is zeroed. */
-void rb_js_state_init(struct rb_js_state *state, struct rb_js *js);
+void rb_js_state_init(struct rb_js_stream *stream);
 /** A state may have millions of ids, totals and schedules. True: there are more to free. */
 bool rb_js_state_free_some(struct rb_js_stream *stream, uint32_t steps);
 void rb_js_state_deinit(struct rb_js_stream *stream);

@@ -47,8 +47,7 @@ static enum rb_err read_item(struct rb_js_tables *tables)
     case COUNTERS:
         return rb_js_counter_load(&tables->counters, reader);
     case SENDERS:
-        return rb_js_senders_load_item(&tables->senders, tables->stream->account->js->budget,
-                                       reader);
+        return rb_js_senders_load_item(&tables->senders, tables->stream->budget, reader);
     default:
         rb_unreachable("only lists have items");
     }
@@ -84,7 +83,7 @@ static bool free_some(struct rb_js_tables *tables, uint32_t most)
     struct rb_js_stream *stream = tables->stream;
     if (rb_js_dedup_forget(&tables->dedup, UINT64_MAX, most) ||
         rb_js_counters_free(&tables->counters, most) ||
-        rb_js_senders_free(&tables->senders, stream->account->js->budget, most) ||
+        rb_js_senders_free(&tables->senders, stream->budget, most) ||
         rb_js_schedule_set_free(&tables->schedules, most)) {
         return true;
     }
@@ -94,7 +93,7 @@ static bool free_some(struct rb_js_tables *tables, uint32_t most)
     rb_js_schedule_set_deinit(&tables->schedules);
     rb_js_counters_deinit(&tables->counters);
     stream->state->tables = NULL;
-    rb_free(stream->account->js->budget, tables, sizeof(*tables));
+    rb_free(stream->budget, tables, sizeof(*tables));
     return false;
 }
 
@@ -116,7 +115,7 @@ enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, uint32_t version, st
     if (stream->state->tables != NULL) {
         return RB_ERR_BUSY;
     }
-    struct rb_js_tables *tables = rb_alloc(js->budget, sizeof(*tables));
+    struct rb_js_tables *tables = rb_alloc(stream->budget, sizeof(*tables));
     if (tables == NULL) {
         return RB_ERR_MEMORY;
     }
@@ -124,11 +123,11 @@ enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, uint32_t version, st
     tables->version = version;
     tables->reader = rb_reader_over(bytes);
     tables->senders_reader = rb_reader_over(senders);
-    rb_js_dedup_init(&tables->dedup, &js->pools);
-    rb_js_expiry_init(&tables->expiry, js->budget);
-    rb_js_positions_init(&tables->positions, js->budget);
-    rb_js_schedule_set_init(&tables->schedules, js->budget);
-    rb_js_counters_init(&tables->counters, &js->pools);
+    rb_js_dedup_init(&tables->dedup, stream->pools);
+    rb_js_expiry_init(&tables->expiry, stream->budget);
+    rb_js_positions_init(&tables->positions, stream->budget);
+    rb_js_schedule_set_init(&tables->schedules, stream->budget);
+    rb_js_counters_init(&tables->counters, stream->pools);
     rb_chore_init(&tables->chore, "reading or freeing a stream's state", run_tables);
     stream->state->tables = tables;
     if (run_tables(&tables->chore, js->core->chores.slice_steps)) {

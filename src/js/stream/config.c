@@ -66,7 +66,7 @@ enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream, struct rb_arena
     stream->republish = republish;
     rb_arena_destroy(stream->config_arena);
     stream->config_arena = arena;
-    (void)rb_arena_charge(arena, stream->account->js->budget);
+    (void)rb_arena_charge(arena, stream->budget);
     if (stream->next_config == stream->config) {
         stream->next_config = config;
     }

@@ -169,6 +169,10 @@ struct rb_js_stream {
     enum rb_js_role role;
     char why[160];
 
+    /* Its parts of the home's: for all that it keeps between commands, and takes along to another home. */
+    struct rb_budget *budget;
+    struct rb_js_pools *pools;
+
     struct rb_js_state *state;
     struct rb_js_leader *leader; /* NULL unless the role is LEADING */
     struct rb_js_life *life;
