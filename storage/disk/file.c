@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <unistd.h>
@@ -504,15 +505,32 @@ void rb_disk_base_deinit(struct disk_base *base)
     free(base->path);
 }
 
+#define MAPPED_BYTES (128u << 10)
+
+/* Allocates aligned memory. Large blocks are filled soon, so all their pages are mapped at once;
+ * one by one, on first use, that costs several times as much. Smaller ones are allocated and freed
+ * with every read, and the C library keeps them. */
 void *rb_disk_file_alloc(struct rb_disk *disk, size_t bytes)
 {
     void *ptr = NULL;
-    return posix_memalign(&ptr, RB_DISK_ALIGN, bytes) == 0 ? memset(ptr, 0, bytes) : NULL;
+    if (bytes >= MAPPED_BYTES) {
+        ptr = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE,
+                   -1, 0);
+        return ptr == MAP_FAILED ? NULL : ptr;
+    }
+    if (posix_memalign(&ptr, RB_DISK_ALIGN, bytes) != 0) {
+        return NULL;
+    }
+    return memset(ptr, 0, bytes);
 }
 
 void rb_disk_file_free(struct rb_disk *disk, void *ptr, size_t bytes)
 {
-    free(ptr);
+    if (bytes < MAPPED_BYTES) {
+        free(ptr);
+    } else if (ptr != NULL) {
+        munmap(ptr, bytes);
+    }
 }
 
 bool rb_disk_direct_works(struct disk_base *base, char why[128])

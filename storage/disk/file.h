@@ -78,7 +78,7 @@ RB_MUST_CHECK enum rb_err rb_disk_file_read_now(struct rb_disk *disk, const char
 /** rb_disk_scratch of those drivers. */
 RB_MUST_CHECK enum rb_err rb_disk_file_scratch(struct rb_disk *disk, enum rb_disk_kind kind,
                                                uint32_t block, void *bytes, uint32_t len);
-/** rb_disk_alloc and rb_disk_free of drivers that register no memory. */
+/** rb_disk_alloc and rb_disk_free of all real drivers, since a store takes its blocks to another disk. */
 void *rb_disk_file_alloc(struct rb_disk *disk, size_t bytes);
 void rb_disk_file_free(struct rb_disk *disk, void *ptr, size_t bytes);
 /** Sorts the `count` names that a list has found. RB_ERR_MEMORY. */

@@ -24,7 +24,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include "ringbus/check.h"
@@ -32,7 +31,6 @@
 #include "storage/disk/file.h"
 
 #define BUFFERS_MAX 32u /* all are checked for each operation */
-#define MAPPED_BYTES (128u << 10)
 #define WAKE_DATA 1u
 #define COMPLETIONS_MAX 256u
 #define DESTROY_ROUND_NS 10000000
@@ -211,23 +209,6 @@ static bool set_slot(struct uring_disk *d, uint32_t slot, void *ptr, size_t byte
     return io_uring_register_buffers_update_tag(rb_ring_raw(d->ring), slot, &where, NULL, 1) == 1;
 }
 
-/* Allocates aligned memory. Large blocks are filled soon, so all their pages are mapped at once;
- * one by one, on first use, that costs several times as much. Smaller ones are allocated and freed
- * with every read, and the C library keeps them. */
-static void *uring_alloc(struct rb_disk *disk, size_t bytes)
-{
-    void *ptr = NULL;
-    if (bytes >= MAPPED_BYTES) {
-        ptr = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE,
-                   -1, 0);
-        return ptr == MAP_FAILED ? NULL : ptr;
-    }
-    if (posix_memalign(&ptr, RB_DISK_ALIGN, bytes) != 0) {
-        return NULL;
-    }
-    return memset(ptr, 0, bytes);
-}
-
 static void uring_pin(struct rb_disk *disk, void *ptr, size_t bytes)
 {
     struct uring_disk *d = uring_of(disk);
@@ -249,11 +230,7 @@ static void uring_free(struct rb_disk *disk, void *ptr, size_t bytes)
         (void)set_slot(d, slot, NULL, 0);
         d->buffers[slot] = (struct buffer){ 0 };
     }
-    if (bytes < MAPPED_BYTES) {
-        free(ptr);
-    } else if (ptr != NULL) {
-        munmap(ptr, bytes);
-    }
+    rb_disk_file_free(disk, ptr, bytes);
 }
 
 /* ---- poll and the end ---- */
@@ -295,7 +272,7 @@ static const struct rb_disk_ops uring_ops = {
     .read_now = rb_disk_file_read_now,
     .scratch = rb_disk_file_scratch,
     .close = rb_disk_file_close,
-    .alloc = uring_alloc,
+    .alloc = rb_disk_file_alloc,
     .pin = uring_pin,
     .free = uring_free,
     .poll = uring_poll,

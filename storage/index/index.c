@@ -59,6 +59,25 @@ void rb_index_join(struct rb_index *index, struct rb_pages_home *home, rb_pages_
     rb_pages_join(&index->pages, home, read, ctx);
 }
 
+bool rb_index_can_leave(const struct rb_index *index)
+{
+    return index->past == NULL;
+}
+
+void rb_index_leave(struct rb_index *index)
+{
+    rb_pages_quit(&index->pages);
+}
+
+void rb_index_arrive(struct rb_index *index, struct rb_pages_home *home)
+{
+    struct rb_pages *const pages = &index->pages;
+    const uint64_t durable = pages->durable;
+    rb_pages_join(pages, home, pages->read, pages->read_ctx);
+    pages->durable = 0; /* so that the home's cache gets its bulk pages */
+    rb_pages_set_durable(pages, durable);
+}
+
 void rb_index_set_durable(struct rb_index *index, uint64_t durable)
 {
     rb_pages_set_durable(&index->pages, durable);

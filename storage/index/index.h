@@ -107,6 +107,11 @@ uint64_t rb_index_bytes(const struct rb_index *index);
  */
 void rb_index_join(struct rb_index *index, struct rb_pages_home *home, rb_pages_read *read,
                    void *ctx);
+/** False while it frees the pages that a clear has replaced. */
+bool rb_index_can_leave(const struct rb_index *index);
+/** These two move an index without spilled pages from its home to another one. */
+void rb_index_leave(struct rb_index *index);
+void rb_index_arrive(struct rb_index *index, struct rb_pages_home *home);
 /** Zeroes what removed subjects have left in a page. False: it is beyond the last one. */
 bool rb_index_wipe(struct rb_index *index, uint32_t page);
 /** Pages that have not changed since the freeze `durable` may be dropped from now on. 0: none. */

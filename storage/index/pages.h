@@ -127,6 +127,8 @@ uint64_t rb_pages_bytes(const struct rb_pages *pages);
  */
 void rb_pages_join(struct rb_pages *pages, struct rb_pages_home *home, rb_pages_read *read,
                    void *ctx);
+/** Takes it out of its home again. */
+void rb_pages_quit(struct rb_pages *pages);
 /**
  * While the home exceeds its limit, checks at most `looks` pages, and drops those that were not
  * used since the last round. The caller has no pointer into the region. True: the next call begins

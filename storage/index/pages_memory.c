@@ -89,6 +89,17 @@ void rb_pages_join(struct rb_pages *pages, struct rb_pages_home *home, rb_pages_
     home->away_count += pages->away_count;
 }
 
+void rb_pages_quit(struct rb_pages *pages)
+{
+    rb_pages_cache_forget(pages);
+    for (uint32_t page = 0; page < pages->use_cap; page++) {
+        pages->use[page].queued = false;
+    }
+    pages->home->bytes -= pages->bytes;
+    pages->home->away_count -= pages->away_count;
+    pages->home = NULL;
+}
+
 static void count_away(struct rb_pages *pages, int change)
 {
     pages->away_count += (uint32_t)change;

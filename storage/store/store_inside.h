@@ -17,6 +17,7 @@
  *   store_cache.c       what stays in memory        frames.c         memory for what is read
  *   store_head.c        messages without their body store_pin.c      removed messages for a reader
  *   store_holes.c       space of checkpoint files   store_tidy.c     space that can be freed
+ *   store_move.c        to another home
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -276,6 +277,9 @@ struct rb_msgstore {
     struct rb_list link, busy_link, told_link, partial_link, round_link; /* in lists of the home */
     void *owner;
     void (*removed)(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice subject);
+    struct rb_budget budget; /* its index's part of the home's */
+    uint64_t carried_bytes;  /* its other memory, while it has no home */
+    bool halted;             /* rb_msgmove_halt() */
     bool subjects, memory;
     bool packs;     /* new blocks are compressed */
     bool as_memory; /* rb_msgstore_count_as_memory() */
@@ -440,6 +444,14 @@ static inline void rb_store_serial_name(char out[STORE_FILE_BYTES], uint64_t ser
 void rb_store_file_name(const struct rb_msgstore *store, char *out, const char *file);
 /** Delays all writes after an error. */
 void rb_store_hold_writes(struct rb_msgstore_home *home, enum rb_err err);
+
+/* ---- store_life.c ---- */
+
+/** Enters the store into a home's lists and budget. */
+void rb_store_link(struct rb_msgstore *store, struct rb_msgstore_home *home);
+/** Takes it out of those lists, and its checkpoints and compaction out of the home's sums. */
+void rb_store_unlink(struct rb_msgstore *store);
+RB_MUST_CHECK enum rb_err rb_store_set_directory(struct rb_msgstore *store, const char *directory);
 
 /* ---- store_place.c ---- */
 
@@ -728,6 +740,8 @@ void rb_store_stage_void(struct rb_msgstore *store);
 /** Call after an error of the disk: nobody waits for records that are not durable yet. */
 void rb_store_stage_fail(struct rb_msgstore *store);
 void rb_store_stage_synced(struct store_segment *segment);
+/** True if it has no staged record, and no segment for one. */
+bool rb_store_stage_is_empty(const struct rb_msgstore *store);
 /** Frees all staged records; segments that are not in the table join the dead ones. */
 void rb_store_stage_free(struct rb_msgstore *store);
 

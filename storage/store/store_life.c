@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ringbus/msgmove.h"
 #include "storage/store/store_inside.h"
 #include "storage/store/store_opening.h"
 
@@ -15,6 +16,16 @@
 #define NAMES_BYTES_MAX (64u << 20)
 
 /* ---- opening ---- */
+
+void rb_store_link(struct rb_msgstore *store, struct rb_msgstore_home *home)
+{
+    store->home = home;
+    rb_budget_set_whole(&store->budget, home->budget);
+    rb_store_own(home, &store->op, STORE_OP_STORE);
+    rb_list_append(&home->stores, &store->link);
+    home->store_count++;
+    rb_list_append(&home->seen, &store->round_link);
+}
 
 static void init_store(struct rb_msgstore *store, struct rb_msgstore_home *home,
                        const struct rb_msgstore_options *options)
@@ -26,7 +37,6 @@ static void init_store(struct rb_msgstore *store, struct rb_msgstore_home *home,
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
     }
-    store->home = home;
     store->owner = options->owner;
     store->removed = options->removed;
     store->subjects = options->subjects;
@@ -35,13 +45,10 @@ static void init_store(struct rb_msgstore *store, struct rb_msgstore_home *home,
     store->generation = 1;
     store->newest = -1;
     store->unstaged_slots = 2;
-    rb_store_own(home, &store->op, STORE_OP_STORE);
-    rb_list_append(&home->stores, &store->link);
-    home->store_count++;
-    rb_list_append(&home->seen, &store->round_link);
+    rb_store_link(store, home);
 }
 
-static enum rb_err set_directory(struct rb_msgstore *store, const char *directory)
+enum rb_err rb_store_set_directory(struct rb_msgstore *store, const char *directory)
 {
     size_t len = strlen(directory);
     if (len == 0 || len > RB_MSGSTORE_DIRECTORY_MAX || directory[len - 1] == '/' ||
@@ -51,8 +58,20 @@ static enum rb_err set_directory(struct rb_msgstore *store, const char *director
     memcpy(store->directory, directory, len + 1);
     const char *slash = strrchr(directory, '/');
     size_t parent = slash == NULL ? 0 : (size_t)(slash - directory);
+    memset(store->parent, 0, sizeof(store->parent));
     memcpy(store->parent, slash == NULL ? "." : directory, parent == 0 ? 1 : parent);
     return RB_OK;
+}
+
+enum rb_err rb_msgmove_prepare(struct rb_msgstore_home *home)
+{
+    if (home->page_room == NULL) {
+        home->page_room = rb_store_take_aligned(home, (size_t)2 * RB_PAGE_BYTES);
+        home->page_scratch = home->page_room == NULL ? NULL : home->page_room + RB_PAGE_BYTES;
+        home->index.spill.room = home->page_room;
+        home->index.spill.disk = home->disk;
+    }
+    return home->page_room == NULL ? RB_ERR_MEMORY : RB_OK;
 }
 
 enum rb_err rb_msgstore_open(struct rb_msgstore_home *home,
@@ -64,19 +83,15 @@ enum rb_err rb_msgstore_open(struct rb_msgstore_home *home,
         return RB_ERR_MEMORY;
     }
     init_store(store, home, options);
-    enum rb_err err = store->memory ? RB_OK : set_directory(store, options->directory);
+    enum rb_err err = store->memory ? RB_OK : rb_store_set_directory(store, options->directory);
     if (err == RB_OK) {
-        err = rb_index_create(home->budget, &store->index);
+        err = rb_index_create(&store->budget, &store->index);
     }
     if (err == RB_OK) {
         rb_index_join(store->index, &home->index, store->memory ? NULL : rb_store_read_page, store);
     }
-    if (err == RB_OK && !store->memory && home->page_room == NULL) {
-        home->page_room = rb_store_take_aligned(home, (size_t)2 * RB_PAGE_BYTES);
-        home->page_scratch = home->page_room == NULL ? NULL : home->page_room + RB_PAGE_BYTES;
-        home->index.spill.room = home->page_room;
-        home->index.spill.disk = home->disk;
-        err = home->page_room == NULL ? RB_ERR_MEMORY : RB_OK;
+    if (err == RB_OK && !store->memory) {
+        err = rb_msgmove_prepare(home);
     }
     if (err == RB_OK && !store->memory) {
         err = rb_store_open_begin(store);
@@ -271,6 +286,24 @@ static void free_segments(struct rb_msgstore *store)
     }
 }
 
+void rb_store_unlink(struct rb_msgstore *store)
+{
+    struct rb_msgstore_home *const home = store->home;
+    for (int i = 0; i < 3; i++) {
+        rb_store_slot_uncount(home, &store->slots[i]);
+    }
+    rb_list_remove(&store->link);
+    home->store_count--;
+    rb_list_remove(&store->busy_link);
+    rb_list_remove(&store->told_link);
+    rb_list_remove(&store->partial_link);
+    rb_list_remove(&store->round_link);
+    rb_list_remove(&store->wipe.link);
+    rb_list_remove(&store->refused_link);
+    home->moving_bytes -= store->moving_bytes;
+    store->moving_bytes = 0;
+}
+
 void rb_store_free(struct rb_msgstore *store)
 {
     struct rb_msgstore_home *home = store->home;
@@ -280,7 +313,6 @@ void rb_store_free(struct rb_msgstore *store)
     rb_store_stage_free(store);
     free_segments(store);
     for (int i = 0; i < 3; i++) {
-        rb_store_slot_uncount(home, &store->slots[i]);
         rb_free(home->budget, store->slots[i].pages,
                 store->slots[i].page_cap * sizeof(*store->slots[i].pages));
     }
@@ -292,15 +324,7 @@ void rb_store_free(struct rb_msgstore *store)
     if (store->index != NULL) {
         rb_index_destroy(store->index);
     }
-    rb_list_remove(&store->link);
-    home->store_count--;
-    rb_list_remove(&store->busy_link);
-    rb_list_remove(&store->told_link);
-    rb_list_remove(&store->partial_link);
-    rb_list_remove(&store->round_link);
-    rb_list_remove(&store->wipe.link);
-    rb_list_remove(&store->refused_link);
-    home->moving_bytes -= store->moving_bytes;
+    rb_store_unlink(store);
     rb_free(home->budget, store, sizeof(*store));
 }
 

@@ -277,7 +277,7 @@ static enum rb_err choose(struct rb_msgstore *store)
         o->bad_pages = o->bad_pages || rb_checkpoint_read_page(&reader, &o->pages[i]) != RB_OK;
     }
     enum rb_err begun = rb_index_load_begin_partly(
-        store->home->budget, count, rb_store_first_page(store->home, count), &o->index);
+        &store->budget, count, rb_store_first_page(store->home, count), &o->index);
     if (begun == RB_OK) {
         rb_index_join(o->index, &store->home->index, rb_store_read_page, store);
     }

@@ -123,6 +123,8 @@ void rb_store_parts_free(struct store_segment *segment)
     rb_list_splice(&home->dead_parts, &segment->parts); /* there may be millions in all */
     rb_free(home->budget, segment->part_chains,
             segment->part_chain_count * sizeof(*segment->part_chains));
+    segment->part_chains = NULL;
+    segment->part_chain_count = 0;
 }
 
 void rb_store_parts_bury(struct rb_msgstore_home *home, uint32_t count)

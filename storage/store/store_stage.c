@@ -81,6 +81,12 @@ bool rb_msgstage_busy(const struct rb_msgstore *store)
                               rb_list_empty(&stage->decided));
 }
 
+bool rb_store_stage_is_empty(const struct rb_msgstore *store)
+{
+    return store->stage == NULL ||
+           (!rb_msgstage_busy(store) && rb_list_empty(&store->stage->ahead));
+}
+
 void rb_msgstage_keep(struct rb_msgstore *store)
 {
     store->keeps_places = true;
