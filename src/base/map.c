@@ -159,22 +159,26 @@ static enum rb_err resize(struct rb_map *map, uint32_t cap)
     return RB_OK;
 }
 
+enum rb_err rb_map_reserve(struct rb_map *map)
+{
+    if (map->cap_max != 0 && map->count >= map->cap_max) {
+        return RB_ERR_FULL;
+    }
+    if (map->count != map->cap - map->cap / 4) { /* 3/4; also when there is no table yet */
+        return RB_OK;
+    }
+    return map->cap == CAP_LARGEST ? RB_ERR_FULL
+                                   : resize(map, map->cap == 0 ? CAP_SMALLEST : map->cap * 2);
+}
+
 enum rb_err rb_map_insert(struct rb_map *map, uint64_t hash, void *item)
 {
     check_map(map);
     uint64_t word = slot_word(hash, item);
     rb_assert_slow(map->hash(item) == hash);
-    if (map->cap_max != 0 && map->count >= map->cap_max) {
-        return RB_ERR_FULL;
-    }
-    if (map->count == map->cap - map->cap / 4) { /* 3/4; also when there is no table yet */
-        if (map->cap == CAP_LARGEST) {
-            return RB_ERR_FULL;
-        }
-        enum rb_err err = resize(map, map->cap == 0 ? CAP_SMALLEST : map->cap * 2);
-        if (err != RB_OK) {
-            return err;
-        }
+    const enum rb_err err = rb_map_reserve(map);
+    if (err != RB_OK) {
+        return err;
     }
     go_on(map);
     put_word(map->slots, map->cap, hash, word);

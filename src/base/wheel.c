@@ -226,3 +226,23 @@ int64_t rb_wheel_wait_ns(const struct rb_wheel *wheel, uint64_t now_ns)
     uint64_t at_ns = tick * RB_WHEEL_TICK_NS;
     return at_ns > now_ns ? (int64_t)(at_ns - now_ns) : 0;
 }
+
+void rb_wheel_park(struct rb_wheel *wheel, struct rb_timer *timer, struct rb_list *parked)
+{
+    const uint64_t due_ns = timer->due_ns;
+    if (due_ns != 0) {
+        rb_wheel_disarm(wheel, timer);
+        timer->due_ns = due_ns;
+        rb_list_append(parked, &timer->link);
+    }
+}
+
+void rb_wheel_unpark(struct rb_wheel *wheel, struct rb_list *parked)
+{
+    for (struct rb_list *link; (link = rb_list_pop(parked)) != NULL;) {
+        struct rb_timer *const timer = RB_CONTAINER(link, struct rb_timer, link);
+        const uint64_t due_ns = timer->due_ns;
+        timer->due_ns = 0;
+        rb_wheel_arm(wheel, timer, due_ns);
+    }
+}

@@ -39,6 +39,10 @@ void rb_timer_init(struct rb_timer *timer, uint32_t kind);
 void rb_wheel_arm(struct rb_wheel *wheel, struct rb_timer *timer, uint64_t due_ns);
 /** Harmless when not armed. */
 void rb_wheel_disarm(struct rb_wheel *wheel, struct rb_timer *timer);
+/** Moves an armed timer into the list `parked`, where nobody may use it until rb_wheel_unpark(). */
+void rb_wheel_park(struct rb_wheel *wheel, struct rb_timer *timer, struct rb_list *parked);
+/** Arms those timers for the times that they had, in this wheel or another one. */
+void rb_wheel_unpark(struct rb_wheel *wheel, struct rb_list *parked);
 /**
  * Moves time forward, then gives the due timers one by one (disarmed); NULL when none is left.
  * Earlier ticks come first, within a tick in no particular order. A time before the latest one

@@ -16,6 +16,8 @@
  * 1. Both shards have the client's interest from before CUT until CLEARING, so both get its messages.
  * 2. The original takes those that were matched before CUT, and the twin all others.
  * 3. For a queue group with members on both shards, nobody chooses the one that 2 rules out.
+ *
+ * A stream that moves needs no stages: any new phase is its cut (js/home/hold.h).
  */
 #pragma once
 
@@ -65,9 +67,14 @@ static inline uint32_t rb_cut_target(uint64_t phase)
     return (uint8_t)phase;
 }
 
-/** Invariant 2, for the message that is being delivered. */
+/** The phase in which the message that is being delivered was matched. */
+static inline uint64_t rb_cut_matched_in(const struct rb_cut *cut)
+{
+    return cut->in_mail ? cut->mail_phase : cut->phase;
+}
+
+/** Invariant 2, for that message. */
 static inline bool rb_cut_is_for_twin(const struct rb_cut *cut)
 {
-    return (cut->in_mail ? cut->mail_phase : cut->phase) >=
-           rb_cut_phase(rb_cut_batch(cut->phase), RB_CUT_CUT, 0, 0);
+    return rb_cut_matched_in(cut) >= rb_cut_phase(rb_cut_batch(cut->phase), RB_CUT_CUT, 0, 0);
 }

@@ -86,6 +86,10 @@ struct rb_core_shards {
      * is the cluster's. False: not sent.
      */
     bool (*frame)(void *ctx, uint32_t to, struct rb_slice mark, struct rb_slice body);
+    /** Returns a phase (cut.h) that begins soon. A match in it or later sees this shard's present interest. */
+    uint64_t (*cut)(void *ctx);
+    /** True once all shards have published what they matched before that phase. */
+    bool (*is_past)(void *ctx, uint64_t phase);
     void *ctx;
 };
 

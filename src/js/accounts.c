@@ -49,6 +49,7 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
     rb_list_init(&own->requests.gathers);
     rb_list_init(&own->requests.listings);
     rb_list_init(&own->requests.fenced);
+    rb_list_init(&own->requests.pauses);
     rb_list_init(&own->tickets);
     rb_list_init(&own->assignments);
     rb_list_init(&own->review_link);
@@ -174,11 +175,13 @@ enum rb_err rb_js_listen(struct rb_js_account *own, struct rb_slice subject,
     return err;
 }
 
-bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, rb_inbox_take *take,
-                      void *ctx, const char *name)
+bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, struct rb_sub_set *set,
+                      rb_inbox_take *take, void *ctx, const char *name)
 {
     if (!rb_inbox_is_open(inbox) && rb_inbox_open(inbox, own->account, take, ctx, "%s", name)) {
         rb_list_append(&own->subscriptions, &inbox->internal.of_owner);
+        inbox->internal.set = set;
+        rb_list_append(&set->subs, &inbox->internal.of_set);
     }
     return rb_inbox_is_open(inbox);
 }

@@ -20,8 +20,8 @@ struct rb_js_limits {
 
 /** What an account's API requests have under way. */
 struct rb_js_requests {
-    struct rb_list all, transfers;            /* of request/ and backup/ */
-    struct rb_list gathers, listings, fenced; /* of control/ */
+    struct rb_list all, transfers;                    /* of request/ and backup/ */
+    struct rb_list gathers, listings, fenced, pauses; /* of control/ */
     uint32_t count, query_count, transfer_count, listing_count;
     uint64_t large_bytes;              /* of the requests with long bodies */
     uint64_t dropped, dropped_told_ns; /* since the last advisory; its time */
@@ -109,8 +109,8 @@ void rb_js_account_hold(struct rb_js_account *own);
 void rb_js_account_release(struct rb_js_account *own);
 RB_MUST_CHECK enum rb_err rb_js_listen(struct rb_js_account *own, struct rb_slice subject,
                                        struct rb_internal_sub *internal);
-bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, rb_inbox_take *take,
-                      void *ctx, const char *name);
+bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, struct rb_sub_set *set,
+                      rb_inbox_take *take, void *ctx, const char *name);
 /** The owner of the meta group's stream, likewise. The core does not know it. */
 struct rb_js_account *rb_js_account_hidden(struct rb_js *js);
 /** Reads whether the account has JetStream, and its limits. Its API follows in this turn or the next. */

@@ -43,7 +43,7 @@ void rb_js_inbox_deinit(struct rb_js_inbox *inbox)
 
 /* ---- sending ---- */
 
-static struct rb_js_call *copy(const struct rb_js *js, const struct rb_js_call *call)
+struct rb_js_call *rb_js_call_copy(const struct rb_js *js, const struct rb_js_call *call)
 {
     struct rb_js_call *own = malloc(bytes_of(call));
     if (own == NULL) {
@@ -72,20 +72,28 @@ static void post(struct rb_js *js, struct rb_js_call *call, uint32_t home)
 
 bool rb_js_call_send(struct rb_js *js, const struct rb_js_call *call)
 {
-    struct rb_js_call *own = copy(js, call);
+    struct rb_js_call *own = rb_js_call_copy(js, call);
     if (own != NULL) {
         post(js, own, call->to);
     }
     return own != NULL;
 }
 
+void rb_js_call_lend(struct rb_js *js, struct rb_js_call *call)
+{
+    call->lent = true;
+    post(js, call, call->to);
+}
+
 bool rb_js_call_send_through(struct rb_js *js, const struct rb_js_call *call, uint32_t shard)
 {
     struct rb_js_inbox *inbox = &js->homes->inboxes[call->to];
     rb_assert(call->arena == NULL);
-    struct rb_js_call *own = inbox->request_bytes < REQUEST_BYTES_MAX ? copy(js, call) : NULL;
+    struct rb_js_call *own =
+        inbox->request_bytes < REQUEST_BYTES_MAX ? rb_js_call_copy(js, call) : NULL;
     if (own != NULL) {
         own->bounded = true;
+        js->through_shards |= UINT64_C(1) << shard;
         inbox->request_bytes += bytes_of(own);
         post(js, own, shard);
     }
@@ -117,6 +125,10 @@ static void run(struct rb_js *js, struct rb_js_call *call)
 {
     if (call->to != js->options.home) {
         post(js, call, call->to);
+        return;
+    }
+    if (call->lent) {
+        call->take(js, call);
         return;
     }
     if (call->bounded) {

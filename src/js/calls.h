@@ -29,6 +29,7 @@ struct rb_js_call {
     struct rb_arena *arena;
     void *data;
     bool kept;    /* take() sets it, and calls rb_js_call_free() later */
+    bool lent;    /* rb_js_call_lend() */
     bool bounded; /* calls.c: it counts in the receiver's `request_bytes` */
 };
 
@@ -48,6 +49,10 @@ bool rb_js_call_send(struct rb_js *js, const struct rb_js_call *call);
 bool rb_js_call_send_through(struct rb_js *js, const struct rb_js_call *call, uint32_t shard);
 /** Sends a call without an arena to each of `homes`, which are bits. */
 void rb_js_call_send_all(struct rb_js *js, struct rb_js_call call, uint64_t homes);
+/** Sends `call` itself, which names no account, and lends it until take() begins. Cannot fail. */
+void rb_js_call_lend(struct rb_js *js, struct rb_js_call *call);
+/** A copy with its texts, which is in no list. NULL: memory refused. */
+struct rb_js_call *rb_js_call_copy(const struct rb_js *js, const struct rb_js_call *call);
 void rb_js_call_free(struct rb_js_call *call);
 
 /* For the home */

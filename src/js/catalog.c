@@ -222,3 +222,11 @@ struct rb_js_location *rb_js_location_move(struct rb_js_location *location, uint
     (void)pthread_mutex_unlock(&ledger->catalog->lock);
     return moved ? location : NULL;
 }
+
+uint32_t rb_js_location_holders(const struct rb_js_location *location)
+{
+    (void)pthread_mutex_lock(&location->ledger->catalog->lock);
+    const uint32_t holders = location->hold_count;
+    (void)pthread_mutex_unlock(&location->ledger->catalog->lock);
+    return holders;
+}

@@ -44,6 +44,8 @@ struct rb_js_ledger {
 /** The home of a stream. It stays while anybody holds it, but for rb_js_location_move(). */
 struct rb_js_location {
     uint32_t home;
+    /** Its stream moves to another home. Whoever finds that after rb_js_location_hold() comes back later. */
+    _Atomic bool moving;
     /* the rest is the catalog's */
     uint32_t hold_count;
     struct rb_js_ledger *ledger;
@@ -72,6 +74,7 @@ struct rb_js_location *rb_js_location_hold(struct rb_js_ledger *ledger, struct r
 void rb_js_location_release(struct rb_js_location *location);
 /**
  * Moves a location to `home`; to RB_JS_BEST_HOME only if that evens the homes out, or its home retires. Returns
- * it, held once more; NULL: it stays. Only while the server starts.
+ * it, held once more; NULL: it stays. Only while the server starts, or while it is `moving`.
  */
 struct rb_js_location *rb_js_location_move(struct rb_js_location *location, uint32_t home);
+uint32_t rb_js_location_holders(const struct rb_js_location *location);

@@ -44,13 +44,16 @@ struct rb_js_homes {
     _Atomic uint64_t
         forgot_through;  /* the same of streams up to this number, in any run (meta/group.c) */
     _Atomic bool pinned; /* at the start, the cluster lacked RB_FEATURE_ANY_HOME */
-    _Atomic bool
-        erased; /* home/erasure.c: since the start; the homes that have heard of it, as bits */
-    _Atomic uint64_t erasure_homes;
-    _Atomic uint32_t starting_count; /* shards that take no requests yet */
-    _Atomic bool told_of_loss;       /* home/siblings.c */
-    struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */
-    _Atomic bool takes_over;         /* the meta group may lack streams of that store */
+    /** home/erasure.c, as bits: their logs have nothing of a stream that has left; they are to see to that. */
+    _Atomic uint64_t clean_homes, asked_homes;
+    /* home/migrate.c */
+    _Atomic uint32_t migration_count;
+    _Atomic bool closes;
+    struct rb_js *givers[RB_SHARDS_MAX]; /* only for a simulated power loss */
+    _Atomic uint32_t starting_count;     /* shards that take no requests yet */
+    _Atomic bool told_of_loss;           /* home/siblings.c */
+    struct rb_js_takeover *takeover;     /* NULL: there is no store of nats-server */
+    _Atomic bool takes_over;             /* the meta group may lack streams of that store */
     struct rb_js_server_logs logs;
     struct rb_js_relay *relay;
 };

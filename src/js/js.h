@@ -228,8 +228,9 @@ struct rb_js {
     struct rb_js_accounts accounts;
     struct rb_js_space space;
     struct rb_js_notes notes;
-    struct rb_list calls; /* calls.h: fetched, and not run yet */
-    struct rb_list ready; /* struct rb_js_consumer.link: may have something to deliver */
+    struct rb_list calls;    /* calls.h: fetched, and not run yet */
+    uint64_t through_shards; /* calls.h: the shards that its calls have ever passed through */
+    struct rb_list ready;    /* struct rb_js_consumer.link: may have something to deliver */
 
     /* These parts lie in struct rb_js_home, since this header may not include theirs. */
     struct rb_js_states *states;       /* states.h */

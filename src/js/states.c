@@ -196,6 +196,7 @@ enum rb_err rb_js_files_mark(struct rb_js *js, uint64_t group)
     enum rb_err err = RB_OK;
     if (rb_msgwipe_any(js->store_home)) { /* the store may be the last to know of an erasure */
         js->states->wipe_due = true;
+        js->states->wipe_is_asked = false;
         err = rb_js_states_note_erasure(js);
     }
     return err != RB_OK

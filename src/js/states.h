@@ -54,6 +54,7 @@ struct rb_js_states {
     uint32_t decision_count;               /* decisions being written */
     bool decided, damaged;
     bool wipe_due;      /* the log needs a wipe that has not begun (home/erasure.c) */
+    bool wipe_is_asked; /* only another home's erasure has made it due */
     enum rb_err failed; /* the first write that did */
     /* id of the next stream's group; the log records ids below `reserved_group` as used */
     uint64_t next_group, reserved_group;

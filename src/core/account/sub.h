@@ -7,6 +7,7 @@
 #include "core/sublist/sublist.h"
 
 struct rb_account;
+struct rb_internal_sub;
 struct rb_leaf_end;
 
 #define RB_SUB_SID_INLINE 13
@@ -47,6 +48,14 @@ struct rb_sub {
 
 /** Takes a message in place of a connection. True: counts as delivered. */
 typedef bool (*rb_internal_take)(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+/** The internal subscriptions of an owner that may move to another shard. */
+struct rb_sub_set {
+    struct rb_list subs; /* struct rb_internal_sub.of_set */
+    /** Takes their messages in their place; NULL: they do. `phase`: in which it was matched (cut.h). */
+    void (*divert)(void *ctx, const struct rb_internal_sub *internal, const struct rb_msg *msg,
+                   uint64_t phase);
+    void *ctx;
+};
 /**
  * A subscription of the server itself. Called after the clients' subscriptions got the message.
  */
@@ -56,10 +65,13 @@ struct rb_internal_sub {
     void *ctx;
     struct rb_slice queue;   /* group of which it is a member; empty: plain */
     struct rb_list of_owner; /* in a list that its owner may keep; it leaves that when it ends */
+    struct rb_sub_set *set;  /* may be NULL */
+    struct rb_list of_set;
     bool local; /* taken on the publishing shard only and not told to others: every shard has one */
     bool traces;  /* takes messages that are only traced, too */
     bool imports; /* stands in a struct rb_importer */
     bool lost;    /* rb_account_move_listener has failed */
+    bool doubled; /* its owner has moved here, and its former shard still listens for it */
 };
 /** An internal subscription with `imports`: also receives the messages that the account imports. */
 struct rb_importer {

@@ -342,6 +342,7 @@ enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subjec
     internal->sub = (struct rb_sub){ .flags = RB_SUB_INTERNAL };
     internal->lost = false;
     rb_list_init(&internal->of_owner);
+    rb_list_init(&internal->of_set);
     enum rb_err err =
         add_sub(account, subject, internal->local ? rb_queue_name(RB_QUEUE_LOCAL) : internal->queue,
                 &internal->sub);
@@ -356,6 +357,9 @@ enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subjec
         }
         rb_list_append(&account->importers,
                        &RB_CONTAINER(internal, struct rb_importer, internal)->link);
+    }
+    if (internal->set != NULL) {
+        rb_list_append(&internal->set->subs, &internal->of_set);
     }
     if (counts(account, internal)) {
         rb_counter_add(&account->sub_count, 1);
@@ -388,6 +392,7 @@ void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *int
         return;
     }
     rb_list_remove(&internal->of_owner);
+    rb_list_remove(&internal->of_set);
     forget(account->core, internal);
     if (internal->imports) {
         drop_shadows(account, &internal->sub);

@@ -614,8 +614,8 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
     for (uint32_t i = 0; i < queue_count; i++) {
         deliver_chosen(&d, match, queues[i], traced);
     }
-    d.core->cut.in_mail = false;
     (void)end_delivery(&d);
+    d.core->cut.in_mail = false;
 }
 
 void rb_deliver_mail(struct rb_account *account, const struct rb_msg *msg,

@@ -6,15 +6,22 @@
 #include "core/deliver/trace.h"
 #include "ringbus/check.h"
 
-static bool run_internal(struct rb_account *account, struct rb_sub *sub, const struct rb_msg *msg)
+static bool run_internal(struct rb_account *account, struct rb_sub *sub, const struct rb_msg *msg,
+                         uint64_t phase)
 {
     const struct rb_internal_sub *internal = RB_CONTAINER(sub, struct rb_internal_sub, sub);
+    if (internal->set != NULL && internal->set->divert != NULL) {
+        if (msg->trace == NULL || !rb_trace_only(msg->trace)) {
+            internal->set->divert(internal->set->ctx, internal, msg, phase);
+        }
+        return true;
+    }
     return (msg->trace == NULL || internal->traces || !rb_trace_only(msg->trace)) &&
            internal->take(account, internal->ctx, msg);
 }
 
 /* Calls the importer's function with the message as the importer sees it. */
-static bool run_imported(struct rb_shadow *shadow, const struct rb_msg *msg)
+static bool run_imported(struct rb_shadow *shadow, const struct rb_msg *msg, uint64_t phase)
 {
     uint8_t subject[SUBJECT_MAX];
     size_t len = rb_shadow_subject(shadow, msg->subject, subject, sizeof(subject));
@@ -32,7 +39,7 @@ static bool run_imported(struct rb_shadow *shadow, const struct rb_msg *msg)
     }
     mapped.subject = rb_slice_of(subject, len);
     mapped.flags = (mapped.flags & (uint8_t)~RB_MSG_HANDOVER) | RB_MSG_UNCHECKED;
-    bool taken = run_internal(shadow->into, shadow->of, &mapped);
+    bool taken = run_internal(shadow->into, shadow->of, &mapped, phase);
     if (buf != NULL) {
         rb_buf_release(buf);
     }
@@ -43,7 +50,9 @@ bool rb_delivery_run_internals(struct rb_delivery *d)
 {
     struct rb_core *core = d->core;
     struct rb_internal_calls calls = { core->internal_calls, d->internals, d->internal_count };
+    const uint64_t phase = rb_cut_matched_in(&core->cut);
     bool taken = false;
+    core->cut.in_mail = false; /* this shard matches what they publish */
     core->internal_calls = &calls;
     if (core->import_depth == 0) {
         core->nested_imports = 0;
@@ -52,8 +61,8 @@ bool rb_delivery_run_internals(struct rb_delivery *d)
         struct rb_sub *sub = d->internals[i];
         if (sub != NULL) {
             taken |= (sub->flags & RB_SUB_SHADOW) != 0
-                         ? run_imported(RB_CONTAINER(sub, struct rb_shadow, sub), d->msg)
-                         : run_internal(d->account, sub, d->msg);
+                         ? run_imported(RB_CONTAINER(sub, struct rb_shadow, sub), d->msg, phase)
+                         : run_internal(d->account, sub, d->msg, phase);
         }
     }
     core->internal_calls = calls.outer;

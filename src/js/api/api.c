@@ -17,6 +17,7 @@
 #include "js/api/api_inside.h"
 #include "js/backup/backup.h"
 #include "js/control/control.h"
+#include "js/control/pause.h"
 #include "js/meta/meta.h"
 #include "json/syntax.h"
 #include "proto/subject.h"
@@ -165,9 +166,9 @@ static bool on_request(struct rb_account *account, void *ctx, const struct rb_ms
         !rb_slice_equal(request->rest, api->account->ledger->name)) {
         rb_js_request_free(request); /* about another account */
     } else if (rb_js_in_cluster(request->js) && !(system && is_of_accounts(path))) {
-        rb_js_choose_responder(request);
+        rb_js_pause_admit(request, rb_js_choose_responder);
     } else {
-        rb_js_choose_home(request);
+        rb_js_pause_admit(request, rb_js_choose_home);
     }
     return true;
 }
@@ -296,4 +297,19 @@ void rb_js_api_timer(struct rb_js *js, struct rb_timer *timer)
 {
     struct rb_js_api_timed *timed = RB_CONTAINER(timer, struct rb_js_api_timed, timer);
     timed->fired(timed);
+}
+
+bool rb_js_api_has_requests(const struct rb_js_stream *stream)
+{
+    const struct rb_js_account *const account = stream->account;
+    const struct rb_js_api *const api = account->api;
+    RB_LIST_EACH (const struct rb_js_request, request, &account->requests.all, link) {
+        if (request->after_pause == NULL &&
+            (request->reading == stream || rb_slice_equal(request->name, stream->name) ||
+             (request->name.len == 0 && request->gather == NULL))) {
+            return true;
+        }
+    }
+    return rb_js_has_transfer(stream) || account->requests.listing_count > 0 ||
+           (api != NULL && !rb_list_empty(&api->purges));
 }

@@ -28,3 +28,8 @@ RB_MUST_CHECK enum rb_err rb_js_directs_reopen(struct rb_js_account *account);
 /** Takes LOADED of a wait that the API made (wait->tag RB_JS_WAIT_API). */
 void rb_js_api_loaded(struct rb_js *js, struct rb_msgstore_wait *wait);
 void rb_js_api_timer(struct rb_js *js, struct rb_timer *timer);
+
+/** True while a request that may concern the stream is under way in its home. */
+bool rb_js_api_has_requests(const struct rb_js_stream *stream);
+/** The same for direct gets, and for pulls that wait at the barrier. */
+bool rb_js_api_has_reads(const struct rb_js_stream *stream);

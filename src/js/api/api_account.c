@@ -5,6 +5,7 @@
 #include "core/account/account.h"
 #include "js/api/api_inside.h"
 #include "js/control/control.h"
+#include "js/control/pause.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta.h"
 
@@ -133,7 +134,7 @@ static void take_purge(struct rb_js *js, struct rb_js_call *call)
     struct rb_js_account *account = call->account;
     /* An account that was removed or deleted has kept its streams, but not its API. */
     struct rb_js_api *api = js->closing || !js->ready_to_serve ? NULL : rb_js_api_of(account);
-    if (api == NULL) {
+    if (api == NULL || rb_js_pause_keeps(account, call)) {
         return;
     }
     if (account->is_home) {

@@ -63,6 +63,7 @@ void rb_js_api_consumer_reset(struct rb_js_request *request);
 void rb_js_api_restore(struct rb_js_request *request);
 /** Ends direct gets in progress of a stream (NULL: of the whole account). */
 void rb_js_gets_end(struct rb_js_api *api, const struct rb_js_stream *stream);
+bool rb_js_has_gets(const struct rb_js_api *api, const struct rb_js_stream *stream);
 void rb_js_message_gets_end(const struct rb_js_stream *stream);
 /** Answers a direct get; `subject`: the part of its subject after the stream's name, or empty. */
 void rb_js_direct_request(struct rb_js_stream *stream, struct rb_slice subject,

@@ -391,6 +391,16 @@ static void begin(struct get *get)
     }
 }
 
+bool rb_js_has_gets(const struct rb_js_api *api, const struct rb_js_stream *stream)
+{
+    RB_LIST_EACH (const struct get, get, &api->gets, link) {
+        if (get->stream == stream) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void rb_js_gets_end(struct rb_js_api *api, const struct rb_js_stream *stream)
 {
     RB_LIST_EACH_SAFE (struct get, get, &api->gets, link) {

@@ -133,6 +133,7 @@ static enum rb_err listen(struct rb_js_api *api, struct direct *direct, struct r
         struct rb_internal_sub *internal = &direct->internals[i];
         internal->take = on_direct_get;
         internal->ctx = direct;
+        internal->set = &direct->stream->subs;
         internal->queue = direct->stream->traits.mqtt ? RB_S("") : RB_REPLICA_QUEUE;
         enum rb_err err =
             len >= (int)sizeof(subject)
@@ -154,9 +155,11 @@ static enum rb_err open_direct(struct rb_js_api *api, struct rb_js_stream *strea
     const struct rb_slice key = key_of(stream, for_origin, text);
     const struct rb_slice name = for_origin ? stream->config->mirror->name : stream->name;
     struct direct *direct = find(api, key);
-    if (direct != NULL) {
-        direct->stream = stream;
+    if (direct != NULL && direct->stream == stream) {
         return RB_OK;
+    }
+    if (direct != NULL) {
+        close_direct(api, direct);
     }
     direct = rb_alloc(budget, sizeof(*direct));
     if (direct == NULL || !rb_slice_set(budget, &direct->key, key)) {
@@ -319,4 +322,25 @@ void rb_js_direct_close(struct rb_js_stream *stream)
         close_for(api, stream, false);
         close_for(api, stream, true);
     }
+}
+
+static bool confirms(const struct rb_js_stream *stream, bool for_origin)
+{
+    char text[KEY_MAX];
+    const struct direct *const direct =
+        find(stream->account->api, key_of(stream, for_origin, text));
+    return direct != NULL &&
+           !(rb_list_empty(&direct->confirm.next) && rb_list_empty(&direct->confirm.covered));
+}
+
+bool rb_js_api_has_reads(const struct rb_js_stream *stream)
+{
+    const struct rb_js_account *const account = stream->account;
+    RB_LIST_EACH (const struct rb_js_barrier, barrier, &account->js->barriers->waiting, link) {
+        if (barrier->account == account && rb_slice_equal(barrier->stream, stream->name)) {
+            return true;
+        }
+    }
+    return account->api != NULL && (rb_js_has_gets(account->api, stream) ||
+                                    confirms(stream, false) || confirms(stream, true));
 }

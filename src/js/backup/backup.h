@@ -29,3 +29,5 @@ bool rb_js_archived_consumer(const struct rb_js_stream *stream, struct rb_arena 
                              struct rb_slice payload, uint64_t created_ns,
                              struct rb_js_consumer_config *ret_config, struct rb_out *state,
                              char why[RB_DOC_ERROR_MAX]);
+/** True while the stream is backed up or restored. */
+bool rb_js_has_transfer(const struct rb_js_stream *stream);

@@ -81,3 +81,14 @@ void rb_js_transfers_end(struct rb_js_account *account, const struct rb_js_strea
         }
     }
 }
+
+bool rb_js_has_transfer(const struct rb_js_stream *stream)
+{
+    RB_LIST_EACH (const struct rb_js_transfer, transfer, &stream->account->requests.transfers,
+                  link) {
+        if (transfer->stream == stream) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -131,6 +131,7 @@ static enum rb_err listen_next(struct rb_js_consumer *consumer, struct rb_intern
     const struct rb_js_stream *stream = consumer->stream;
     internal->take = on_next;
     internal->ctx = consumer;
+    internal->set = &consumer->stream->subs;
     return rb_js_listen_for_pulls(stream->account, domain, stream->name, consumer->name, internal);
 }
 

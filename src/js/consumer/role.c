@@ -93,3 +93,25 @@ void rb_js_consumer_shut(struct rb_js_consumer *consumer)
     rb_js_consumer_leader_shut(consumer);
     consumer->opened = false;
 }
+
+void rb_js_consumers_leave(struct rb_js_stream *stream, struct rb_list *timers)
+{
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        struct rb_js_consumer_leader *const leader = consumer->leader;
+        leader->look |= leader->watch != NULL; /* its next run watches again */
+        rb_js_consumer_unwatch(consumer);
+        rb_msgstore_forget(&leader->wait);
+        rb_list_remove(&consumer->link);
+        rb_wheel_park(&stream->account->js->wheel, &leader->alarm.timer, timers);
+    }
+    rb_js_tombstones_resign(stream->account, stream->name);
+}
+
+void rb_js_consumers_resume(struct rb_js_stream *stream)
+{
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        if (consumer->opened) {
+            rb_js_consumer_ready(consumer);
+        }
+    }
+}

@@ -7,6 +7,7 @@
 
 #include "base/steps.h"
 #include "js/control/gather_inside.h"
+#include "js/control/pause.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
 
@@ -222,9 +223,11 @@ static void take_question(struct rb_js *js, struct rb_js_call *call)
     struct question_head head;
     memcpy(&head, call->body.ptr, sizeof(head));
     if (!js->closing) {
-        reply(&(struct rb_js_asker){ call->account, head.node, call->number },
-              (enum rb_js_question)head.question,
-              rb_slice_of(call->body.ptr + sizeof(head), call->body.len - sizeof(head)));
+        /* The account's home gets only those that it has kept during a pause. */
+        (call->account->is_home ? rb_js_reply_to_question : reply)(
+            &(struct rb_js_asker){ call->account, head.node, call->number },
+            (enum rb_js_question)head.question,
+            rb_slice_of(call->body.ptr + sizeof(head), call->body.len - sizeof(head)));
     }
 }
 
@@ -248,7 +251,8 @@ void rb_js_reply_to_question(const struct rb_js_asker *asker, enum rb_js_questio
 {
     struct rb_js *js = asker->account->js;
     uint64_t homes = homes_for(asker->account, question, payload);
-    if (homes != 0) {
+    const bool paused = !rb_list_empty(&asker->account->requests.pauses);
+    if (homes != 0 || paused) {
         const struct question_head head = { asker->node, question };
         struct rb_out body;
         rb_out_init(&body, js->budget);
@@ -258,10 +262,12 @@ void rb_js_reply_to_question(const struct rb_js_asker *asker, enum rb_js_questio
                                          .account_name = asker->account->ledger->name,
                                          .number = asker->ticket,
                                          .body = rb_out_slice(&body) };
-        rb_js_call_send_all(js, call, body.failed ? 0 : homes);
+        if (!body.failed && !rb_js_pause_keeps(asker->account, &call)) {
+            rb_js_call_send_all(js, call, homes);
+        }
         rb_out_deinit(&body);
     }
-    if (homes == 0 || question == RB_JS_ASK_INFOS) {
+    if (!paused && (homes == 0 || question == RB_JS_ASK_INFOS)) {
         reply(asker, question, payload);
     }
 }

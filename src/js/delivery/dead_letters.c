@@ -162,7 +162,8 @@ static bool listen_for_answers(struct rb_js_consumer *consumer)
     rb_nuid(rb_js_consumer_js(consumer)->env, id);
     char name[RB_INBOX_NAME_MAX];
     (void)snprintf(name, sizeof(name), "_INBOX.JS.%.*s.*", RB_NUID_LEN, id);
-    return rb_js_inbox_open(inbox, consumer->stream->account, on_answer, consumer, name);
+    return rb_js_inbox_open(inbox, consumer->stream->account, &consumer->stream->subs, on_answer,
+                            consumer, name);
 }
 
 void rb_js_dead_stop(struct rb_js_consumer *consumer)

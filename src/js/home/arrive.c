@@ -7,7 +7,7 @@
  *
  * A home settles before it recovers anything, since the last start may have ended during a move, and once more when
  * all homes have made their moves. */
-#include "js/group/saved.h"
+#include "js/home/copy.h"
 #include "js/home/home_inside.h"
 
 /* ---- records of another log ---- */
@@ -67,25 +67,6 @@ bool rb_js_arrive_send(struct rb_js *js, uint32_t to, uint64_t group, uint64_t n
     return sent;
 }
 
-static enum rb_err write_records(struct rb_js *js, struct rb_js_moved_records *arrival)
-{
-    enum rb_err err = arrival->group != 0 ? RB_OK : rb_js_states_next_group(js, &arrival->group);
-    while (err == RB_OK && arrival->records.at != arrival->records.end) {
-        struct rb_reader in = arrival->records;
-        uint64_t numbers[4];
-        memcpy(numbers, rb_read_slice(&in, sizeof(numbers)).ptr, sizeof(numbers));
-        const struct rb_wal_record record = { (enum rb_wal_record_kind)numbers[0],
-                                              (uint8_t)numbers[1],
-                                              arrival->group,
-                                              numbers[2],
-                                              numbers[3],
-                                              rb_js_get_text(&in) };
-        err = rb_js_states_write(js, &record);
-        arrival->records = err == RB_OK ? in : arrival->records;
-    }
-    return err == RB_OK ? rb_js_states_durable(js) : err;
-}
-
 static void free_arrival(struct rb_js *js, struct rb_js_moved_records *arrival)
 {
     rb_list_remove(&arrival->link);
@@ -96,8 +77,9 @@ static void free_arrival(struct rb_js *js, struct rb_js_moved_records *arrival)
 void rb_js_arrivals_turn(struct rb_js *js)
 {
     RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &rb_js_home(js)->start.arrivals, link) {
-        enum rb_err err =
-            rb_js_home(js)->start.damages > 0 ? RB_ERR_CORRUPT : write_records(js, arrival);
+        enum rb_err err = rb_js_home(js)->start.damages > 0
+                              ? RB_ERR_CORRUPT
+                              : rb_js_copy_write(js, &arrival->group, &arrival->records);
         if (err == RB_ERR_FULL || err == RB_ERR_BUSY) {
             continue;
         }

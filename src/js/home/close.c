@@ -1,6 +1,6 @@
 /* close.c - the end of a shard's JetStream.
  *
- *   serving --close--> leads given away --> streams stop listening --> pending writes done
+ *   serving --close--> moves end --> leads given away --> streams stop listening --> pending writes done
  *     --> checkpoints --> stores closed --> log closed
  *
  * Clients are served meanwhile, so each stage takes some streams in a turn: they go from
@@ -142,7 +142,9 @@ static bool end_leads(struct rb_js *js)
 
 static void stop_serving(struct rb_js *js)
 {
-    if (end_leads(js)) {
+    if (!rb_js_migrations_close(js)) {
+        rb_js_home(js)->shutdown.begun_ns = js->now_ns;
+    } else if (end_leads(js)) {
         rb_wal_repeat_failed(js->log, false);
         begin_stage(js, RB_JS_CLOSE_LISTENING);
         end_listening(js);
@@ -285,6 +287,7 @@ static void free_stream(struct rb_js_stream *stream)
 void rb_js_destroy(struct rb_js *js)
 {
     rb_assert(rb_js_closed(js) || js->store_home == NULL);
+    rb_js_migrations_abandon(js);
     rb_js_recover_deinit(js);
     rb_js_meta_end(js);
     rb_js_snapshots_destroy(js); /* they refer to streams */

@@ -7,8 +7,8 @@
  *    checkpoints say so until the state is in the log. That state outlives the stream.
  * 2. Wipes begin at most once in PAUSE_NS, and each covers all erasures before it.
  * 3. No wipe waits for another one: a store without room for compaction does not hold the log.
- * 4. A stream may have been in another home before the start. So with the server's first erasure each home
- *    that has had a stream wipes its log, and the state stays until all have their own.
+ * 4. A stream may have been in another home. So an erasure asks each home to wipe its log that may have lost a stream
+ *    since its last wipe, or before the start. The state stays until these have their own.
  */
 #include "base/duration.h"
 #include "js/home/home_inside.h"
@@ -25,6 +25,11 @@
 static bool is_noted(const struct rb_js *js)
 {
     return rb_js_has_state(js->log, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0);
+}
+
+static uint64_t own_bit(const struct rb_js *js)
+{
+    return UINT64_C(1) << js->options.home;
 }
 
 static bool should_warn(struct rb_js *js, uint64_t begun_ns)
@@ -89,7 +94,8 @@ static void step_log(struct rb_js *js, bool may_begin)
     struct rb_js_erasure *const erasure = &rb_js_home(js)->erasure;
     if (!log_wipes(js)) {
         if (js->states->wipe_due && may_begin && rb_wal_wipe(js->log) == RB_OK) {
-            js->states->wipe_due = false;
+            js->states->wipe_due = js->states->wipe_is_asked = false;
+            js->homes->clean_homes |= own_bit(js);
             erasure->log_begun_ns = js->now_ns;
             erasure->begin_ns = js->now_ns + PAUSE_NS;
         }
@@ -113,25 +119,30 @@ static void step_log(struct rb_js *js, bool may_begin)
 /* ---- the home ---- */
 
 /* Invariant 4. */
-static void join(struct rb_js *js, bool works)
+static void ask_others(struct rb_js *js)
 {
-    if (works && !atomic_exchange(&js->homes->erased, true)) {
-        for (uint32_t home = 0; home < js->homes->options.shard_count; home++) {
-            rb_js_homes_wake(js->homes, home); /* one without streams has no timer */
-        }
-    }
-    if (js->homes->erased && !rb_js_home(js)->erasure.joined) {
-        rb_js_home(js)->erasure.joined = true;
-        js->states->wipe_due |= !works && js->states->next_group > RB_JS_HOME_GROUP + 1;
+    struct rb_js_homes *const homes = js->homes;
+    const uint64_t others = UINT64_MAX >> (64 - homes->options.shard_count) & ~own_bit(js);
+    const uint64_t asked = others & ~homes->clean_homes;
+    for (uint64_t rest = asked & ~atomic_fetch_or(&homes->asked_homes, asked); rest != 0;
+         rest &= rest - 1) {
+        rb_js_homes_wake(homes,
+                         (uint32_t)__builtin_ctzll(rest)); /* one without streams has no timer */
     }
 }
 
-/* Tells the others that this home's log is clean, or has the state. True if that holds for all. */
-static bool all_have_joined(struct rb_js *js)
+/* True if another home has asked. */
+static bool join(struct rb_js *js)
 {
-    const uint64_t own = rb_js_home(js)->erasure.joined ? UINT64_C(1) << js->options.home : 0;
-    const uint64_t all = UINT64_MAX >> (64 - js->homes->options.shard_count);
-    return ((atomic_fetch_or(&js->homes->erasure_homes, own) | own) & all) == all;
+    if ((js->homes->asked_homes & own_bit(js)) == 0) {
+        return false;
+    }
+    if (js->states->next_group <= RB_JS_HOME_GROUP + 1) {
+        js->homes->clean_homes |= own_bit(js); /* it has never had a stream */
+    } else if ((js->homes->clean_homes & own_bit(js)) == 0 && !js->states->wipe_due) {
+        js->states->wipe_due = js->states->wipe_is_asked = true;
+    }
+    return true;
 }
 
 void rb_js_erasure_step(struct rb_js *js)
@@ -141,9 +152,13 @@ void rb_js_erasure_step(struct rb_js *js)
     js->states->wipe_due |= noted && !erasure->looked;
     erasure->looked = true;
     erasure->noted = noted;
-    join(js, stores || js->states->wipe_due);
+    if (stores || (js->states->wipe_due && !js->states->wipe_is_asked)) {
+        ask_others(js);
+    }
+    const uint64_t answered = join(js) ? own_bit(js) : 0;
     if (!stores && !js->states->wipe_due && !log_wipes(js)) {
-        if (all_have_joined(js) && noted) { /* after an error: in the next step */
+        if ((js->homes->asked_homes &= ~answered) == 0 &&
+            noted) { /* after an error: in the next step */
             (void)!rb_js_states_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0);
         }
         return;
@@ -152,7 +167,7 @@ void rb_js_erasure_step(struct rb_js *js)
     rb_wheel_arm(&js->wheel, &erasure->timer, js->now_ns + ERASURE_STEP_NS);
     if (rb_js_states_note_erasure(js) == RB_OK && rb_js_states_durable(js) == RB_OK) {
         const bool may_begin = js->now_ns >= erasure->begin_ns;
-        (void)all_have_joined(js);
+        js->homes->asked_homes &= ~answered;
         step_stores(js, may_begin);
         step_log(js, may_begin);
     }

@@ -59,7 +59,6 @@ struct rb_js_moves {
 void rb_js_moves_begin(struct rb_js *js);
 /** True: all have ended. */
 bool rb_js_moves_turn(struct rb_js *js);
-void rb_js_move_was_read(struct rb_js *js, struct rb_wal_read *read);
 void rb_js_move_renamed(struct rb_js *js, struct rb_disk_op *op);
 /** The other home has written the records that it got of `group`, into its `new_group`. */
 void rb_js_move_written(struct rb_js *js, uint64_t group, uint64_t new_group, enum rb_err err);
@@ -97,6 +96,22 @@ void rb_js_arrivals_turn(struct rb_js *js);
 /** True: no group is marked any more. rb_js_arrivals_end() prepares another call. */
 bool rb_js_arrivals_settle(struct rb_js *js);
 void rb_js_arrivals_end(struct rb_js *js);
+
+/* migrate.c */
+
+struct rb_js_migrations {
+    struct rb_list queued, begun; /* those of its own streams */
+    uint32_t count, begun_count;
+    struct rb_list here; /* those whose present step is this home's */
+    uint64_t due_ns;
+};
+void rb_js_migrations_init(struct rb_js *js);
+bool rb_js_migrations_turn(struct rb_js *js);
+uint64_t rb_js_migrations_due(const struct rb_js *js);
+/** Lets no stream of the server begin to move. True: none moves any more. */
+bool rb_js_migrations_close(struct rb_js *js);
+/** After a simulated power loss: ends those of all homes, and puts their streams back. */
+void rb_js_migrations_abandon(struct rb_js *js);
 
 /* recover_find.c */
 /**
@@ -298,7 +313,6 @@ void rb_js_home_free(struct rb_js *js);
 struct rb_js_erasure {
     struct rb_timer timer; /* RB_JS_TIMER_ERASURE; armed while there is work */
     bool looked;           /* for the state that an earlier start has left */
-    bool joined;           /* it has heard of the server's first erasure since the start */
     bool noted;            /* the last step has left work, or a state in the log */
     uint64_t log_begun_ns;
     uint64_t begin_ns, warn_ns; /* no wipe begins, and no warning is logged, before these */
@@ -327,6 +341,7 @@ struct rb_js_home {
     /* Only this room sees the rest. */
     struct rb_js_shutdown shutdown;
     struct rb_js_erasure erasure;
+    struct rb_js_migrations migrations;
     struct rb_timer upkeep;
     bool worked;  /* in this turn, so far */
     bool damaged; /* replicas that damage concerns have yet to write their new identity */

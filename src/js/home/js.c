@@ -9,6 +9,7 @@
 #include "js/consumer/consumer.h"
 #include "js/consumer/tombstones.h"
 #include "js/control/control.h"
+#include "js/home/copy.h"
 #include "js/home/home_inside.h"
 #include "js/js.h"
 #include "js/leader/brake.h"
@@ -113,7 +114,7 @@ static void on_log_event(struct rb_js *js, const struct rb_wal_event *event)
         } else if (event->read->tag == RB_JS_READ_RECORD) {
             rb_js_grow_was_read(event->read);
         } else if (event->read->tag == RB_JS_READ_MOVE) {
-            rb_js_move_was_read(js, event->read);
+            rb_js_copy_was_read(event->read);
         } else if (event->read->tag == RB_JS_READ_PEERS) {
             rb_js_peers_was_read(js->peers, event->read);
         } else {
@@ -169,7 +170,7 @@ static void on_completion(struct rb_js *js, struct rb_disk_op *op)
         rb_js_peers_complete(js->peers, op);
     } else if (op->owner == js->snapshots) {
         rb_js_snapshots_written(js, op);
-    } else {
+    } else if (op->owner != &rb_js_home(js)->migrations) { /* their steps look at it */
         rb_assert(op->owner == js);
         rb_js_recover_disk(js, op);
     }
@@ -257,6 +258,9 @@ static bool turn_consumers(struct rb_js *js)
     rb_list_splice(&run, &js->ready);
     for (struct rb_list *link; (link = rb_pass_next(&pass, &run, &js->ready)) != NULL;) {
         struct rb_js_consumer *consumer = RB_CONTAINER(link, struct rb_js_consumer, link);
+        if (consumer->stream->paused) {
+            continue; /* until rb_js_consumers_resume() */
+        }
         /* Waits with a delivery while mail to other shards is full, or while a command that may
          * remove messages is unfinished. */
         if (js->core->mail_tight || rb_js_group_suspended(&consumer->stream->group)) {
@@ -352,6 +356,7 @@ static const struct home_part {
     { .check = flush_tally, .applies = true },
     { rb_js_accounts_turn, .applies = true },
     { turn_barriers, rb_js_barriers_due },
+    { rb_js_migrations_turn, rb_js_migrations_due },
     { .check = rb_js_brakes_turn, .due = rb_js_brakes_due },
     { rb_js_close_turn, rb_js_close_due },
     { .check = rb_js_upkeep_wake },
@@ -467,6 +472,7 @@ static void init_parts(struct rb_js_home *home)
     rb_js_leaders_init(js->leaders, js->budget);
     rb_js_staging_init(js);
     rb_js_reclaim_init(js);
+    rb_js_migrations_init(js);
     rb_js_assigning_init(js->assigning, js->wall_ns);
     rb_timer_init(&home->upkeep, RB_JS_TIMER_UPKEEP);
     rb_timer_init(&home->erasure.timer, RB_JS_TIMER_ERASURE);

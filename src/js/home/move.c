@@ -11,17 +11,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "js/group/saved.h"
+#include "js/home/copy.h"
 #include "js/home/home_inside.h"
 #include "js/lifecycle/lifecycle.h"
-#include "js/replica/replica.h"
 #include "js/stream/stream.h"
 
 #define MOVES_MAX 32u /* under way at once */
 #define CHECKPOINTS_MAX 2u
-#define MOVE_READ_BYTES (128u << 10)
-#define READ_BYTES_MAX (48u << 20)
-#define RECORDS_MAX 512u
 #define SEND_BYTES (256u << 10)
 
 enum move_step { SAVES, CLOSES, READS, SENDS, RENAMES, ENDED };
@@ -38,15 +34,10 @@ struct move {
     enum move_step step;
     struct rb_js_stream *stream; /* until its store is closed */
     uint32_t to, checkpoints;
-    uint64_t group;       /* here */
-    uint64_t new_group;   /* 0: the other home has not told it yet */
-    uint64_t base, next;  /* entries behind `base` move; `next` is to be read */
-    uint32_t state_count; /* that were read */
-    bool waits;           /* for the other home */
-    bool all_read;
-    struct rb_out records; /* read, and not sent yet */
-    struct rb_wal_read read;
-    struct rb_wal_record found[RECORDS_MAX];
+    uint64_t group;     /* here */
+    uint64_t new_group; /* 0: the other home has not told it yet */
+    bool waits;         /* for the other home */
+    struct rb_js_copy copy;
     struct rb_disk_op op;
     char from_name[RB_JS_DIRECTORY_MAX], to_name[RB_JS_DIRECTORY_MAX + 8];
 };
@@ -129,35 +120,6 @@ static void give_up(struct rb_js *js, struct move *move, enum rb_err err)
     move->step = ENDED;
 }
 
-static void put_record(struct move *move, struct rb_wal_record record)
-{
-    const uint64_t numbers[] = { record.kind, record.type, record.term, record.index };
-    rb_out_put(&move->records, rb_slice_of(numbers, sizeof(numbers)));
-    rb_js_put_text(&move->records, record.body);
-}
-
-/* The other log gets the mark first, and begins behind the entries that both checkpoints have. */
-static void begin_records(struct rb_js *js, struct move *move)
-{
-    struct rb_wal_group_info info;
-    uint64_t durable = rb_msgstore_durable_index(move->stream->store), term;
-    (void)rb_wal_group(js->log, move->group, &info);
-    bool trims = durable > info.base && rb_wal_term(js->log, move->group, durable, &term) == RB_OK;
-    move->base = trims ? durable : info.base;
-    move->next = move->base + 1;
-    put_record(move, (struct rb_wal_record){ RB_WAL_STATE, RB_JS_STATE_MOVING, .body = RB_S("m") });
-    if (move->base > 0) {
-        put_record(move,
-                   (struct rb_wal_record){ RB_WAL_PREFIX, .term = trims ? term : info.base_term,
-                                           .index = move->base });
-    }
-    uint64_t first = rb_js_home_incarnation(js);
-    if (rb_js_stream_begins_as(move->stream, first)) {
-        put_record(move, (struct rb_wal_record){ RB_WAL_STATE, RB_JS_STATE_FIRST, .index = first,
-                                                 .body = RB_S("f") });
-    }
-}
-
 static void save(struct rb_js *js, struct move *move)
 {
     struct rb_js_stream *stream = move->stream;
@@ -170,7 +132,7 @@ static void save(struct rb_js *js, struct move *move)
         rb_js_home(js)->start.goes_on = true;
         return;
     }
-    begin_records(js, move);
+    rb_js_copy_begin(&move->copy, stream, rb_msgstore_durable_index(stream->store));
     rb_js_stream_close_store(stream, rb_slice_of(NULL, 0));
     move->step = CLOSES;
 }
@@ -194,58 +156,11 @@ static enum rb_err mark(struct rb_js *js, struct move *move)
     return err;
 }
 
-/* False: all states were read. The new group has a directory of its own name. */
-static bool next_state(struct rb_js *js, const struct move *move, struct rb_wal_state_at *at)
-{
-    for (uint32_t count = 0; rb_wal_state_next(js->log, move->group, at);) {
-        if (at->type != RB_JS_STATE_MOVING && at->type != RB_JS_STATE_STORE &&
-            count++ == move->state_count) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static enum rb_err read_next(struct rb_js *js, struct move *move)
 {
-    struct rb_wal_state_at at = { 0 };
-    struct rb_wal_group_info info;
-    struct rb_wal_read *read = &move->read;
-    bool state = next_state(js, move, &at);
-    (void)rb_wal_group(js->log, move->group, &info);
-    move->all_read = !state && move->next > info.last;
-    if (move->all_read || move->records.len >= SEND_BYTES) {
-        move->step = SENDS;
-        return RB_OK;
-    }
-    for (;;) {
-        read->bytes = read->bytes != NULL ? read->bytes : rb_disk_alloc(js->disk, read->len);
-        enum rb_err err = read->bytes == NULL ? RB_ERR_MEMORY
-                          : state ? rb_wal_read_state(js->log, read, move->group, at.type, at.key)
-                                  : rb_wal_read_entries(js->log, read, move->group, move->next);
-        if (err != RB_ERR_INVALID || read->len >= READ_BYTES_MAX) {
-            return err == RB_OK ? RB_ERR_BUSY : err;
-        }
-        rb_disk_free(js->disk, read->bytes, read->len);
-        read->bytes = NULL;
-        read->len *= 2;
-    }
-}
-
-void rb_js_move_was_read(struct rb_js *js, struct rb_wal_read *read)
-{
-    struct move *move = read->owner;
-    if (read->err != RB_OK && read->err != RB_ERR_STALE) {
-        give_up(js, move, read->err);
-    }
-    for (uint32_t i = 0; read->err == RB_OK && i < read->record_count; i++) {
-        struct rb_wal_record record = read->records[i];
-        bool state = record.kind == RB_WAL_STATE;
-        record.body = state ? rb_js_replica_state_moved(record.type, record.body) : record.body;
-        put_record(move, record);
-        move->state_count += state;
-        move->next += !state;
-    }
+    const enum rb_err err = rb_js_copy_read(js, &move->copy, SEND_BYTES);
+    move->step = err == RB_OK ? SENDS : READS;
+    return err;
 }
 
 void rb_js_move_written(struct rb_js *js, uint64_t group, uint64_t new_group, enum rb_err err)
@@ -255,7 +170,7 @@ void rb_js_move_written(struct rb_js *js, uint64_t group, uint64_t new_group, en
             move->waits = false;
             rb_js_home(js)->start.goes_on = true;
             move->new_group = new_group;
-            move->step = move->all_read ? RENAMES : READS;
+            move->step = move->copy.all_read ? RENAMES : READS;
             if (err != RB_OK) {
                 give_up(js, move, err);
             }
@@ -265,11 +180,10 @@ void rb_js_move_written(struct rb_js *js, uint64_t group, uint64_t new_group, en
 
 static enum rb_err send(struct rb_js *js, struct move *move)
 {
-    move->waits =
-        !move->records.failed &&
-        rb_js_arrive_send(js, move->to, move->group, move->new_group, rb_out_slice(&move->records));
-    rb_out_deinit(&move->records);
-    rb_out_init(&move->records, js->budget);
+    move->waits = rb_js_arrive_send(js, move->to, move->group, move->new_group,
+                                    rb_out_slice(&move->copy.records));
+    rb_out_deinit(&move->copy.records);
+    rb_out_init(&move->copy.records, js->budget);
     return move->waits ? RB_ERR_BUSY : RB_ERR_MEMORY;
 }
 
@@ -297,7 +211,7 @@ void rb_js_move_renamed(struct rb_js *js, struct rb_disk_op *op)
 
 static bool is_busy(const struct move *move)
 {
-    return move->read.in_flight || move->op.in_flight;
+    return move->copy.read.in_flight || move->op.in_flight;
 }
 
 /* RB_ERR_BUSY, RB_ERR_FULL: an event of log, disk or store, or a call, brings the next step. */
@@ -324,8 +238,7 @@ static enum rb_err step_move(struct rb_js *js, struct move *move)
 static void free_move(struct rb_js *js, struct move *move)
 {
     rb_list_remove(&move->link);
-    rb_out_deinit(&move->records);
-    rb_disk_free(js->disk, move->read.bytes, move->read.len);
+    rb_js_copy_end(js, &move->copy);
     rb_free(js->budget, move, sizeof(*move));
 }
 
@@ -342,12 +255,6 @@ static bool begin_move(struct rb_js *js, struct rb_js_leaver *leaver)
     move->to = leaver->location->home;
     move->group = stream->group.options.id;
     rb_js_store_directory(rb_js_stream_files(stream), move->from_name);
-    rb_out_init(&move->records, js->budget);
-    move->read = (struct rb_wal_read){ .owner = move,
-                                       .tag = RB_JS_READ_MOVE,
-                                       .len = MOVE_READ_BYTES,
-                                       .records = move->found,
-                                       .record_max = RECORDS_MAX };
     move->op.owner = js;
     rb_list_append(&rb_js_home(js)->start.moves.begun, &move->link);
     return true;

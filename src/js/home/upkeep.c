@@ -22,7 +22,7 @@ static bool needs_timer(const struct rb_js *js)
 {
     return js->reclaim->stream_count > 0 || rb_js_space_watches(js) || retries_accounts(js) ||
            rb_js_home(js)->erasure.noted || js->states->wipe_due ||
-           (js->homes->erased && !rb_js_home(js)->erasure.joined);
+           (js->homes->asked_homes >> js->options.home & 1) != 0;
 }
 
 void rb_js_upkeep_wake(struct rb_js *js)

@@ -28,7 +28,7 @@ bool rb_js_brake_refuses(const struct rb_js_stream *stream, const struct rb_msg 
            !rb_msg_is_remote(msg) && rb_js_group_waits(&stream->group, 1);
 }
 
-static void open_gate(struct rb_js *js, struct rb_js_brake *brake)
+void rb_js_brake_open(struct rb_js *js, struct rb_js_brake *brake)
 {
     if (brake->ticket == 0) {
         return;
@@ -40,14 +40,17 @@ static void open_gate(struct rb_js *js, struct rb_js_brake *brake)
     brake->ticket = brake->shards = 0;
 }
 
-static void close_gate(struct rb_js *js, struct rb_js_stream *stream)
+void rb_js_brake_hold(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg)
 {
-    struct rb_js_brake *brake = &stream->leader->brake;
-    brake->ticket = rb_gates_close(js->core->gates, js->core->options.shard_index);
+    if (js->core->gates == NULL || msg->origin.kind == RB_ORIGIN_SERVER) {
+        return;
+    }
+    if (brake->ticket == 0) {
+        brake->ticket = rb_gates_close(js->core->gates, js->core->options.shard_index);
+    }
     if (brake->ticket != 0) { /* otherwise the next message tries again */
-        brake->moved_ns = js->now_ns;
-        brake->written = written(stream);
-        rb_list_append(&js->leaders->braking, &brake->link);
+        rb_gates_name(js->core->gates, brake->ticket, msg->origin.shard, msg->origin.cid);
+        brake->shards |= (uint64_t)(msg->from == NULL) << msg->origin.shard;
     }
 }
 
@@ -55,25 +58,21 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_brake *brake = &stream->leader->brake;
-    if (!is_behind(stream, 1) || js->core->gates == NULL || msg->origin.kind == RB_ORIGIN_SERVER) {
+    if (!is_behind(stream, 1) || brake->still) {
         return;
     }
-    if (rb_list_empty(&brake->link)) {
-        close_gate(js, stream);
-    }
-    if (brake->ticket == 0) {
-        return;
-    }
-    rb_gates_name(js->core->gates, brake->ticket, msg->origin.shard, msg->origin.cid);
-    if (msg->from == NULL) {
-        brake->shards |= UINT64_C(1) << msg->origin.shard;
+    rb_js_brake_hold(js, brake, msg);
+    if (brake->ticket != 0 && rb_list_empty(&brake->link)) {
+        brake->moved_ns = js->now_ns;
+        brake->written = written(stream);
+        rb_list_append(&js->leaders->braking, &brake->link);
     }
 }
 
 void rb_js_brake_release(struct rb_js_stream *stream)
 {
     struct rb_js_brake *brake = &stream->leader->brake;
-    open_gate(stream->account->js, brake);
+    rb_js_brake_open(stream->account->js, brake);
     brake->still = false;
     rb_list_remove(&brake->link);
 }
@@ -82,7 +81,7 @@ static void stand_still(struct rb_js *js, struct rb_js_stream *stream)
 {
     uint64_t skipped;
     stream->leader->brake.still = true;
-    open_gate(js, &stream->leader->brake);
+    rb_js_brake_open(js, &stream->leader->brake);
     if (rb_log_limit_pass(&js->still_limit, js->now_ns, &skipped)) {
         rb_log_wrn(js->text_log,
                    "JetStream's disk has written nothing for %u s: publishes to stream \"%.*s\" of "

@@ -42,3 +42,7 @@ void rb_js_brake_release(struct rb_js_stream *stream);
 void rb_js_brakes_turn(struct rb_js *js);
 /** When the disk will have stood still for too long; UINT64_MAX: no client is held back. */
 uint64_t rb_js_brakes_due(const struct rb_js *js);
+
+/** Closes the gate of any brake, and holds the sender of `msg` back until rb_js_brake_open(). */
+void rb_js_brake_hold(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg);
+void rb_js_brake_open(struct rb_js *js, struct rb_js_brake *brake);

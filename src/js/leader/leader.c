@@ -124,3 +124,30 @@ void rb_js_stream_ends_restore(struct rb_js_stream *stream)
         stream->leader->ends_restore = true;
     }
 }
+
+bool rb_js_leader_is_idle(const struct rb_js_stream *stream)
+{
+    const struct rb_js_leader *const leader = stream->leader;
+    uint32_t at = 0;
+    for (const struct rb_js_schedule *one;
+         (one = rb_map_next(&stream->state->schedules.map, &at)) != NULL;) {
+        if (one->wait.waiting) {
+            return false;
+        }
+    }
+    return leader == NULL || (leader->arming == NULL && rb_js_uploads_are_idle(leader));
+}
+
+void rb_js_leader_leave(struct rb_js_stream *stream, struct rb_list *timers)
+{
+    struct rb_wheel *const wheel = &stream->account->js->wheel;
+    uint32_t at = 0;
+    for (struct rb_js_schedule *one;
+         (one = rb_map_next(&stream->state->schedules.map, &at)) != NULL;) {
+        rb_wheel_park(wheel, &one->alarm.timer, timers);
+    }
+    if (stream->leader != NULL) {
+        rb_js_brake_release(stream);
+        rb_wheel_park(wheel, &stream->leader->alarm.timer, timers);
+    }
+}

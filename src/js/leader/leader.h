@@ -120,3 +120,10 @@ void rb_js_handover_begin(struct rb_js_stream *stream);
 /** True if it has given the lead away, and has not heard that the next leader listens. */
 bool rb_js_handover_waits(const struct rb_js_stream *stream);
 void rb_js_handover_end(struct rb_js_stream *stream);
+
+/* A move to another home (leader.c); the stream need not lead. */
+
+/** False while the leader works in slices. */
+bool rb_js_leader_is_idle(const struct rb_js_stream *stream);
+/** Opens the stream's gate, and moves the timers of leader and schedules to `timers`. */
+void rb_js_leader_leave(struct rb_js_stream *stream, struct rb_list *timers);

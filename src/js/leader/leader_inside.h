@@ -79,6 +79,8 @@ RB_MUST_CHECK enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader,
                                                 const struct rb_msg *msg);
 /** Call when a proposed message has an outcome; NULL: the log has failed. */
 void rb_js_uploads_applied(struct rb_js_leader *leader, const struct rb_js_outcome *outcome);
+/** True if it hashes no chunk at the moment. */
+bool rb_js_uploads_are_idle(const struct rb_js_leader *leader);
 /** Metadata that waits gets no answer. */
 void rb_js_uploads_drop(struct rb_js_leader *leader);
 

@@ -18,6 +18,7 @@ static enum rb_err listen_one(struct rb_js_stream *stream, struct rb_slice subje
                               struct rb_internal_sub *internal)
 {
     internal->ctx = stream;
+    internal->set = &stream->subs;
     const enum rb_err err = rb_js_listen(stream->account, subject, internal);
     if (err != RB_OK) {
         internal->take = NULL;

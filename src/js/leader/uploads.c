@@ -454,3 +454,13 @@ void rb_js_uploads_drop(struct rb_js_leader *leader)
     }
     rb_map_deinit(&leader->uploads_by_subject);
 }
+
+bool rb_js_uploads_are_idle(const struct rb_js_leader *leader)
+{
+    RB_LIST_EACH (const struct rb_js_upload, upload, &leader->uploads, link) {
+        if (upload->wait.waiting || rb_chore_waits(&upload->chore)) {
+            return false;
+        }
+    }
+    return true;
+}

@@ -24,6 +24,10 @@ void rb_js_stream_withdraw(struct rb_js_stream *stream)
     if (rb_list_empty(&stream->link)) {
         return;
     }
+    if (stream->subs.divert != NULL) { /* its migration will not find it any more */
+        stream->subs.divert = NULL;
+        stream->life->location->moving = false;
+    }
     rb_js_leader_stop(stream);
     rb_js_stream_stop_reads(stream);
     rb_js_handover_end(stream);
@@ -181,6 +185,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
     rb_js_account_hold(account);
     rb_list_init(&stream->link);
     rb_list_init(&stream->step_link);
+    rb_list_init(&stream->subs.subs);
     rb_js_work_init(&stream->work);
     rb_js_state_init(stream);
     init_life(stream);

@@ -51,10 +51,12 @@ struct rb_js_life {
     /* its home and its store */
     struct rb_js_location *location; /* held; NULL: of the meta group */
     struct rb_js_store_owner store_owner;
-    uint64_t store_id; /* of the directory of its store; 0: not opened yet */
-    bool damaged;      /* the store reported damage since it was opened */
-    bool moving_out;   /* home/move.c has the stream */
-    bool imported;     /* takeover/import.c fills it before it opens */
+    uint64_t store_id;                 /* of the directory of its store; 0: not opened yet */
+    bool damaged;                      /* the store reported damage since it was opened */
+    bool moving_out;                   /* home/move.c has the stream */
+    struct rb_js_migration *migration; /* home/migrate.c; NULL: none is under way */
+    uint64_t stays_until_ns;           /* after one that was given up */
+    bool imported;                     /* takeover/import.c fills it before it opens */
     /* role.c */
     struct rb_chore role_chore; /* opens or shuts consumers after a change of role */
     struct rb_list *changing;   /* the next one; NULL: that is not under way */

@@ -57,9 +57,10 @@ void rb_js_spill_end(struct rb_js_stream *stream);
 
 /* replace.c */
 /** As rb_js_stream_replace(), for a copy of its own store: the state stays. `consumers`: of rb_js_stream_save_consumers(). */
-RB_MUST_CHECK enum rb_err rb_js_stream_move(struct rb_js_stream *stream, struct rb_msgstore *store,
-                                            uint64_t store_id, struct rb_slice consumers,
-                                            struct rb_msgstore **ret_old);
+RB_MUST_CHECK enum rb_err rb_js_stream_take_files(struct rb_js_stream *stream,
+                                                  struct rb_msgstore *store, uint64_t store_id,
+                                                  struct rb_slice consumers,
+                                                  struct rb_msgstore **ret_old);
 
 /* checkpoint.c */
 void rb_js_saving_init(struct rb_js_saving *saving);
@@ -74,3 +75,6 @@ void rb_js_staging_step(struct rb_js_stream *stream);
 /** True if publishes are to wait for it to begin. */
 bool rb_js_staging_holds(const struct rb_js_stream *stream);
 void rb_js_staging_free(struct rb_js_stream *stream);
+
+/** staging.c: enters the stream's staging into its home, or takes it out. */
+void rb_js_staging_link(struct rb_js_stream *stream, bool linked);

@@ -53,9 +53,9 @@ enum rb_err rb_js_stream_replace(struct rb_js_stream *stream, struct rb_msgstore
     return loaded(stream, err);
 }
 
-enum rb_err rb_js_stream_move(struct rb_js_stream *stream, struct rb_msgstore *store,
-                              uint64_t store_id, struct rb_slice consumers,
-                              struct rb_msgstore **ret_old)
+enum rb_err rb_js_stream_take_files(struct rb_js_stream *stream, struct rb_msgstore *store,
+                                    uint64_t store_id, struct rb_slice consumers,
+                                    struct rb_msgstore **ret_old)
 {
     struct rb_reader reader = rb_reader_over(consumers);
     *ret_old = change_store(stream, store, store_id);

@@ -122,7 +122,7 @@ static enum rb_err take_copy(struct rb_js_stream *stream)
     rb_js_stream_follow(stream);
     stream->in_memory = false;
     stream->group.options.id = id;
-    enum rb_err err = rb_js_stream_move(stream, store, id, rb_out_slice(&consumers), &old);
+    enum rb_err err = rb_js_stream_take_files(stream, store, id, rb_out_slice(&consumers), &old);
     rb_out_deinit(&consumers);
     rb_msgstore_give(old, NULL, NULL);
     rb_msgstore_close(old);

@@ -42,6 +42,18 @@ void rb_js_staging_init(struct rb_js *js)
     rb_list_init(&js->streams->staging.all);
 }
 
+void rb_js_staging_link(struct rb_js_stream *stream, bool linked)
+{
+    struct rb_js *const js = stream->account->js;
+    struct rb_js_staging *const staging = stream->life->staging;
+    if (staging != NULL && linked) {
+        staging->stage.sent = &js->stats.staged;
+        rb_list_append(&js->streams->staging.all, &staging->link);
+    } else if (staging != NULL) {
+        rb_list_remove(&staging->link);
+    }
+}
+
 /* NULL: no memory. */
 static struct rb_js_staging *staging_of(struct rb_js_stream *stream)
 {
@@ -56,12 +68,11 @@ static struct rb_js_staging *staging_of(struct rb_js_stream *stream)
         staging->stream = stream;
         staging->stage = (struct rb_js_stage){ .store = stream->store,
                                                .clock_ns = &stream->clock_ns,
-                                               .sent = &js->stats.staged,
                                                .message_bytes = from->message_bytes,
                                                .backlog_bytes = from->backlog_bytes };
-        rb_list_append(&js->streams->staging.all, &staging->link);
     }
     life->staging = staging;
+    rb_js_staging_link(stream, true);
     return staging;
 }
 

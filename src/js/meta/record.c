@@ -126,6 +126,10 @@ bool rb_js_record_locate(struct rb_js *js, struct rb_slice subject, struct rb_sl
                                                 : rb_js_account_home(homes, account));
     }
     rb_js_ledger_release(ledger);
+    if (*ret_location != NULL && (*ret_location)->moving) {
+        rb_js_location_release(*ret_location);
+        return false;
+    }
     return !chooses || *ret_location != NULL;
 }
 

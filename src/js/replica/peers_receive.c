@@ -63,7 +63,7 @@ static void dispatch_messages(struct rb_js_peers *p, struct rb_js_remote *remote
             return;
         }
         struct rb_js_replica *r = rb_js_peers_replica(p, p->received.group);
-        if (r != NULL) {
+        if (r != NULL && !r->listing.holds) {
             dispatch_message(r, remote);
         } else {
             frame.payload = rb_slice_of(begin, (size_t)(reader.at - begin));

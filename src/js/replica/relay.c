@@ -214,7 +214,8 @@ enum rb_err rb_js_relay_list(struct rb_js_replica *r)
     if (r->listing.number != 0) {
         (void)rb_map_remove(&relay->listings, hash_listing(&r->listing), &r->listing);
     }
-    r->listing = (struct rb_js_listing){ r->number, r->peers->options.home };
+    r->listing.number = r->number;
+    r->listing.home = r->peers->options.home;
     enum rb_err err = rb_map_insert(&relay->listings, hash_listing(&r->listing), &r->listing);
     r->listing.number = err == RB_OK ? r->number : 0;
     rb_js_relay_unlock(r->peers, 0);
@@ -229,6 +230,24 @@ void rb_js_relay_unlist(struct rb_js_replica *r)
         (void)rb_map_remove(&relay->listings, hash_listing(&r->listing), &r->listing);
         rb_js_relay_unlock(r->peers, 0);
     }
+    rb_js_parcels_clear(&r->listing.held);
+}
+
+void rb_js_relay_hold(struct rb_js_replica *r, bool holds)
+{
+    struct rb_js_relay *const relay = r->peers->options.relay;
+    struct rb_js_listing *const listing = &r->listing;
+    relay_lock(relay);
+    listing->holds = holds;
+    listing->home = r->peers->options.home;
+    if (!holds && listing->held.bytes > 0) {
+        struct rb_js_relay_home *const home = &relay->homes[listing->home];
+        rb_list_splice(&home->inbox.list, &listing->held.list);
+        home->inbox.bytes += listing->held.bytes;
+        home->has_parcels = true;
+        listing->held.bytes = 0;
+    }
+    rb_js_relay_unlock(r->peers, 0);
 }
 
 bool rb_js_relay_pass_on(struct rb_js_peers *p, struct rb_home_id from, uint64_t group,
@@ -244,8 +263,13 @@ bool rb_js_relay_pass_on(struct rb_js_peers *p, struct rb_home_id from, uint64_t
     frame.unchecked = true;
     rb_js_frame_write(&frame, head);
     relay_lock(relay);
-    const struct rb_js_listing *listing = rb_map_find(&relay->listings, rb_js_frame_mark(group, 0),
+    struct rb_js_listing *const listing = rb_map_find(&relay->listings, rb_js_frame_mark(group, 0),
                                                       rb_slice_of(&group, sizeof(group)));
+    if (listing != NULL && listing->holds) {
+        (void)hold(&listing->held, from.node, &parcel, frame.payload); /* or it is lost */
+        rb_js_relay_unlock(p, 0);
+        return true;
+    }
     const bool found = listing != NULL && listing->home != p->options.home;
     parcel.to = found ? (uint8_t)listing->home : 0;
     rb_js_relay_unlock(p, found ? put_in_inbox(relay, from.node, &parcel, frame.payload) : 0);

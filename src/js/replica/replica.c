@@ -442,21 +442,27 @@ void rb_js_replica_fail(struct rb_js_replica *r, const char *why)
     }
 }
 
-static void deinit(struct rb_js_group *group)
+void rb_js_replica_unlink(struct rb_js_replica *r)
 {
-    struct rb_js_replica *r = group->replica;
-    struct rb_js_peers *p = r->peers;
+    struct rb_js_peers *const p = r->peers;
     rb_wheel_disarm(&p->wheel, &r->timer);
     rb_js_fetch_forget(r);
     rb_js_peers_forget(p, r);
     rb_list_remove(&r->tail.fetch_link);
     bool found = rb_map_remove(&p->groups, rb_js_frame_mark(r->number, 0), r);
     rb_assert(found);
+    p->sums_due = true;
+}
+
+static void deinit(struct rb_js_group *group)
+{
+    struct rb_js_replica *r = group->replica;
+    struct rb_js_peers *p = r->peers;
+    rb_js_replica_unlink(r);
     rb_js_relay_unlist(r);
     rb_js_tail_free(r);
     (void)rb_js_replica_set_terms(r, rb_slice_of(NULL, 0));
     rb_js_opening_free(r);
-    p->sums_due = true;
     group->replica = NULL;
     group->engine = &rb_js_local_engine;
     rb_free(p->options.budget, r->raft, r->raft_bytes);

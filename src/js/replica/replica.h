@@ -213,3 +213,18 @@ void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica
 void rb_js_replica_keep(struct rb_js_group *group, uint64_t index);
 /** False if some voters are out of disk space or memory, and no majority is left without them. */
 bool rb_js_replica_majority_has_room(const struct rb_js_group *group);
+
+/* A move to another home (replica_move.c). Each of these takes a group with local commit, too. */
+
+/** True for a healthy voter that leads or follows, and whose group does not change. */
+bool rb_js_replica_can_move(const struct rb_js_group *group);
+/** Call while the owner proposes nothing; a follower then hears nothing. True: the log has all, and nothing waits. */
+bool rb_js_replica_drain(struct rb_js_group *group);
+/** Takes a drained replica out of its home. */
+void rb_js_replica_leave(struct rb_js_group *group);
+/** Makes room for one more replica; `peers` may be NULL. False: memory refused. */
+bool rb_js_peers_reserve(struct rb_js_peers *peers);
+/** Call when the group has the log of its new home. `outdated`: rb_js_peers_is_outdated() of the former one. */
+void rb_js_replica_arrive(struct rb_js_group *group, struct rb_js_peers *peers, bool outdated);
+/** It hears the others again, and gets what they have sent meanwhile. */
+void rb_js_replica_resume(struct rb_js_group *group);

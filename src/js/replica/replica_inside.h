@@ -8,7 +8,7 @@
  *   replica_watch.c   why nobody leads             peers_clock.c    the agreed time of day
  *   tail*.c, fetch*.c its log                      peers_homes.c    which home has a replica
  *   terms.c           where its dropped terms ended peers_beat.c    the home's heartbeat
- *                                                  peers_way.c      own link or relay (relay_inside.h) */
+ *   replica_move.c    to another home              peers_way.c      own link or relay (relay_inside.h) */
 #pragma once
 
 #include "base/map.h"
@@ -125,10 +125,17 @@ __extension__ typedef unsigned __int128 rb_js_node_set;
 _Static_assert(RB_JS_SERVERS_MAX == RB_RAFT_MEMBERS_MAX && RB_RAFT_MEMBERS_MAX <= 128,
                "one bit each");
 
+struct rb_js_parcels {
+    struct rb_list list; /* struct rb_js_held */
+    uint64_t bytes;
+};
+
 /** A replica as the other homes find it (relay.c). */
 struct rb_js_listing {
     uint64_t number; /* 0: it is not listed */
     uint32_t home;
+    bool holds; /* the replica moves, so its messages wait in `held` */
+    struct rb_js_parcels held;
 };
 
 struct rb_js_replica {
@@ -137,8 +144,9 @@ struct rb_js_replica {
     struct rb_js_replica_hooks hooks;
     uint64_t number, home_key;
     bool spreads;
-    bool lost_as_only; /* while it is LOST: invariant 7 of replica_open.c */
-    bool recovered;    /* the log had its vote when it was opened */
+    bool lost_as_only;  /* while it is LOST: invariant 7 of replica_open.c */
+    bool left_outdated; /* replica_move.c: its last home had gone back before it left */
+    bool recovered;     /* the log had its vote when it was opened */
     uint8_t
         homes[RB_RAFT_MEMBERS_MAX]; /* peers_homes.c: of other replicas, by place in peers->nodes */
     rb_js_node_set detours;       /* commands are in the relay; they count as lost at `detour_ns` */
@@ -267,6 +275,8 @@ void rb_js_replica_set_lead(struct rb_js_replica *r, enum rb_js_lead lead);
 void rb_js_replica_depose(struct rb_js_replica *r);
 /** Gives commands of the queue to raft. False: the others wait for the log's writes. */
 bool rb_js_replica_propose(struct rb_js_replica *r);
+/** Takes it out of its home's tables, lists and timers. */
+void rb_js_replica_unlink(struct rb_js_replica *r);
 void rb_js_replica_fail(struct rb_js_replica *r, const char *why);
 
 /* replica_step.c */
@@ -459,11 +469,6 @@ struct rb_js_disk {
 
 #define RB_JS_LED_ELSEWHERE 64u
 
-struct rb_js_parcels {
-    struct rb_list list; /* struct rb_js_held */
-    uint64_t bytes;
-};
-
 /** relay_home.c */
 struct rb_js_relayed {
     uint64_t version;           /* of the news that this home has read */
@@ -597,6 +602,8 @@ enum rb_err rb_js_way_send(struct rb_js_peers *p, struct rb_js_remote *remote,
 /** Lets other homes find the replica under its present number. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_js_relay_list(struct rb_js_replica *r);
 void rb_js_relay_unlist(struct rb_js_replica *r);
+/** True: the relay keeps the replica's messages. False: it gives them to the replica's present home. */
+void rb_js_relay_hold(struct rb_js_replica *r, bool holds);
 void rb_js_parcels_clear(struct rb_js_parcels *parcels);
 /** Queues `parcel->frame` and `rest` as one frame, for the carrier's `link`. RB_ERR_FULL, RB_ERR_MEMORY: it is lost. */
 enum rb_err rb_js_relay_send(struct rb_js_peers *p, uint64_t node, enum rb_channel link,

@@ -552,6 +552,7 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
     r->snapshot_index = RB_JS_NO_SNAPSHOT;
     r->state_min = options->needs_state && options->first->count == 0;
     rb_timer_init(&r->timer, 0);
+    rb_list_init(&r->listing.held.list);
     rb_list_init(&r->removed);
     rb_list_init(&r->covered);
     rb_list_init(&r->reads);

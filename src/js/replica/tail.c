@@ -554,4 +554,6 @@ void rb_js_tail_free(struct rb_js_replica *r)
     }
     set_logged(r, 0);
     rb_free(r->peers->options.budget, tail->slots, tail->cap * sizeof(*tail->slots));
+    tail->slots = NULL;
+    tail->cap = 0;
 }

@@ -72,6 +72,8 @@ struct rb_js_request {
     uint32_t fence_count;
     struct rb_arena *arena; /* of documents; made when needed */
     struct rb_js_barrier barrier;
+    void (*after_pause)(
+        struct rb_js_request *request); /* control/pause.h; NULL: it waits for none */
     /* control/responder.c: in a cluster, until it is known who answers */
     struct rb_js_api_timed timed;
     struct rb_js_read read;

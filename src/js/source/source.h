@@ -66,3 +66,9 @@ struct rb_slice rb_js_source_why(const struct rb_js_stream *stream, uint32_t n, 
                                  size_t cap);
 /** Writes the n-th source, or the mirror, as in stream info: {..}. */
 void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, uint32_t n);
+
+/** For a move: false while the stream makes its sources. */
+bool rb_js_sources_are_idle(const struct rb_js_stream *stream);
+/** Takes them out of their home, and moves their timers to `timers`. */
+void rb_js_sources_leave(struct rb_js_stream *stream, struct rb_list *timers);
+void rb_js_sources_arrive(struct rb_js_stream *stream);

@@ -36,9 +36,11 @@ void rb_js_source_unlisten(struct rb_js_source *source)
 bool rb_js_source_listen_messages(struct rb_js_source *source)
 {
     rb_js_source_unlisten(source);
-    source->messages.internal = (struct rb_internal_sub){
-        .take = rb_js_source_take, .ctx = source, .imports = source->config->external != NULL
-    };
+    source->messages.internal =
+        (struct rb_internal_sub){ .take = rb_js_source_take,
+                                  .ctx = source,
+                                  .set = &source->stream->subs,
+                                  .imports = source->config->external != NULL };
     source->hears_messages = rb_js_listen(source->stream->account, deliver_subject(source),
                                           &source->messages.internal) == RB_OK;
     return source->hears_messages;
@@ -67,6 +69,6 @@ bool rb_js_source_listen(struct rb_js_source *source, uint32_t form)
         random_token(js, source->token);
     }
     (void)rb_js_source_reply(source, form, reply);
-    return rb_js_inbox_open(&source->answers[form], source->stream->account,
+    return rb_js_inbox_open(&source->answers[form], source->stream->account, &source->stream->subs,
                             rb_js_source_take_answer, source, reply);
 }

@@ -179,6 +179,13 @@ static bool compile(struct rb_js_source *source)
     return source->transforms != NULL;
 }
 
+static void link_source(struct rb_js_source *source)
+{
+    struct rb_js_account *const account = source->stream->account;
+    account->ledger->source_homes |= UINT64_C(1) << account->js->options.home;
+    rb_list_append(&account->sources, &source->of_account);
+}
+
 static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_config *config)
 {
     struct rb_js *js = stream->account->js;
@@ -202,8 +209,7 @@ static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_c
         return RB_ERR_MEMORY;
     }
     source->config = copy;
-    stream->account->ledger->source_homes |= UINT64_C(1) << js->options.home;
-    rb_list_append(&stream->account->sources, &source->of_account);
+    link_source(source);
     rb_list_append(&stream->sources->list, &source->of_stream);
     if (!compile(source) || !rb_js_source_key(source->config, source->arena, &source->key) ||
         rb_map_insert(&stream->sources->map, hash_source(source), source) != RB_OK) {
@@ -456,4 +462,32 @@ void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, u
         rb_json_array_end(out);
     }
     rb_json_object_end(out);
+}
+
+bool rb_js_sources_are_idle(const struct rb_js_stream *stream)
+{
+    return stream->sources == NULL || !rb_chore_waits(&stream->sources->making);
+}
+
+void rb_js_sources_leave(struct rb_js_stream *stream, struct rb_list *timers)
+{
+    struct rb_wheel *const wheel = &stream->account->js->wheel;
+    if (stream->sources == NULL) {
+        return;
+    }
+    rb_msgstore_forget(&stream->sources->compared);
+    rb_wheel_park(wheel, &stream->sources->retry.timer, timers);
+    RB_LIST_EACH (struct rb_js_source, source, &stream->sources->list, of_stream) {
+        rb_wheel_park(wheel, &source->alarm.timer, timers);
+        rb_list_remove(&source->of_account);
+    }
+}
+
+void rb_js_sources_arrive(struct rb_js_stream *stream)
+{
+    if (stream->sources != NULL) {
+        RB_LIST_EACH (struct rb_js_source, source, &stream->sources->list, of_stream) {
+            link_source(source);
+        }
+    }
 }

@@ -276,7 +276,7 @@ void rb_js_publish_give_up(struct rb_js_stream *stream, struct rb_js_outcome *ou
 bool rb_js_remember_id(struct rb_js_stream *stream, struct rb_slice id)
 {
     struct rb_js_state *const state = stream->state;
-    struct rb_js_pools *pools = &stream->account->js->pools;
+    struct rb_js_pools *pools = stream->pools;
     if (state->last_msg_id.len > 0) {
         rb_js_pools_give(pools, (void *)(uintptr_t)state->last_msg_id.ptr, state->last_msg_id.len);
         state->last_msg_id = rb_slice_of(NULL, 0);

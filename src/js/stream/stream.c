@@ -42,16 +42,20 @@ struct rb_js_stream *rb_js_stream_after(struct rb_js_account *account, struct rb
     return at == &account->streams ? NULL : RB_CONTAINER(at, struct rb_js_stream, link);
 }
 
-enum rb_err rb_js_stream_name(struct rb_js_stream *stream)
+enum rb_err rb_js_streams_reserve(struct rb_js_account *account)
 {
-    struct rb_js_account *account = stream->account;
     if (account->stream_map.equal == NULL) {
         rb_map_init(&account->stream_map, account->js->budget, 0, name_equal, name_hash);
     }
-    enum rb_err err = rb_map_insert(&account->stream_map, rb_slice_hash(stream->name), stream);
-    if (err != RB_OK) {
-        return err;
-    }
+    return rb_map_reserve(&account->stream_map);
+}
+
+void rb_js_stream_link(struct rb_js_stream *stream)
+{
+    struct rb_js_account *const account = stream->account;
+    const enum rb_err err =
+        rb_map_insert(&account->stream_map, rb_slice_hash(stream->name), stream);
+    rb_assert(err == RB_OK);
     struct rb_list *at = account->streams.prev;
     while (at != &account->streams &&
            rb_slice_order(RB_CONTAINER(at, struct rb_js_stream, link)->name, stream->name) > 0) {
@@ -59,20 +63,35 @@ enum rb_err rb_js_stream_name(struct rb_js_stream *stream)
     }
     rb_list_append(at->next, &stream->link); /* before the one that follows */
     account->stream_count++;
-    account->ledger->streams++;
-    atomic_fetch_add_explicit(&account->js->shared->streams, !account->hidden,
-                              memory_order_relaxed);
-    return RB_OK;
 }
 
-void rb_js_stream_unname(struct rb_js_stream *stream)
+enum rb_err rb_js_stream_name(struct rb_js_stream *stream)
+{
+    const struct rb_js_account *const account = stream->account;
+    const enum rb_err err = rb_js_streams_reserve(stream->account);
+    if (err == RB_OK) {
+        rb_js_stream_link(stream);
+        account->ledger->streams++;
+        atomic_fetch_add_explicit(&account->js->shared->streams, !account->hidden,
+                                  memory_order_relaxed);
+    }
+    return err;
+}
+
+void rb_js_stream_unlink(struct rb_js_stream *stream)
 {
     struct rb_js_account *const account = stream->account;
     const bool found = rb_map_remove(&account->stream_map, rb_slice_hash(stream->name), stream);
     rb_assert(found);
     rb_list_remove(&stream->link);
-    account->js->api.tell_state(account, stream->name);
     account->stream_count--;
+}
+
+void rb_js_stream_unname(struct rb_js_stream *stream)
+{
+    struct rb_js_account *const account = stream->account;
+    rb_js_stream_unlink(stream);
+    account->js->api.tell_state(account, stream->name);
     account->ledger->streams--;
     atomic_fetch_sub_explicit(&account->js->shared->streams, !account->hidden,
                               memory_order_relaxed);

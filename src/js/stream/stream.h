@@ -182,6 +182,8 @@ struct rb_js_stream {
     struct rb_js_sources *sources;   /* source/source_set.c */
     struct rb_js_recovery *recovery; /* home/recover_job.c */
     struct rb_list step_link;        /* in js->streams->stepping */
+    struct rb_sub_set subs;          /* its own, and those of its consumers and sources */
+    bool paused;                     /* it moves to another home, so its consumers do not run */
     bool wants_staging;              /* large messages queue up */
 
     /* its configuration */
@@ -237,9 +239,10 @@ struct rb_js_stream {
     uint64_t restore_index;
 
     /* this replica's present or last lead */
-    uint64_t led_since_ns; /* wall clock; for documents */
-    uint64_t led_until_ns; /* monotonic: when it lost the lead last; 0: never */
-    uint64_t led_index;    /* the last entry that it had when it lost the lead */
+    uint64_t led_since_ns;  /* wall clock; for documents */
+    uint64_t led_until_ns;  /* monotonic: when it lost the lead last; 0: never */
+    uint64_t opening_count; /* leader/schedules.c */
+    uint64_t led_index;     /* the last entry that it had when it lost the lead */
     uint64_t given_ns;   /* monotonic: when the leader before gave it the lead; 0: it was elected */
     uint32_t epoch;      /* epochs.h: the id that it drew when it took the lead */
     bool spans_clusters; /* the stream is moving to or from another cluster */
@@ -343,6 +346,11 @@ static inline bool rb_js_staging_pays(const struct rb_js_stream *stream, size_t 
 RB_MUST_CHECK enum rb_err rb_js_stream_name(struct rb_js_stream *stream);
 /** Removes the stream from the account's names. */
 void rb_js_stream_unname(struct rb_js_stream *stream);
+/** Makes room for one more name. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_streams_reserve(struct rb_js_account *account);
+/** These two change only this home's names, for a stream that moves. The first needs that room. */
+void rb_js_stream_link(struct rb_js_stream *stream);
+void rb_js_stream_unlink(struct rb_js_stream *stream);
 /** The life cycle takes a step with the stream before the next commands go to the log. */
 void rb_js_stream_step_later(struct rb_js_stream *stream);
 /** Time of the command, but never before that of an earlier one. */

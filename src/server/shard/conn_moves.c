@@ -117,6 +117,35 @@ static void set_stage(struct rb_shard *shard, struct rb_move_batch *batch, enum 
     }
 }
 
+/* A batch that is under way changes the phase by itself. */
+static uint64_t make_cut(void *ctx)
+{
+    _Atomic uint64_t *const phase = &moves_of(ctx)->phase;
+    const uint64_t before =
+        atomic_fetch_add(phase, 0); /* unlike a load, it publishes the interest */
+    uint64_t idle = before;
+    if (rb_cut_stage(before) == RB_CUT_IDLE) {
+        (void)atomic_compare_exchange_strong(
+            phase, &idle, rb_cut_phase(rb_cut_batch(before) + 1, RB_CUT_IDLE, 0, 0));
+    }
+    return before + 1;
+}
+
+/* Invariant 3. */
+static bool is_past(void *ctx, uint64_t phase)
+{
+    const struct rb_shard *const shard = ctx;
+    bool past = shard->moves.begun >= phase;
+    for (uint32_t i = 0; shard->moves.begun >= phase && i < shard->count; i++) {
+        if (atomic_load(&moves_of(shard)->begun[i]) < phase &&
+            !rb_mail_is_idle(shard->options.shared->mail, i)) {
+            rb_transport_wake(shard->core.transport, i);
+            past = false;
+        }
+    }
+    return past;
+}
+
 bool rb_conn_moves_involve(const struct rb_shard *shard)
 {
     const uint64_t phase = atomic_load(&moves_of(shard)->phase);
@@ -366,6 +395,8 @@ void rb_conn_moves_init(struct rb_shard *shard)
     for (uint32_t i = 0; i < shard->count; i++) {
         rb_list_init(&shard->moves.queued[i]);
     }
+    shard->core.shards.cut = make_cut;
+    shard->core.shards.is_past = is_past;
     rb_timer_init(&shard->moves.timer, RB_TIMER_CONN_MOVES);
     shard->core.on_timer[RB_TIMER_CONN_MOVES] = fire_moves;
 }
