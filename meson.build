@@ -80,6 +80,7 @@ foreach folder : ['src/base', 'src/json', 'src/proto', 'src/raft', 'src/auth', '
   subdir(folder)
 endforeach
 subdir('src')
+program_files = files('src/server/process/main.c', 'src/server/process/reload_socket.c', 'src/server/process/signals.c')
 if not meson.is_subproject() and dependency('cmocka', required: false).found()
   subdir('tests')
   if get_option('sanitizers') == 'none'
@@ -104,7 +105,7 @@ all_deps = [
 ]
 library_names = ['liburing', 'libssl', 'libcrypto', 'libxcrypt', 'libsodium', 'jansson', 'libxxhash', 'liblz4', 'zlib']
 installed = not meson.is_subproject()
-exe_ringbus = executable('ringbus', 'src/server/process/main.c', 'src/server/process/reload_socket.c', 'src/server/process/signals.c',
+exe_ringbus = executable('ringbus', program_files,
   dependencies: [lib_server], include_directories: [inc_base, inc_core], install: installed, build_by_default: installed)
 if get_option('static_program')
   # From objects, since a library of this project would bring its shared dependencies along.

@@ -48,3 +48,6 @@ consumer_wraps = declare_dependency(link_args: '-Wl,--wrap=' + ',--wrap='.join([
 # JetStream of one shard by hand, or of several servers in one thread; whole servers.
 js_rigs = declare_dependency(dependencies: [sim_common, optimised_rigs, lib_js])
 simulated_nodes = declare_dependency(dependencies: [sim_common, optimised_rigs, lib_server])
+
+executable('moving_ringbus', 'moving_ringbus.c', program_files,
+  dependencies: [rig_headers.partial_dependency(includes: true), lib_server], link_args: '-Wl,--wrap=rb_shard_turn')

@@ -16,6 +16,7 @@
     X(STALL, "pause of a shard")                                                                   \
     X(RELOAD, "reload")                                                                            \
     X(RESHARD, "start with other shards")                                                          \
+    X(STREAM_MOVE, "move of a stream")                                                             \
     X(CLIENT_MOVE, "move of a client")                                                             \
     X(RENAME, "new name")                                                                          \
     X(CLONE, "clone")                                                                              \

@@ -20,6 +20,7 @@
 #include "server/node/settings.h"
 #include "server/system/events.h"
 #include "storage/disk/sim.h"
+#include "stream_moves.h"
 
 static void log_sink(void *ctx, enum rb_log_level level, const char *message)
 {
@@ -444,6 +445,7 @@ bool node_turn(struct node *node)
             continue;
         }
         node_move_clients(node, at);
+        node_move_streams(node, at);
         (void)rb_sim_transport_woken(node->transports[at]);
         work |= rb_shard_turn(node->shards[at], 0);
     }

@@ -72,7 +72,7 @@ struct node {
     struct rb_task reload_task;
     struct node_moves {
         uint64_t msgs, done;
-    } client_moves[RB_SHARDS_MAX]; /* counters, as client_moves.c has seen them */
+    } client_moves[RB_SHARDS_MAX], stream_moves[RB_SHARDS_MAX]; /* counters, as last seen */
     struct rb_node_shared shared;
     struct rb_mail mail;
     struct rb_account_table accounts;
