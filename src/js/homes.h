@@ -48,6 +48,8 @@ struct rb_js_homes {
     _Atomic uint64_t clean_homes, asked_homes;
     /* home/migrate.c */
     _Atomic uint32_t migration_count;
+    _Atomic uint32_t pause_count,
+        report_count; /* no stream pauses while a report visits the homes */
     _Atomic bool closes;
     struct rb_js *givers[RB_SHARDS_MAX]; /* only for a simulated power loss */
     _Atomic uint32_t starting_count;     /* shards that take no requests yet */

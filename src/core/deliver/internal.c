@@ -10,14 +10,14 @@ static bool run_internal(struct rb_account *account, struct rb_sub *sub, const s
                          uint64_t phase)
 {
     const struct rb_internal_sub *internal = RB_CONTAINER(sub, struct rb_internal_sub, sub);
+    if (msg->trace != NULL && !internal->traces && rb_trace_only(msg->trace)) {
+        return false;
+    }
     if (internal->set != NULL && internal->set->divert != NULL) {
-        if (msg->trace == NULL || !rb_trace_only(msg->trace)) {
-            internal->set->divert(internal->set->ctx, internal, msg, phase);
-        }
+        internal->set->divert(internal->set->ctx, internal, msg, phase);
         return true;
     }
-    return (msg->trace == NULL || internal->traces || !rb_trace_only(msg->trace)) &&
-           internal->take(account, internal->ctx, msg);
+    return internal->take(account, internal->ctx, msg);
 }
 
 /* Calls the importer's function with the message as the importer sees it. */

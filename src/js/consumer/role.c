@@ -104,7 +104,6 @@ void rb_js_consumers_leave(struct rb_js_stream *stream, struct rb_list *timers)
         rb_list_remove(&consumer->link);
         rb_wheel_park(&stream->account->js->wheel, &leader->alarm.timer, timers);
     }
-    rb_js_tombstones_resign(stream->account, stream->name);
 }
 
 void rb_js_consumers_resume(struct rb_js_stream *stream)

@@ -18,6 +18,11 @@ struct tombstone {
     uint8_t names[];
 };
 
+static size_t tombstone_bytes(const struct tombstone *tombstone)
+{
+    return sizeof(*tombstone) + tombstone->stream.len + tombstone->consumer.len;
+}
+
 static void release_tombstone(struct tombstone *tombstone)
 {
     struct rb_js_account *const account = tombstone->account;
@@ -29,16 +34,17 @@ static void release_tombstone(struct tombstone *tombstone)
     rb_wheel_disarm(&account->js->wheel, &tombstone->timer);
     rb_list_remove(&tombstone->link);
     account->tombstone_count--;
-    rb_free(account->js->budget, tombstone,
-            sizeof(*tombstone) + tombstone->stream.len + tombstone->consumer.len);
+    rb_free(account->js->budget, tombstone, tombstone_bytes(tombstone));
 }
 
 static bool refuse_pull(struct rb_account *of, void *ctx, const struct rb_msg *msg)
 {
+    const struct tombstone *const tombstone = ctx;
     char fields[RB_JS_STATUS_MAX];
     if (msg->reply.len > 0) {
         (void)snprintf(fields, sizeof(fields), "Nats-Subject: %.*s\r\n", RB_S_ARG(msg->subject));
-        rb_js_send_status(ctx, msg->reply, RB_S(""), RB_S("503"), rb_slice_text(fields));
+        rb_js_send_status(tombstone->account, msg->reply, RB_S(""), RB_S("503"),
+                          rb_slice_text(fields));
     }
     return true;
 }
@@ -54,7 +60,7 @@ void rb_js_tombstone_add(struct rb_js_account *account, struct rb_slice stream,
     if (tombstone == NULL) {
         return;
     }
-    if (account->tombstone_count == TOMBSTONES_MAX) {
+    if (account->tombstone_count >= TOMBSTONES_MAX) {
         release_tombstone(RB_CONTAINER(account->tombstones.next, struct tombstone, link));
     }
     struct rb_writer names = rb_writer_over(tombstone->names, stream.len + consumer.len);
@@ -67,9 +73,12 @@ void rb_js_tombstone_add(struct rb_js_account *account, struct rb_slice stream,
     account->tombstone_count++;
     rb_timer_init(&tombstone->timer, RB_JS_TIMER_TOMBSTONE);
     rb_wheel_arm(&js->wheel, &tombstone->timer, js->now_ns + LIFETIME_NS);
+    struct rb_js_stream *const owner = consumer.len > 0 ? rb_js_stream_any(account, stream) : NULL;
     const struct rb_slice domains[] = { RB_S(""), js->settings->domain };
     for (uint32_t i = 0; i < 1u + (domains[1].len > 0); i++) {
-        tombstone->subs[i] = (struct rb_internal_sub){ .take = refuse_pull, .ctx = account };
+        tombstone->subs[i] = (struct rb_internal_sub){ .take = refuse_pull,
+                                                       .ctx = tombstone,
+                                                       .set = owner == NULL ? NULL : &owner->subs };
         (void)rb_js_listen_for_pulls(account, domains[i], stream,
                                      consumer.len > 0 ? consumer : RB_S("*"), &tombstone->subs[i]);
     }
@@ -93,6 +102,31 @@ void rb_js_tombstones_resign(struct rb_js_account *account, struct rb_slice stre
             release_tombstone(tombstone);
         }
     }
+}
+
+void rb_js_tombstones_leave(struct rb_js_stream *stream, struct rb_list *taken,
+                            struct rb_list *timers)
+{
+    struct rb_js_account *const account = stream->account;
+    RB_LIST_EACH_SAFE (struct tombstone, tombstone, &account->tombstones, link) {
+        if (tombstone->subs[0].set == &stream->subs) {
+            rb_wheel_park(&account->js->wheel, &tombstone->timer, timers);
+            rb_list_remove(&tombstone->link);
+            rb_list_append(taken, &tombstone->link);
+            account->tombstone_count--;
+            rb_budget_give(account->js->budget, tombstone_bytes(tombstone));
+        }
+    }
+}
+
+void rb_js_tombstones_arrive(struct rb_js_account *account, struct rb_list *taken)
+{
+    RB_LIST_EACH (struct tombstone, tombstone, taken, link) {
+        tombstone->account = account;
+        account->tombstone_count++;
+        rb_budget_adopt(account->js->budget, tombstone_bytes(tombstone));
+    }
+    rb_list_splice(&account->tombstones, taken);
 }
 
 void rb_js_tombstones_close(struct rb_js_account *account)

@@ -17,6 +17,10 @@ void rb_js_tombstone_remove(struct rb_js_account *account, struct rb_slice strea
                             struct rb_slice consumer);
 /** Removes those of the stream's consumers; call when this server ceases to lead it. */
 void rb_js_tombstones_resign(struct rb_js_account *account, struct rb_slice stream);
+/** Those move with their stream, which takes their subscriptions along. */
+void rb_js_tombstones_leave(struct rb_js_stream *stream, struct rb_list *taken,
+                            struct rb_list *timers);
+void rb_js_tombstones_arrive(struct rb_js_account *account, struct rb_list *taken);
 void rb_js_tombstones_close(struct rb_js_account *account);
 /** Handles RB_JS_TIMER_TOMBSTONE. */
 void rb_js_tombstone_timer(struct rb_timer *timer);

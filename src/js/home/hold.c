@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "core/account/share.h"
+#include "core/deliver/trace.h"
 #include "js/home/home_inside.h"
 
 #define GATE_BYTES (1u << 20)
@@ -28,19 +29,20 @@ struct stand_in {
     uint8_t subject[];
 };
 
-void rb_js_hold_begin(struct rb_js_hold *hold, struct rb_js_account *account)
+void rb_js_hold_begin(struct rb_js_hold *hold, struct rb_js_account *account,
+                      struct rb_slice stream)
 {
     hold->account = account;
+    hold->stream = stream;
     rb_js_account_hold(account);
     rb_list_init(&hold->messages);
     rb_list_init(&hold->stand_ins.subs);
     rb_list_init(&hold->carried);
 }
 
-static void keep_message(void *ctx, const struct rb_internal_sub *internal,
+static void keep_message(struct rb_js_hold *hold, const struct rb_internal_sub *internal,
                          const struct rb_msg *msg, uint64_t phase)
 {
-    struct rb_js_hold *const hold = ctx;
     struct rb_js *const js = hold->account->js;
     const size_t len =
         msg->subject.len + msg->reply.len + msg->payload.len + msg->sender.len + msg->shown.len;
@@ -71,6 +73,27 @@ static void keep_message(void *ctx, const struct rb_internal_sub *internal,
     }
 }
 
+/* A trace cannot wait, so it names the stream without the outcome. The stream stores no trace headers. */
+static void take_diverted(void *ctx, const struct rb_internal_sub *internal,
+                          const struct rb_msg *msg, uint64_t phase)
+{
+    struct rb_js_hold *const hold = ctx;
+    struct rb_msg plain;
+    if (msg->trace == NULL || !internal->traces) {
+        keep_message(hold, internal, msg, phase);
+        return;
+    }
+    rb_trace_stream(msg->trace, hold->stream, msg->subject, false, RB_S(""));
+    struct rb_buf *const buf =
+        rb_trace_only(msg->trace)
+            ? NULL
+            : rb_trace_redirect(hold->account->js->core, msg, RB_TRACE_DISABLED, &plain);
+    if (buf != NULL) {
+        keep_message(hold, internal, &plain, phase);
+        rb_buf_release(buf);
+    }
+}
+
 static void drop_message(struct rb_js_hold *hold, struct held_message *held)
 {
     rb_list_remove(&held->link);
@@ -81,7 +104,7 @@ static void drop_message(struct rb_js_hold *hold, struct held_message *held)
 
 void rb_js_hold_divert(struct rb_js_hold *hold, struct rb_js_stream *stream)
 {
-    stream->subs.divert = hold->stand_ins.divert = keep_message;
+    stream->subs.divert = hold->stand_ins.divert = take_diverted;
     stream->subs.ctx = hold->stand_ins.ctx = hold;
 }
 
@@ -98,6 +121,7 @@ static bool add_stand_in(struct rb_js_hold *hold, struct rb_internal_sub *origin
     one->own.internal = (struct rb_internal_sub){ .take = original->take,
                                                   .queue = original->queue,
                                                   .set = &hold->stand_ins,
+                                                  .traces = original->traces,
                                                   .imports = original->imports,
                                                   .doubled = original->queue.len == 0 };
     one->original = original;

@@ -12,6 +12,7 @@
 /** Zeroed at first. */
 struct rb_js_hold {
     struct rb_js_account *account; /* held; NULL: it has not begun, or has ended */
+    struct rb_slice stream;        /* borrowed */
     struct rb_list messages;
     uint64_t bytes; /* of those, in the home's budget */
     struct rb_js_brake brake;
@@ -19,7 +20,8 @@ struct rb_js_hold {
     struct rb_list carried; /* the same, for the other home to read */
 };
 
-void rb_js_hold_begin(struct rb_js_hold *hold, struct rb_js_account *account);
+void rb_js_hold_begin(struct rb_js_hold *hold, struct rb_js_account *account,
+                      struct rb_slice stream);
 /** The stream's subscriptions give their messages to the hold. */
 void rb_js_hold_divert(struct rb_js_hold *hold, struct rb_js_stream *stream);
 /** Listens in the stream's place, and ends the stream's subscriptions. False: memory refused, and they go on. */

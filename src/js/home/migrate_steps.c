@@ -138,7 +138,9 @@ static enum rb_err pause_requests(struct rb_js *js, struct rb_js_migration *m)
     if (account == NULL) {
         return RB_ERR_MEMORY;
     }
-    if (!rb_js_pause_begin(&m->work->pause, account, m->name)) {
+    js->homes->pause_count++; /* first, as a report counts itself before it looks */
+    if (js->homes->report_count > 0 || !rb_js_pause_begin(&m->work->pause, account, m->name)) {
+        js->homes->pause_count--;
         return wait_in_time(js, m);
     }
     m->deadline_ns = js->now_ns + STREAM_PAUSE_NS;
@@ -164,7 +166,7 @@ static enum rb_err await_requests(struct rb_js *js, struct rb_js_migration *m)
         return wait_in_time(js, m);
     }
     stream->life->location->moving = true;
-    rb_js_hold_begin(&m->work->at_source, stream->account);
+    rb_js_hold_begin(&m->work->at_source, stream->account, m->name);
     rb_js_hold_divert(&m->work->at_source, stream);
     rb_js_stream_pause(stream, true);
     return RB_OK;
@@ -304,7 +306,7 @@ static bool enter_home(struct rb_js *js, struct rb_js_migration *m)
     }
     rb_js_stream_arrive(&work->transit, account, js->store_home);
     rb_js_location_release(rb_js_location_move(stream->life->location, js->options.home));
-    rb_js_hold_begin(&work->at_end, account);
+    rb_js_hold_begin(&work->at_end, account, m->name);
     rb_js_hold_divert(&work->at_end, stream);
     rb_wal_stats(js->log, &log);
     if (!rb_js_hold_subscribe(&work->at_source, stream)) {
@@ -372,7 +374,11 @@ static enum rb_err resume_stream(struct rb_js *js, struct rb_js_migration *m)
 
 static enum rb_err resume_requests(struct rb_js *js, struct rb_js_migration *m)
 {
-    return rb_js_pause_end(&m->work->pause) ? RB_OK : RB_ERR_BUSY;
+    if (!rb_js_pause_end(&m->work->pause)) {
+        return RB_ERR_BUSY;
+    }
+    js->homes->pause_count--;
+    return RB_OK;
 }
 
 /* What the log refuses for good, or during a stop, is left to the next start. */

@@ -1,6 +1,7 @@
 /* lifecycle.c - a stream's memory and its store, from the beginning to the end; and the checks of its rules. */
 #include <string.h>
 
+#include "js/consumer/tombstones.h"
 #include "js/lifecycle/lifecycle_inside.h"
 #include "proto/mqtt_order.h"
 #include "ringbus/check.h"
@@ -28,6 +29,7 @@ void rb_js_stream_withdraw(struct rb_js_stream *stream)
         stream->subs.divert = NULL;
         stream->life->location->moving = false;
     }
+    rb_js_tombstones_resign(stream->account, stream->name);
     rb_js_leader_stop(stream);
     rb_js_stream_stop_reads(stream);
     rb_js_handover_end(stream);

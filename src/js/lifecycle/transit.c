@@ -2,6 +2,7 @@
 #include "js/lifecycle/transit.h"
 
 #include "js/consumer/consumer.h"
+#include "js/consumer/tombstones.h"
 #include "js/lifecycle/lifecycle_inside.h"
 #include "js/replica/replica.h"
 #include "ringbus/msgmove.h"
@@ -54,6 +55,8 @@ void rb_js_stream_leave(struct rb_js_stream *stream, struct rb_js_transit *trans
                                        .group = stream->group.options.id,
                                        .store_id = rb_js_stream_files(stream) };
     rb_list_init(&transit->timers);
+    rb_list_init(&transit->tombstones);
+    rb_js_tombstones_leave(stream, &transit->tombstones, &transit->timers);
     js->api.snapshots_end(stream);
     rb_js_sources_leave(stream, &transit->timers);
     rb_js_leader_leave(stream, &transit->timers);
@@ -119,6 +122,7 @@ void rb_js_stream_arrive(struct rb_js_transit *transit, struct rb_js_account *ac
     rb_js_reclaim_add(js, &stream->life->waste);
     rb_js_staging_link(stream, true);
     rb_js_sources_arrive(stream);
+    rb_js_tombstones_arrive(account, &transit->tombstones);
     rb_wheel_unpark(&js->wheel, &transit->timers);
     rb_js_check_stream(stream);
 }

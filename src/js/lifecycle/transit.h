@@ -11,7 +11,7 @@
 /** A stream between two homes. */
 struct rb_js_transit {
     struct rb_js_stream *stream; /* NULL: there is none */
-    struct rb_list timers;
+    struct rb_list timers, tombstones;
     uint64_t group;        /* in the log of the home that it arrives in */
     uint64_t store_id;     /* of its directory there */
     uint64_t memory_bytes; /* that it has taken out of the budget */

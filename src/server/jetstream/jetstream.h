@@ -204,3 +204,9 @@ uint64_t rb_jetstream_part_progress_ns(const struct rb_jetstream_part *part);
 bool rb_jetstream_part_settled(const struct rb_jetstream_part *part);
 /** Returns the homes of this shard, one after the other; NULL: no more. Other threads may call it when the part is settled. */
 struct rb_js *rb_jetstream_part_js(const struct rb_jetstream_part *part, uint32_t index);
+
+/**
+ * Between true and false each stream stays in one home. Waits up to half a second for those that are between two, so
+ * no shard calls it. `jetstream` may be NULL.
+ */
+void rb_jetstream_hold_streams(struct rb_jetstream *jetstream, bool holds);

@@ -159,3 +159,14 @@ uint32_t rb_jetstream_home_count(const struct rb_jetstream *jetstream)
 {
     return jetstream->home_count;
 }
+
+void rb_jetstream_hold_streams(struct rb_jetstream *jetstream, bool holds)
+{
+    if (jetstream == NULL) {
+        return;
+    }
+    jetstream->homes->report_count += holds ? 1 : UINT32_MAX;
+    for (uint32_t ms = 0; holds && ms < 500 && jetstream->homes->pause_count > 0; ms++) {
+        (void)usleep(1000);
+    }
+}

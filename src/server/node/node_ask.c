@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "server/jetstream/jetstream.h"
 #include "server/node/node.h"
 #include "core/client/orders.h"
 #include "server/collect/report.h"
@@ -153,9 +154,11 @@ enum rb_err rb_node_ask_each(struct rb_node *node, rb_ask_some some, void *arg,
 {
     enum rb_err err = RB_OK;
     rb_conn_moves_hold(&node->shared.conn_moves);
+    rb_jetstream_hold_streams(node->shared.jetstream, true);
     for (uint32_t i = 0; i < node->shared.shard_count && err == RB_OK; i++) {
         err = rb_node_ask_some(node, i, some, arg, arg_free, timeout_ns);
     }
+    rb_jetstream_hold_streams(node->shared.jetstream, false);
     rb_conn_moves_release(&node->shared.conn_moves);
     return err;
 }
