@@ -48,6 +48,7 @@ static void begin_life(struct rig *rig)
     rb_list_init(&rig->stream.consumers_coming);
     rb_map_init(&rig->stream.consumer_map, &rig->budget, 0, name_equal, name_hash);
     assert_int_equal(rb_sublist_create(&rig->budget, 1, &rig->stream.filters), RB_OK);
+    rig->stream.budget = &rig->budget;
     rig->stream.role = RB_JS_LEADING;
     rig->stream.next_consumer_id = 0;
     rig->stream.consumer_count = 0;

@@ -415,8 +415,8 @@ TEST(a_stream_does_not_pause_while_a_third_shard_hangs)
 TEST(after_a_rename_in_doubt_the_next_start_finds_the_stream)
 {
     struct world *const w = begin(1, "file");
-    begin_writing(w, 1);
-    end_writing(w);
+    ask(w, "s", "1", "\"seq\":1");
+    w->sent = w->acked = 1;
     try_move(w, RB_ERR_IO);
     assert_int_equal(stream_of(w->nodes)->phase, RB_JS_STREAM_OFFLINE);
     assert_non_null(strstr(stream_of(w->nodes)->why, "start the server again"));
