@@ -308,6 +308,14 @@ static bool prepare(struct plan *plan, const struct rb_js_consumer_config *given
     return true;
 }
 
+/* The next start removes such a consumer (role.c), and no message depends on it. */
+static bool ends_with_server(const struct rb_js_stream *stream,
+                             const struct rb_js_consumer_config *config)
+{
+    return config->mem_storage && !stream->replicated && stream->group_origin.len == 0 &&
+           stream->next_config->num_replicas <= 1 && stream->next_config->retention == RB_JS_LIMITS;
+}
+
 static void plan_create(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
                         enum rb_js_consumer_action action, bool pedantic, struct rb_slice state,
                         struct rb_js_change *change)
@@ -327,6 +335,7 @@ static void plan_create(struct rb_js_stream *stream, const struct rb_js_consumer
     rb_doc_write(&json, &rb_js_consumer_config_type, &plan->config);
     const struct rb_command command = {
         .type = RB_COMMAND_CONSUMER,
+        .is_volatile = ends_with_server(stream, &plan->config),
         /* Watchers and lists of keys read through a consumer that is not durable. */
         .urgent = !plan->is_new || plan->config.durable_name.len == 0,
         .consumer = { .created_ns = js->wall_ns,
@@ -373,6 +382,7 @@ void rb_js_consumer_delete(struct rb_js_consumer *consumer, struct rb_js_change 
         return;
     }
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_CONSUMER_DELETE);
+    command.is_volatile = ends_with_server(consumer->stream, consumer->config);
     uint8_t *name = rb_arena_take(plan->arena, consumer->name.len);
     if (name == NULL) {
         (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);

@@ -220,8 +220,9 @@ struct rb_command {
     uint8_t type;
     /* Its messages count as in a store in memory, also in files. The group sets it. */
     bool as_memory;
-    bool may_wait; /* no client waits for it to be applied; not encoded */
-    bool urgent;   /* it may use the reserve of a full disk; not encoded */
+    bool is_volatile; /* a restart of an only replica undoes it anyway; not encoded */
+    bool may_wait;    /* no client waits for it to be applied; not encoded */
+    bool urgent;      /* it may use the reserve of a full disk; not encoded */
     union {
         struct rb_command_letter letter; /* the largest comes first, so that { 0 } clears all */
         struct rb_command_publish publish;

@@ -38,6 +38,7 @@ struct rb_js_entry {
     uint8_t holds;        /* enum rb_js_hold */
     bool own;             /* proposed here, and counted in pending_count */
     bool counted;         /* not own, and in the pace's unapplied_bytes */
+    bool is_volatile;     /* rb_command.is_volatile */
     bool may_wait;        /* rb_command.may_wait */
     bool urgent;          /* likewise */
     bool commit_on_write; /* the engine needs no confirmation but that of the disk */
@@ -158,7 +159,7 @@ static inline struct rb_js_entry *group_new_entry(struct rb_js_group *group, uin
     entry->type = type;
     entry->holds = 0;
     entry->own = entry->counted = false;
-    entry->may_wait = entry->urgent = entry->commit_on_write = false;
+    entry->is_volatile = entry->may_wait = entry->urgent = entry->commit_on_write = false;
     return entry;
 }
 

@@ -184,6 +184,7 @@ static struct rb_js_entry *make_entry(struct rb_js_group *group, const struct rb
     }
     rb_command_encode(command, entry->body);
     entry->body[RB_COMMAND_AS_MEMORY_AT] = group->options.as_memory;
+    entry->is_volatile = command->is_volatile;
     entry->may_wait = command->may_wait;
     entry->urgent = command->urgent;
     if (reply.len > 0) {

@@ -17,7 +17,7 @@
  *    (base/chore.h) and is still atomic for clients.
  * A memory stream's group has no log: a command is committed at the end of the turn that proposed
  * it. A lazy group (an operator's choice) also commits then, once the log has accepted the command;
- * rule 2 does not hold for it.
+ * rule 2 does not hold for it. Nor does it for a volatile command of a group with local commit.
  */
 #pragma once
 

@@ -1,6 +1,6 @@
 /* local.c - local commit: the engine of a group with one voter, which asks nobody.
  *
- *   with a log:  a command is committed when its write has ended
+ *   with a log:  a command is committed when its write has ended; a volatile one at once, unless others wait before it
  *   lazy:        at the end of the turn in which the log accepted it
  *   memory:      at the end of the turn that proposed it; it gets its index only then, so that a stream
  *                which moves into files finds all commands that are not applied in the queue
@@ -13,10 +13,11 @@
 static enum rb_err send_first(struct rb_js_group *group, uint64_t now_ns)
 {
     struct rb_js_entry *entry = group->unsent;
+    const bool at_once = entry->is_volatile && group->committed == group->last;
     enum rb_err err = RB_ERR_MISSING;
     entry->write = (struct rb_wal_write){ .owner = entry,
                                           .tag = RB_JS_WRITE_ENTRY,
-                                          .may_wait = entry->may_wait };
+                                          .may_wait = entry->may_wait || at_once };
     if (group->held || group_queue_waits(group)) {
         err = RB_ERR_FULL;
     } else if (group->stage != NULL && entry->staged != NULL) {
@@ -35,6 +36,10 @@ static enum rb_err send_first(struct rb_js_group *group, uint64_t now_ns)
         group_dequeue(group)->index = ++group->last;
         entry->commit_on_write = true;
         group_writing(group, entry, now_ns);
+        if (at_once) {
+            group->committed = group->last;
+            group_want_turn(group);
+        }
     } else if (err != RB_ERR_FULL) {
         group->no_space |= err == RB_ERR_SPACE;
         rb_js_group_fail_unsent(group, err);
@@ -136,13 +141,13 @@ static uint64_t trim(const struct rb_js_group *group, uint64_t through)
     return through;
 }
 
-/* Each index belongs to an own command, and without a lazy log only a write commits one. */
+/* Each index belongs to an own command, and without a lazy log each that is not committed is being written. */
 static void check_local(const struct rb_js_group *group)
 {
     rb_assert(group->committed <= group->last);
     if (!rb_js_group_stopped(group)) {
         rb_assert(group->last - group->applied <= group->pending_count - group->unsent_count);
-        rb_assert(group->options.lazy || group->last - group->committed == group->io_count);
+        rb_assert(group->options.lazy || group->last - group->committed <= group->io_count);
     }
 }
 

@@ -192,3 +192,27 @@ TEST(waiting_is_bounded)
     assert_int_equal(js_rig_heard(rig, "in"), 3);
     js_rig_close(rig);
 }
+
+static void create_consumer(struct js_rig *rig, const char *config)
+{
+    char json[160];
+    (void)snprintf(json, sizeof(json), "{\"stream_name\":\"S\",\"config\":{%s}}", config);
+    js_rig_publish(rig, "$JS.API.CONSUMER.CREATE.S.m", "in", NULL, json);
+    js_rig_advance(rig, 10000000);
+}
+
+TEST(only_a_consumer_in_memory_waits_for_no_write)
+{
+    struct js_rig *rig = *state;
+    rb_sim_disk_hold(rig->disk, true);
+    create_consumer(rig, "\"mem_storage\":true");
+    assert_non_null(strstr(answer(rig, 0), "\"created\""));
+    js_rig_publish(rig, "$JS.API.CONSUMER.DELETE.S.m", "in", NULL, "");
+    js_rig_advance(rig, 10000000);
+    assert_non_null(strstr(answer(rig, 1), "\"success\":true"));
+    create_consumer(rig, "\"mem_storage\":false");
+    assert_int_equal(js_rig_heard(rig, "in"), 2);
+    rb_sim_disk_hold(rig->disk, false);
+    js_rig_settle(rig);
+    assert_non_null(strstr(answer(rig, 2), "\"created\""));
+}
