@@ -277,7 +277,7 @@ enum rb_js_timer {
 
 /** read->tag of the log's reads for meta/identity.c. */
 #define RB_JS_READ_META 0x4d455441u
-/** The same for home/move.c. */
+/** The same for home/copy.c. */
 #define RB_JS_READ_MOVE 0x4d4f5645u
 
 /** Owner of a wait for a message's body. */
