@@ -143,12 +143,12 @@ function link_target(scenario, key) {
     return key == "cpu_ns_per_msg" ? 0.3333 : 1.0
 }
 
-# As ratio_target, of applications. With more threads than cores, time says little.
+# As ratio_target, of applications.
 function app_target(scenario, key) {
-    if (beside == baseline) {
-        return key == "time_ms" ? 1.1 : key == "cpu_ms" ? 0.75 : 0
+    if (key == "time_ms") {
+        return 1.0
     }
-    return key == "time_ms" ? 0 : scenario == "app_subscribe" ? 0.5 : key == "cpu_ms" ? 1.0 : 0
+    return scenario == "app_subscribe" && beside != baseline ? 0.5 : key == "cpu_ms" ? 0.6 : 0
 }
 
 # Returns what `server` is compared with: in place of nats-server as it comes, one with as many threads, if that ran.
@@ -373,7 +373,8 @@ function print_rows(server, scenario) {
         print_row(server, scenario, "cpu_ms", "CPU, ms")
         print_row(server, scenario, "time_ms", "time, ms")
         print_row(server, scenario, "rss_mib", "RSS afterwards, MiB")
-        print_row(server, scenario, "read_mib", "read from the disk, MiB", scenario ~ /entity|object|_kv_/ ? PLAIN : CONTEXT)
+        print_row(server, scenario, "read_mib", "read from the disk, MiB", scenario ~ /entity|object|_kv_(get|keys)/ ? PLAIN : CONTEXT)
+        print_row(server, scenario, "written_mib", "written, MiB", CONTEXT)
     } else if (scenario ~ /^mqtt_mem/) {
         print_mqtt(server, scenario, "bytes_per_session", "RSS per idle session, B")
         print_row(server, scenario, "open_s", "all connected and subscribed, s", CONTEXT)

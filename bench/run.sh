@@ -45,8 +45,11 @@ gateway_1to1_16 gateway_1to1_128 gateway_1to1_16k gateway_latency"
 operator="jwt_directory jwt_preload login_jwt"
 mqtt="mqtt_qos0_128 mqtt_qos1_128 mqtt_mem_clean_qos0 mqtt_mem_kept_qos1"
 apps="app_subscribe app_service app_inboxes app_js_sync app_js_jobs app_js_entity app_js_object app_kv_get app_kv_keys
-cluster_app_js_sync cluster_app_js_jobs"
-scenarios="core jetstream waits cluster links operator users heavy space mqtt apps"
+app_js_lone app_js_shared app_js_confirm app_js_stages app_js_tenants app_kv_update
+cluster_app_js_sync cluster_app_js_jobs cluster_app_js_lone cluster_app_js_stages cluster_app_kv_update"
+slow="app_js_sync_slow app_js_shared_slow app_js_stages_slow app_js_tenants_slow"
+slow_writes=3000
+scenarios="core jetstream waits cluster links operator users heavy space mqtt apps slow"
 count=
 store=
 beside=
@@ -57,7 +60,7 @@ usage() {
 usage: bench/run.sh [options]
   -s, --scenarios LIST  names, separated by commas or blanks (default: all);
                         "core", "jetstream", "waits", "cluster", "links", "operator", "users", "heavy",
-                        "space", "mqtt", "apps": all of these; only when named: cluster_js_idle, cluster_js_scale,
+                        "space", "mqtt", "apps", "slow": all of these; only when named: cluster_js_idle, cluster_js_scale,
                         cluster_js_space_keys, cluster_js_space_streams
   -r, --rounds N        rounds; the servers take turns in each (default $rounds)
   -d, --seconds S       how long each flow is measured (default $seconds)
@@ -126,6 +129,7 @@ scenarios=$(for one in $scenarios; do
     space) echo "$space" ;;
     mqtt) echo "$mqtt" ;;
     apps) echo "$apps" ;;
+    slow) echo "$slow" ;;
     *) echo "$one" ;;
     esac
 done)
@@ -174,6 +178,7 @@ store=$(mktemp -d "${store:-$root/build}/bench-store.XXXXXX") || exit 1
 server_pid=
 peer_pids=
 load_pid=
+slow_group=
 
 stop_server() {
     for pid in $server_pid $peer_pids; do
@@ -194,6 +199,7 @@ stop_server() {
 clean_up() {
     [ -z "$load_pid" ] || kill -TERM "$load_pid" 2>/dev/null
     stop_server
+    [ -z "$slow_group" ] || rmdir "$slow_group"
     rm -rf "$work" "$store"
 }
 trap clean_up EXIT
@@ -313,6 +319,20 @@ drop_store() {
     sync -f "$store"
 }
 
+# Makes a cgroup whose processes share $slow_writes writes a second to the store's disk, if this user may.
+make_slow_group() {
+    disk=/sys/dev/block/$(stat -c %Hd:%Ld "$store")
+    [ ! -e "$disk/partition" ] || disk=$disk/..
+    disk=$(cat "$disk/dev") || return
+    if [ -d /sys/fs/cgroup/blkio ]; then
+        set -- "/sys/fs/cgroup/blkio/ringbus-bench-$$" blkio.throttle.write_iops_device "$disk $slow_writes"
+    else
+        set -- "/sys/fs/cgroup/ringbus-bench-$$" io.max "$disk wiops=$slow_writes"
+    fi
+    mkdir "$1" || return
+    if [ -e "$1/$2" ] && echo "$3" >"$1/$2"; then slow_group=$1; else rmdir "$1"; fi
+}
+
 # The name and the cluster block of server number $1, which listens for routes on port $2.
 peer_conf() {
     case $scenario in
@@ -429,6 +449,9 @@ run_one() {
         done ;;
     esac
     unset GOMAXPROCS
+    case $scenario in
+    *_slow) for pid in $server_pid $peer_pids; do echo "$pid" >"$slow_group/cgroup.procs" || fail "cannot throttle $label"; done ;;
+    esac
     # shellcheck disable=SC2086 # several words
     case $scenario in
     *app_*)
@@ -459,7 +482,7 @@ run_relay() {
     run_load -R -p 1 $peers -l "$label" -d "$seconds" -w "$warmup" $quick "$scenario"
 }
 
-# True, and noted for the report with the reason $2, when the program $1 is missing.
+# True, and noted for the report with the reason $2, when the program or folder $1 is missing.
 lacks() {
     [ ! -x "$1" ] || return 1
     echo "  SKIP: $2" >&2
@@ -478,6 +501,9 @@ case $scenarios in
 esac
 case $scenarios in
 *jwt*) "$load" write-jwts "$work" || fail "no JWTs" ;;
+esac
+case $scenarios in
+*_slow*) make_slow_group ;;
 esac
 
 labels=
@@ -506,6 +532,9 @@ while [ $round -lt "$rounds" ]; do
         case $scenario in
         *cli_*) ! lacks "$tool" "needs the nats tool (go install github.com/nats-io/natscli/nats@v0.5.0)" || continue ;;
         *app_*) ! lacks "$apps_tool" "needs Go, with which ./dev bench builds bench/apps" || continue ;;
+        esac
+        case $scenario in
+        *_slow) ! lacks "$slow_group" "needs root, and a cgroup that can throttle the disk" || continue ;;
         esac
         for label in $labels; do
             ! is_crowded "$label" || echo "$scenario" | grep -qE -e "$crowded" || continue

@@ -99,11 +99,12 @@ func (s *session) measure(count int, work func(number int, js jetstream.JetStrea
 	running.Wait()
 	took, after := time.Since(start), s.usage()
 	s.report(map[string]any{
-		"ok":       true,
-		"time_ms":  took.Milliseconds(),
-		"cpu_ms":   (after.cpu - before.cpu).Milliseconds(),
-		"rss_mib":  after.residentBytes >> 20,
-		"read_mib": (after.readBytes - before.readBytes) >> 20,
+		"ok":          true,
+		"time_ms":     took.Milliseconds(),
+		"cpu_ms":      (after.cpu - before.cpu).Milliseconds(),
+		"rss_mib":     after.residentBytes >> 20,
+		"read_mib":    (after.readBytes - before.readBytes) >> 20,
+		"written_mib": (after.writtenBytes - before.writtenBytes) >> 20,
 	})
 }
 
@@ -121,7 +122,7 @@ func main() {
 	})
 	flag.Parse()
 	s.scenario = flag.Arg(0)
-	run, known := scenarios[strings.TrimPrefix(s.scenario, "cluster_")]
+	run, known := scenarios[strings.TrimSuffix(strings.TrimPrefix(s.scenario, "cluster_"), "_slow")]
 	if !known || len(s.servers) == 0 {
 		s.need(errors.New("unknown scenario, or no server"))
 	}

@@ -13,15 +13,21 @@ import (
 )
 
 var scenarios = map[string]func(*session){
-	"app_subscribe": subscribe,
-	"app_service":   func(s *session) { callService(s) },
-	"app_inboxes":   func(s *session) { callService(s, nats.UseOldRequestStyle()) },
-	"app_js_sync":   publishOneByOne,
-	"app_js_jobs":   workOneByOne,
-	"app_js_entity": loadEntities,
-	"app_js_object": getObject,
-	"app_kv_get":    getKeys,
-	"app_kv_keys":   listKeys,
+	"app_subscribe":  subscribe,
+	"app_service":    func(s *session) { callService(s) },
+	"app_inboxes":    func(s *session) { callService(s, nats.UseOldRequestStyle()) },
+	"app_js_sync":    func(s *session) { publishOneByOne(s, 32, 16, 600) },
+	"app_js_lone":    func(s *session) { publishOneByOne(s, 1, 1, 3000) },
+	"app_js_shared":  func(s *session) { publishOneByOne(s, 8, 1, 1500) },
+	"app_js_confirm": confirmJobs,
+	"app_js_stages":  passThroughStages,
+	"app_js_tenants": writeToTenants,
+	"app_kv_update":  countUp,
+	"app_js_jobs":    workOneByOne,
+	"app_js_entity":  loadEntities,
+	"app_js_object":  getObject,
+	"app_kv_get":     getKeys,
+	"app_kv_keys":    listKeys,
 }
 
 func noise(length int) []byte {
@@ -48,6 +54,13 @@ func (s *session) admin() jetstream.JetStream {
 func (s *session) addStream(js jetstream.JetStream, name string, retention jetstream.RetentionPolicy) {
 	_, err := js.CreateStream(s.ctx, jetstream.StreamConfig{
 		Name: name, Subjects: []string{name + ".*"}, Retention: retention, Replicas: len(s.servers)})
+	s.need(err)
+}
+
+// addQueue makes a work queue with the consumer "workers".
+func (s *session) addQueue(js jetstream.JetStream, name string) {
+	s.addStream(js, name, jetstream.WorkQueuePolicy)
+	_, err := js.CreateConsumer(s.ctx, name, jetstream.ConsumerConfig{Durable: "workers"})
 	s.need(err)
 }
 
@@ -101,26 +114,10 @@ func callService(s *session, options ...nats.Option) {
 	}, options...)
 }
 
-func publishOneByOne(s *session) {
-	const streams = 16
-	js, data := s.admin(), noise(300)
-	for i := range streams {
-		s.addStream(js, fmt.Sprint("events", i), jetstream.LimitsPolicy)
-	}
-	s.measure(2*streams, func(number int, js jetstream.JetStream) {
-		for range s.scaled(600) {
-			_, err := js.Publish(s.ctx, fmt.Sprintf("events%d.new", number%streams), data)
-			s.need(err)
-		}
-	})
-}
-
 func workOneByOne(s *session) {
 	const workers = 4
 	js, each := s.admin(), s.scaled(2000)
-	s.addStream(js, "jobs", jetstream.WorkQueuePolicy)
-	_, err := js.CreateConsumer(s.ctx, "jobs", jetstream.ConsumerConfig{Durable: "workers"})
-	s.need(err)
+	s.addQueue(js, "jobs")
 	s.store(js, "jobs.", workers, each, 500)
 	s.measure(workers, func(_ int, js jetstream.JetStream) {
 		consumer, err := js.Consumer(s.ctx, "jobs", "workers")

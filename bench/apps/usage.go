@@ -12,8 +12,8 @@ import (
 
 // usage is what all servers together have used so far.
 type usage struct {
-	cpu                      time.Duration
-	residentBytes, readBytes int64
+	cpu                                    time.Duration
+	residentBytes, readBytes, writtenBytes int64
 }
 
 // number returns the value behind `name` in a file of a process.
@@ -35,6 +35,7 @@ func (s *session) usage() (all usage) {
 		all.cpu += time.Duration(clock.Nano())
 		all.residentBytes += s.number(one.pid, "status", "VmRSS:") << 10
 		all.readBytes += s.number(one.pid, "io", "read_bytes:")
+		all.writtenBytes += s.number(one.pid, "io", "write_bytes:")
 	}
 	return all
 }
