@@ -576,6 +576,17 @@ static enum rb_err begin_segment(struct rb_msgstore *store)
     return RB_OK;
 }
 
+/* Small stores have small blocks. But each is a write, so they grow faster while the disk lags behind several stores. */
+static uint32_t file_block_cap(const struct rb_msgstore *store)
+{
+    const struct store_segment *const open = store->open;
+    const bool lags = open->block_count > 0 &&
+                      open->behind_bytes > rb_store_block_len(open, open->block_count - 1) &&
+                      store->home->behind_bytes > store->behind_bytes &&
+                      !rb_budget_is_short(store->home->budget, 2);
+    return power_below(lags ? store->appended * 4 : store->appended / 4, RB_DISK_ALIGN);
+}
+
 enum rb_err rb_store_room(struct rb_msgstore *store, uint64_t seq, uint32_t bytes)
 {
     struct store_segment *open = store->open;
@@ -602,7 +613,7 @@ enum rb_err rb_store_room(struct rb_msgstore *store, uint64_t seq, uint32_t byte
         return RB_OK;
     }
     uint32_t cap = store->memory ? power_below(store->live_bytes / 4, MEMORY_BLOCK_MIN)
-                                 : power_below(store->appended / 4, RB_DISK_ALIGN);
+                                 : file_block_cap(store);
     return begin_tail(store->open, bytes, cap);
 }
 

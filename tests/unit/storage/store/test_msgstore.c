@@ -57,6 +57,35 @@ TEST(memory_follows_what_lives)
     store_rig_turn(&f->rig);
 }
 
+static uint64_t writes_of_400_kb(struct fixture *f, const char *directory, bool disk_keeps_up)
+{
+    struct rb_msgstore_home_stats before, after;
+    open_store(f, directory);
+    rb_msgstore_home_stats(f->rig.home, &before);
+    for (uint64_t seq = 1; seq <= 400; seq++) {
+        append_many(f, seq, seq, 1000);
+        if (disk_keeps_up || seq == 400) {
+            store_rig_settle(&f->rig);
+        }
+    }
+    rb_msgstore_home_stats(f->rig.home, &after);
+    check_many(f, 1, 400, 1000);
+    store_rig_close(&f->rig, f->store);
+    f->store = NULL;
+    return after.writes - before.writes;
+}
+
+TEST(small_store_has_large_blocks_only_while_the_disk_lags)
+{
+    struct fixture *f = *state;
+    open_store(f, "neighbour");
+    append_many(f, 1, 1, 1000);
+    struct rb_msgstore *neighbour = f->store;
+    assert_in_range(writes_of_400_kb(f, "fast", true), 20, 30);
+    assert_in_range(writes_of_400_kb(f, "slow", false), 4, 6);
+    f->store = neighbour;
+}
+
 TEST(file_store_is_found_again)
 {
     struct fixture *f = *state;
