@@ -17,7 +17,7 @@
 #define RB_JS_APPLY_MAX 1024u
 
 /** Who needs an entry. It is freed when the last one lets go. */
-enum rb_js_hold {
+enum rb_js_entry_hold {
     RB_JS_HOLD_COMMAND = 1, /* the group: it is pending or being applied */
     RB_JS_HOLD_WRITE = 2,   /* the log */
     RB_JS_HOLD_ENGINE = 4,
@@ -35,7 +35,7 @@ struct rb_js_entry {
     uint64_t sent_ns;           /* while the log's pace counts it: when it went there; else 0 */
     uint32_t body_bytes, bytes; /* bytes: size of the entry's block */
     uint8_t type;
-    uint8_t holds;        /* enum rb_js_hold */
+    uint8_t holds;        /* enum rb_js_entry_hold */
     bool own;             /* proposed here, and counted in pending_count */
     bool counted;         /* not own, and in the pace's unapplied_bytes */
     bool is_volatile;     /* rb_command.is_volatile */
