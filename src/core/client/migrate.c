@@ -26,7 +26,7 @@ static bool is_settled(const struct rb_core *core)
            core->shed_visit.next == NULL && rb_budget_is_ample(core->budget);
 }
 
-/* What stays true or false however long the client is paused. */
+/* The conditions that no pause brings about. */
 static bool may_leave(const struct rb_conn *conn)
 {
     return conn->kind == &rb_client_kind && conn->state == RB_CONN_READY && rb_conn_open(conn) &&
@@ -131,6 +131,18 @@ void rb_migrate_pause(struct rb_migration *migration, struct rb_conn *conn)
     (void)rb_parse_next(&conn->parser, &(struct rb_slice){ NULL, 0 }, &(struct rb_op){ 0 });
 }
 
+/* Two shards cannot count towards one maximum. The inbox of a single request is worth waiting for. */
+static enum rb_err check_maximums(const struct rb_conn *conn)
+{
+    uint32_t at = 0;
+    for (const struct rb_sub *sub; (sub = rb_map_next(&conn->subs, &at)) != NULL;) {
+        if (sub->max != 0) {
+            return sub->max == 1 ? RB_ERR_BUSY : RB_ERR_LIMIT;
+        }
+    }
+    return RB_OK;
+}
+
 static enum rb_err list_subs(struct rb_migration *migration)
 {
     const struct rb_conn *const conn = migration->original;
@@ -141,17 +153,15 @@ static enum rb_err list_subs(struct rb_migration *migration)
     if (migration->subs == NULL) {
         return RB_ERR_MEMORY;
     }
-    bool limited = false; /* two shards cannot count towards one maximum */
     uint32_t at = 0;
     for (struct rb_sub *sub; (sub = rb_map_next(&conn->subs, &at)) != NULL;) {
-        limited |= sub->max != 0;
         sub->flags |= RB_SUB_SELECTS;
         migration->subs[migration->sub_count++] =
             (struct rb_migrating_sub){ .original = sub,
                                        .subject = rb_sublist_subject(&sub->ref),
                                        .queue = rb_sublist_queue(&sub->ref) };
     }
-    return limited ? RB_ERR_LIMIT : RB_OK;
+    return RB_OK;
 }
 
 enum rb_err rb_migrate_offer(struct rb_migration *migration)
@@ -170,7 +180,10 @@ enum rb_err rb_migrate_offer(struct rb_migration *migration)
     }
     enum rb_err err = rb_transport_offer(conn->core->transport, conn->id, &migration->stream);
     if (err == RB_OK) {
-        err = rb_codec_input_bytes(conn->codec) > 0 ? RB_ERR_CANCELED : list_subs(migration);
+        err = rb_codec_input_bytes(conn->codec) > 0 ? RB_ERR_CANCELED : check_maximums(conn);
+    }
+    if (err == RB_OK) {
+        err = list_subs(migration);
     }
     if (err == RB_OK) {
         rb_assert(!conn->sending);

@@ -21,7 +21,7 @@
 #define MOVE_PAUSE_NS UINT64_C(30000000)     /* for a send to end, and awaited answers to come */
 #define MOVE_PREPARE_NS UINT64_C(200000000)  /* from the pause on; then the target refuses */
 #define MOVE_RETRY_NS UINT64_C(1000000)      /* while another batch or a hold is in the way */
-#define MOVE_BACKOFF_NS UINT64_C(5000000000) /* for a client that has not come to rest */
+#define MOVE_BACKOFF_NS UINT64_C(2000000000) /* for a client that has not come to rest */
 
 struct rb_move_batch {
     uint64_t start_ns;
@@ -278,7 +278,7 @@ static enum rb_cut_stage step_pausing(struct rb_shard *shard, struct rb_move_bat
             all_rest = false;
         } else if (err != RB_OK || (late && !passed)) {
             batch->migrations[i].original->move.not_before_ns =
-                err == RB_ERR_BUSY ? now_ns + MOVE_BACKOFF_NS : 0;
+                err == RB_ERR_BUSY || err == RB_ERR_LIMIT ? now_ns + MOVE_BACKOFF_NS : 0;
             give_up_move(shard, batch, i);
         }
     }
