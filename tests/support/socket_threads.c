@@ -125,6 +125,63 @@ TEST_IN(sockets, spread_deals_connections_to_every_member)
     free(team);
 }
 
+static uint32_t place_on_second(void *count)
+{
+    ++*(uint32_t *)count;
+    return 1;
+}
+
+/* The second member gets a connection. It goes to the first, and back at the second attempt. */
+TEST_IN(sockets, a_placed_connection_changes_its_member)
+{
+    struct raw *const raws = calloc(2, sizeof(*raws));
+    void *const group = socket_running->group_create(2);
+    uint32_t place_count = 0;
+    const struct rb_listen_options options = { .addr = { .family = 4, .ip = { 127, 0, 0, 1 } },
+                                               .spread = true,
+                                               .place = place_on_second,
+                                               .place_ctx = &place_count };
+    socket_running->member_open(&raws[0].member, group, 0, 0);
+    socket_running->member_open(&raws[1].member, group, 1, 0);
+    assert_int_equal(
+        rb_transport_listen(raws[0].member.t, &options, &raws[0].listener, &raws[0].bound), RB_OK);
+    const int fd = dial(&raws[0].bound);
+    POLL_UNTIL(&raws[0], place_count == 1);
+    poll_raw(&raws[0], 0);
+    POLL_UNTIL(&raws[1], raws[1].accepted_count == 1);
+    for (uint32_t i = 0; i < 2; i++) {
+        struct raw *const from = &raws[1 - i], *const to = &raws[i];
+        struct rb_stream_handle handle;
+        char byte;
+        assert_int_equal(rb_transport_offer(from->member.t, from->last, &handle), RB_ERR_BUSY);
+        assert_int_equal(rb_transport_send(from->member.t, from->last, &RB_S("s"), 1), RB_OK);
+        rb_transport_credit(from->member.t, from->last, false);
+        POLL_UNTIL(from, rb_transport_offer(from->member.t, from->last, &handle) == RB_OK);
+        assert_int_equal(from->sent_count, 1);
+        assert_int_equal(read(fd, &byte, 1), 1);
+        assert_int_equal(write(fd, "unread", 6), 6);
+        if (i == 1) {
+            close(fd);
+            assert_int_equal(rb_transport_adopt(to->member.t, &handle, &to->last), RB_OK);
+            rb_transport_forget(to->member.t, to->last);
+        }
+        assert_int_equal(rb_transport_adopt(to->member.t, &handle, &to->last), RB_OK);
+        poll_raw(from, MS);
+        poll_raw(to, MS);
+        assert_int_equal(to->received_bytes + to->failed_count, 0);
+        rb_transport_forget(from->member.t, from->last);
+        assert_int_equal(rb_transport_close(from->member.t, from->last), RB_ERR_STALE);
+        rb_transport_credit(to->member.t, to->last, true);
+        POLL_UNTIL(to, to->received_bytes == 6);
+    }
+    POLL_UNTIL(&raws[1], raws[1].failed_count == 1);
+    assert_int_equal(raws[0].failed_count + raws[0].closed_count, 0);
+    shut_member(&raws[0].member);
+    shut_member(&raws[1].member);
+    socket_running->group_destroy(group);
+    free(raws);
+}
+
 /* A member whose ring is gone gets no connections: the one that accepted keeps them. */
 TEST_IN(sockets, spread_keeps_what_nobody_else_takes)
 {
