@@ -155,8 +155,15 @@ def kept_seeds(names, build):
             if re.search(r"^\s*[^#\s]", path.read_text(encoding="utf-8"), re.M)]
 
 
+def with_moves(first, factor, build="build-asan"):
+    """Seeds whose clients move between shards."""
+    return [simulator(name, name + "_moves", "--seeds", "%s%d..%d" % ("a" * (name == "accounts"), first, first + count * factor - 1), build=build)
+            for name, count in {"node": 30, "accounts": 30, "cluster": 3, "links": 3, "system": 1}.items()]
+
+
 def simulations(build):
     yield from with_keys(0, build)
+    yield from with_moves(90000, 1, build)
     for name, (_, seeds, _) in SIMULATORS.items():
         yield simulator(name, name, "--seeds", seeds, build=build)
     # The seeds of "accounts" are in the list of "node".
@@ -192,6 +199,7 @@ def dpdk():
 
 def new_seeds():
     yield from with_keys(2)
+    yield from with_moves(90100, 20)
     for name in ("streams", "system"):
         yield simulator(name, name + "_settings", "--seeds", "2000001..2000060")
     yield simulator("system", "system_mqtt", "--seeds", "3000000..3000059")
