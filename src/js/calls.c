@@ -156,6 +156,16 @@ bool rb_js_calls_turn(struct rb_js *js)
     return true;
 }
 
+void rb_js_calls_pass_on(struct rb_js *js)
+{
+    RB_LIST_EACH_SAFE (struct rb_js_call, call, &js->calls, link) {
+        if (call->to != js->options.home) {
+            rb_list_remove(&call->link);
+            post(js, call, call->to);
+        }
+    }
+}
+
 bool rb_js_calls_wait(const struct rb_js *js)
 {
     return !rb_list_empty(&js->calls) || js->homes->inboxes[js->options.home].has_calls;

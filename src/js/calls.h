@@ -61,5 +61,7 @@ void rb_js_call_free(struct rb_js_call *call);
 void rb_js_calls_begin(struct rb_js *js);
 /** Runs those calls, as many as fit a turn. True: there were some. */
 bool rb_js_calls_turn(struct rb_js *js);
+/** Passes on at once all fetched calls that only go through this shard: a client is about to leave it. */
+void rb_js_calls_pass_on(struct rb_js *js);
 bool rb_js_calls_wait(const struct rb_js *js);
 void rb_js_calls_deinit(struct rb_js *js);

@@ -12,6 +12,8 @@
 
 #include "ringbus/check.h"
 #include "core/client/migrate.h"
+#include "js/calls.h"
+#include "server/jetstream/jetstream.h"
 #include "server/shard/shard_inside.h"
 
 #define BATCH_CONNS 64u
@@ -309,8 +311,11 @@ static enum rb_cut_stage step_prepared(struct rb_shard *shard, struct rb_move_ba
     return batch->count == 0 ? RB_CUT_IDLE : RB_CUT_CUT;
 }
 
-static enum rb_cut_stage step_departing(struct rb_move_batch *batch)
+static enum rb_cut_stage step_departing(struct rb_shard *shard, struct rb_move_batch *batch)
 {
+    if (shard->jetstream != NULL) { /* else requests through the target could overtake them */
+        rb_js_calls_pass_on(rb_jetstream_part_js(shard->jetstream, 0));
+    }
     for (uint32_t i = 0; i < batch->count; i++) {
         rb_migrate_depart(&batch->migrations[i]);
     }
@@ -356,7 +361,7 @@ static enum rb_cut_stage step_stage(struct rb_shard *shard, struct rb_move_batch
     case RB_CUT_CUT:
         return is_fence_passed(shard, batch) ? RB_CUT_DEPARTING : RB_CUT_CUT;
     case RB_CUT_DEPARTING:
-        return step_departing(batch);
+        return step_departing(shard, batch);
     case RB_CUT_ARRIVING:
         return step_arriving(batch, steps);
     case RB_CUT_CLEARING:

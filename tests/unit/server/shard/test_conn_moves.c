@@ -6,6 +6,7 @@
 
 #include "client_moves.h"
 #include "core/conn/conn.h"
+#include "storage/disk/sim.h"
 #include "test.h"
 
 #define CONFIG(pass)                                                                               \
@@ -48,16 +49,26 @@ static const char *heard(uint32_t client)
     return text;
 }
 
-static void begin(const char *mover, const char *other)
+static uint64_t disk_now(void *ctx)
+{
+    return w.now_ns;
+}
+
+static void begin_with(const char *config, const char *mover, const char *other)
 {
     const struct rb_sim_net_options net = { .window_bytes = 16384, .recv_bytes_max = 4096 };
+    const struct rb_sim_disk_options disk = { .now_ns = disk_now };
     memset(&w, 0, sizeof(w));
     seed_begin(&w.seed, 1, false, w.failure, &w.now_ns);
     w.node.seed = &w.seed;
     w.node.shard_count = 2;
     w.node.whole_slices = true;
     assert_int_equal(rb_sim_net_create(&net, &w.node.net), RB_OK);
-    assert_true(node_start(&w.node, CONFIG("p")));
+    for (uint32_t i = 0; i < 2; i++) {
+        assert_int_equal(rb_sim_disk_create(&disk, &w.node.disks[i]), RB_OK);
+    }
+    assert_true(node_start(&w.node, config));
+    pass_ms(10);
     for (uint32_t i = MOVER; i <= OTHER; i++) {
         assert_int_equal(rb_sim_peer_connect(w.node.net, 0, CLIENT_PORT, &w.peers[i]), RB_OK);
         SAY(i,
@@ -66,6 +77,11 @@ static void begin(const char *mover, const char *other)
             i == MOVER ? mover : other, i);
         assert_non_null(strstr(heard(i), "PONG"));
     }
+}
+
+static void begin(const char *mover, const char *other)
+{
+    begin_with(CONFIG("p"), mover, other);
 }
 
 /* Also checks that both budgets are back at 0. */
@@ -78,6 +94,8 @@ static void end(void)
     rb_sim_peer_close(w.peers[MOVER], true);
     rb_sim_peer_close(w.peers[OTHER], true);
     rb_sim_net_destroy(w.node.net);
+    rb_disk_destroy(w.node.disks[0]);
+    rb_disk_destroy(w.node.disks[1]);
 }
 
 static struct rb_conn *mover_on(uint32_t shard)
@@ -172,6 +190,38 @@ TEST(an_overtaken_repeat_is_known_after_a_move)
     move_until(RB_CUT_CLEARING);
     SAY(MOVER, "PUB late in.1 0\r\n\r\n");
     assert_non_null(strstr(heard(MOVER), "overtaken"));
+    end();
+}
+
+/* One of the two streams is not in the account's home, and its requests queue up in the client's shard. */
+TEST(requests_about_a_stream_keep_their_order)
+{
+    enum { COUNT = 100 };
+    begin_with("server_name: n, jetstream { store_dir: /sim, max_mem: 1M, max_file: 1G }", "", "");
+    for (uint32_t i = 0; i < 2; i++) {
+        SAY(MOVER, "PUB $JS.API.STREAM.CREATE.S%u to.0 13\r\n{\"name\":\"S%u\"}\r\n", i, i);
+        pass_ms(20);
+        assert_non_null(strstr(heard(MOVER), "did_create"));
+        rb_shard_core(w.node.shards[i])->chores.slice_steps = 1;
+    }
+    SAY(MOVER, "SUB r.* 2\r\n");
+    for (uint32_t round = 0; round < 4; round++) {
+        const uint32_t from = round % 2;
+        for (uint32_t i = 0; i < COUNT; i++) {
+            SAY(MOVER, "PUB $JS.API.CONSUMER.NAMES.S%u r.%u 0\r\n\r\n", round / 2, i);
+            if (i == COUNT - 2) {
+                assert_true(rb_shard_move_conn(w.node.shards[from], mover_on(from), 1 - from,
+                                               RB_MOVE_NEAR));
+                (void)node_turn(&w.node);
+            }
+        }
+        const char *at = heard(MOVER);
+        for (uint32_t i = 0; i < COUNT; i++) {
+            at = strstr(at, SIM_TEXT("MSG r.%u ", i));
+            assert_non_null(at);
+        }
+        assert_null(mover_on(from));
+    }
     end();
 }
 
