@@ -136,17 +136,17 @@ TEST_IN(sockets, a_placed_connection_changes_its_member)
 {
     struct raw *const raws = calloc(2, sizeof(*raws));
     void *const group = socket_running->group_create(2);
-    uint32_t place_count = 0;
+    uint32_t place_counts[1] = { 0 };
     const struct rb_listen_options options = { .addr = { .family = 4, .ip = { 127, 0, 0, 1 } },
                                                .spread = true,
                                                .place = place_on_second,
-                                               .place_ctx = &place_count };
+                                               .place_ctx = place_counts };
     socket_running->member_open(&raws[0].member, group, 0, 0);
     socket_running->member_open(&raws[1].member, group, 1, 0);
     assert_int_equal(
         rb_transport_listen(raws[0].member.t, &options, &raws[0].listener, &raws[0].bound), RB_OK);
     const int fd = dial(&raws[0].bound);
-    POLL_UNTIL(&raws[0], place_count == 1);
+    POLL_UNTIL(&raws[0], place_counts[0] == 1);
     poll_raw(&raws[0], 0);
     POLL_UNTIL(&raws[1], raws[1].accepted_count == 1);
     for (uint32_t i = 0; i < 2; i++) {

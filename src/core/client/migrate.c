@@ -3,6 +3,7 @@
 
 #include "ringbus/check.h"
 #include "base/number.h"
+#include "base/steps.h"
 #include "core/account/perms.h"
 #include "core/client/client_inside.h"
 #include "core/conn/admit.h"
