@@ -50,10 +50,8 @@ static void log_in(struct flooder *client)
     const struct sockaddr_in addr = { .sin_family = AF_INET,
                                       .sin_port = htons((uint16_t)rb_node_shared(node)->port),
                                       .sin_addr = { htonl(INADDR_LOOPBACK) } };
-    const struct timeval limit = { .tv_sec = LIMIT_S };
     const int fd = socket(AF_INET, SOCK_STREAM, 0);
     char line[256] = "";
-    assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit)), 0);
     assert_int_equal(BIO_set_tcp_ndelay(fd, 1), 1);
     assert_int_equal(connect(fd, (const struct sockaddr *)&addr, sizeof(addr)), 0);
     while (line[0] != '\n') {
@@ -174,6 +172,7 @@ TEST_WITH(clients_notice_no_move, make_certs, remove_certs)
                                              .log = &log,
                                              .system = &rb_system_account };
     assert_int_equal(rb_node_start(&options, &node, error), RB_OK);
+    (void)alarm(2 * LIMIT_S); /* with SO_RCVTIMEO an interrupted read would fail */
     last_round = UINT32_MAX;
     for (uint32_t i = 0; i < CLIENTS; i++) {
         flooders[i].index = i;
@@ -192,5 +191,6 @@ TEST_WITH(clients_notice_no_move, make_certs, remove_certs)
     for (uint32_t i = 0; i < CLIENTS; i++) {
         BIO_free_all(flooders[i].bio);
     }
+    (void)alarm(0);
     rb_config_deinit(&config);
 }
