@@ -16,6 +16,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/duration.h"
+#include "base/number.h"
 #include "ringbus/check.h"
 #include "storage/disk/sim_inside.h"
 
@@ -95,6 +97,19 @@ static enum rb_err sim_scratch(struct rb_disk *base, enum rb_disk_kind kind, uin
     return RB_OK;
 }
 
+static uint64_t begin_ns(const struct rb_sim_disk *d, enum rb_disk_kind kind)
+{
+    struct rb_sim_drive *const drive = d->options.drive;
+    const uint64_t now_ns = d->options.now_ns(d->options.clock_ctx);
+    if (drive == NULL || (kind != RB_DISK_WRITE && kind != RB_DISK_SYNC)) {
+        return now_ns;
+    }
+    const uint64_t at_ns = rb_max(now_ns, drive->free_ns);
+    drive->free_ns = at_ns + (drive->writes_per_s == 0 ? 0 : RB_SECOND_NS / drive->writes_per_s);
+    drive->write_count++;
+    return at_ns;
+}
+
 static enum rb_err sim_start(struct rb_disk *base, struct rb_disk_op *op)
 {
     struct rb_sim_disk *d = rb_sim_disk_of(base);
@@ -114,7 +129,7 @@ static enum rb_err sim_start(struct rb_disk *base, struct rb_disk_op *op)
     if (spread > 0) {
         delay += rb_env_random(&d->draw) % (spread + 1);
     }
-    op->driver[AT_DUE] = d->options.now_ns(d->options.clock_ctx) + delay;
+    op->driver[AT_DUE] = begin_ns(d, op->kind) + delay;
     op->driver[AT_ORDER] = d->order++;
     op->driver[AT_FAULT] = draw_fault(d, op->kind);
     op->driver[AT_STUCK] = (op->kind == RB_DISK_WRITE || op->kind == RB_DISK_SYNC) &&

@@ -5,6 +5,12 @@
 #include "ringbus/disk.h"
 #include "ringbus/env.h"
 
+/** A drive under several disks. It begins one write or sync after the other; their delays overlap. */
+struct rb_sim_drive {
+    uint32_t writes_per_s; /* 0: no limit */
+    uint64_t write_count, free_ns;
+};
+
 /** Chances are per mille per operation; delays in ns of virtual time. */
 struct rb_sim_disk_options {
     uint64_t seed;
@@ -12,9 +18,10 @@ struct rb_sim_disk_options {
     uint64_t (*now_ns)(void *ctx);
     void *clock_ctx;
     uint64_t delay_min_ns, delay_max_ns;
-    uint64_t capacity_bytes; /* limit for all files together; 0: none */
-    bool shares_capacity;    /* with the files of the joined disks */
-    bool hides_capacity;     /* it is a quota, which the free space does not show */
+    struct rb_sim_drive *drive; /* must outlive the disk; may be NULL */
+    uint64_t capacity_bytes;    /* limit for all files together; 0: none */
+    bool shares_capacity;       /* with the files of the joined disks */
+    bool hides_capacity;        /* it is a quota, which the free space does not show */
     /* a write needs free room for all its bytes, even where it overwrites some */
     bool copies_on_write;
     uint32_t op_max; /* operations in flight; 0: 1024 */

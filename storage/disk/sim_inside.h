@@ -7,12 +7,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "ringbus/bounds.h"
 #include "storage/disk/sim.h"
 
 #define SECTOR 512u
 #define FILES_MAX 2048
 #define OPEN_MAX 512
-#define JOINED_MAX 8
+#define JOINED_MAX RB_SHARDS_MAX
 #define MOVES_MAX 64
 #define KINDS (RB_DISK_SPACE + 1)
 
