@@ -10,6 +10,10 @@ struct rb_env {
     void (*entropy)(void *ctx, void *out, size_t len); /* unpredictable in production */
     void *ctx;
     uint64_t random_state[4]; /* xoshiro256**, seeded by rb_env_seed() */
+    /** How long the calling thread has run, also in the kernel. NULL: a shard adds up its turns. */
+    uint64_t (*cpu_ns)(void *ctx);
+    /** How long it has waited for a core; 0: not known. Takes some microseconds. May be NULL. */
+    uint64_t (*queued_ns)(void *ctx);
 };
 
 /** The machine's clocks and getrandom(2); seeds the generator. */

@@ -11,8 +11,12 @@
 #include "ringbus/env.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/random.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "ringbus/check.h"
 #include "base/number.h"
@@ -33,6 +37,23 @@ static uint64_t system_now(void *ctx)
 static uint64_t system_wall(void *ctx)
 {
     return read_clock(CLOCK_REALTIME);
+}
+
+static uint64_t system_cpu(void *ctx)
+{
+    return read_clock(CLOCK_THREAD_CPUTIME_ID);
+}
+
+/* The second number of the file. Source: Linux, Documentation/scheduler/sched-stats.rst. */
+static uint64_t system_queued(void *ctx)
+{
+    char text[64] = "";
+    const int fd = open("/proc/thread-self/schedstat", O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)!read(fd, text, sizeof(text) - 1);
+        (void)close(fd);
+    }
+    return strtoull(text + strcspn(text, " "), NULL, 10);
 }
 
 static uint64_t split_mix(uint64_t *state)
@@ -68,6 +89,8 @@ void rb_env_init_system(struct rb_env *env)
     *env = (struct rb_env){
         .now_ns = system_now,
         .wall_ns = system_wall,
+        .cpu_ns = system_cpu,
+        .queued_ns = system_queued,
         .entropy = system_entropy,
     };
     uint64_t seed;

@@ -14,10 +14,12 @@
 #include "base/zone.h"
 #include "base/work.h"
 #include "core/cut.h"
+#include "core/loads.h"
 #include "core/move.h"
 #include "core/seams.h"
 #include "core/settings.h"
 #include "core/sublist/sublist.h"
+#include "core/survey.h"
 #include "core/top.h"
 #include "ringbus/bounds.h"
 #include "ringbus/buf.h"
@@ -42,6 +44,7 @@ enum {
     RB_TIMER_LOGIN,
     RB_TIMER_MQTT,
     RB_TIMER_TUNNEL,
+    RB_TIMER_SURVEY,
     RB_TIMER_BUFFERS,
     RB_TIMER_TRIM,
     RB_TIMER_KINDS
@@ -268,12 +271,15 @@ struct rb_core {
     uint32_t unclosed_count;        /* sockets and lookups of names that have not ended */
     bool exits; /* the process is about to end, so ended connections keep their subscriptions */
     const struct rb_descriptors *descriptors; /* the node's; may be NULL */
-    uint64_t now_ns;                          /* of this turn */
+    struct rb_loads *loads;   /* the node's; NULL: work is dealt out in turn, and stays */
+    struct rb_survey *survey; /* NULL: none is under way */
+    uint64_t now_ns;          /* of this turn */
     /** Functions still to be called by deliveries under way, innermost first. */
     struct rb_internal_calls *internal_calls;
     uint32_t turn; /* number of this turn */
     /** Messages to clients in this turn: with many, a publisher waits for the next turn. */
     uint32_t delivered;
+    uint32_t publish_weight;  /* a message to a stream counts as so many of them */
     uint32_t postponed_count; /* sends that the last turn left for later */
     uint32_t shared_bytes;    /* bytes made for fan-outs in this turn: limits publishers, too */
     uint32_t mail_from;       /* the shard whose mail is being taken; else this one */

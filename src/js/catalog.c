@@ -4,6 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/number.h"
+
+#define STREAMS_PER_FILE 4u /* most streams are quiet */
+#define HOME_STREAMS_MAX 1024u
+
 static bool ledger_equal(const void *item, struct rb_slice key)
 {
     return rb_slice_equal(((const struct rb_js_ledger *)item)->name, key);
@@ -24,9 +29,12 @@ static uint64_t location_hash(const void *item)
     return rb_slice_hash(((const struct rb_js_location *)item)->name);
 }
 
-void rb_js_catalog_init(struct rb_js_catalog *catalog, uint32_t shard_count, uint32_t home_count)
+void rb_js_catalog_init(struct rb_js_catalog *catalog, uint32_t shard_count, uint32_t home_count,
+                        const struct rb_loads *loads)
 {
-    *catalog = (struct rb_js_catalog){ .shard_count = shard_count, .home_count = home_count };
+    *catalog = (struct rb_js_catalog){ .shard_count = shard_count,
+                                       .home_count = home_count,
+                                       .loads = loads };
     (void)pthread_mutex_init(&catalog->lock, NULL);
     rb_map_init(&catalog->ledgers, NULL, 0, ledger_equal, ledger_hash);
 }
@@ -49,6 +57,65 @@ void rb_js_catalog_deinit(struct rb_js_catalog *catalog)
     }
     rb_map_deinit(&catalog->ledgers);
     (void)pthread_mutex_destroy(&catalog->lock);
+}
+
+/* ---- placement ---- */
+
+uint32_t rb_js_catalog_home_max(const struct rb_descriptors *descriptors)
+{
+    return (uint32_t)rb_min((uint64_t)rb_descriptors_home_files(descriptors) * STREAMS_PER_FILE,
+                            HOME_STREAMS_MAX);
+}
+
+uint32_t rb_js_catalog_count(struct rb_js_catalog *catalog, uint32_t home)
+{
+    (void)pthread_mutex_lock(&catalog->lock);
+    const uint32_t count = catalog->counts[home];
+    (void)pthread_mutex_unlock(&catalog->lock);
+    return count;
+}
+
+uint32_t rb_js_catalog_sharers(const struct rb_js_catalog *catalog)
+{
+    return catalog->loads == NULL ? catalog->shard_count : (uint32_t)rb_max(catalog->used_count, 1);
+}
+
+uint32_t rb_js_catalog_place(struct rb_js_catalog *catalog,
+                             const struct rb_descriptors *descriptors, uint64_t now_ns)
+{
+    if (catalog->loads == NULL) {
+        return RB_JS_BEST_HOME;
+    }
+    const uint32_t count_max = rb_js_catalog_home_max(descriptors);
+    (void)pthread_mutex_lock(&catalog->lock);
+    const uint32_t home = rb_loads_place(catalog->loads, catalog->counts, count_max, now_ns);
+    (void)pthread_mutex_unlock(&catalog->lock);
+    return home;
+}
+
+uint32_t rb_js_catalog_settle(struct rb_js_catalog *catalog,
+                              const struct rb_descriptors *descriptors, uint32_t home,
+                              enum rb_js_weight weight)
+{
+    if (catalog->loads == NULL) {
+        return RB_JS_BEST_HOME;
+    }
+    if (weight == RB_JS_LARGE && home < catalog->shard_count) {
+        return home;
+    }
+    const bool bulky = weight == RB_JS_BULKY;
+    const uint32_t count_max = bulky ? 0 : rb_js_catalog_home_max(descriptors);
+    const uint32_t *const counts = bulky ? catalog->bulky_counts : catalog->counts;
+    (void)pthread_mutex_lock(&catalog->lock);
+    /* Recovery is no load that lasts. */
+    uint32_t best = rb_loads_place(catalog->loads, counts, count_max, UINT64_MAX);
+    const bool gains = bulky                      ? counts[best] < counts[home]
+                       : counts[home] > count_max ? counts[best] + 1 < counts[home]
+                                                  : best < home && counts[best] < count_max;
+    best = gains || home >= catalog->loads->core_count ? best : home;
+    catalog->bulky_counts[best] += bulky;
+    (void)pthread_mutex_unlock(&catalog->lock);
+    return best;
 }
 
 /* ---- ledgers ---- */
@@ -141,8 +208,12 @@ static uint32_t best_home(const struct rb_js_ledger *ledger, uint32_t first)
 
 static void count(const struct rb_js_location *location, int32_t by)
 {
+    struct rb_js_catalog *const catalog = location->ledger->catalog;
     location->ledger->counts[location->home] += (uint32_t)by;
-    location->ledger->catalog->counts[location->home] += (uint32_t)by;
+    catalog->counts[location->home] += (uint32_t)by;
+    if (catalog->counts[location->home] == (by > 0)) {
+        catalog->used_count += (uint32_t)by;
+    }
 }
 
 /* The account's home is preferred, since requests need not be passed on there. */

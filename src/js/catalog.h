@@ -8,7 +8,9 @@
 #include <stdatomic.h>
 
 #include "base/map.h"
+#include "core/loads.h"
 #include "ringbus/bounds.h"
+#include "ringbus/descriptors.h"
 
 /** An account may have limits for each number of replicas, its tiers (stream/tiers.h). */
 #define RB_JS_TIERS 5
@@ -21,7 +23,10 @@ struct rb_js_catalog {
     pthread_mutex_t lock; /* over all that is not atomic, also in ledgers and locations */
     struct rb_map ledgers;
     uint32_t shard_count, home_count;
-    uint32_t counts[RB_SHARDS_MAX]; /* locations of each home */
+    const struct rb_loads *loads;         /* NULL: streams are dealt out evenly */
+    _Atomic uint32_t used_count;          /* homes with locations */
+    uint32_t bulky_counts[RB_SHARDS_MAX]; /* rb_js_catalog_settle() */
+    uint32_t counts[RB_SHARDS_MAX];       /* locations of each home */
 };
 
 /** An account on this server. Arrays of two are by `is_memory`. */
@@ -52,9 +57,28 @@ struct rb_js_location {
     struct rb_slice name;
 };
 
-void rb_js_catalog_init(struct rb_js_catalog *catalog, uint32_t shard_count, uint32_t home_count);
+void rb_js_catalog_init(struct rb_js_catalog *catalog, uint32_t shard_count, uint32_t home_count,
+                        const struct rb_loads *loads);
 /** Also frees what is still held. */
 void rb_js_catalog_deinit(struct rb_js_catalog *catalog);
+
+/** How many streams a home takes before it has too few of the `descriptors` for them. */
+uint32_t rb_js_catalog_home_max(const struct rb_descriptors *descriptors);
+uint32_t rb_js_catalog_count(struct rb_js_catalog *catalog, uint32_t home);
+/** The number of homes that divide a server's allowance of unreclaimed disk space. Takes no lock. */
+uint32_t rb_js_catalog_sharers(const struct rb_js_catalog *catalog);
+/** The home for a new stream; RB_JS_BEST_HOME without `loads`. */
+uint32_t rb_js_catalog_place(struct rb_js_catalog *catalog,
+                             const struct rb_descriptors *descriptors, uint64_t now_ns);
+enum rb_js_weight {
+    RB_JS_SMALL, /* it gathers with the others */
+    RB_JS_LARGE, /* it stays, since a move would make the start open it twice */
+    RB_JS_BULKY, /* it cannot move later, so each home gets equally many */
+};
+/** The same for a stream that a start finds in `home`. */
+uint32_t rb_js_catalog_settle(struct rb_js_catalog *catalog,
+                              const struct rb_descriptors *descriptors, uint32_t home,
+                              enum rb_js_weight weight);
 
 /** NULL: memory refused. */
 struct rb_js_ledger *rb_js_ledger_hold(struct rb_js_catalog *catalog, struct rb_slice account);

@@ -3,6 +3,9 @@
 
 #include <stdlib.h>
 
+/* An account cannot change its home, so only the first ones share home 0. */
+#define TOGETHER_ACCOUNTS 16u
+
 enum rb_err rb_js_homes_create(const struct rb_js_homes_options *options,
                                struct rb_js_homes **ret_homes)
 {
@@ -15,7 +18,7 @@ enum rb_err rb_js_homes_create(const struct rb_js_homes_options *options,
         return RB_ERR_MEMORY;
     }
     homes->options = *options;
-    rb_js_catalog_init(&homes->catalog, options->shard_count, options->home_count);
+    rb_js_catalog_init(&homes->catalog, options->shard_count, options->home_count, options->loads);
     for (uint32_t i = 0; i < options->home_count; i++) {
         rb_js_inbox_init(&homes->inboxes[i]);
     }
@@ -54,4 +57,21 @@ bool rb_js_homes_reach(struct rb_js_homes *homes, uint32_t home, enum rb_js_mile
         rb_js_homes_wake(homes, i);
     }
     return (before | own) == all;
+}
+
+uint32_t rb_js_account_home(struct rb_js_homes *homes, struct rb_slice account)
+{
+    if (homes->options.loads == NULL) {
+        return rb_js_hashed_home(homes, account);
+    }
+    _Atomic uint8_t *const bucket =
+        &homes->account_homes[rb_slice_hash(account) % RB_JS_ACCOUNT_BUCKETS];
+    uint8_t none = 0;
+    if (*bucket == none) {
+        const uint32_t count = homes->chosen_count;
+        const uint32_t home =
+            count < TOGETHER_ACCOUNTS ? 0 : count % homes->options.loads->core_count;
+        homes->chosen_count += atomic_compare_exchange_strong(bucket, &none, (uint8_t)(home + 1));
+    }
+    return *bucket - 1u;
 }

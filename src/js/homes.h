@@ -9,10 +9,13 @@
 #include "js/replica/peers.h"
 #include "proto/protocol.h"
 
+#define RB_JS_ACCOUNT_BUCKETS 1024u
+
 struct rb_js_takeover;
 
 struct rb_js_homes_options {
     uint32_t shard_count, home_count; /* the second includes those that retire */
+    const struct rb_loads *loads;     /* NULL: streams and accounts are dealt out evenly */
     bool clustered;
     bool packs_indexes; /* without a cluster; in one, its version decides */
     bool inspects;      /* the home recovers its streams and goes no further: rb_js_inspected() */
@@ -34,6 +37,9 @@ enum rb_js_milestone {
 struct rb_js_homes {
     struct rb_js_homes_options options;
     struct rb_js_catalog catalog;
+    /** By the hash of an account's name: its home plus 1; 0: not chosen yet. */
+    _Atomic uint8_t account_homes[RB_JS_ACCOUNT_BUCKETS];
+    _Atomic uint32_t chosen_count;
     struct rb_js_inbox inboxes[RB_SHARDS_MAX];
     _Atomic uint64_t reached[RB_JS_MILESTONES]; /* homes, as bits */
     /** Of each home: as its log had it at the start, and as it is. 0: none. */
@@ -74,8 +80,11 @@ static inline bool rb_js_home_retires(const struct rb_js_homes *homes, uint32_t 
     return home >= homes->options.shard_count;
 }
 
-/** The home that gets an account's requests, and validates them. Other servers compute the same. */
-static inline uint32_t rb_js_account_home(const struct rb_js_homes *homes, struct rb_slice account)
+/** The home that gets an account's requests, and validates them. It stays while the server runs. */
+uint32_t rb_js_account_home(struct rb_js_homes *homes, struct rb_slice account);
+
+/** The home that other servers take for the account's. It passes their notes on. */
+static inline uint32_t rb_js_hashed_home(const struct rb_js_homes *homes, struct rb_slice account)
 {
     return (uint32_t)(rb_slice_hash(account) % homes->options.shard_count);
 }

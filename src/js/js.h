@@ -319,6 +319,11 @@ static inline struct rb_js_call rb_js_call_to_account(const struct rb_js_account
                                 .to = rb_js_account_home(account->js->homes, name),
                                 .account_name = name };
 }
+/** The home for a new stream, as rb_js_location_hold() takes it. */
+static inline uint32_t rb_js_new_home(const struct rb_js *js)
+{
+    return rb_js_catalog_place(&js->homes->catalog, js->core->descriptors, js->now_ns);
+}
 /** The other homes that have streams of the account, as bits. */
 static inline uint64_t rb_js_other_homes(const struct rb_js_account *account)
 {

@@ -94,6 +94,37 @@ enum rb_err rb_js_note_send(struct rb_js *js, uint64_t node, uint64_t home_key,
     return err == RB_ERR_FULL || err == RB_ERR_STALE ? keep(js, to, (uint8_t)kind, body) : err;
 }
 
+/* The sender's home, the kind, and the body. */
+static void take_passed(struct rb_js *js, struct rb_js_call *call)
+{
+    if (!js->closing) {
+        rb_js_notes_take(js, (struct rb_home_id){ call->number, call->body.ptr[0] },
+                         rb_slice_of(call->body.ptr + 1, call->body.len - 1));
+    }
+}
+
+bool rb_js_note_pass(struct rb_js *js, struct rb_slice account, struct rb_home_id from,
+                     enum rb_js_note_kind kind, struct rb_slice body)
+{
+    const uint32_t home = rb_js_account_home(js->homes, account);
+    if (home == js->options.home) {
+        return false;
+    }
+    const uint8_t head[] = { (uint8_t)from.home, (uint8_t)kind };
+    struct rb_out out;
+    rb_out_init(&out, js->budget);
+    rb_out_put(&out, rb_slice_of(head, sizeof(head)));
+    rb_out_put(&out, body);
+    if (!out.failed) {
+        (void)rb_js_call_send(js, &(struct rb_js_call){ .take = take_passed,
+                                                        .to = home,
+                                                        .number = from.node,
+                                                        .body = rb_out_slice(&out) });
+    }
+    rb_out_deinit(&out);
+    return true;
+}
+
 void rb_js_notes_room(struct rb_js *js, struct rb_home_id to)
 {
     RB_LIST_EACH_SAFE (struct waiting, note, &js->notes.waiting, link) {

@@ -36,6 +36,12 @@ void rb_js_notes_deinit(struct rb_js *js);
 RB_MUST_CHECK enum rb_err rb_js_note_send(struct rb_js *js, uint64_t node, uint64_t home_key,
                                           enum rb_js_note_kind kind, struct rb_slice body);
 
+/**
+ * For whoever takes a note about `account`: passes it to the account's home. False: that is this one.
+ */
+bool rb_js_note_pass(struct rb_js *js, struct rb_slice account, struct rb_home_id from,
+                     enum rb_js_note_kind kind, struct rb_slice body);
+
 /* For the user of the replication links (home/others.c) */
 void rb_js_notes_take(struct rb_js *js, struct rb_home_id from, struct rb_slice frame);
 void rb_js_notes_room(struct rb_js *js, struct rb_home_id to);

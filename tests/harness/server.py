@@ -279,7 +279,7 @@ class Server:
 
     def write(self, config):
         with open(self.config_path, "w", encoding="utf-8") as file:
-            file.write(config)
+            file.write(dealt_out(self.binary, config))
 
     def reload(self, config=None):
         """Sends SIGHUP, perhaps for another whole file, and returns the log's line about the reload."""
@@ -378,6 +378,20 @@ def version_text(binary):
 def is_ringbus(binary):
     """Whether `binary` takes ringbus' own options (shards)."""
     return "ringbus" in os.path.basename(binary) or "ringbus" in version_text(binary)
+
+
+@functools.cache
+def balances(binary):
+    """Whether `binary` knows balance_shards."""
+    return is_ringbus(binary) and not re.search(r"ringbus:? v?0\.[1-4]\.", version_text(binary))
+
+
+def dealt_out(binary, config):
+    """A test that asks for shards wants its work on all of them, unless it sets balance_shards, or $RINGBUS_BALANCE is set."""
+    asked = re.search(r"\bshards: \d", config)
+    if not asked or "balance_shards" in config or os.environ.get("RINGBUS_BALANCE") or not balances(binary):
+        return config
+    return config[:asked.start()] + "balance_shards: false, " + config[asked.start():]
 
 
 def find_oracle():

@@ -9,6 +9,7 @@
 #include "ringbus/slice.h"
 
 /** Connections to one peer that share its accounts. */
+#define RB_ROUTE_POOL_DEFAULT 3
 #define RB_ROUTE_POOL_MAX 64
 /** Accounts with a connection of their own. */
 #define RB_ROUTE_PINNED_MAX 64

@@ -7,7 +7,7 @@
  *    success after it.
  * 3. A configured route whose server is there already, because it dialled this one, waits until
  *    that server leaves.
- * 4. The other routes to a peer that this server dialled are spread over the shards (dial_slot).
+ * 4. The other routes to a peer that this server dialled share the first one's shard, or are spread (dial_slot).
  *    They are dialled as long as the peer is there.
  * 5. Routes that a reload makes anew are dialled at once. The server may still have the old ones and
  *    refuse the new one: further attempts follow quickly, for a while.
@@ -17,6 +17,7 @@
 
 #include "base/duration.h"
 
+#define TOGETHER_SERVERS 5u /* whose routes one shard dials */
 #define PAUSE_NS RB_SECOND_NS
 #define PAUSE_MAX_NS (4 * RB_SECOND_NS)
 #define BACKOFF_MAX_NS (30 * RB_SECOND_NS)
@@ -244,10 +245,11 @@ void rb_dial_configure(struct rb_routes *routes)
             rb_dialer_abort(&self->dialer, false);
         }
     }
-    for (uint32_t i = core->options.shard_index; i < options->route_count;
-         i += core->options.shard_count) {
+    const uint32_t together = rb_routes_stay_together(core) ? TOGETHER_SERVERS : 1;
+    for (uint32_t i = 0; i < options->route_count; i++) {
         struct rb_endpoint to = rb_endpoint_of(options->routes[i].host, options->routes[i].port);
-        if (find_dialer(routes, RB_DIAL_CONFIGURED, &to) != NULL) {
+        if (i / together % core->options.shard_count != core->options.shard_index ||
+            find_dialer(routes, RB_DIAL_CONFIGURED, &to) != NULL) {
             continue;
         }
         if (rb_dial_add(routes, RB_DIAL_CONFIGURED, &to) == NULL) {
@@ -296,11 +298,19 @@ void rb_dial_gossiped(struct rb_routes *routes, const struct rb_info *info)
 
 /* The other routes to a peer */
 
+bool rb_routes_stay_together(const struct rb_core *core)
+{
+    const struct rb_cluster_options *const options = core->settings->cluster;
+    return core->loads != NULL && options->pool_size <= RB_ROUTE_POOL_DEFAULT &&
+           options->account_count <= 1; /* the system account */
+}
+
 /* Dials one of them, if it is missing and this shard is responsible. */
 static void dial_slot(struct rb_routes *routes, const struct rb_member *member, uint32_t slot)
 {
     const struct rb_core_options *core = &routes->core->options;
-    if ((member->dial.first_shard + slot) % core->shard_count != core->shard_index ||
+    const uint32_t apart = rb_routes_stay_together(routes->core) ? 0 : slot;
+    if ((member->dial.first_shard + apart) % core->shard_count != core->shard_index ||
         rb_members_shard(routes->members, member->ref.peer, slot) != RB_NO_SHARD) {
         return;
     }

@@ -64,6 +64,8 @@ void rb_routes_deinit(struct rb_routes *routes);
 bool rb_routes_update(struct rb_routes *routes);
 /** After such changes: dials the routes that are missing, and tells clients the new addresses. */
 void rb_routes_reconnect(struct rb_routes *routes);
+/** True if routes share a shard. They cannot move, so they do not if an operator has asked for more of them. */
+bool rb_routes_stay_together(const struct rb_core *core);
 /** Puts the cluster's addresses into the INFO of new core->options. */
 void rb_routes_put_urls(struct rb_routes *routes);
 /** Applies new core->settings. */

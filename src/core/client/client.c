@@ -480,6 +480,7 @@ void rb_client_forget(struct rb_conn *conn)
     rb_buffers_forget(conn);
     free_client(conn);
     rb_list_remove(&conn->link_all);
+    rb_survey_forget(core->survey, conn);
     release_client(conn);
 }
 

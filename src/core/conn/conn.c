@@ -120,6 +120,7 @@ void rb_conn_free(struct rb_conn *conn)
         rb_counter_add(&conn->core->stats.moves[RB_MOVE_CONN].given_up, 1);
     }
     rb_codec_free(conn);
+    rb_survey_forget(conn->core->survey, conn);
     conn->kind->release(conn);
 }
 

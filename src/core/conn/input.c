@@ -152,6 +152,7 @@ void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event)
 {
     struct rb_core *core = conn->core;
     uint32_t large_count = core->large_count;
+    rb_survey_input(core->survey, conn, event->bytes.len);
     if (rb_sockets_moved(conn, (uint32_t)event->bytes.len)) {
         rb_buffers_watch(conn);
         (void)rb_sockets_measure(conn, false);

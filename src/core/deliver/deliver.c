@@ -90,6 +90,7 @@ static inline void count_delivery(struct rb_delivery *d, struct rb_conn *conn, s
     if (conn->queued_ns == 0) {
         conn->queued_ns = d->msg->published_ns;
         conn->active_ns = core->now_ns;
+        rb_survey_output(core->survey, conn, conn->flushed_bytes, d->msg->from, core->mail_from);
     }
     if (conn->account == d->account) {
         d->out_msgs++;

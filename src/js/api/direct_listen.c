@@ -76,6 +76,7 @@ static bool on_direct_get(struct rb_account *account, void *ctx, const struct rb
     if (msg->reply.len == 0) {
         return true;
     }
+    rb_js_stream_works(stream, 0, msg->from);
     if (stream->read_after_write && stream->group.replica != NULL) {
         rb_js_confirm_get(&direct->confirm, stream, direct->key, msg, take_deferred);
     } else if (!rb_js_defer(stream, direct->key, msg, take_deferred)) {

@@ -100,6 +100,7 @@ static bool on_next(struct rb_account *account, void *ctx, const struct rb_msg *
     struct rb_js_consumer *consumer = ctx;
     uint64_t wait_ns;
     if (msg->reply.len > 0 && consumer->opened) {
+        rb_js_stream_works(consumer->stream, 0, msg->from);
         rb_js_pull_on_message(consumer, msg);
     } else if (msg->reply.len > 0 && (wait_ns = rb_js_pull_wait_ns(rb_msg_body(msg))) != 0) {
         keep_overheard(consumer, msg->reply, wait_ns);

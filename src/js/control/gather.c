@@ -143,7 +143,8 @@ void rb_js_control_note(struct rb_js *js, struct rb_home_id from, struct rb_slic
     uint8_t kind = rb_read_u8(&in);
     uint64_t ticket = rb_read_u64(&in);
     struct rb_slice name = rb_read_slice(&in, rb_read_u16(&in));
-    if (!rb_reader_ok(&in) || kind > STRANDED || js->closing || !js->ready_to_serve) {
+    if (!rb_reader_ok(&in) || kind > STRANDED || js->closing || !js->ready_to_serve ||
+        rb_js_note_pass(js, name, from, RB_JS_NOTE_API, body)) {
         return;
     }
     struct rb_account *account = rb_bindings_find_js_account(js->core, name);

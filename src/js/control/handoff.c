@@ -171,9 +171,9 @@ static uint32_t choose_home(struct rb_js_request *request)
     if ((flags & (RB_JS_MAKES | RB_JS_FREES)) == 0) {
         return rb_js_ledger_find(account->ledger, request->name);
     }
-    struct rb_js_location *location =
-        rb_js_location_hold(account->ledger, request->name,
-                            (flags & RB_JS_MAKES) != 0 ? RB_JS_BEST_HOME : RB_JS_NO_HOME);
+    struct rb_js_location *location = rb_js_location_hold(
+        account->ledger, request->name,
+        (flags & RB_JS_MAKES) != 0 ? rb_js_new_home(request->js) : RB_JS_NO_HOME);
     if (location == NULL) {
         return RB_JS_NO_HOME;
     }

@@ -93,6 +93,7 @@ enum rb_err rb_js_outbox_deliver(struct rb_js_consumer *consumer,
                                  const struct rb_js_outgoing *message)
 {
     struct rb_js_account *account = consumer->stream->account;
+    rb_js_stream_works(consumer->stream, message->payload.len, NULL);
     if (message->consumer_seq == 0 && consumer->leader->outbox.count == 0) {
         return rb_js_send(account, message->to, message->subject, message->reply,
                           message->header_len, message->payload)

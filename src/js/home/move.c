@@ -14,9 +14,12 @@
 #include "js/home/copy.h"
 #include "js/home/home_inside.h"
 #include "js/lifecycle/lifecycle.h"
+#include "js/lifecycle/transit.h"
 #include "js/stream/stream.h"
+#include "ringbus/msgmove.h"
 
 #define MOVES_MAX 32u /* under way at once */
+#define LARGE_MESSAGES 100000u
 #define CHECKPOINTS_MAX 2u
 #define SEND_BYTES (256u << 10)
 
@@ -86,9 +89,16 @@ static bool list_streams(struct rb_js *js)
 /* Release 0.2.0 looks for a replica in the account's home. */
 static uint32_t wanted_home(const struct rb_js_stream *stream)
 {
-    const struct rb_js_homes *homes = stream->account->js->homes;
-    return homes->pinned ? rb_js_account_home(homes, stream->account->ledger->name)
-                         : RB_JS_BEST_HOME;
+    const struct rb_js *const js = stream->account->js;
+    struct rb_msgstore_state state;
+    rb_msgstore_state(stream->store, &state);
+    const enum rb_js_weight weight =
+        rb_js_stream_is_bulky(stream) || !rb_msgmove_is_able(stream->store) ? RB_JS_BULKY
+        : state.messages >= LARGE_MESSAGES                                  ? RB_JS_LARGE
+                                                                            : RB_JS_SMALL;
+    return js->homes->pinned ? rb_js_hashed_home(js->homes, stream->account->ledger->name)
+                             : rb_js_catalog_settle(&js->homes->catalog, js->core->descriptors,
+                                                    js->options.home, weight);
 }
 
 /* Streams that have had many messages are likely to be busy. They are dealt out in turn, and this home keeps its share. */

@@ -57,6 +57,7 @@ bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg 
     struct rb_slice tokens[TOKENS_MAX];
     uint32_t count = split(msg->subject, tokens), at = count >= 11 ? 4 : 2;
     uint64_t delivered, stream_seq, consumer_seq;
+    rb_js_stream_works(stream, 0, msg->from);
     struct rb_js_consumer *consumer =
         count == 9 || count >= 11 ? addressed(stream, tokens, at) : NULL;
     if (consumer == NULL || !rb_js_consumer_hears_acks(consumer)) {

@@ -80,6 +80,8 @@ static bool take_named(struct rb_account *account, void *ctx, const struct rb_ms
 bool rb_js_handover_take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_stream *const stream = ctx;
+    rb_js_stream_works(stream, msg->payload.len, msg->from);
+    account->core->delivered += account->core->publish_weight;
     return (stream->handover != NULL && stream->handover->queue[0] != '\0' &&
             (msg->flags & RB_MSG_OF_SYSTEM) == 0) ||
            on_handover_message(stream, msg, RB_MSG_CONTESTED | RB_MSG_NEW_LEADER);

@@ -118,6 +118,7 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
         return;
     }
     rb_js_check_stream(stream);
+    rb_js_stream_works(stream, 0, NULL);
     rb_js_state_apply(stream, command, index, outcome);
     carry_out(stream);
     if (begin_work(stream)) {

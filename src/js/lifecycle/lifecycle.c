@@ -57,6 +57,7 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     rb_chore_cancel(&life->role_chore);
     rb_js_saving_stop(stream);
     rb_js_saving_written(stream);
+    rb_survey_forget(js->core->survey, stream);
     rb_js_group_deinit(&stream->group);
     /* After a failed drop the log still has the stream, so no other home must get its name. */
     if (stream->phase != RB_JS_STREAM_DELETING || life->err == RB_OK) {

@@ -58,7 +58,7 @@ void rb_js_reclaim_remove(struct rb_js *js, struct rb_js_waste *stream)
 
 static uint64_t own_slack(const struct rb_js *js)
 {
-    return SLACK_BYTES / js->homes->options.shard_count;
+    return SLACK_BYTES / rb_js_catalog_sharers(&js->homes->catalog);
 }
 
 /* Invariant 4. */

@@ -10,16 +10,21 @@
 /* Consumers, subjects, sources and schedules: each has a subscription or a timer. */
 #define MOVED_PARTS_MAX 4096u
 
+bool rb_js_stream_is_bulky(const struct rb_js_stream *stream)
+{
+    const size_t part_count = stream->consumer_map.count + stream->config->subjects.count +
+                              stream->config->sources.count + stream->state->schedules.map.count;
+    return part_count > MOVED_PARTS_MAX;
+}
+
 bool rb_js_stream_is_movable(const struct rb_js_stream *stream)
 {
     const struct rb_js_life *const life = stream->life;
-    const size_t part_count = stream->consumer_map.count + stream->config->subjects.count +
-                              stream->config->sources.count + stream->state->schedules.map.count;
     return stream->phase == RB_JS_STREAM_SERVING && stream->store != NULL &&
            !stream->account->hidden && !stream->unconfirmed && !life->damaged &&
            life->growth == NULL && life->spill == NULL && stream->handover == NULL &&
            stream->refill != RB_JS_REFILL_RUNS && !rb_js_stream_is_restoring(stream) &&
-           part_count <= MOVED_PARTS_MAX && !rb_js_group_stopped(&stream->group) &&
+           !rb_js_stream_is_bulky(stream) && !rb_js_group_stopped(&stream->group) &&
            !stream->group.no_space && rb_js_replica_can_move(&stream->group) &&
            rb_msgmove_is_able(stream->store);
 }
@@ -76,6 +81,7 @@ void rb_js_stream_leave(struct rb_js_stream *stream, struct rb_js_transit *trans
                           unapplied_bytes - js->space.pace.unapplied_bytes;
     rb_budget_set_whole(stream->budget, NULL);
     transit->memory_bytes = used_bytes - js->budget->used_bytes;
+    rb_survey_forget(js->core->survey, stream);
     rb_js_account_release(account);
     stream->account = NULL;
 }

@@ -21,6 +21,8 @@ struct rb_js_transit {
 
 /** False while it is damaged, changes its leader or replicas, is copied, or has more parts than a turn can visit. */
 bool rb_js_stream_is_movable(const struct rb_js_stream *stream);
+/** True if it has too many consumers or other parts for that. */
+bool rb_js_stream_is_bulky(const struct rb_js_stream *stream);
 /** Stops its consumers and its compaction, or lets them and its replica go on. */
 void rb_js_stream_pause(struct rb_js_stream *stream, bool paused);
 /** Call while a paused stream gets no messages. True: nothing of it is under way. */

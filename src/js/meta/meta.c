@@ -508,7 +508,9 @@ static void take_note(struct rb_js *js, struct rb_home_id from, struct rb_slice 
     enum rb_js_meta_note kind = (enum rb_js_meta_note)note.ptr[0];
     struct rb_slice body = rb_slice_of(note.ptr + 1, note.len - 1);
     if (kind >= RB_JS_META_SETTLED) {
-        rb_js_report_take(meta, from, kind, body);
+        if (!rb_js_note_pass(js, rb_js_report_account(body), from, RB_JS_NOTE_META, note)) {
+            rb_js_report_take(meta, from, kind, body);
+        }
     } else if (meta->form != NULL && from.home == 0) {
         rb_js_meta_form_take(meta, from.node, kind, body);
     }

@@ -462,6 +462,8 @@ void rb_js_report_answered(struct rb_js_assignment *assignment);
 void rb_js_drops_forget(struct rb_js_assignment *assignment, uint64_t node);
 /** Once a second. */
 void rb_js_drops_report(struct rb_js_meta *meta);
+/** The name of the account that a report is about. */
+struct rb_slice rb_js_report_account(struct rb_slice body);
 void rb_js_report_take(struct rb_js_meta *meta, struct rb_home_id from, enum rb_js_meta_note kind,
                        struct rb_slice body);
 

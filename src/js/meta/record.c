@@ -122,8 +122,8 @@ bool rb_js_record_locate(struct rb_js *js, struct rb_slice subject, struct rb_sl
     if (chooses) {
         *ret_location = rb_js_location_hold(ledger, stream,
                                             rb_protocol_has(homes->version, RB_FEATURE_ANY_HOME)
-                                                ? RB_JS_BEST_HOME
-                                                : rb_js_account_home(homes, account));
+                                                ? rb_js_new_home(js)
+                                                : rb_js_hashed_home(homes, account));
     }
     rb_js_ledger_release(ledger);
     if (*ret_location != NULL && (*ret_location)->moving) {

@@ -262,6 +262,13 @@ static struct rb_js_account *account_of(const struct rb_js *js, struct rb_slice 
     return NULL;
 }
 
+struct rb_slice rb_js_report_account(struct rb_slice body)
+{
+    struct rb_reader reader = rb_reader_over(body);
+    (void)rb_read_u64(&reader);
+    return rb_read_slice(&reader, rb_read_u16(&reader));
+}
+
 /* Version or time, account, stream or configuration. */
 void rb_js_report_take(struct rb_js_meta *meta, struct rb_home_id from, enum rb_js_meta_note kind,
                        struct rb_slice body)

@@ -257,6 +257,13 @@ struct rb_js_stream {
     struct rb_js_follower follower;
 };
 
+/** Counts a step towards the stream's share of the load. `feeder`: a message's `from`, or NULL. */
+static inline void rb_js_stream_works(struct rb_js_stream *stream, size_t bytes,
+                                      struct rb_conn *feeder)
+{
+    rb_survey_step(stream->account->js->core->survey, stream, bytes, feeder);
+}
+
 static inline bool rb_js_stream_leads(const struct rb_js_stream *stream)
 {
     return stream->role == RB_JS_LEADING;

@@ -165,7 +165,7 @@ static bool plan(struct rb_js_takeover *takeover, const json_t *streams)
         const struct rb_natsstore_about about = rb_natsstore_about(sorted[i]);
         const struct rb_slice account = rb_slice_text(about.account);
         struct rb_js_pipe *pipe = &takeover->pipes[spreads ? i % homes->options.shard_count
-                                                           : rb_js_account_home(homes, account)];
+                                                           : rb_js_hashed_home(homes, account)];
         pipe->streams = pipe->streams != NULL ? pipe->streams : json_array();
         rb_js_marker_key(account, rb_slice_text(about.stream),
                          rb_natsstore_number(sorted[i], "created"), key);

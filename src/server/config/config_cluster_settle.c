@@ -14,8 +14,6 @@
 #include "server/config/config_link.h"
 #include "server/config/route_url.h"
 
-#define POOL_SIZE_DEFAULT 3
-
 struct rb_cluster_options *rb_config_own_cluster(struct rb_config *config)
 {
     struct rb_config_lists *lists = rb_config_own_lists(config);
@@ -349,6 +347,6 @@ bool rb_config_settle_cluster(struct rb_config *config)
         rb_or_default(options->write_deadline_ns, config->write_deadline_ns);
     options->permissions_bytes =
         subjects_bytes(&options->import) + subjects_bytes(&options->export);
-    options->pool_size = options->pool_size == 0 ? POOL_SIZE_DEFAULT : options->pool_size;
+    options->pool_size = options->pool_size == 0 ? RB_ROUTE_POOL_DEFAULT : options->pool_size;
     return pin_system_account(config, options);
 }

@@ -364,6 +364,7 @@ const struct rb_option rb_top_options[] = {
       OF(jetstream.acks_name_domain) },
     /* ringbus's own */
     { "unix_socket", RESTART, FIELD(TEXT, unix_socket) },
+    { "balance_shards", RESTART, FIELD(BOOL, balance_shards), .preset = true },
     { "pin_shards", RESTART, FIELD(BOOL, pin_shards) },
     { "busy_poll", NO_EFFECT, CALL(set_busy_poll) },
     { "shards", RESTART, FIELD(RANGE, shards), .min = 1, .max = RB_SHARDS_MAX, .nonzero = true },

@@ -118,8 +118,12 @@ static uint32_t batch_bytes_for(uint32_t max_payload)
     return bytes < BATCH_BYTES_MIN ? BATCH_BYTES_MIN : (uint32_t)bytes;
 }
 
-static uint64_t quiet_file_bytes(uint32_t shard_count)
+static uint64_t quiet_file_bytes(const struct home *home)
 {
+    const struct rb_jetstream_options *const options = &home->part->jetstream->options;
+    /* Light work gathers in home 0. */
+    const uint32_t shard_count =
+        options->loads != NULL && home->number == 0 ? 1 : options->shard_count;
     uint64_t bytes = QUIET_FILE_BYTES_MAX;
     while (bytes > QUIET_FILE_BYTES_MIN && bytes * shard_count > QUIET_BYTES) {
         bytes /= 2;
@@ -133,7 +137,7 @@ static enum rb_err open_log(struct home *home, char why[128])
     const struct rb_config *config = home->part->jetstream->options.config;
     uint32_t batch = batch_bytes_for(config->max_payload);
     uint64_t file = config->jetstream.temporary ? TEMPORARY_FILE_BYTES : FILE_BYTES;
-    uint64_t quiet = quiet_file_bytes(home->part->jetstream->options.shard_count);
+    uint64_t quiet = quiet_file_bytes(home);
     if (home->part->jetstream->keys.given[RB_SEAL_KEY]) {
         file /= 2; /* as large on the disk as without a key, and as soon filled with zeroes */
         quiet /= 2;

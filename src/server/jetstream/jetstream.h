@@ -40,6 +40,7 @@ struct rb_jetstream_options {
     struct rb_log *log;
     uint32_t shard_count;
     struct rb_slice server_name, server_id; /* must outlive JetStream */
+    const struct rb_loads *loads;           /* likewise; NULL: streams are dealt out evenly */
     struct rb_members *members;             /* likewise; NULL: there is no cluster */
     struct rb_leaf_table *leaf_table;       /* likewise; NULL only without leaf nodes */
     /** Wakes a shard. Any thread. */

@@ -434,6 +434,7 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
     set_settings(jetstream);
     const struct rb_js_homes_options homes = { .shard_count = options->shard_count,
                                                .home_count = jetstream->home_count,
+                                               .loads = options->loads,
                                                .clustered = options->members != NULL,
                                                .packs_indexes =
                                                    rb_jetstream_choose_packing(jetstream),

@@ -105,6 +105,21 @@ static void set_quantiles(struct rb_out *json, const char *key, const struct rb_
     rb_json_object_end(json);
 }
 
+static void set_balance(const struct rb_monitor_shard *shard, struct rb_out *json)
+{
+    rb_json_set_uint(json, "load_percent", shard->load * 100 / RB_LOAD_FULL);
+    rb_json_set_object(json, "moves");
+    for (enum rb_move_kind kind = 0; kind < RB_MOVE_KINDS; kind++) {
+        rb_json_set_object(json, rb_monitor_move_kinds[kind]);
+        for (enum rb_move_reason reason = 0; reason < RB_MOVE_REASONS; reason++) {
+            rb_json_set_uint(json, rb_monitor_move_reasons[reason], shard->moves[kind][reason]);
+        }
+        rb_json_set_uint(json, "given_up", shard->moves_given_up[kind]);
+        rb_json_object_end(json);
+    }
+    rb_json_object_end(json);
+}
+
 static void add_shard(const struct rb_monitor_shard *shard, struct rb_out *json)
 {
     rb_json_object(json);
@@ -120,6 +135,9 @@ static void add_shard(const struct rb_monitor_shard *shard, struct rb_out *json)
     set_quantiles(json, "loop_ns", shard->turn_ns);
     set_quantiles(json, "delivery_ns", shard->delivery_ns);
     set_quantiles(json, "pending_bytes", shard->pending_bytes);
+    if (shard->balances) {
+        set_balance(shard, json);
+    }
     rb_json_object_end(json);
 }
 

@@ -24,6 +24,8 @@ void rb_metric_family(struct rb_out *out, const char *name, const char *type, co
 /** Begins a sample of the exporter's gnatsd_PAGE_NAME up to its first label; with `first` its family, too. */
 void rb_metric_begin(const struct rb_monitor_view *view, struct rb_out *out, const char *page,
                      const char *name, const char *type, bool first);
+/** ringbus_shard_*: loads, and moves between shards. */
+void rb_metrics_balance(const struct rb_monitor_view *view, struct rb_out *out);
 /** ringbus_route_*: the routes to other servers of the cluster. */
 void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_out *out);
 /** The exporter's families of each leaf node and gateway connection, and ringbus_*_up. */

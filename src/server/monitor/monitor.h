@@ -69,6 +69,9 @@ struct rb_monitor_shard {
     uint64_t conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes;
     uint64_t slow_consumers, stale_conns, stalled, queue_dropped, mail_dropped;
     uint64_t mail_records, mail_wakeups;
+    uint64_t moves[RB_MOVE_KINDS][RB_MOVE_REASONS], moves_given_up[RB_MOVE_KINDS];
+    bool balances;
+    uint32_t load; /* core/loads.h */
     uint64_t mapping_dropped, responses_dropped, auth_failed, unpinned_logins, tls_failed;
     struct rb_traffic_sum
         links; /* of routes, leaf nodes and gateways, apart from the clients' above */
@@ -87,6 +90,9 @@ struct rb_monitor_shard {
     const struct rb_top_subject *top; /* most messages first */
     uint32_t top_count;
 };
+
+extern const char *const rb_monitor_move_kinds[RB_MOVE_KINDS];
+extern const char *const rb_monitor_move_reasons[RB_MOVE_REASONS];
 
 /** Fills in the counters of a shard's core, and zeroes the rest. Any thread. */
 void rb_monitor_read_counters(const struct rb_core_stats *stats, struct rb_monitor_shard *out);

@@ -77,6 +77,10 @@ static void glance_at(void *shard, void *arg)
     glance->top = core->top;
     rb_budget_figures(core->budget, &figures->memory_used_bytes, &figures->memory_limit_bytes);
     glance_at_homes(rb_shard_jetstream(shard), figures);
+    figures->balances = core->loads != NULL;
+    if (figures->balances) {
+        figures->load = rb_loads_now(core->loads, core->options.shard_index, core->now_ns);
+    }
     figures->has_port = rb_node_port_stats(glance->node, glance->index, &figures->port);
 }
 
@@ -106,6 +110,13 @@ static void fill_top(struct source *source, uint32_t index)
     source->shards[index].top = subjects;
     source->shards[index].top_count = count;
 }
+
+const char *const rb_monitor_move_kinds[] = {
+    [RB_MOVE_STREAM] = "stream", [RB_MOVE_CONN] = "connection"
+};
+const char *const rb_monitor_move_reasons[] = {
+    [RB_MOVE_BUSY] = "busy", [RB_MOVE_LIGHT] = "light", [RB_MOVE_NEAR] = "near"
+};
 
 void rb_monitor_read_counters(const struct rb_core_stats *stats, struct rb_monitor_shard *out)
 {
@@ -143,6 +154,12 @@ void rb_monitor_read_counters(const struct rb_core_stats *stats, struct rb_monit
     rb_traffic_add(&out->links, &stats->routes);
     rb_traffic_add(&out->links, &stats->leafs);
     rb_traffic_add(&out->links, &stats->gateways);
+    for (enum rb_move_kind kind = 0; kind < RB_MOVE_KINDS; kind++) {
+        out->moves_given_up[kind] = rb_counter_get(&stats->moves[kind].given_up);
+        for (enum rb_move_reason reason = 0; reason < RB_MOVE_REASONS; reason++) {
+            out->moves[kind][reason] = rb_counter_get(&stats->moves[kind].done[reason]);
+        }
+    }
 }
 
 /* Sums up the homes of a shard; the histograms are those of its own home. */

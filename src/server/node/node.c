@@ -193,6 +193,7 @@ static void free_node(struct rb_node *node)
     rb_node_memory_stop(node->memory);
     pthread_mutex_lock(&node->lock);
     node->release = true;
+    pthread_cond_broadcast(&node->told);
     pthread_cond_broadcast(&node->changed);
     pthread_mutex_unlock(&node->lock);
     for (uint32_t i = 0; node->shards != NULL && i < node->shared.shard_count; i++) {
@@ -234,6 +235,7 @@ static void free_node(struct rb_node *node)
     (void)pthread_mutex_destroy(&node->apply_lock);
     (void)pthread_mutex_destroy(&node->resolved_lock);
     (void)pthread_cond_destroy(&node->changed);
+    (void)pthread_cond_destroy(&node->told);
     free(node->shards);
     free(node);
 }
@@ -289,6 +291,7 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     (void)pthread_mutex_init(&node->resolved_lock, NULL);
     rb_account_table_init(&node->accounts);
     rb_cond_init(&node->changed);
+    rb_cond_init(&node->told);
     rb_shortages_init(&node->shortages, node->log);
     const struct rb_config *config = &node->current->config;
     int cpus[RB_SHARDS_MAX];
@@ -297,6 +300,11 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
                                                        : config->memory_budget_bytes;
     uint32_t count =
         config->shards == 0 ? rb_machine_shards("", cpu_count, memory) : config->shards;
+    if (config->balance_shards && count > 1) {
+        rb_loads_init(&node->loads,
+                      rb_machine_shards("", (uint32_t)rb_min(count, cpu_count), UINT64_MAX));
+        node->shared.loads = &node->loads;
+    }
     enum rb_err err = make_shared(node, options, count, error);
     if (err == RB_OK) {
         node->shards = calloc(count, sizeof(*node->shards));
@@ -342,6 +350,7 @@ static enum rb_err start_jetstream(struct rb_node *node, char error[RB_NODE_ERRO
                                             .shard_count = node->shared.shard_count,
                                             .server_name = rb_slice_text(node->shared.server_name),
                                             .server_id = rb_slice_text(node->shared.server_id),
+                                            .loads = node->shared.loads,
                                             .members = node->shared.members,
                                             .leaf_table = node->shared.leaf_table,
                                             .wake = wake_shard,
@@ -388,6 +397,7 @@ static enum rb_err start_threads(struct rb_node *node, char error[RB_NODE_ERROR_
     }
     node->go = err == RB_OK;
     node->abandon = err != RB_OK;
+    pthread_cond_broadcast(&node->told);
     pthread_cond_broadcast(&node->changed);
     pthread_mutex_unlock(&node->lock);
     return err;

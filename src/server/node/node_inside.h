@@ -56,6 +56,7 @@ struct rb_node {
     struct rb_node_host host;
     struct rb_node_shared shared;
     struct rb_mail mail;
+    struct rb_loads loads;
     struct rb_driver *driver;
     struct rb_work *work;
     struct rb_ocsp *ocsp;
@@ -71,6 +72,7 @@ struct rb_node {
     struct node_shard *shards;
     pthread_mutex_t lock;
     pthread_cond_t changed;
+    pthread_cond_t told;        /* for the shards: `go`, `abandon` or `release` is set */
     uint32_t up_count;          /* shards that have their resources, or failed to get them */
     bool go, abandon;           /* after all shards are up: run, or end at once */
     bool listened;              /* shard 0 has tried to listen */

@@ -30,6 +30,9 @@ static enum rb_err make_shard(struct node_shard *s)
 {
     struct rb_node *node = s->node;
     rb_env_init_system(&s->env);
+    if (rb_driver_port_networks(node->driver) != NULL) { /* the thread runs while it polls */
+        s->env.cpu_ns = s->env.queued_ns = NULL;
+    }
     enum rb_err err = rb_driver_open(node->driver, s->index, &s->budget, &s->transport, s->why);
     if (err != RB_OK) {
         return err;
@@ -95,7 +98,7 @@ static bool wait_for_go(struct node_shard *s)
     node->up_count++;
     pthread_cond_broadcast(&node->changed);
     while (!node->go && !node->abandon) {
-        pthread_cond_wait(&node->changed, &node->lock);
+        pthread_cond_wait(&node->told, &node->lock);
     }
     bool run = node->go && s->err == RB_OK;
     pthread_mutex_unlock(&node->lock);
@@ -350,7 +353,7 @@ static void wait_for_release(struct rb_node *node, struct rb_shard *shard)
     pthread_mutex_lock(&node->lock);
     pthread_cond_broadcast(&node->changed);
     while (!node->release) {
-        pthread_cond_wait(&node->changed, &node->lock);
+        pthread_cond_wait(&node->told, &node->lock);
     }
     pthread_mutex_unlock(&node->lock);
 }

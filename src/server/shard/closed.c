@@ -55,9 +55,10 @@ void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
     }
 }
 
-void rb_closed_init(struct rb_closed *closed, struct rb_budget *budget, uint32_t cap)
+void rb_closed_init(struct rb_closed *closed, struct rb_budget *budget, uint32_t cap,
+                    uint32_t parts)
 {
-    *closed = (struct rb_closed){ .budget = budget, .cap = cap };
+    *closed = (struct rb_closed){ .budget = budget, .cap = cap / parts, .parts = parts };
 }
 
 static void drop_oldest(struct rb_closed *closed)
@@ -165,8 +166,7 @@ void rb_closed_add(struct rb_closed *closed, const struct rb_conn *conn)
     entry->conn.sub_count = sub_count;
     entry->conn.subs = subs;
     copy_subs(conn, subs, sub_count, &out);
-    const uint64_t bytes_max =
-        rb_budget_total(closed->budget) / CLOSED_PARTS / conn->core->options.shard_count;
+    const uint64_t bytes_max = rb_budget_total(closed->budget) / CLOSED_PARTS / closed->parts;
     closed->bytes += bytes;
     while (closed->count == closed->cap || (closed->count > 0 && closed->bytes > bytes_max)) {
         drop_oldest(closed);

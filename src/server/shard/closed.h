@@ -51,7 +51,7 @@ struct rb_closed_conn {
 struct rb_closed {
     struct rb_budget *budget;
     struct rb_closed_conn **ring; /* allocated when the first one ends */
-    uint32_t cap, count, next;
+    uint32_t cap, count, next, parts;
     uint64_t bytes; /* of the entries */
     /**
      * Number of connections that ever ended: the newest one has this number, the oldest in the ring
@@ -60,7 +60,9 @@ struct rb_closed {
     uint64_t total;
 };
 
-void rb_closed_init(struct rb_closed *closed, struct rb_budget *budget, uint32_t cap);
+/** It keeps one of `parts` equal parts of the server's `cap`, and of the memory for them. */
+void rb_closed_init(struct rb_closed *closed, struct rb_budget *budget, uint32_t cap,
+                    uint32_t parts);
 void rb_closed_deinit(struct rb_closed *closed);
 /**
  * Adds a connection that is about to end, with its subscriptions. Without memory it is left out.

@@ -119,7 +119,7 @@ static int64_t earlier(int64_t a_ns, int64_t b_ns)
     return a_ns < 0 || (b_ns >= 0 && b_ns < a_ns) ? b_ns : a_ns;
 }
 
-static int64_t wait_ns(struct rb_shard *shard, int64_t max_ns)
+int64_t rb_shard_wait_ns(struct rb_shard *shard, int64_t max_ns)
 {
     struct rb_core *core = &shard->core;
     if (!rb_list_empty(&core->effects.wanted) ||
@@ -149,7 +149,7 @@ static uint32_t poll_events(struct rb_shard *shard, int64_t timeout_max_ns,
                             struct rb_event **ret_events)
 {
     struct rb_core *core = &shard->core;
-    int64_t wait = timeout_max_ns == 0 ? 0 : wait_ns(shard, timeout_max_ns);
+    int64_t wait = timeout_max_ns == 0 ? 0 : rb_shard_wait_ns(shard, timeout_max_ns);
     if (wait == 0 || shard->count == 1) {
         return rb_transport_poll(core->transport, wait, ret_events);
     }
@@ -339,6 +339,7 @@ static void end_turn(struct rb_shard *shard, uint64_t working_ns)
     struct rb_core *core = &shard->core;
     uint64_t skipped;
     rb_histogram_add(&core->stats.turn_ns, working_ns);
+    shard->balance.turns_ns += working_ns;
     if (working_ns >= TURN_LONG_NS &&
         rb_log_limit_pass(&shard->turn_limit, core->now_ns, &skipped)) {
         rb_log_wrn(core->log,
@@ -363,6 +364,9 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     rb_laps_begin(&core->laps, core->now_ns);
     rb_steps_begin(RB_TURN_STEPS_MAX);
     const bool phase_is_new = rb_conn_moves_begin_turn(shard);
+    if (core->now_ns >= shard->balance.due_ns) {
+        rb_shard_end_period(shard);
+    }
     if (shard->jetstream != NULL) {
         rb_jetstream_part_begin(shard->jetstream, core->now_ns);
     }
@@ -478,6 +482,7 @@ static enum rb_err need_leafs(struct rb_shard *shard)
 
 static void free_shard(struct rb_shard *shard)
 {
+    rb_shard_balance_deinit(shard);
     rb_mqtt_destroy(shard->mqtt);
     rb_gateways_destroy(shard->gateways);
     rb_leafs_destroy(shard->leafs);
@@ -505,8 +510,9 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     core->options.shard_index = options->index;
     core->settings = rb_settings_hold(options->shared->settings);
     core->work = options->shared->work;
-    rb_closed_init(&shard->closed, options->budget,
-                   options->shared->config->max_closed_clients / shard->count);
+    core->loads = options->shared->loads;
+    rb_closed_init(&shard->closed, options->budget, options->shared->config->max_closed_clients,
+                   core->loads != NULL && shard->index == 0 ? 1 : shard->count);
     core->auth_hook = options->shared->auth_hook;
     core->account_table = options->shared->accounts;
     core->tls_rate = &options->shared->tls_rate;
@@ -536,6 +542,7 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     err = rb_core_init(core);
     rb_conn_moves_init(shard);
     rb_shard_trim_init(shard);
+    rb_shard_balance_init(shard);
     if (err == RB_OK && options->shared->members != NULL) {
         err = rb_cluster_create(core, options->shared->members, &shard->cluster);
     }
@@ -604,6 +611,7 @@ enum rb_err rb_shard_bind(struct rb_shard *shard, const struct rb_addr *addr, co
     if (shard->listener_count == RB_LISTENERS_MAX) {
         return RB_ERR_FULL;
     }
+    rb_shard_place_accepted(shard, type, &options);
     uint32_t listener;
     enum rb_err err = rb_transport_listen(shard->core.transport, &options, &listener, ret_addr);
     if (err != RB_OK) {

@@ -54,6 +54,7 @@ struct rb_node_shared {
     struct rb_auth_hook *auth_hook;    /* NULL: none */
     struct rb_core_settings *settings; /* at start */
     struct rb_account_table *accounts;
+    struct rb_loads *loads;                 /* NULL: there is one shard, or no balance_shards */
     struct rb_gates *gates;                 /* NULL: clients are never held back */
     struct rb_members *members;             /* NULL: there is no cluster */
     struct rb_gateway_table *gateway_table; /* NULL: there is no gateway block */
@@ -168,6 +169,8 @@ void rb_shard_unlisten_clients(struct rb_shard *shard);
  * there was work.
  */
 bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns);
+/** How long that turn would wait for an event or mail; -1, also as `max_ns`: without a limit. */
+int64_t rb_shard_wait_ns(struct rb_shard *shard, int64_t max_ns);
 /**
  * True if the shard saw `stopping`, JetStream is closed (or was given up: rb_shard_gave_up) and the
  * last connection has ended.

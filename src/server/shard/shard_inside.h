@@ -24,6 +24,22 @@ struct rb_shard_trim {
     bool quiet;
 };
 
+/** balance.c */
+struct rb_shard_balance {
+    uint64_t due_ns;   /* the end of this period; UINT64_MAX: the server does not balance */
+    uint64_t turns_ns; /* of all turns with work */
+    /* At the end of the last period. */
+    uint64_t cpu_ns, queued_ns, done[RB_MOVE_KINDS], given_up[RB_MOVE_KINDS];
+    uint32_t events;
+    uint32_t heat; /* rises with each busy period, and falls with each other one */
+    uint32_t failures, placed_count;
+    uint64_t rest_until_ns[2];    /* before a survey: while it is not busy, and while it is */
+    uint64_t claimed;             /* the shards of the moves under way, as bits */
+    struct rb_shard_round *round; /* from a survey until its moves have begun; else NULL */
+    struct rb_timer timer;
+    struct rb_chore chore;
+};
+
 struct rb_shard {
     struct rb_core core;
     struct rb_shard_options options;
@@ -44,6 +60,7 @@ struct rb_shard {
     bool tasks_closed;
     struct rb_shard_trim trim;
     struct rb_shard_moves moves;
+    struct rb_shard_balance balance;
     struct rb_closed closed;
     const struct rb_system_hooks *system;
     struct rb_events *events;
@@ -67,6 +84,14 @@ bool rb_shard_take_mail(struct rb_shard *shard);
 bool rb_shard_look_for_room(struct rb_shard *shard);
 /** True if work waits for room, and there is some. */
 bool rb_shard_has_mail_room(struct rb_shard *shard);
+
+void rb_shard_balance_init(struct rb_shard *shard);
+void rb_shard_balance_deinit(struct rb_shard *shard);
+/** Call in the first turn from `balance.due_ns` on. */
+void rb_shard_end_period(struct rb_shard *shard);
+/** Lets the load decide which shards get the connections of a listener for `type`. */
+void rb_shard_place_accepted(struct rb_shard *shard, uint32_t type,
+                             struct rb_listen_options *options);
 
 void rb_shard_trim_init(struct rb_shard *shard);
 /** Schedules a trim if the shard has had some work. Call at the end of a turn, unless one is. */

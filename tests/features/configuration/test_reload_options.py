@@ -280,7 +280,7 @@ TABLES = {
         "no_auth_user": Change("u", refusal="NoAuthUser", beside={"authorization": {"users": [LOGIN]}}),
         "default_js_domain": {"$G": ""},
         "feature_flags": Change({"js_ack_fc_v2": True}, acks_name_account),
-        "unix_socket": "<folder>/socket", "pin_shards": True, "shards": 3, "memory_budget": 1 << 30,
+        "unix_socket": "<folder>/socket", "pin_shards": True, "balance_shards": False, "shards": 3, "memory_budget": 1 << 30,
         "transport": Change("epoll", refusal="transport"),
         "operator": Change(STRANGER.jwt, refusal="operator", beside={"resolver_preload": None}, scene="operator"),
         "resolver_tls": ELSEWHERE,  # test_resolvers.py

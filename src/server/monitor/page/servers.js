@@ -118,9 +118,20 @@ function shardsSection(from) {
   const figure = (title, key, format = count) => ({ title, kind: "n", cell: ({ shard }) => format(shard[key]) });
   /** @type {(title: string, key: "loop_ns" | "delivery_ns") => Column<typeof items[0]>[]} */
   const quantiles = (title, key) => /** @type {const} */ (["p50", "p99"]).map(part => ({ title: `${title} ${part}`, kind: "n", cell: ({ shard }) => time(shard[key]?.[part] || 0) }));
-  return section("shards", "Shards", table([{ title: "Shard", cell: ({ index }) => String(index) }, figure("Conns", "connections"), figure("Subs", "subscriptions"),
+  const load = items.some(({ shard }) => shard.moves) ? [figure("Load", "load_percent", value => `${value || 0} %`)] : [];
+  return section("shards", "Shards", table([{ title: "Shard", cell: ({ index }) => String(index) }, ...load, figure("Conns", "connections"), figure("Subs", "subscriptions"),
     figure("Msgs in", "in_msgs"), figure("Msgs out", "out_msgs"), ...quantiles("Loop", "loop_ns"), ...quantiles("Delivery", "delivery_ns"),
     figure("Slow", "slow_consumers"), figure("Memory", "memory_used", size)], items, ""));
+}
+
+const MOVE_REASONS = { busy: "the shard was busy", light: "another shard had time for them", near: "their messages came from another shard", given_up: "given up: they have stayed" };
+
+/** @type {(from: Data) => Element[]} */
+function movesSections(from) {
+  const items = (from.shards || []).flatMap(({ moves }, index) => Object.entries(MOVE_REASONS).map(([key, reason]) =>
+    ({ index, reason, streams: moves?.stream[key] || 0, conns: moves?.connection[key] || 0 }))).filter(item => item.streams + item.conns > 0);
+  return items.length === 0 ? [] : [section("moves", "Moves between shards", table([{ title: "From shard", cell: item => String(item.index) }, { title: "Reason", cell: item => item.reason },
+    { title: "Streams", kind: "n", cell: item => count(item.streams) }, { title: "Conns", kind: "n", cell: item => count(item.conns) }], items, ""))];
 }
 
 /** @type {(cluster: Cluster, asked: URLSearchParams) => Element[]} */
@@ -132,5 +143,5 @@ function serverParts(cluster, asked) {
     { title: "State", kind: "w", cell: row => row.closed ? `closed ${age(Date.parse(from.now) - row.end_ms)} ago: ${row.closed}` : "behind" },
     { title: "Address", cell: row => row.address }, { title: "Pending", kind: "n", cell: row => size(row.pending) },
   ], from.slow?.rows || [], "None: every connection takes its messages."), { half: true });
-  return [...whole, ...from.cluster ? [title("Server " + from.server_name)] : [], ...serverCharts(from), subjectsSection(from), slow, ...linkSections(from), shardsSection(from)];
+  return [...whole, ...from.cluster ? [title("Server " + from.server_name)] : [], ...serverCharts(from), subjectsSection(from), slow, ...linkSections(from), shardsSection(from), ...movesSections(from)];
 }

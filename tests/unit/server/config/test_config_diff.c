@@ -166,6 +166,7 @@ TEST(what_may_not_change)
         { "accounts {A: {}}\nsystem_account: A", "SystemAccount: old=, new=A" },
         { "authorization {proxy_required: true}", "ProxyRequired: old=false, new=true" },
         { "shards: 2", "shards: old=0, new=2" },
+        { "balance_shards: false", "balance_shards: old=true, new=false" },
         { "pin_shards: true", "pin_shards: old=false, new=true" },
         { "transport: epoll", "transport: old=uring, new=epoll" },
         { "memory_budget: 2MB", "memory_budget: old=0, new=2097152" },

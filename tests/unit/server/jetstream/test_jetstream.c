@@ -12,7 +12,7 @@
 #include "wire_client.h"
 
 #define BASE                                                                                       \
-    "authorization { " LIMIT_TIMEOUT " }\n"                                                        \
+    "authorization { " LIMIT_TIMEOUT " }, balance_shards: false\n"                                 \
     "host: 127.0.0.1, port: -1, server_name: one\njetstream {max_mem: 1048576, max_file: "         \
     "33554432}\n"
 #define ACCOUNTS                                                                                   \

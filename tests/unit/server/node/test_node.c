@@ -51,6 +51,7 @@ static int setup(void **state)
     (void)snprintf(f.config.host, sizeof(f.config.host), "127.0.0.1");
     f.config.port = -1;
     f.config.shards = 3;
+    f.config.balance_shards = false;
     struct rb_node_options options = {
         .config = &f.config, .log = &f.log, .system = &rb_system_account, .in_process = true
     };

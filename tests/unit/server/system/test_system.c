@@ -13,7 +13,8 @@
     " A { users: [{user: a, password: a}] }\n B { users: [{user: b, password: b}] } }\n"
 #define BASE                                                                                       \
     "authorization { " LIMIT_TIMEOUT " }\n"                                                        \
-    "host: 127.0.0.1, port: -1, shards: 3, server_name: one, server_tags: [\"east\"]\n"
+    "host: 127.0.0.1, port: -1, shards: 3, balance_shards: false, server_name: one, server_tags: " \
+    "[\"east\"]\n"
 
 static struct rb_server *start(const char *text)
 {
