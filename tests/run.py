@@ -73,6 +73,8 @@ SIMULATORS = {
 }
 # Those that encrypt their disks in the seeds from 1,000,000 on: how many of these in the gate, in the system suite, in the sweep
 WITH_KEYS = {"wal": (20, 300, 3000), "store": (4, 60, 600), "system": (0, 8, 80)}
+# Those whose servers have balance_shards in the seeds from 50,000 on: how many of these in the gate, and in the sweep
+BALANCED = {"system": (2, 60), "cluster": (2, 30), "limits": (2, 72), "wide": (1, 20)}
 # The seeds that these keep take four times as long under the sanitizers. So the gate runs them optimised, and the system suite sanitized.
 LONG_LISTS = ("system", "streams")
 PLATFORMS = "debian12 debian13 package dpdk newest glibc2.34 musl arm64 linux6.1".split()
@@ -149,6 +151,10 @@ def with_keys(column, build="build-asan"):
             for name, counts in WITH_KEYS.items() if counts[column]]
 
 
+def balanced(column, build="build-asan"):
+    return [simulator(name, name + "_balanced", "--seeds", "50001..%d" % (50000 + counts[column]), build=build) for name, counts in BALANCED.items()]
+
+
 def kept_seeds(names, build):
     lists = {name: pathlib.Path("tests/sim", SIMULATORS[name][0], "seeds.txt") for name in names}
     return [simulator(name, name + "_kept", "--file", str(path), build=build) for name, path in lists.items()
@@ -164,6 +170,7 @@ def with_moves(first, factor, build="build-asan"):
 def simulations(build):
     yield from with_keys(0, build)
     yield from with_moves(90000, 1, build)
+    yield from balanced(0, build)
     for name, (_, seeds, _) in SIMULATORS.items():
         yield simulator(name, name, "--seeds", seeds, build=build)
     # The seeds of "accounts" are in the list of "node".
@@ -200,6 +207,7 @@ def dpdk():
 def new_seeds():
     yield from with_keys(2)
     yield from with_moves(90100, 20)
+    yield from balanced(1)
     for name in ("streams", "system"):
         yield simulator(name, name + "_settings", "--seeds", "2000001..2000060")
     yield simulator("system", "system_mqtt", "--seeds", "3000000..3000059")

@@ -26,7 +26,7 @@ optimised_rigs = declare_dependency(dependencies: rig_headers, link_with: static
 rigs = declare_dependency(dependencies: optimised_rigs, link_with: static_library('rigs',
   'auth_rig.c', 'cert_rig.c', 'cluster_rig.c', 'config_rig.c', 'consumer_rig.c', 'consumer_rig_calls.c', 'disk_suite.c',
   'docs_rig.c', 'fake_view.c', 'index_rig.c', 'js_worker.c', 'jwt_rig.c', 'msgstore_rig.c', 'notes.c', 'old_archive.c',
-  'pipe_client.c', 'pipe_rig.c', 'relay_rig.c', 'replication_rig.c', 'servers_ask.c', 'shards_rig.c', 'sublist_rig.c',
+  'load_rig.c', 'pipe_client.c', 'pipe_rig.c', 'relay_rig.c', 'replication_rig.c', 'servers_ask.c', 'shards_rig.c', 'sublist_rig.c',
   'suite_rig.c', 'tcp_path.c', 'tls_pair.c', 'tls_rig.c', 'wal_rig.c', 'wire_client.c', 'ws_rig.c',
   include_directories: inc_sim, dependencies: rig_headers, kwargs: quick_to_compile))
 # Apart, because it has names of log_rig.c.

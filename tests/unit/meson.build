@@ -18,7 +18,7 @@ unit_files = {
   'tls': ['tls', 'tls_context', 'tls_data', 'tls_resumed', 'tls_verify'],
   'raft': ['raft', 'raft_members', 'raft_search'],
   'cluster': ['dedicated', 'dialer', 'discovery', 'members', 'renewal', 'replication', 'replication_frame', 'replication_login'],
-  'core': ['accounts', 'churn', 'deliver', 'gates', 'interest', 'kinds', 'large', 'link', 'mapping', 'memory', 'perms', 'settle',
+  'core': ['accounts', 'churn', 'deliver', 'gates', 'interest', 'kinds', 'large', 'link', 'loads', 'mapping', 'memory', 'perms', 'settle',
     'stall', 'sublist', 'sublist_cache', 'sublist_memory', 'sublist_walk', 'trace', 'visit', 'watermark'],
   'transport': ['dpdk_sender', 'mux', 'pipe_mux', 'pipe_threads', 'sim_net', 'transport_epoll', 'transport_pipe', 'transport_sim',
     'transport_uring', 'uring_bulk', 'uring_refused'],
@@ -44,7 +44,7 @@ unit_files = {
     'config_ocsp', 'config_tls', 'config_transport'],
   'server/http': ['http_client'],
   'server/ocsp': ['ocsp_cache'],
-  'server/shard': ['conn_moves', 'costs', 'mailbox'],
+  'server/shard': ['apart', 'conn_moves', 'costs', 'mailbox', 'plan', 'together'],
   'server/jetstream': ['jetstream'],
   'server/node': ['advertise', 'driver', 'node', 'node_moves', 'route_tls'],
   'server/monitor': ['docs', 'docs_options', 'history', 'http_server', 'metrics_text', 'monitor', 'probe'],
@@ -79,7 +79,7 @@ unit_programs = {
 # Tests in these folders and in server/ have threads or use the kernel's I/O: they also run under TSan, and without io_uring.
 with_threads = ['base', 'storage', 'auth', 'cluster', 'core', 'transport']
 # Each takes seconds, so "./dev test" leaves them out. Other suites begin with them, so that none is left alone on one core at the end.
-long_tests = ['convert', 'deliver', 'index', 'index_edges', 'index_images', 'js_checkpoint', 'js_damage', 'js_meta', 'js_move',
+long_tests = ['apart', 'convert', 'deliver', 'index', 'index_edges', 'index_images', 'js_checkpoint', 'js_damage', 'js_meta', 'js_move',
   'js_outdated', 'js_power_cuts', 'js_recover', 'js_replicas', 'js_rescue', 'js_servers', 'js_staging', 'msgstore_clear', 'msgstore_index',
   'msgstore_index_cache', 'msgstore_mark', 'raft_search', 'replication', 's2_pack', 'tls', 'tls_data', 'transport_epoll', 'transport_pipe',
   'transport_sim', 'transport_uring', 'uring_bulk']

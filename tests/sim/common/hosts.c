@@ -1,6 +1,7 @@
 /* hosts.c - see hosts.h. */
 #include "hosts.h"
 
+#include "base/number.h"
 #include "client.h"
 #include "client_moves.h"
 #include "disk_copy.h"
@@ -8,6 +9,7 @@
 #include "server/jetstream/jetstream.h"
 
 #define IDLE_NS (50 * MS) /* between turns that only the timers of connections may need */
+#define BUSY_NS (3 * SECOND)
 #define END_NS (30 * SECOND)
 
 /* ---- links ---- */
@@ -168,6 +170,15 @@ void sim_append_urls(char *config, uint32_t first, uint32_t count, const char *l
     SIM_APPEND(config, " ]");
 }
 
+/* One shard after the other is busy for a while, in half of the seeds. */
+static uint64_t feign_cpu_ns(void *ctx)
+{
+    const struct node *const node = ctx;
+    const uint64_t round_ns = SHARDS_MAX * BUSY_NS,
+                   ns = *node->seed->now_ns + node->turning * BUSY_NS;
+    return node->seed_number % 4 < 2 ? ns / round_ns * BUSY_NS + rb_min(ns % round_ns, BUSY_NS) : 0;
+}
+
 void sim_hosts_add(struct sim_hosts *hosts, struct node *node)
 {
     node->world = hosts->world;
@@ -175,6 +186,10 @@ void sim_hosts_add(struct sim_hosts *hosts, struct node *node)
     node->net = hosts->net;
     node->seed_number = hosts->seed->number;
     node->index = hosts->count;
+    if (node->seed_number / 10000 % 10 == 5) { /* 50,000 to 59,999, in each range */
+        node->core_count = SHARDS_MAX;
+        node->cpu_ns = feign_cpu_ns;
+    }
     hosts->nodes[hosts->count++] = node;
 }
 

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "client_moves.h"
 #include "cluster/gateway/options.h"
 #include "cluster/leaf/options.h"
@@ -117,6 +118,10 @@ static bool share(struct node *node)
         gate_free_bytes = node->preset->gate_free_bytes;
         work.later = node->preset->job_waits;
     }
+    if (node->core_count > 0 && node->shard_count > 1) {
+        rb_loads_init(&node->loads, (uint32_t)rb_min(node->core_count, node->shard_count));
+        shared->loads = &node->loads;
+    }
     rb_account_table_init(&node->accounts);
     if (rb_gates_create(node->shard_count, gate_free_bytes, &shared->gates) != RB_OK ||
         rb_account_table_add_all(&node->accounts, node->config.policy) != RB_OK ||
@@ -164,6 +169,7 @@ static bool start_jetstream(struct node *node)
                                             .shard_count = node->shard_count,
                                             .server_name = rb_slice_text(node->shared.server_name),
                                             .server_id = rb_slice_text(node->shared.server_id),
+                                            .loads = node->shared.loads,
                                             .members = node->shared.members,
                                             .wake = wake,
                                             .ctx = node,
@@ -222,6 +228,7 @@ static bool start_shard(struct node *node, uint32_t index)
     node->envs[index].now_ns = node_now;
     node->envs[index].wall_ns = node_wall;
     node->envs[index].entropy = node_entropy;
+    node->envs[index].cpu_ns = node->cpu_ns;
     node->envs[index].ctx = node;
     if (rb_sim_transport_create(node->net, node->index, index, &node->budgets[index],
                                 &node->transports[index]) != RB_OK) {
@@ -447,6 +454,7 @@ bool node_turn(struct node *node)
         node_move_clients(node, at);
         node_move_streams(node, at);
         (void)rb_sim_transport_woken(node->transports[at]);
+        node->turning = at;
         work |= rb_shard_turn(node->shards[at], 0);
     }
     if (node->state == NODE_UP && !node->listens) {

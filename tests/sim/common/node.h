@@ -41,7 +41,9 @@ struct node {
     const struct node_preset *preset; /* NULL: node_start() gets a text */
     bool whole_slices;                /* chores work as on a real server, not a few steps a turn */
     uint32_t index, shard_count;
-    uint32_t listen_shard; /* it accepts all connections */
+    uint32_t core_count;            /* that balance_shards may use; 0: that option is off */
+    uint64_t (*cpu_ns)(void *node); /* of the shard `turning`; NULL: shards have no load */
+    uint32_t listen_shard;          /* it accepts all connections */
     uint32_t protocol;     /* the highest version that its JetStream knows; 0: the newest */
     uint64_t budget_bytes; /* of memory; 0: no limit, and no reports of shortages */
     bool log_all;
@@ -58,7 +60,7 @@ struct node {
     uint32_t next_shard_count; /* from its next start on; 0: as before */
     bool unreachable;          /* it has crashed: its links carry nothing until it starts */
 
-    uint32_t start_count;
+    uint32_t start_count, turning;
     enum node_state state;
     bool listens;          /* with JetStream: from when its streams are recovered */
     bool woken;            /* a shard has work for another one; the simulator may clear it */
@@ -75,6 +77,7 @@ struct node {
     } client_moves[RB_SHARDS_MAX], stream_moves[RB_SHARDS_MAX]; /* counters, as last seen */
     struct rb_node_shared shared;
     struct rb_mail mail;
+    struct rb_loads loads;
     struct rb_account_table accounts;
     struct rb_work *work;
     struct rb_log log;
