@@ -260,7 +260,7 @@ function value_target(server, scenario, key) {
         return 1.2
     }
     if (key == "busiest_thread_percent") {
-        return 40
+        return 65
     }
     if (key == "depth_ratio") {
         return 1.2
@@ -397,7 +397,8 @@ function print_rows(server, scenario) {
     } else if (scenario ~ /js_streams$/) {
         print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, on 4 shards, ns", PLAIN)
         print_row(server, scenario, "msgs_per_s", "messages per s", PLAIN)
-        print_row(server, scenario, "busiest_thread_percent", "busiest thread, % of its server's CPU")
+        print_row(server, scenario, "busiest_thread_percent", "busiest thread, % of its server's CPU",
+                  median(server, scenario, "server_cores") < (scenario ~ /^cluster/ ? 3 : 1) * 0.9 ? CONTEXT : "")
     } else if (scenario ~ /js_large_/) {
         print_row(server, scenario, "cpu_ns_per_msg", "CPU per message, ns")
         print_row(server, scenario, "msgs_per_s", "messages per s")

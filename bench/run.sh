@@ -463,8 +463,12 @@ run_one() {
     hub_all) set -- $hub_all ;;
     *) set -- "$scenario" ;;
     esac
+    case $scenario$quick in
+    *js_streams) own_warmup=5 ;; # in which the load spreads over the shards
+    *) own_warmup=$warmup ;;
+    esac
     # shellcheck disable=SC2086 # several words
-    run_load -p "$port" -P "$server_pid" $peers -l "$label" -d "$seconds" -w "$warmup" -t "$threads" \
+    run_load -p "$port" -P "$server_pid" $peers -l "$label" -d "$seconds" -w "$own_warmup" -t "$threads" \
         $quick -D "$store" ${count:+-n "$count"} "$@"
     stop_server
     drop_store
