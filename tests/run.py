@@ -162,7 +162,7 @@ def kept_seeds(names, build):
 
 
 def with_moves(first, factor, build="build-asan"):
-    """Seeds whose clients move between shards."""
+    """Seeds whose clients and streams move between shards."""
     return [simulator(name, name + "_moves", "--seeds", "%s%d..%d" % ("a" * (name == "accounts"), first, first + count * factor - 1), build=build)
             for name, count in {"node": 30, "accounts": 30, "cluster": 3, "links": 3, "system": 1}.items()]
 
@@ -212,6 +212,8 @@ def new_seeds():
         yield simulator(name, name + "_settings", "--seeds", "2000001..2000060")
     yield simulator("system", "system_mqtt", "--seeds", "3000000..3000059")
     yield simulator("system", "system_uploads", "--seeds", "5000000..5000059")
+    for first in range(1090000, 6000000, 1000000):
+        yield simulator("system", "system_moves_%d" % first, "--seeds", "%d..%d" % (first, first + 9))
     yield simulator("system", "system_upgrade", "--seeds", "6000000..6000059")
     yield simulator("system", "system_late_links", "--seeds", "5100000..5100011")
     for name, (_, _, seeds) in SIMULATORS.items():
@@ -264,6 +266,12 @@ def smoke(server):
 def stalls():
     server = wrapped("stalls", 'env "LD_PRELOAD=%s $LD_PRELOAD"' % (ROOT / "build/tests/support/libstalls.so"))
     return [pytest("stalls", "interop", server, workers=4)]
+
+
+def moving():
+    """Leaves out the tests that need a message to be taken at once, or a stream to stay on its shard."""
+    return [pytest("moving", "interop", str(ROOT / "build/tests/support/moving_ringbus"), "features/jetstream", "features/mqtt",
+                   "-k", "not (test_traced or changes_its_shards or test_js_balance)", workers=4)]
 
 
 def replicas():
@@ -337,6 +345,7 @@ SUITES = {
                                                   env=with_nats_server())]),
         "replicas": (["release"], replicas),
         "stalls": (["release"], stalls),
+        "moving": (["release"], moving),
         "package": (["package"], lambda: [Job("package", ["tests/deploy/package.sh", "build/package"], summary=True)]),
         "systemd": (["package"], lambda: [pytest("systemd", "systemd", str(ROOT / "build-package/ringbus"))]),
         "platforms": ([], lambda: [Job(name, ["tests/platforms/run.sh", name]) for name in PLATFORMS]),
