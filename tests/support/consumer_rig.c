@@ -118,6 +118,7 @@ struct rig *consumer_rig_create(void)
     rb_env_seed(&rig->env, 7);
     struct rb_js *js = &rig->js;
     js->env = &rig->env;
+    js->core = &rig->core;
     js->budget = &rig->budget;
     js->settings = &rig->settings;
     js->shared = &rig->shared;

@@ -35,6 +35,7 @@ struct rig {
     struct rb_js js;
     struct rb_js_settings settings;
     struct rb_js_shared shared;
+    struct rb_core core;
     struct rb_account core_account;
     struct rb_js_account account;
     struct rb_js_ledger ledger;

@@ -190,9 +190,9 @@ TEST(a_backlog_takes_no_memory_and_stops_no_other_key)
         publish(rig, "aaaaaaaaaaaaaaaaaaaa");
     }
     publish(rig, "b");
-    uint64_t blocks = rig->js->pools.used_count;
+    uint64_t blocks = js_rig_stream(rig, "S")->pools->used_count;
     assert_string_equal(worker_pull(rig, 9), "1 20001");
-    assert_in_range(rig->js->pools.used_count - blocks, 1, 3);
+    assert_in_range(js_rig_stream(rig, "S")->pools->used_count - blocks, 1, 3);
     worker_expect(rig, "\"num_pending\":19999");
     rig->turn_steps_max = 0;
     js_rig_expect(rig, "$JS.API.STREAM.PURGE.S", NULL, "{\"keep\":3}", "success");

@@ -75,12 +75,12 @@ static void fill(struct js_rig *rig, const char *name, uint32_t count, size_t bo
 /* A minute passes for this home as one of `shards`, with a message to S each second if it `trickles`. */
 static void wait_a_minute(struct js_rig *rig, uint32_t shards, bool trickles)
 {
-    rig->js->homes->options.shard_count = shards;
+    rig->js->homes->catalog.shard_count = rig->js->homes->options.shard_count = shards;
     for (uint32_t second = 0; second < 60; second++) {
         fill(rig, "S", trickles, 10);
         js_rig_advance(rig, SECOND_NS);
     }
-    rig->js->homes->options.shard_count = 1;
+    rig->js->homes->catalog.shard_count = rig->js->homes->options.shard_count = 1;
 }
 
 /* The space is free, and a power cut leaves what the stream had. */

@@ -344,7 +344,7 @@ TEST(dedup_window)
     expect(rig, "d", "Nats-Msg-Id: a\r\n", "x", OK("D", 2));
     /* Forgotten without a message, too. */
     js_rig_advance(rig, UINT64_C(20000000000));
-    assert_int_equal(rig->js->pools.used_count, 1); /* the id of the last message */
+    assert_int_equal(js_rig_stream(rig, "D")->pools->used_count, 1); /* the last id */
 }
 
 TEST(max_age)
