@@ -177,7 +177,7 @@ struct rb_core {
     struct { /* conn/watermark.h */
         struct rb_list links;
         struct rb_watermark_times {
-            uint64_t mail_ns, all_ns;
+            uint64_t mail_ns, all_ns, diverting_ns;
         } seen, sure;
         uint64_t hurried_ns, wakes;
         bool changed; /* `links` or their times, in this turn */

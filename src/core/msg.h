@@ -17,7 +17,7 @@ enum {
     RB_MSG_QUEUES_ONLY = 4,
     RB_MSG_OF_SYSTEM = 8, /* its reply subject is one of the system account (deliver/extension.h) */
     /* What the server at which it entered the cluster knew of its stream's leader (js/leader/handover.c): */
-    RB_MSG_REFUSED = 16, /* it has answered "no responders", so no stream may store the message */
+    RB_MSG_REFUSED = 16, /* it has answered "no responders" or named an heir: no leader takes it */
     RB_MSG_NEW_LEADER =
         32, /* there is a new leader, which gets the message by its own queue group */
     RB_MSG_CONTESTED = 64,  /* a replica on another server claims the lead */
@@ -80,6 +80,11 @@ static inline bool rb_msg_is_routed(const struct rb_msg *msg)
 static inline bool rb_msg_is_remote(const struct rb_msg *msg)
 {
     return msg->origin.kind >= RB_ORIGIN_ROUTE;
+}
+
+static inline bool rb_msg_is_js_request(const struct rb_msg *msg)
+{
+    return rb_slice_starts(msg->subject, RB_S("$JS.API."));
 }
 
 static inline struct rb_slice rb_msg_body(const struct rb_msg *msg)

@@ -27,14 +27,21 @@
 
 #define SUBJECT_STEPS 2
 
+static bool knows_queue(const struct rb_route *route, struct rb_slice queue)
+{
+    return !rb_queue_is_handover(queue) ||
+           rb_protocol_has(route->peer.protocol, rb_queue_is_flag(queue)
+                                                     ? RB_FEATURE_HANDOVER_QUEUES
+                                                     : RB_FEATURE_SUCCESSION);
+}
+
 static void write_interest(struct rb_route *route, const struct rb_account *account,
                            const struct rb_interest_key *key, uint32_t weight)
 {
     const struct rb_link_line line = { .origin = key->origin,
                                        .account =
                                            route->account != NULL ? RB_S("") : account->name };
-    if (rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES) ||
-        !rb_queue_is_handover(key->queue)) {
+    if (knows_queue(route, key->queue)) {
         rb_link_send_interest(&route->link, &line, key->subject,
                               rb_queue_is_internal(key->queue) ? RB_S("") : key->queue, weight);
     }
@@ -172,8 +179,7 @@ void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *o
         rb_conn_send_err(&route->link.conn, "Invalid Subscription");
         return;
     }
-    if (!rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES) &&
-        rb_queue_is_handover(op->queue)) {
+    if (!knows_queue(route, op->queue)) {
         return; /* a client of that server has chosen the name */
     }
     if (!rb_routes_may_export(route->routes, op->subject)) {

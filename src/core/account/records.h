@@ -59,6 +59,8 @@ struct rb_account_table {
     struct rb_shard_watermark {
         uint8_t apart[64]; /* each turn writes `turn_ns` */
         _Atomic uint64_t turn_ns, links_ns, hurried_ns;
+        _Atomic uint64_t diverting_ns, wanted_ns; /* of the links that divert */
+        _Atomic bool has_other_links;
     } watermarks[RB_SHARDS_MAX];
 };
 

@@ -124,6 +124,15 @@ static inline enum rb_queue_kind rb_queue_kind(struct rb_slice queue)
  */
 #define RB_LEAD_QUEUE_PREFIX "_rb_lead_"
 #define RB_LEAD_QUEUE_NEAR "_"
+/**
+ * The groups of a leader that gives its lead away, and of its heir (js/leader/succession.h). Behind the prefix both have
+ * the same id, which sorts by term. They do not leave the cluster, and only the second gets messages.
+ */
+#define RB_GIVER_QUEUE_PREFIX "_rb_from_"
+#define RB_HEIR_QUEUE_PREFIX "_rb_heir_"
+#define RB_SUCCESSION_ID_LEN 32
+/** With that id: the subject on which a member of RB_REFUSING_QUEUE diverts messages to the heir. */
+#define RB_DIVERSION_PREFIX "$JS.API._rb_divert_."
 
 /** True for the server's own groups. To other servers their members are plain interest. */
 static inline bool rb_queue_is_internal(struct rb_slice queue)
@@ -131,10 +140,23 @@ static inline bool rb_queue_is_internal(struct rb_slice queue)
     return queue.len > 0 && queue.ptr[0] == ' ';
 }
 
-static inline bool rb_queue_is_handover(struct rb_slice queue)
+static inline bool rb_queue_is_succession(struct rb_slice queue)
+{
+    return queue.len == sizeof(RB_HEIR_QUEUE_PREFIX) - 1 + RB_SUCCESSION_ID_LEN &&
+           (rb_slice_starts(queue, RB_S(RB_GIVER_QUEUE_PREFIX)) ||
+            rb_slice_starts(queue, RB_S(RB_HEIR_QUEUE_PREFIX)));
+}
+
+/** True for the names that stand for a flag of a routed message. */
+static inline bool rb_queue_is_flag(struct rb_slice queue)
 {
     return rb_slice_equal(queue, RB_REFUSING_QUEUE) || rb_slice_equal(queue, RB_LEADING_QUEUE) ||
            rb_slice_equal(queue, RB_ONLY_QUEUE);
+}
+
+static inline bool rb_queue_is_handover(struct rb_slice queue)
+{
+    return rb_queue_is_flag(queue) || rb_queue_is_succession(queue);
 }
 
 static inline bool rb_queue_is_lead(struct rb_slice queue)

@@ -71,12 +71,14 @@ static uint64_t older(uint64_t time_ns, const _Atomic uint64_t *shared_ns)
 /* Invariant 3. */
 static struct rb_watermark_times look(struct rb_core *core)
 {
-    uint64_t mail_ns = core->now_ns, links_ns = core->now_ns;
+    uint64_t mail_ns = core->now_ns, links_ns = core->now_ns, diverting_ns = core->now_ns;
     for (uint32_t shard = 0; shard < core->options.shard_count; shard++) {
         mail_ns = older(mail_ns, &core->account_table->watermarks[shard].turn_ns);
         links_ns = older(links_ns, &core->account_table->watermarks[shard].links_ns);
+        diverting_ns = older(diverting_ns, &core->account_table->watermarks[shard].diverting_ns);
     }
-    core->watermark.seen = (struct rb_watermark_times){ mail_ns, rb_min(mail_ns, links_ns) };
+    core->watermark.seen = (struct rb_watermark_times){ mail_ns, rb_min(mail_ns, links_ns),
+                                                        rb_min(mail_ns, diverting_ns) };
     return core->watermark.sure;
 }
 
@@ -106,6 +108,28 @@ void rb_watermark_hurry(struct rb_core *core, uint64_t time_ns)
     }
 }
 
+bool rb_watermark_chase(struct rb_core *core, uint64_t time_ns)
+{
+    for (uint32_t shard = 0; shard < core->options.shard_count; shard++) {
+        struct rb_shard_watermark *const part = &core->account_table->watermarks[shard];
+        if (older(time_ns, &part->diverting_ns) < time_ns &&
+            atomic_load(&part->wanted_ns) < time_ns) {
+            atomic_store(&part->wanted_ns, time_ns);
+            core->watermark.wakes |= UINT64_C(1) << shard;
+        }
+    }
+    return look(core).diverting_ns >= time_ns;
+}
+
+bool rb_watermark_all_divert(const struct rb_core *core)
+{
+    bool all = true;
+    for (uint32_t shard = 0; shard < core->options.shard_count; shard++) {
+        all &= !atomic_load(&core->account_table->watermarks[shard].has_other_links);
+    }
+    return all;
+}
+
 /* Turns */
 
 void rb_watermark_begin_turn(struct rb_core *core)
@@ -115,15 +139,19 @@ void rb_watermark_begin_turn(struct rb_core *core)
 
 void rb_watermark_took_mail(struct rb_core *core)
 {
-    const uint64_t hurried_ns = atomic_load(&own_part(core)->hurried_ns);
+    struct rb_shard_watermark *const part = own_part(core);
+    const uint64_t hurried_ns = atomic_load(&part->hurried_ns);
+    const bool hurried = hurried_ns != core->watermark.hurried_ns;
     core->watermark.sure = core->watermark.seen;
-    if (hurried_ns == core->watermark.hurried_ns) {
+    if (!hurried && atomic_load(&part->wanted_ns) == 0) {
         return;
     }
+    const uint64_t wanted_ns = atomic_exchange(&part->wanted_ns, 0);
     core->watermark.hurried_ns = hurried_ns;
     RB_LIST_EACH (struct rb_watermark, mark, &core->watermark.links, link) {
         /* A route's first PING says that its list of interest is complete. */
-        if (mark->pings > 0 && mark->pongs == mark->pings) {
+        if (mark->pings > 0 && mark->pongs == mark->pings &&
+            (hurried || (mark->diverts && mark->time_ns < wanted_ns))) {
             mark->ping(mark);
         }
     }
@@ -134,10 +162,15 @@ uint64_t rb_watermark_end_turn(struct rb_core *core)
     const uint64_t wakes = core->watermark.wakes;
     core->watermark.wakes = 0;
     if (core->watermark.changed) {
-        uint64_t oldest_ns = UINT64_MAX;
+        uint64_t oldest_ns = UINT64_MAX, diverting_ns = UINT64_MAX;
+        bool has_others = false;
         RB_LIST_EACH (const struct rb_watermark, mark, &core->watermark.links, link) {
             oldest_ns = rb_min(oldest_ns, mark->time_ns);
+            diverting_ns = mark->diverts ? rb_min(diverting_ns, mark->time_ns) : diverting_ns;
+            has_others |= !mark->diverts;
         }
+        atomic_store(&own_part(core)->diverting_ns, diverting_ns == 0 ? 1 : diverting_ns);
+        atomic_store(&own_part(core)->has_other_links, has_others);
         atomic_store(&own_part(core)->links_ns, oldest_ns == 0 ? 1 : oldest_ns);
         core->watermark.changed = false;
     }

@@ -26,6 +26,7 @@ struct rb_watermark {
     uint64_t time_ns;
     uint64_t timed_ns; /* when PING number `timed` was sent */
     uint32_t pings, pongs, timed;
+    bool diverts; /* its peer diverts messages to a stream's heir (js/leader/succession.h) */
 };
 
 /** Lets `mark` count for the shard, unless it does already. */
@@ -44,6 +45,10 @@ struct rb_slice rb_watermark_pong(struct rb_core *core, bool relays,
 uint64_t rb_watermark_read(struct rb_core *core);
 /** Lets the shards whose links have not reached `time_ns` send PINGs, at most twice a second. */
 void rb_watermark_hurry(struct rb_core *core, uint64_t time_ns);
+/** True if all shards, and the links that divert, have reached `time_ns`. Otherwise those links send a PING at once. */
+bool rb_watermark_chase(struct rb_core *core, uint64_t time_ns);
+/** False if the server has a link to a hub, or a route to a nats-server or an older release. */
+bool rb_watermark_all_divert(const struct rb_core *core);
 
 /* The steps of each turn: before it handles a message, after it has taken its mail, and after it has published all. */
 void rb_watermark_begin_turn(struct rb_core *core);

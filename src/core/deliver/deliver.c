@@ -689,7 +689,7 @@ static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, st
         const struct rb_match_group *group = &match->groups[i];
         if (way->from == RB_FROM_HUB && rb_queue_kind(group->queue) == RB_QUEUE_LOCAL) {
             rb_delivery_note_from_hub(d, group);
-        } else if (!rb_queue_is_internal(group->queue) && !rb_queue_is_handover(group->queue) &&
+        } else if (!rb_queue_is_internal(group->queue) && !rb_queue_is_flag(group->queue) &&
                    is_for_group(way, group->queue) && choose_here(d, group, routed, traced)) {
             note_served(way->in_cluster, group);
         }
@@ -743,7 +743,7 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
     }
     for (uint32_t i = 0; way == NULL && i < queue_count; i++) {
         const struct rb_match_group *group = find_group(match, queues[i]);
-        if (group == NULL || rb_queue_is_handover(queues[i]) ||
+        if (group == NULL || rb_queue_is_flag(queues[i]) ||
             !choose_here(&d, group, &routed, traced)) {
             give_up(&d, match, queues[i]);
         }

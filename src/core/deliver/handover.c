@@ -1,6 +1,8 @@
 /* handover.c - the part of the server at which a message enters the cluster while its stream changes the leader
- * (js/leader/handover.c has the rules). It refuses the message, or names the leader that is to store it, and says
- * so in the flags of every copy. */
+ * (js/leader/handover.c has the rules). It refuses the message, or names the leader or heir that is to store it, and
+ * says so in the flags of every copy. */
+#include <string.h>
+
 #include "core/deliver/deliver_inside.h"
 #include "core/deliver/repeats.h"
 
@@ -71,23 +73,84 @@ static bool may_refuse(const struct rb_delivery *d, const struct rb_match *match
            !rb_account_wanted_beyond(d->account, d->msg->subject);
 }
 
+static void name_group(struct rb_delivery *d, const struct rb_match_group *group,
+                       struct routed *routed)
+{
+    if (group->sub_count > 0) {
+        note_local(d, group);
+    } else {
+        route_group(d->account, d->msg, routed, group->remotes[0].dest, group->queue,
+                    d->msg->trace != NULL);
+    }
+}
+
 /* Gives the message to the queue groups of those leads whose replicas are among `leaders`. */
 static void name_leads(struct rb_delivery *d, const struct rb_match *match, struct routed *routed,
                        struct rb_dests leaders)
 {
     for (uint32_t i = 0; i < match->group_count; i++) {
         const struct rb_match_group *const group = &match->groups[i];
-        if (!rb_queue_is_near_lead(group->queue) ||
-            rb_dests_any(rb_dests_without(dests_of(d->core, group), leaders))) {
-            continue;
-        }
-        if (group->sub_count > 0) {
-            note_local(d, group);
-        } else {
-            route_group(d->account, d->msg, routed, group->remotes[0].dest, group->queue,
-                        d->msg->trace != NULL);
+        if (rb_queue_is_near_lead(group->queue) &&
+            !rb_dests_any(rb_dests_without(dests_of(d->core, group), leaders))) {
+            name_group(d, group, routed);
         }
     }
+}
+
+#define ID_NAME_MAX (sizeof(RB_DIVERSION_PREFIX) + RB_SUCCESSION_ID_LEN)
+
+static struct rb_slice with_id(struct rb_slice prefix, const struct rb_match_group *giver,
+                               uint8_t out[ID_NAME_MAX])
+{
+    memcpy(out, prefix.ptr, prefix.len);
+    memcpy(out + prefix.len, giver->queue.ptr + strlen(RB_GIVER_QUEUE_PREFIX),
+           RB_SUCCESSION_ID_LEN);
+    return rb_slice_of(out, prefix.len + RB_SUCCESSION_ID_LEN);
+}
+
+/* The group of the latest leader that diverts the message; NULL: none does. */
+static const struct rb_match_group *find_giver(const struct rb_delivery *d,
+                                               const struct rb_match *match)
+{
+    const struct rb_match_group *giver = NULL;
+    for (uint32_t i = 0; i < match->group_count; i++) {
+        const struct rb_match_group *const group = &match->groups[i];
+        uint8_t text[ID_NAME_MAX];
+        if (rb_queue_is_succession(group->queue) &&
+            rb_slice_starts(group->queue, RB_S(RB_GIVER_QUEUE_PREFIX)) &&
+            (giver == NULL || rb_slice_order(giver->queue, group->queue) < 0) &&
+            rb_account_has(d->account, with_id(RB_S(RB_DIVERSION_PREFIX), group, text),
+                           RB_REFUSING_QUEUE) &&
+            is_refusing(d->core, group)) {
+            giver = group;
+        }
+    }
+    return giver;
+}
+
+/* True: no leader takes the message. A publish that cannot reach the heir must not overtake those that it holds. */
+static bool divert(struct rb_delivery *d, const struct rb_match *match, struct routed *routed,
+                   struct rb_dests leaders)
+{
+    const struct rb_match_group *const giver = find_giver(d, match);
+    if (giver == NULL || (d->msg->flags & RB_MSG_OF_SYSTEM) != 0 ||
+        rb_dests_any(rb_dests_without(leaders, dests_of(d->core, giver)))) {
+        return false;
+    }
+    uint8_t text[ID_NAME_MAX];
+    const struct rb_match_group *const heir =
+        find_group(match, with_id(RB_S(RB_HEIR_QUEUE_PREFIX), giver, text));
+    const bool reaches = rb_dests_any(dests_of(d->core, heir));
+    if (!reaches && rb_msg_is_js_request(d->msg)) {
+        return false;
+    }
+    d->flagged.flags |= RB_MSG_REFUSED;
+    if (reaches) {
+        name_group(d, heir, routed);
+    } else if (find_group(match, RB_REFUSING_QUEUE) != NULL && may_refuse(d, match)) {
+        rb_delivery_note_internal(d, &no_responders.sub);
+    }
+    return true;
 }
 
 void rb_delivery_choose_leader(struct rb_delivery *d, const struct rb_match *match,
@@ -97,6 +160,9 @@ void rb_delivery_choose_leader(struct rb_delivery *d, const struct rb_match *mat
     struct rb_dests leaders = dests_of(d->core, find_group(match, RB_LEADING_QUEUE));
     d->flagged = *d->msg;
     d->msg = &d->flagged;
+    if (divert(d, match, routed, leaders)) {
+        return;
+    }
     if (rb_dests_any(leaders)) {
         d->flagged.flags |= RB_MSG_NEW_LEADER;
     } else if (is_refusing(d->core, refusing) && may_refuse(d, match)) {
