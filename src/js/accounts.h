@@ -25,6 +25,8 @@ struct rb_js_requests {
     uint32_t count, query_count, transfer_count, listing_count;
     uint64_t large_bytes;              /* of the requests with long bodies */
     uint64_t dropped, dropped_told_ns; /* since the last advisory; its time */
+    struct rb_out marks;               /* control/pass_on.c: of those that it has taken */
+    uint64_t marks_ns;                 /* in the lead that it was given then */
 };
 
 /** One account's JetStream in one home. The owner of each map initialises it with its first item. */

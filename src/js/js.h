@@ -65,6 +65,7 @@ struct rb_js_settings {
     struct rb_slice unique_tag; /* prefix of tags that tell replicas' servers apart */
     uint32_t replicas_max;      /* on one server, of streams with several; 0: no limit */
     bool strict;
+    bool balances_leaders;
     bool acks_name_domain; /* and the account, as do subjects of flow control */
     bool lazy;      /* sync_interval was given as a duration: acknowledge before the disk has it */
     bool temporary; /* the store is removed at the stop, so nobody reads a last checkpoint */
@@ -87,6 +88,25 @@ struct rb_js_settings {
     uint32_t stage_message_bytes; /* lifecycle/staging.c; 0: 32 KiB */
     uint32_t stage_backlog_bytes; /* 0: 2 MiB */
 };
+/** Why a server gives a stream's lead away. */
+enum rb_js_lead_reason {
+    RB_JS_LEAD_FORCED, /* by a fault, or a change of members */
+    RB_JS_LEAD_LEAVING,
+    RB_JS_LEAD_REQUEST,
+    RB_JS_LEAD_COUNT, /* this and the next: meta/balance.c */
+    RB_JS_LEAD_LOAD,
+    RB_JS_LEAD_REASONS
+};
+
+/** The last planned changes of the meta leader in which this server took part (control/pass_on.c). */
+struct rb_js_meta_lead {
+    _Atomic uint64_t withdrawn_ns, heir; /* when it began to give the lead to that server */
+    uint64_t term;                       /* in which it did; for home 0 */
+    _Atomic uint64_t given_ns;           /* when it was given the lead */
+    _Atomic uint32_t request_count;      /* that it has begun as the leader, and not answered */
+};
+#define RB_JS_META_GIVES_NS UINT64_C(2000000000)
+
 /** Counters that all shards of a node share; any thread reads and adds. */
 struct rb_js_shared {
     _Atomic int64_t memory, storage;                   /* bytes in use, whole server */
@@ -94,6 +114,8 @@ struct rb_js_shared {
     _Atomic uint64_t api_total, api_errors;
     _Atomic int64_t streams, consumers, messages;
     _Atomic uint32_t batches, fast_batches;
+    _Atomic uint64_t lead_moves[RB_JS_LEAD_REASONS], lead_moved_ns; /* given away; the last */
+    struct rb_js_meta_lead meta_lead;
     struct rb_js_resources resources;
     _Atomic bool replicates; /* a stream of a client has had other replicas since the start */
     _Atomic uint64_t clock_error_ns; /* this server's clock less the cluster's time, modulo 2^64 */
@@ -197,6 +219,10 @@ struct rb_js_api_hooks {
     struct rb_slice (*server_name)(const struct rb_js_stream *stream, uint64_t node);
     /** The meta group's stream has other records than before. */
     void (*rebuild_meta)(struct rb_js *js);
+    /** These three are rb_js_api_take_diverted(), rb_js_api_is_answering() (api/api.h) and rb_js_meta_may_inherit(). */
+    void (*take_diverted)(struct rb_js_stream *stream, const struct rb_msg *msg, bool leads);
+    bool (*is_answering)(const struct rb_js_stream *stream, uint64_t before_ns);
+    bool (*may_inherit)(const struct rb_js *js, uint64_t node);
 };
 
 /** A timer in js->wheel with its owner; its kind is an enum rb_js_timer. */

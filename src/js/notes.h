@@ -12,9 +12,10 @@
 struct rb_js;
 
 enum rb_js_note_kind {
-    RB_JS_NOTE_META,     /* forms the cluster; proposals, and what servers say of themselves */
-    RB_JS_NOTE_API,      /* parts of answers to clients */
-    RB_JS_NOTE_TAKEOVER, /* what servers have of a nats-server cluster */
+    RB_JS_NOTE_META,       /* forms the cluster; proposals, and what servers say of themselves */
+    RB_JS_NOTE_API,        /* parts of answers to clients */
+    RB_JS_NOTE_TAKEOVER,   /* what servers have of a nats-server cluster */
+    RB_JS_NOTE_SUCCESSION, /* between a stream's leader and its heir */
     RB_JS_NOTE_KINDS
 };
 

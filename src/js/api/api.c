@@ -101,12 +101,13 @@ static bool is_of_accounts(struct rb_slice path)
            rb_slice_starts(path, RB_S("CONSUMER."));
 }
 
-static struct rb_js_request *receive(struct rb_js_api *api, const struct rb_js_endpoint *endpoint,
+static struct rb_js_request *receive(struct rb_js_account *account,
+                                     const struct rb_js_endpoint *endpoint,
                                      const struct rb_msg *msg, struct rb_slice path)
 {
     uint8_t info[CLIENT_INFO_MAX];
     return rb_js_request_receive(
-        api->account, endpoint,
+        account, endpoint,
         &(struct rb_js_request_parts){ .path = path,
                                        .reply = msg->reply,
                                        .payload = msg->payload,
@@ -154,7 +155,8 @@ static bool on_request(struct rb_account *account, void *ctx, const struct rb_ms
     }
     const struct rb_js_endpoint *endpoint =
         path.len == 0 ? NULL : rb_js_endpoint_find(api->account->js, path, system);
-    struct rb_js_request *request = endpoint == NULL ? NULL : receive(api, endpoint, msg, path);
+    struct rb_js_request *request =
+        endpoint == NULL ? NULL : receive(api->account, endpoint, msg, path);
     if (request == NULL) {
         return true;
     }
@@ -162,15 +164,50 @@ static bool on_request(struct rb_account *account, void *ctx, const struct rb_ms
     if (!system) {
         show_to_system(request, msg);
     }
-    if (!system && (endpoint->flags & RB_JS_OF_ACCOUNT) != 0 &&
-        !rb_slice_equal(request->rest, api->account->ledger->name)) {
-        rb_js_request_free(request); /* about another account */
+    const bool is_diverted =
+        (msg->flags & RB_MSG_REFUSED) != 0 && (endpoint->flags & RB_JS_OF_META) == 0;
+    if (is_diverted || (!system && (endpoint->flags & RB_JS_OF_ACCOUNT) != 0 &&
+                        !rb_slice_equal(request->rest, api->account->ledger->name))) {
+        rb_js_request_free(request); /* an heir has it, or it is about another account */
     } else if (rb_js_in_cluster(request->js) && !(system && is_of_accounts(path))) {
         rb_js_pause_admit(request, rb_js_choose_responder);
     } else {
         rb_js_pause_admit(request, rb_js_choose_home);
     }
     return true;
+}
+
+void rb_js_api_take_diverted(struct rb_js_stream *stream, const struct rb_msg *msg, bool leads)
+{
+    struct rb_js_account *const account = stream->account;
+    const struct rb_slice path = behind_prefix(account->js, msg->subject);
+    const struct rb_js_endpoint *const endpoint = rb_js_endpoint_find(account->js, path, false);
+    struct rb_js_request *const request = endpoint == NULL || (endpoint->flags & RB_JS_OF_META) != 0
+                                              ? NULL
+                                              : receive(account, endpoint, msg, path);
+    if (request != NULL && leads) {
+        rb_js_respond_as_heir(request);
+    } else if (request != NULL) {
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
+    }
+}
+
+bool rb_js_api_is_answering(const struct rb_js_stream *stream, uint64_t before_ns)
+{
+    RB_LIST_EACH (const struct rb_js_request, request, &stream->account->requests.all, link) {
+        if ((request->endpoint->flags & RB_JS_OF_META) == 0 && request->since_ns <= before_ns &&
+            rb_slice_equal(request->name, stream->name)) {
+            return true;
+        }
+    }
+    RB_LIST_EACH (const struct rb_js_barrier, barrier, &stream->account->js->barriers->waiting,
+                  link) {
+        if (barrier->account == stream->account && barrier->since_ns != 0 &&
+            barrier->since_ns <= before_ns && rb_slice_equal(barrier->stream, stream->name)) {
+            return true; /* it may be a pull that does not wait for messages */
+        }
+    }
+    return false;
 }
 
 /* ---- life ---- */

@@ -23,11 +23,17 @@ void rb_js_api_abandon(struct rb_js *js);
  */
 RB_MUST_CHECK enum rb_err rb_js_direct_open(struct rb_js_stream *stream);
 void rb_js_direct_close(struct rb_js_stream *stream);
+/** A follower leaves new direct gets to the other replicas. True: some may still need its answer. */
+bool rb_js_direct_withdraw(struct rb_js_stream *stream);
 /** Subscribes again what rb_js_api_close() has ended for the account's streams. Its API is open. */
 RB_MUST_CHECK enum rb_err rb_js_directs_reopen(struct rb_js_account *account);
 /** Takes LOADED of a wait that the API made (wait->tag RB_JS_WAIT_API). */
 void rb_js_api_loaded(struct rb_js *js, struct rb_msgstore_wait *wait);
 void rb_js_api_timer(struct rb_js *js, struct rb_timer *timer);
+/** Takes a request that was diverted to the stream's heir. Unless that `leads`, the answer is E10008. */
+void rb_js_api_take_diverted(struct rb_js_stream *stream, const struct rb_msg *msg, bool leads);
+/** True while a request to the stream's leader that came before that time has no answer. */
+bool rb_js_api_is_answering(const struct rb_js_stream *stream, uint64_t before_ns);
 
 /** True while a request that may concern the stream is under way in its home. */
 bool rb_js_api_has_requests(const struct rb_js_stream *stream);

@@ -71,6 +71,8 @@ void rb_js_direct_request(struct rb_js_stream *stream, struct rb_slice subject,
 void rb_js_directs_init(struct rb_js_api *api);
 /** Lets a mirror begin or cease to answer for its origin, if that has gone or come. */
 void rb_js_direct_stand_in(struct rb_js_stream *stream);
+/** Call now and then for a follower: a former leader ends the direct gets that only a leader answers. */
+void rb_js_direct_follow(struct rb_js_stream *stream);
 void rb_js_directs_close(struct rb_js_api *api);
 
 /** follow.c: looks after replicas whose leader is not here, from now on. */

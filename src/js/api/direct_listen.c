@@ -5,6 +5,7 @@
  *    its readers the latest value.
  * 2. Each replica of a mirror answers for an origin that is missing or offline.
  * 3. A mirror of an external stream never takes the name of a local one.
+ * 4. Where only a leader answers, one that has given its lead away goes on until the next listens, by read after write.
  */
 #include <stdio.h>
 #include <string.h>
@@ -14,6 +15,7 @@
 #include "js/api/direct_confirm.h"
 #include "js/backup/backup.h"
 #include "js/control/control.h"
+#include "js/leader/leader.h"
 #include "js/meta/meta.h"
 #include "js/stream/metadata.h"
 #include "js/stream/rules.h"
@@ -55,6 +57,15 @@ static struct direct *find(const struct rb_js_api *api, struct rb_slice key)
     return rb_map_find(&api->direct_map, rb_slice_hash(key), key);
 }
 
+/* Clients look an object up with a direct get, and then read its chunks from the leader. A follower's answer would
+ * save nothing, and might name no object, or one whose chunks are gone. An MQTT session must not wait for a silent
+ * replica: each server that takes itself for the leader gets its request. */
+static bool answers(const struct rb_js_stream *stream)
+{
+    bool leader_only = stream->traits.objects || stream->traits.mqtt;
+    return stream->config->allow_direct && (rb_js_stream_leads(stream) || !leader_only);
+}
+
 static void take_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
                           struct rb_slice key, const struct rb_msg *msg)
 {
@@ -77,7 +88,9 @@ static bool on_direct_get(struct rb_account *account, void *ctx, const struct rb
         return true;
     }
     rb_js_stream_works(stream, 0, msg->from);
-    if (stream->read_after_write && stream->group.replica != NULL) {
+    const bool has_led =
+        stream->config->allow_direct && !answers(stream) && direct->key.len == stream->name.len;
+    if ((stream->read_after_write || has_led) && stream->group.replica != NULL) {
         rb_js_confirm_get(&direct->confirm, stream, direct->key, msg, take_deferred);
     } else if (!rb_js_defer(stream, direct->key, msg, take_deferred)) {
         rb_js_direct_request(stream, subject_behind(direct, msg->subject), msg);
@@ -101,12 +114,30 @@ void rb_js_directs_init(struct rb_js_api *api)
     rb_map_init(&api->direct_map, api->account->js->budget, 0, direct_equal, direct_hash);
 }
 
+static void unlisten_direct(struct rb_js_api *api, struct direct *direct)
+{
+    for (uint32_t i = 0; i < direct->listening; i++) {
+        rb_account_unlisten(api->account->account, &direct->internals[i]);
+    }
+    direct->listening = 0;
+}
+
+bool rb_js_direct_withdraw(struct rb_js_stream *stream)
+{
+    struct rb_js_api *const api = stream->account->api;
+    struct direct *const direct = api == NULL ? NULL : find(api, stream->name);
+    if (direct == NULL || !stream->replicated || rb_js_stream_leads(stream) ||
+        rb_js_handover_waits(stream)) {
+        return false;
+    }
+    const bool was_open = direct->listening > 0;
+    unlisten_direct(api, direct);
+    return was_open || rb_js_api_has_reads(stream);
+}
+
 static void close_direct(struct rb_js_api *api, struct direct *direct)
 {
-    struct rb_account *account = api->account->account;
-    for (uint32_t i = 0; i < direct->listening; i++) {
-        rb_account_unlisten(account, &direct->internals[i]);
-    }
+    unlisten_direct(api, direct);
     rb_js_confirm_deinit(&direct->confirm);
     (void)rb_map_remove(&api->direct_map, direct_hash(direct), direct);
     rb_list_remove(&direct->link);
@@ -157,7 +188,7 @@ static enum rb_err open_direct(struct rb_js_api *api, struct rb_js_stream *strea
     const struct rb_slice name = for_origin ? stream->config->mirror->name : stream->name;
     struct direct *direct = find(api, key);
     if (direct != NULL && direct->stream == stream) {
-        return RB_OK;
+        return direct->listening > 0 ? RB_OK : listen(api, direct, name);
     }
     if (direct != NULL) {
         close_direct(api, direct);
@@ -275,15 +306,6 @@ void rb_js_direct_stand_in(struct rb_js_stream *stream)
 
 /* ---- a stream's own name ---- */
 
-/* Clients look an object up with a direct get, and then read its chunks from the leader. A follower's answer would
- * save nothing, and might name no object, or one whose chunks are gone. An MQTT session must not wait for a silent
- * replica: each server that takes itself for the leader gets its request. */
-static bool answers(const struct rb_js_stream *stream)
-{
-    bool leader_only = stream->traits.objects || stream->traits.mqtt;
-    return stream->config->allow_direct && (rb_js_stream_leads(stream) || !leader_only);
-}
-
 enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
 {
     struct rb_js_api *api = rb_js_api_of(stream->account);
@@ -297,6 +319,14 @@ enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
         return RB_OK;
     }
     return open_direct(api, stream, false);
+}
+
+void rb_js_direct_follow(struct rb_js_stream *stream)
+{
+    if (stream->reads && !answers(stream) && !rb_js_handover_waits(stream) &&
+        !rb_js_direct_withdraw(stream)) {
+        close_for(stream->account->api, stream, false);
+    }
 }
 
 enum rb_err rb_js_directs_reopen(struct rb_js_account *account)

@@ -69,6 +69,7 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
     }
     rb_js_stream_overhear(stream, follower->alone_since_ns == 0 ||
                                       now_ns < follower->alone_since_ns + LOST_NS);
+    rb_js_direct_follow(stream);
     bool reads =
         has_all(follower, stream, &status) && stream->config->allow_direct && !status.damaged;
     if (reads && !stream->reads) {

@@ -7,7 +7,7 @@
  * 1. A follower does not know which pulls were served. It keeps the newest max_waiting of those that
  *    have not expired and whose clients still listen; a status for one that was served does no harm.
  * 2. A leader that gives its lead away ends the pulls that it has. Only those that may have been on
- *    their way to it are left for the next one.
+ *    their way to it are left for the next one. An heir serves those that it has inherited.
  * 3. Followers of a group that stays without a leader stop listening, so clients hear that nobody
  *    responds.
  */
@@ -26,6 +26,7 @@ struct overheard {
     struct rb_list link; /* in consumer->life->overheard, oldest first */
     uint64_t heard_ns, expires_ns;
     size_t reply_len;
+    bool diverted;
     uint8_t reply[];
 };
 
@@ -49,7 +50,8 @@ static bool may_be_open(const struct rb_js_consumer *consumer, const struct over
 }
 
 /* Keeps the reply subject of a pull that the leader may hold for `wait_ns`. */
-static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice reply, uint64_t wait_ns)
+static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice reply, uint64_t wait_ns,
+                           bool diverted)
 {
     struct rb_js_consumer_life *life = consumer->life;
     struct rb_js *js = rb_js_consumer_js(consumer);
@@ -75,6 +77,7 @@ static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice repl
     }
     one->heard_ns = js->now_ns;
     one->expires_ns = wait_ns > UINT64_MAX - js->now_ns ? UINT64_MAX : js->now_ns + wait_ns;
+    one->diverted = diverted;
     one->reply_len = reply.len;
     memcpy(one->reply, reply.ptr, reply.len);
     rb_list_append(&life->overheard, &one->link);
@@ -87,7 +90,10 @@ void rb_js_consumer_end_overheard(struct rb_js_consumer *consumer, bool tell)
     uint64_t given_ns = rb_js_stream_leads(stream) ? stream->given_ns : 0;
     while (consumer->life->overheard_count > 0) {
         struct overheard *one = of_link(consumer->life->overheard.next);
-        if (tell && one->heard_ns + UNDERWAY_NS >= given_ns && may_be_open(consumer, one)) {
+        const bool inherited =
+            stream->inherited_ns != 0 && (one->diverted || one->heard_ns <= stream->inherited_ns);
+        if (tell && !inherited && one->heard_ns + UNDERWAY_NS >= given_ns &&
+            may_be_open(consumer, one)) {
             rb_js_send_status(stream->account, rb_slice_of(one->reply, one->reply_len), RB_S(""),
                               RB_S("409 Leadership Change"), RB_S(""));
         }
@@ -99,13 +105,39 @@ static bool on_next(struct rb_account *account, void *ctx, const struct rb_msg *
 {
     struct rb_js_consumer *consumer = ctx;
     uint64_t wait_ns;
-    if (msg->reply.len > 0 && consumer->opened) {
+    const bool diverted = (msg->flags & RB_MSG_REFUSED) != 0;
+    if (diverted && consumer->opened && consumer->stream->inherited_ns != 0) {
+        return true; /* the heir has its own copy */
+    }
+    if (msg->reply.len > 0 && consumer->opened && !diverted) {
         rb_js_stream_works(consumer->stream, 0, msg->from);
         rb_js_pull_on_message(consumer, msg);
     } else if (msg->reply.len > 0 && (wait_ns = rb_js_pull_wait_ns(rb_msg_body(msg))) != 0) {
-        keep_overheard(consumer, msg->reply, wait_ns);
+        keep_overheard(consumer, msg->reply, wait_ns, diverted);
     }
     return true;
+}
+
+static void keep_given(struct rb_js_consumer *consumer, struct rb_slice reply, uint64_t wait_ns)
+{
+    keep_overheard(consumer, reply, wait_ns, false);
+}
+
+void rb_js_consumer_give_pulls(struct rb_js_consumer *consumer, struct rb_out *out)
+{
+    rb_js_pulls_give(consumer, out, keep_given);
+}
+
+void rb_js_consumers_end_given(struct rb_js_stream *stream)
+{
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        rb_js_consumer_end_overheard(consumer, true);
+    }
+}
+
+void rb_js_consumer_take_diverted(struct rb_js_consumer *consumer, const struct rb_msg *msg)
+{
+    rb_js_pull_on_message(consumer, msg);
 }
 
 enum rb_err rb_js_listen_for_pulls(struct rb_js_account *account, struct rb_slice domain,

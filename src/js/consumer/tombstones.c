@@ -41,7 +41,7 @@ static bool refuse_pull(struct rb_account *of, void *ctx, const struct rb_msg *m
 {
     const struct tombstone *const tombstone = ctx;
     char fields[RB_JS_STATUS_MAX];
-    if (msg->reply.len > 0) {
+    if (msg->reply.len > 0 && (msg->flags & RB_MSG_REFUSED) == 0) {
         (void)snprintf(fields, sizeof(fields), "Nats-Subject: %.*s\r\n", RB_S_ARG(msg->subject));
         rb_js_send_status(tombstone->account, msg->reply, RB_S(""), RB_S("503"),
                           rb_slice_text(fields));

@@ -15,6 +15,8 @@
 void rb_js_choose_home(struct rb_js_request *request);
 /** Begins a request that every server of the cluster received. One of them answers it. */
 void rb_js_choose_responder(struct rb_js_request *request);
+/** The same in the stream's home, for a request that only this server has got. */
+void rb_js_respond_as_heir(struct rb_js_request *request);
 
 /**
  * The meta leader decides about a stream of the cluster. The requests come as far as those on a

@@ -53,6 +53,15 @@ void rb_js_request_pack(const struct rb_js_request *request, struct rb_slice alt
 /** NULL: as rb_js_request_receive(). */
 struct rb_js_request *rb_js_request_unpack(struct rb_js_account *account, struct rb_slice packed);
 
+/* pass_on.c */
+enum rb_js_passing {
+    RB_JS_PASSING_NONE,
+    RB_JS_PASSING_WAITS,
+    RB_JS_PASSING_DONE, /* another copy is answered, and the caller frees this one */
+};
+/** Call at each look at a request to the meta leader. `is_elected`: as far as it knows, this server is that. */
+enum rb_js_passing rb_js_pass_on(struct rb_js_request *request, bool is_elected);
+
 /** responder.c: the stream had its only replica on a server that was removed, and has ended. */
 bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *assignment);
 

@@ -12,6 +12,7 @@
 
 #define ANSWER RB_JS_QUESTIONS /* the first byte of an answer */
 #define STRANDED (ANSWER + 1)  /* of rb_js_report_stranded() */
+#define PASSED (ANSWER + 2)    /* of rb_js_send_passed() */
 #define HEAD_BYTES (1 + 8 + 2)
 
 struct asked {
@@ -137,13 +138,18 @@ void rb_js_report_stranded(const struct rb_js_stream *stream)
     }
 }
 
+bool rb_js_send_passed(struct rb_js_account *account, uint64_t node, struct rb_slice payload)
+{
+    return send(account, node, PASSED, 0, payload) == RB_OK;
+}
+
 void rb_js_control_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body)
 {
     struct rb_reader in = rb_reader_over(body);
     uint8_t kind = rb_read_u8(&in);
     uint64_t ticket = rb_read_u64(&in);
     struct rb_slice name = rb_read_slice(&in, rb_read_u16(&in));
-    if (!rb_reader_ok(&in) || kind > STRANDED || js->closing || !js->ready_to_serve ||
+    if (!rb_reader_ok(&in) || kind > PASSED || js->closing || !js->ready_to_serve ||
         rb_js_note_pass(js, name, from, RB_JS_NOTE_API, body)) {
         return;
     }
@@ -154,6 +160,8 @@ void rb_js_control_note(struct rb_js *js, struct rb_home_id from, struct rb_slic
         take_answer(own, from.node, ticket, payload);
     } else if (own != NULL && kind == STRANDED) {
         rb_js_rescue_stranded(own, payload);
+    } else if (own != NULL && kind == PASSED) {
+        rb_js_take_passed(own, payload);
     } else if (own != NULL) {
         rb_js_reply_to_question(&(struct rb_js_asker){ own, from.node, ticket },
                                 (enum rb_js_question)kind, payload);

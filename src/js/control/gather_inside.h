@@ -77,3 +77,7 @@ void rb_js_reply_to_question(const struct rb_js_asker *asker, enum rb_js_questio
 void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which);
 /** validate_rescue.c: takes rb_js_report_stranded(). */
 void rb_js_rescue_stranded(struct rb_js_account *account, struct rb_slice name);
+
+/* A request that the former meta leader passes to the next (pass_on.c). False: the note is lost. */
+bool rb_js_send_passed(struct rb_js_account *account, uint64_t node, struct rb_slice payload);
+void rb_js_take_passed(struct rb_js_account *account, struct rb_slice payload);

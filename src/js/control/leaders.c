@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "js/control/control.h"
+#include "js/leader/leader.h"
 #include "js/meta/meta.h"
 #include "proto/node_hash.h"
 
@@ -175,8 +176,8 @@ static bool read_next(struct rb_js_request *request, const struct rb_doc_strings
 void rb_js_control_give_lead(struct rb_js_request *request, struct rb_slice server)
 {
     struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
-    if (rb_js_replica_move(&stream->group, server.len == 0 ? 0 : rb_js_server_number(server)) ==
-        RB_OK) {
+    if (rb_js_stream_give_lead(stream, server.len == 0 ? 0 : rb_js_server_number(server),
+                               RB_JS_LEAD_REQUEST) == RB_OK) {
         rb_js_answer_success(request);
     } else { /* no member could lead, or a change is under way */
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);

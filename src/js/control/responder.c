@@ -23,6 +23,7 @@
  * 8. While a server takes over a store of nats-server, the meta leader lets requests wait: it does not know all streams yet.
  * 9. A replica tells its own state only if no leader is to be expected, and it has applied all that it heard from the last one.
  *    One that is new, or has heard no leader since its start, may have nothing of a full stream.
+ * 10. A planned change avoids the errors of rules 2 and 6: leader/succession.h for a stream, pass_on.c for the meta group.
  */
 #include <string.h>
 
@@ -32,6 +33,7 @@
 #include "js/meta/meta.h"
 
 #define RESPONDER_POLL_NS UINT64_C(50000000)
+#define PASSING_POLL_NS UINT64_C(2000000)
 #define LAST_LOOKS 2u
 #define STREAM_WAIT_NS UINT64_C(500000000)
 #define LED_NS UINT64_C(25000000)
@@ -193,6 +195,8 @@ static void confirm(struct rb_js_request *request)
                                       ? NULL
                                       : rb_js_stream_find(request->account, request->name);
     if (stream == NULL || stream->phase != RB_JS_STREAM_SERVING) {
+        request->holds_lead = request->paired;
+        request->js->shared->meta_lead.request_count += request->holds_lead;
         rb_js_barrier_add(&request->barrier);
         return;
     }
@@ -272,15 +276,33 @@ static bool hand_off(struct rb_js_request *request)
            rb_js_hand_off(request, rb_js_other_home(request->account, request->name));
 }
 
+/* Rule 10. True: the request waits, or is gone. A stream's leader has its own copy of one that was passed on. */
+static bool follows_meta_lead(struct rb_js_request *request)
+{
+    struct rb_js *const js = request->js;
+    enum rb_js_passing passing = request->passed ? RB_JS_PASSING_DONE : RB_JS_PASSING_NONE;
+    if (request->account->enabled && assignment_of(request) == NULL) {
+        passing = rb_js_pass_on(request, of_meta(request) <= SOON);
+    } else {
+        request->unbegun = false;
+    }
+    if (passing == RB_JS_PASSING_DONE) {
+        rb_js_request_free(request);
+    } else if (passing == RB_JS_PASSING_WAITS) {
+        rb_wheel_arm(&js->wheel, &request->timed.timer, js->now_ns + PASSING_POLL_NS);
+    }
+    return passing != RB_JS_PASSING_NONE;
+}
+
 static void poll_responder(struct rb_js_request *request)
 {
-    if (hand_off(request)) {
+    if (follows_meta_lead(request) || hand_off(request)) {
         return;
     }
     bool waited = request->js->now_ns > request->since_ns, enough = waited_enough(request);
     bool changes = (request->endpoint->flags & RB_JS_QUERY) == 0;
     enum responder_choice verdict = verdict_of(request);
-    bool late = waited && !request->elected;
+    bool late = waited && !request->elected && !request->unbegun;
     request->elected = verdict == SOON && !late;
     switch (verdict) {
     case OURS:
@@ -366,4 +388,16 @@ void rb_js_choose_responder(struct rb_js_request *request)
         request->left_here = has_led(request);
     }
     poll_responder(request);
+}
+
+/* Only the account's home knows the alternates for a stream's info. */
+void rb_js_respond_as_heir(struct rb_js_request *request)
+{
+    const struct rb_js *const js = request->js;
+    request->handed = !request->account->is_home;
+    request->shard = js->core->options.shard_index;
+    if ((request->endpoint->flags & RB_JS_OF_REPLICA) == 0 ||
+        !rb_js_hand_off(request, rb_js_account_home(js->homes, request->account->ledger->name))) {
+        rb_js_choose_responder(request);
+    }
 }

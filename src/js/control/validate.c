@@ -257,6 +257,20 @@ static bool refuse_lost(struct rb_js_validation *v)
 
 /* ---- create ---- */
 
+/* A random member that is there and stays, if there is one. */
+static struct rb_slice choose_first_leader(const struct rb_js_validation *v)
+{
+    const uint32_t count = v->doc.members.count, first = rb_env_below(v->request->js->env, count);
+    for (uint32_t i = first; i < first + count; i++) {
+        const struct rb_js_server *const server =
+            rb_js_server_named(&v->servers, v->members[i % count]);
+        if (server != NULL && server->online && !server->lame_duck) {
+            return v->members[i % count];
+        }
+    }
+    return v->members[first];
+}
+
 static bool describe_new(struct rb_js_validation *v)
 {
     struct rb_js_request *request = v->request;
@@ -267,7 +281,7 @@ static bool describe_new(struct rb_js_validation *v)
     v->doc.account = account->ledger->name;
     v->doc.config = *v->config;
     v->doc.created = request->js->wall_ns;
-    v->doc.preferred = v->members[rb_env_below(request->js->env, v->doc.members.count)];
+    v->doc.preferred = choose_first_leader(v);
     v->doc.first = rb_js_first_members(request->arena, v->doc.account, &v->doc.members,
                                        v->servers.items, v->servers.count);
     return v->doc.first.len > 0 || refuse(v, RB_JS_E_RESOURCES);

@@ -92,3 +92,10 @@ void rb_js_consumer_info(struct rb_js_consumer *consumer, struct rb_js_consumer_
  */
 struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, size_t cap);
 struct rb_js_consumer_health rb_js_consumer_health(const struct rb_js_consumer *consumer);
+
+/** Writes the consumer's pin and waiting pulls for the next leader. Each pull ends in silence, after `given`. */
+void rb_js_pulls_give(struct rb_js_consumer *consumer, struct rb_out *out,
+                      void (*given)(struct rb_js_consumer *consumer, struct rb_slice reply,
+                                    uint64_t wait_ns));
+/** An open consumer takes those bytes, which are input, and were written at `given_ns`. */
+void rb_js_pulls_take(struct rb_js_consumer *consumer, struct rb_slice bytes, uint64_t given_ns);

@@ -9,12 +9,14 @@
  */
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/duration.h"
 #include "base/nuid.h"
 #include "base/number.h"
 #include "core/deliver/service.h"
 #include "js/delivery/delivery_inside.h"
+#include "js/group/saved.h"
 #include "js/stream/barrier.h"
 #include "js/stream/growth.h"
 #include "proto/header.h"
@@ -221,8 +223,9 @@ static void queue_pull(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
     rb_list_append(behind->next, &pull->link);
 }
 
-static void add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
-                     const struct pull_body *body)
+/* NULL: it is refused. */
+static struct rb_js_pull *add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
+                                   const struct pull_body *body)
 {
     struct rb_js *js = rb_js_consumer_js(consumer);
     struct rb_slice pin = body->group.id;
@@ -231,7 +234,7 @@ static void add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
     struct rb_js_pull *pull = rb_alloc(consumer->stream->budget, bytes);
     if (pull == NULL) {
         rb_js_pull_refuse(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
-        return;
+        return NULL;
     }
     *pull = (struct rb_js_pull){
         .batch = body->batch > 0 ? (uint64_t)body->batch : 1,
@@ -264,6 +267,7 @@ static void add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
         rb_js_consumer_arm(consumer, pull->expires_ns);
     }
     rb_js_consumer_ready(consumer);
+    return pull;
 }
 
 static void on_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
@@ -301,7 +305,7 @@ void rb_js_pull_on_request(struct rb_js_consumer *consumer, struct rb_slice repl
         (!body.no_wait ||
          ((deferred || !defer(consumer, reply, text)) && check_no_wait(consumer, reply, &body))) &&
         admits_pull(consumer, reply, &body)) {
-        add_pull(consumer, reply, &body);
+        (void)add_pull(consumer, reply, &body);
     }
     rb_arena_destroy(arena);
 }
@@ -459,4 +463,89 @@ uint64_t rb_js_pulls_due(struct rb_js_consumer *consumer)
         due_ns = rb_min(due_ns, rb_or_default(pull->next_beat_ns, UINT64_MAX));
     }
     return due_ns;
+}
+
+/* A change of leader */
+
+/* From `since_ns` until `due_ns`, but at least 1; 0 if `due_ns` is. */
+static uint64_t time_left(uint64_t due_ns, uint64_t since_ns)
+{
+    return due_ns > since_ns ? due_ns - since_ns : due_ns != 0;
+}
+
+void rb_js_pulls_give(struct rb_js_consumer *consumer, struct rb_out *out,
+                      void (*given)(struct rb_js_consumer *consumer, struct rb_slice reply,
+                                    uint64_t wait_ns))
+{
+    const uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns;
+    rb_js_put_text(out, rb_js_consumer_pinned(consumer));
+    if (rb_js_consumer_pinned(consumer).len > 0) {
+        rb_js_put_number(out, (uint64_t)consumer->leader->pin->since_ns);
+        rb_js_put_number(out, time_left(consumer->leader->pin->due_ns, now_ns));
+    }
+    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &consumer->leader->pulls, link) {
+        const uint64_t left_ns = time_left(pull->expires_ns, now_ns);
+        rb_js_put_text(out, rb_js_pull_reply(pull));
+        rb_js_put_text(out, rb_slice_of(pull->text + pull->reply_len, pull->pin_len));
+        rb_js_put_number(out, pull->unsaid ? 0 : pull->batch);
+        rb_js_put_number(out, pull->bytes);
+        rb_js_put_number(out, left_ns);
+        rb_js_put_number(out, pull->beat_ns);
+        rb_js_put_number(out, pull->min_pending);
+        rb_js_put_number(out, pull->min_ack_pending);
+        rb_js_put_number(out, pull->priority);
+        rb_js_put_number(out, pull->no_wait);
+        rb_js_put_number(out, pull->served);
+        rb_js_put_number(out, time_left(pull->next_beat_ns, now_ns));
+        given(consumer, rb_js_pull_reply(pull), rb_or_default(left_ns, UINT64_MAX));
+        free_pull(consumer, pull);
+    }
+}
+
+static void take_pin(struct rb_js_consumer *consumer, struct rb_reader *in, uint64_t given_ns)
+{
+    struct rb_js_consumer_leader *const leader = consumer->leader;
+    const struct rb_slice id = rb_js_get_text(in);
+    struct rb_js_pin pin;
+    if (id.len != sizeof(pin.id)) {
+        return;
+    }
+    memcpy(pin.id, id.ptr, id.len);
+    pin.since_ns = (int64_t)rb_read_u64(in);
+    pin.due_ns = given_ns + rb_read_u64(in);
+    if (leader->pin == NULL &&
+        (leader->pin = rb_alloc(consumer->stream->budget, sizeof(pin))) != NULL) {
+        *leader->pin = pin;
+        rb_js_consumer_arm(consumer, pin.due_ns);
+    }
+}
+
+void rb_js_pulls_take(struct rb_js_consumer *consumer, struct rb_slice bytes, uint64_t given_ns)
+{
+    struct rb_reader in = rb_reader_over(bytes);
+    take_pin(consumer, &in, given_ns);
+    while (in.at != in.end) {
+        const struct rb_slice reply = rb_js_get_text(&in);
+        struct pull_body body = { .group.id = rb_js_get_text(&in) };
+        body.batch = (int64_t)rb_read_u64(&in);
+        body.max_bytes = (int64_t)rb_read_u64(&in);
+        body.expires =
+            (int64_t)time_left(rb_read_u64(&in), rb_js_consumer_js(consumer)->now_ns - given_ns);
+        body.idle_heartbeat = (int64_t)rb_read_u64(&in);
+        body.group.min_pending = (int64_t)rb_read_u64(&in);
+        body.group.min_ack_pending = (int64_t)rb_read_u64(&in);
+        body.group.priority = (int64_t)rb_read_u64(&in);
+        body.no_wait = rb_read_u64(&in) != 0;
+        const bool served = rb_read_u64(&in) != 0;
+        const uint64_t next_beat_ns = given_ns + rb_read_u64(&in);
+        if (!rb_reader_ok(&in) || reply.len == 0 || reply.len > UINT16_MAX) {
+            return;
+        }
+        struct rb_js_pull *const pull = add_pull(consumer, reply, &body);
+        if (pull != NULL) {
+            pull->served = served;
+            pull->next_beat_ns = rb_min(pull->next_beat_ns, next_beat_ns);
+            rb_js_consumer_arm(consumer, rb_or_default(pull->next_beat_ns, UINT64_MAX));
+        }
+    }
 }

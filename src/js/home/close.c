@@ -10,6 +10,7 @@
  */
 #include "js/js.h"
 
+#include "base/number.h"
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
 #include "js/home/home_inside.h"
@@ -24,7 +25,8 @@
 
 #define BEGUN_MAX 64u      /* streams whose checkpoints are written, or stores closed, at a time */
 #define SHORT_BEGUN_MAX 2u /* the same while memory is short */
-#define LEADS_NS UINT64_C(1000000000) /* to give the leads away */
+#define LEADS_NS UINT64_C(1000000000) /* to give the next lead away */
+#define ALL_LEADS_NS (5 * LEADS_NS)
 #define ROOM_NS                                                                                    \
     UINT64_C(3000000000) /* for writes that wait for space; nobody was told that they are durable */
 #define LINGER_NS UINT64_C(25000000)
@@ -113,8 +115,9 @@ static bool lingers(struct rb_js *js)
 
 static void give_lead(struct rb_js_stream *stream)
 {
-    rb_js_home(stream->account->js)->shutdown.waits |=
-        rb_js_others_give_lead(stream) || rb_js_handover_waits(stream);
+    rb_js_home(stream->account->js)->shutdown.waits |= rb_js_direct_withdraw(stream) ||
+                                                       rb_js_others_give_lead(stream) ||
+                                                       rb_js_handover_waits(stream);
 }
 
 /* Goes through all streams in rounds, until no lead moves any more in any home, since
@@ -134,7 +137,8 @@ static bool end_leads(struct rb_js *js)
         return false;
     }
     bool waits = own->waits || !rb_js_homes_reach(js->homes, js->options.home, RB_JS_HOME_FOLLOWS);
-    if (waits && js->now_ns < own->begun_ns + LEADS_NS) {
+    const uint64_t moved_ns = rb_min(js->shared->lead_moved_ns, own->begun_ns + ALL_LEADS_NS);
+    if (waits && (js->now_ns < own->begun_ns + LEADS_NS || js->now_ns < moved_ns + LEADS_NS)) {
         own->linger_ns = js->now_ns + LINGER_NS;
     }
     return !lingers(js);

@@ -444,6 +444,9 @@ static const struct rb_js_api_hooks hooks = {
     .snapshots_end = rb_js_snapshots_end,
     .server_name = rb_js_others_name,
     .rebuild_meta = rb_js_meta_rebuild,
+    .take_diverted = rb_js_api_take_diverted,
+    .is_answering = rb_js_api_is_answering,
+    .may_inherit = rb_js_meta_may_inherit,
 };
 
 static void init_parts(struct rb_js_home *home)
@@ -466,6 +469,7 @@ static void init_parts(struct rb_js_home *home)
     rb_js_notes_init(js);
     js->notes.take[RB_JS_NOTE_API] = rb_js_control_note;
     js->notes.take[RB_JS_NOTE_TAKEOVER] = rb_js_takeover_note;
+    js->notes.take[RB_JS_NOTE_SUCCESSION] = rb_js_succession_note;
     rb_js_states_init(js->states);
     rb_js_streams_init(js->streams);
     rb_js_barriers_init(js->barriers);

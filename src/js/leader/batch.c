@@ -454,3 +454,48 @@ void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command_publish *com
         rb_js_send_body(stream->account, reply, rb_slice_of(NULL, 0));
     }
 }
+
+uint64_t rb_js_batches_bytes(const struct rb_js_stream *stream)
+{
+    uint64_t bytes = 0;
+    RB_LIST_EACH (const struct rb_js_batch, batch, &stream->leader->batches, link) {
+        bytes += batch->parts_bytes + batch->commands.len;
+    }
+    return bytes;
+}
+
+void rb_js_batches_give(const struct rb_js_stream *stream, struct rb_out *out)
+{
+    RB_LIST_EACH (const struct rb_js_batch, batch, &stream->leader->batches, link) {
+        if (batch->part_count == 0 && out->len + batch->commands.len <= RB_JS_GIVEN_BYTES) {
+            rb_js_put_number(out, RB_JS_GIVEN_BATCH);
+            rb_js_put_text(out, rb_slice_of(batch->id, batch->id_len));
+            rb_js_put_text(out, rb_out_slice(&batch->commands));
+            rb_js_put_number(out, batch->last);
+            rb_js_put_number(out, batch->count);
+            rb_js_put_number(out, batch->bytes);
+        }
+    }
+}
+
+void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice id, struct rb_reader *in)
+{
+    const struct rb_slice commands = rb_js_get_text(in);
+    const uint64_t last = rb_read_u64(in), count = rb_read_u64(in), bytes = rb_read_u64(in);
+    const bool valid =
+        rb_reader_ok(in) && id.len <= ID_MAX && commands.len > 4 && last < commands.len - 4;
+    struct rb_js_batch *const batch = valid ? make_batch(stream, id) : NULL;
+    if (batch == NULL) {
+        return;
+    }
+    batch->last = last;
+    batch->count = (uint32_t)count;
+    batch->bytes = bytes;
+    batch->touched_ns = stream->account->js->now_ns;
+    rb_out_put(&batch->commands, commands);
+    if (batch->commands.failed) {
+        abandon(batch, "large");
+    }
+    rb_js_epoch_begin(stream);
+    rb_js_stream_arm(stream);
+}

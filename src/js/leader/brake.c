@@ -13,7 +13,8 @@
 static bool is_behind(const struct rb_js_stream *stream, uint32_t part)
 {
     return rb_js_group_waits(&stream->group, part) ||
-           stream->leader->unhashed_bytes > UNHASHED_BYTES_MAX / part;
+           stream->leader->unhashed_bytes > UNHASHED_BYTES_MAX / part ||
+           (stream->heir != NULL && rb_js_heir_is_behind(stream));
 }
 
 /* Number of commands that no longer wait. */

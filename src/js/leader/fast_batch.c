@@ -662,3 +662,46 @@ void rb_js_fast_add(struct rb_js_stream *stream, struct rb_command_publish *comm
     }
     release(fast);
 }
+
+/* ---- a change of leader ---- */
+
+void rb_js_fast_give(const struct rb_js_stream *stream, struct rb_out *out)
+{
+    if (stream->fast == NULL) {
+        return;
+    }
+    RB_LIST_EACH (const struct rb_js_fast, fast, &stream->fast->open, link) {
+        if (fast->pending == 0) {
+            rb_js_put_number(out, RB_JS_GIVEN_FAST);
+            rb_js_put_text(out, rb_slice_of(fast->id, fast->id_len));
+            rb_js_put_number(out, fast->flow_max);
+            rb_js_put_number(out, fast->gap_ok);
+            rb_js_put_number(out, fast->flow);
+            rb_js_put_number(out, fast->arrived);
+            rb_js_put_number(out, fast->stored);
+            rb_js_put_number(out, fast->told);
+            rb_js_put_number(out, fast->stream_seq);
+            rb_js_put_number(out, fast->previous);
+        }
+    }
+}
+
+void rb_js_fast_take(struct rb_js_stream *stream, struct rb_slice id, struct rb_reader *in)
+{
+    struct ask ask = { .id = id, .flow = (uint16_t)rb_read_u64(in) };
+    ask.gap_ok = rb_read_u64(in) != 0;
+    const uint16_t flow = (uint16_t)rb_read_u64(in);
+    struct rb_reader places = rb_reader_over(rb_read_slice(in, 5 * sizeof(uint64_t)));
+    const bool valid = rb_reader_ok(in) && id.len <= ID_MAX && ask.flow > 0 && flow > 0 &&
+                       need_batches(stream) &&
+                       rb_map_find(&stream->fast->map, rb_slice_hash(id), id) == NULL;
+    struct rb_js_fast *const fast = valid ? make_fast(stream, &ask) : NULL;
+    if (fast != NULL) {
+        fast->flow = flow;
+        fast->arrived = rb_read_u64(&places);
+        fast->stored = rb_read_u64(&places);
+        fast->told = rb_read_u64(&places);
+        fast->stream_seq = rb_read_u64(&places);
+        fast->previous = rb_read_u64(&places);
+    }
+}

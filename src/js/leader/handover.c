@@ -13,6 +13,8 @@
  *    The message's flags say so, provided that the next leader is in this cluster, and new. It is new if a majority
  *    has confirmed this one's lead a moment ago.
  * 5. Consumers deliver nothing once the leader has withdrawn, and the transfer waits until their state is applied.
+ *
+ * Where it can, a planned change diverts messages to the next leader instead of refusing them (succession.h).
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -51,7 +53,9 @@ static bool on_handover_message(struct rb_js_stream *stream, const struct rb_msg
 {
     struct rb_js_handover *const handover = stream->handover;
     const bool doubtful = (msg->flags & (rivals | RB_MSG_UNCHECKED)) != 0;
-    if ((msg->flags & RB_MSG_REFUSED) != 0) {
+    /* A stream that records the API's requests also takes those that go to the heir of another. */
+    if (((msg->flags & RB_MSG_REFUSED) != 0 && !rb_msg_is_js_request(msg)) ||
+        (stream->giver != NULL && rb_js_giver_may_overtake(stream, msg))) {
         return true;
     }
     if (handover != NULL && handover->stage >= RB_JS_HANDOVER_HANDED_OVER) {
@@ -66,7 +70,8 @@ static bool on_handover_message(struct rb_js_stream *stream, const struct rb_msg
     }
     /* A deposed leader may not know it yet, and must not refuse for lack of room what the next one stores. */
     stream->contested = (msg->flags & rivals) != 0 && (handover == NULL || is_near(stream));
-    const bool taken = rb_js_ingest(stream, msg);
+    const bool taken =
+        (stream->heir != NULL && rb_js_heir_queues(stream, msg)) || rb_js_ingest(stream, msg);
     stream->contested = false;
     return taken;
 }
@@ -163,6 +168,8 @@ static void leave(struct rb_js_stream *stream, struct rb_importer *subs, uint32_
 bool rb_js_handover_listen(struct rb_js_stream *stream)
 {
     struct rb_js_handover *const handover = stream->handover;
+    rb_js_giver_follow_subjects(stream);
+    rb_js_heir_follow_subjects(stream);
     if (handover == NULL) {
         return true;
     }
@@ -214,6 +221,9 @@ static void set_stage(struct rb_js_stream *stream, enum rb_js_handover_stage sta
     if (rb_js_leaves(js)) {
         atomic_store(&js->core->account_table->leaves, true);
     }
+    if (stream->leader != NULL && stage == RB_JS_HANDOVER_LEADS) {
+        stream->leader->reason = RB_JS_LEAD_FORCED;
+    }
     handover->stage = stage;
     handover->until_ns = until_ns;
     if (stage == RB_JS_HANDOVER_LEADS) {
@@ -226,6 +236,8 @@ static void set_stage(struct rb_js_stream *stream, enum rb_js_handover_stage sta
 enum rb_err rb_js_handover_lead(struct rb_js_stream *stream)
 {
     const struct rb_js *const js = stream->account->js;
+    rb_js_giver_end(stream);
+    rb_js_heir_lead(stream);
     const bool succeeds = stream->replicated && !stream->account->hidden &&
                           rb_js_group_status(&stream->group).term > 1;
     struct rb_js_handover *const handover = succeeds ? need_handover(stream) : stream->handover;
@@ -244,7 +256,12 @@ enum rb_err rb_js_handover_lead(struct rb_js_stream *stream)
 
 enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream)
 {
-    if (stream->consumers_rest) {
+    const struct rb_js *const js = stream->account->js;
+    if (stream->account
+            ->hidden) { /* rb_js_giver_begin() has withdrawn the meta leader, or none does */
+        return js->shared->meta_lead.withdrawn_ns == js->now_ns ? RB_OK : RB_ERR_MISSING;
+    }
+    if (stream->consumers_rest || (stream->giver == NULL && rb_js_givers_are_many(js))) {
         return RB_ERR_BUSY;
     }
     rb_js_stream_log_all(stream);
@@ -264,6 +281,9 @@ enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream)
 bool rb_js_handover_is_ready(const struct rb_js_stream *stream)
 {
     const struct rb_js_handover *const handover = stream->handover;
+    if (stream->account->hidden) {
+        return stream->account->js->shared->meta_lead.request_count == 0;
+    }
     return handover == NULL || (handover->confirmed && stream->group.applied >= handover->index);
 }
 
@@ -285,12 +305,24 @@ void rb_js_handover_begin(struct rb_js_stream *stream)
     const bool planned = stream->handover != NULL &&
                          stream->handover->stage == RB_JS_HANDOVER_WITHDRAWN &&
                          js->now_ns < stream->handover->until_ns;
+    if (planned) {
+        js->shared->lead_moved_ns = js->now_ns;
+        js->shared->lead_moves[rb_js_leaves(js) ? RB_JS_LEAD_LEAVING : stream->leader->reason]++;
+    }
     if ((alone || planned) && need_handover(stream) != NULL) {
         stream->consumers_rest = false;
         stream->handover->confirmed |= alone;
         set_stage(stream, RB_JS_HANDOVER_HANDED_OVER, js->now_ns + TRANSFER_NS);
         (void)rb_js_handover_listen(stream);
     }
+}
+
+bool rb_js_handover_keeps_reads(const struct rb_js_stream *stream)
+{
+    return stream->handover != NULL && stream->handover->stage == RB_JS_HANDOVER_HANDED_OVER &&
+           stream->phase == RB_JS_STREAM_SERVING && !stream->account->js->closing &&
+           !rb_js_group_stopped(&stream->group) && stream->refill != RB_JS_REFILL_RUNS &&
+           !rb_js_replica_alone(&stream->group) && stream->replicated;
 }
 
 /* Invariant 1. No watermark covers a former leader in another cluster. */
@@ -320,6 +352,7 @@ void rb_js_handover_timer(struct rb_js_stream *stream)
     const bool withdrawn = handover->stage == RB_JS_HANDOVER_WITHDRAWN;
     const bool is_over = js->now_ns >= handover->until_ns;
     if (is_over && (withdrawn || handover->stage == RB_JS_HANDOVER_HANDED_OVER)) {
+        rb_js_giver_end(stream);
         set_stage(stream, withdrawn ? RB_JS_HANDOVER_LEADS : RB_JS_HANDOVER_FORWARDS,
                   withdrawn ? handover->watermark_ns : 0);
         (void)rb_js_handover_listen(stream);

@@ -75,9 +75,12 @@ void rb_js_leader_carry_out(struct rb_js_stream *stream, uint8_t effects)
         rb_js_schedules_arm_changed(stream);
     }
     if (leader == NULL) {
-        if ((effects & RB_JS_EFFECT_CONFIGURED) != 0 && stream->handover != NULL) {
+        if ((effects & RB_JS_EFFECT_CONFIGURED) != 0) {
             /* Another stream may get its former subjects. */
             (void)rb_js_handover_listen(stream);
+            if (stream->reads) { /* without memory the others answer */
+                (void)stream->account->js->api.direct_open(stream);
+            }
         }
         return;
     }

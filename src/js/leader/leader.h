@@ -22,6 +22,9 @@ struct rb_js_leaders {
     struct rb_list braking; /* struct rb_js_brake.link: streams that hold clients back */
     struct rb_zones zones;  /* that schedules named */
     struct rb_log_limit republish_limit;
+    uint32_t giver_count; /* giver.c: successions before their transfer */
+    uint64_t giver_ns;    /* when the last one began that did not exceed their limit */
+    uint64_t stop_ns;     /* when the first one of a stop began; 0: none has */
 };
 void rb_js_leaders_init(struct rb_js_leaders *leaders, struct rb_budget *budget);
 
@@ -120,6 +123,19 @@ void rb_js_handover_begin(struct rb_js_stream *stream);
 /** True if it has given the lead away, and has not heard that the next leader listens. */
 bool rb_js_handover_waits(const struct rb_js_stream *stream);
 void rb_js_handover_end(struct rb_js_stream *stream);
+/** True if the stream has just given its lead away, and stays a current replica: its reads and backups go on. */
+bool rb_js_handover_keeps_reads(const struct rb_js_stream *stream);
+
+/* succession.h */
+
+/** As rb_js_replica_move(), for a stream that leads. A move of the balancer is given up unless it needs no refusal. */
+RB_MUST_CHECK enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
+                                                 enum rb_js_lead_reason reason);
+/** The hook prepare() of struct rb_js_replica_hooks. */
+bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir);
+/** Ends the replica's part as a giver and as an heir. */
+void rb_js_succession_end(struct rb_js_stream *stream);
+void rb_js_succession_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body);
 
 /* A move to another home (leader.c); the stream need not lead. */
 

@@ -4,6 +4,7 @@
 #include "js/leader/brake.h"
 #include "js/leader/handover.h"
 #include "js/leader/leader.h"
+#include "js/leader/succession.h"
 #include "js/state/publish.h"
 #include "js/state/state.h"
 
@@ -26,9 +27,10 @@ struct rb_js_leader {
     struct rb_internal_sub acks[RB_JS_ACK_FORMS];
     bool listening;
     struct rb_js_brake brake;
-    bool owes_epoch;   /* it has not proposed stream->epoch */
-    bool restoring;    /* rb_js_leader_restoring() */
-    bool ends_restore; /* the next configuration ends a restore: no advisory */
+    bool owes_epoch;               /* it has not proposed stream->epoch */
+    bool restoring;                /* rb_js_leader_restoring() */
+    bool ends_restore;             /* the next configuration ends a restore: no advisory */
+    enum rb_js_lead_reason reason; /* of the move that is under way */
     /* timer.c */
     struct rb_js_alarm alarm;
     bool expiring;
@@ -79,6 +81,8 @@ RB_MUST_CHECK enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader,
                                                 const struct rb_msg *msg);
 /** Call when a proposed message has an outcome; NULL: the log has failed. */
 void rb_js_uploads_applied(struct rb_js_leader *leader, const struct rb_js_outcome *outcome);
+/** True while metadata waits. */
+bool rb_js_uploads_wait(const struct rb_js_leader *leader);
 /** True if it hashes no chunk at the moment. */
 bool rb_js_uploads_are_idle(const struct rb_js_leader *leader);
 /** Metadata that waits gets no answer. */
@@ -121,6 +125,11 @@ void rb_js_schedules_arm_changed(struct rb_js_stream *stream);
 /** Takes a message with Nats-Batch-Id; `headers` are its headers. */
 void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command_publish *command,
                      struct rb_slice reply, const struct rb_js_headers *headers);
+/** The bytes that open batches have staged. */
+uint64_t rb_js_batches_bytes(const struct rb_js_stream *stream);
+/** Writes open batches for the heir, as far as they fit; the second function reads one of them. */
+void rb_js_batches_give(const struct rb_js_stream *stream, struct rb_out *out);
+void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice id, struct rb_reader *in);
 /** Drops every open batch without an answer. */
 void rb_js_batches_drop(struct rb_js_stream *stream);
 /**
@@ -151,3 +160,6 @@ void rb_js_fast_drop(struct rb_js_stream *stream);
  * UINT64_MAX: never.
  */
 uint64_t rb_js_fast_due(struct rb_js_stream *stream);
+/** As rb_js_batches_give() and rb_js_batch_take(), for batches whose messages are all applied. */
+void rb_js_fast_give(const struct rb_js_stream *stream, struct rb_out *out);
+void rb_js_fast_take(struct rb_js_stream *stream, struct rb_slice id, struct rb_reader *in);

@@ -92,7 +92,9 @@ void rb_js_stream_unlisten(struct rb_js_stream *stream)
     for (uint32_t form = 0; form < RB_JS_ACK_FORMS; form++) {
         unlisten_one(stream, &leader->acks[form]);
     }
-    if (stream->handover != NULL && stream->handover->stage < RB_JS_HANDOVER_HANDED_OVER) {
+    rb_js_heir_end(stream);
+    if (stream->handover == NULL || stream->handover->stage < RB_JS_HANDOVER_HANDED_OVER) {
+        rb_js_giver_end(stream);
         rb_js_handover_end(stream);
     }
 }

@@ -464,3 +464,13 @@ bool rb_js_uploads_are_idle(const struct rb_js_leader *leader)
     }
     return true;
 }
+
+bool rb_js_uploads_wait(const struct rb_js_leader *leader)
+{
+    RB_LIST_EACH (const struct rb_js_upload, upload, &leader->busy_uploads, busy) {
+        if (upload->held.reply.len > 0) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -33,6 +33,7 @@ void rb_js_stream_withdraw(struct rb_js_stream *stream)
     rb_js_leader_stop(stream);
     rb_js_stream_stop_reads(stream);
     rb_js_handover_end(stream);
+    rb_js_succession_end(stream);
     if (js->closing) {
         rb_js_sources_stop(stream); /* otherwise sources end in slices, when the stream is freed */
     }

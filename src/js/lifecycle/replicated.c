@@ -42,6 +42,11 @@ static void failed(void *owner, const char *why)
     rb_js_stream_go_offline(owner, why);
 }
 
+static bool prepare(void *owner, uint64_t heir)
+{
+    return rb_js_giver_begin(owner, heir);
+}
+
 static enum rb_err withdraw(void *owner)
 {
     return rb_js_handover_withdraw(owner);
@@ -145,7 +150,7 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
         .leads = rb_js_stream_leads(stream),
         .passive = stream->unconfirmed,
         .hooks = { on_lead_change, want_snapshot, failed, withdraw, is_ready, hand_over, leaderless,
-                   received, store_of, stream->account->hidden ? NULL : admit_entries },
+                   received, store_of, stream->account->hidden ? NULL : admit_entries, prepare },
     };
     struct rb_slice members = rb_reader_rest(&reader);
     if (options.peers == NULL) {

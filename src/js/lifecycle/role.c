@@ -137,7 +137,9 @@ void rb_js_stream_stop_serving(struct rb_js_stream *stream)
 {
     rb_js_tombstones_resign(stream->account, stream->name);
     rb_js_leader_stop(stream);
-    rb_js_stream_stop_reads(stream);
+    if (!rb_js_handover_keeps_reads(stream)) {
+        rb_js_stream_stop_reads(stream);
+    }
     rb_js_sources_stop(stream);
 }
 

@@ -471,6 +471,20 @@ static void tell_status(struct rb_js_meta *meta, const struct rb_js_stream *stre
     rb_js_feed_set_status(meta->feed, &meta->view, &status);
 }
 
+/* For control/pass_on.c. A leader of an older release carries requests out until its transfer. */
+static void note_given(struct rb_js *js, const struct rb_js_stream *stream)
+{
+    struct rb_js_meta_lead *const lead = &js->shared->meta_lead;
+    const struct rb_js_group_status status = rb_js_group_status(&stream->group);
+    if (lead->withdrawn_ns != 0 && status.term > lead->term + 1) {
+        lead->withdrawn_ns = 0;
+    }
+    if (status.given_ns > lead->given_ns && js->now_ns < status.given_ns + RB_JS_META_GIVES_NS &&
+        rb_js_meta_may_inherit(js, 0)) {
+        lead->given_ns = status.given_ns;
+    }
+}
+
 bool rb_js_meta_group_turn(struct rb_js_meta *meta)
 {
     struct rb_js_meta_group *group = &meta->group;
@@ -489,6 +503,7 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
         stream->group.options.apply = apply;
         rb_js_members_limit(meta, stream);
         begin_lead(meta, stream);
+        note_given(meta->js, stream);
     }
     bool all_posted =
         stream != NULL && may_post(meta, stream) && post_records(meta, stream, &worked);

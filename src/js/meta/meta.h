@@ -50,7 +50,10 @@ struct rb_js_server {
     uint32_t replicas;    /* of streams with several */
     uint32_t streams;     /* with a replica there, also those with one */
     uint32_t incomplete;  /* groups that it leads and that lack a current follower */
-    uint64_t counted_ns;  /* when this server last proposed a change of those two; core's clock */
+    bool balances;        /* it gives and takes leads by the next two (balance.c) */
+    uint32_t leads;       /* of streams with several replicas */
+    uint64_t load;        /* of all streams that it leads */
+    uint64_t counted_ns;  /* when this server last proposed a change of its streams; core's clock */
     uint64_t reserved_ns; /* the same for the reserved bytes */
     /** What each home drew when its log was made (replica/peers.h). */
     uint32_t home_count;
@@ -235,6 +238,8 @@ void rb_js_meta_wait_end(struct rb_js_meta_wait *wait);
 /** Forgets what other servers reported too long before `now_ns` of the account's usage; UINT64_MAX: all. */
 void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns);
 
+/** True if this server has routes, and it and that one have RB_FEATURE_SUCCESSION. `node` 0: all that are online. */
+bool rb_js_meta_may_inherit(const struct rb_js *js, uint64_t node);
 /** True if it keeps the cluster's version from being raised. One that is away may return with the former release. */
 bool rb_js_server_holds_back(const struct rb_js_server *server);
 /** What an operator does about a server that is too old, in a cluster of that version; any thread. */

@@ -157,3 +157,14 @@ void rb_js_version_tend(struct rb_js_meta *meta)
         rb_js_identity_raise(meta, version);
     }
 }
+
+bool rb_js_meta_may_inherit(const struct rb_js *js, uint64_t node)
+{
+    bool know = js->meta != NULL && js->core->cluster.live != 0;
+    for (uint32_t i = 0; know && i < rb_js_meta_servers(js)->count; i++) {
+        const struct rb_js_server *const server = &rb_js_meta_servers(js)->items[i];
+        const bool counts = i == 0 || (node == 0 ? server->online : server->number == node);
+        know = !counts || rb_protocol_has(server->protocol, RB_FEATURE_SUCCESSION);
+    }
+    return know;
+}

@@ -163,7 +163,8 @@ static bool is_behind(const struct rb_js_replica *r)
 bool rb_js_replica_propose(struct rb_js_replica *r)
 {
     struct rb_js_group *group = r->group;
-    for (uint32_t i = 0; i < BATCHES_MAX && replica_leads(r) && group->unsent != NULL; i++) {
+    for (uint32_t i = 0; i < BATCHES_MAX && replica_leads(r) && !r->sealed && group->unsent != NULL;
+         i++) {
         uint32_t count = is_behind(r) ? 0 : collect(r);
         struct rb_raft_event event = { .kind = RB_RAFT_PROPOSE,
                                        .entries = r->peers->proposed,

@@ -54,6 +54,8 @@ struct rb_js_replica_hooks {
     const struct rb_msgstore *(*store)(const void *owner);
     /** The leader has sent `count` entries, of which some enlarge the state. Not RB_OK: there is no room. May be NULL. */
     enum rb_err (*admit)(void *owner, enum rb_growth growth, uint32_t count, uint64_t bytes);
+    /** Asked before withdraw(), while the disk works. True: the owner prepares `heir`, and ends with rb_js_replica_prepared(). May be NULL. */
+    bool (*prepare)(void *owner, uint64_t heir);
 };
 
 struct rb_js_replica_options {
@@ -141,6 +143,16 @@ struct rb_js_franchise {
 void rb_js_replica_limit(struct rb_js_group *group, const struct rb_js_franchise *franchise);
 /** The lead goes to this node; 0: to the member that is best off. */
 RB_MUST_CHECK enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node);
+/** True if prepare() would be asked, all members vote and answer, and that on `node` wants leads and is current. */
+bool rb_js_replica_is_fit(const struct rb_js_group *group, uint64_t node);
+/** After prepare(): the log takes no further entry before the transfer. Returns the index of its last one. */
+uint64_t rb_js_replica_seal(struct rb_js_group *group);
+enum rb_js_prepared {
+    RB_JS_PREPARED_STAY,
+    RB_JS_PREPARED_WITHDRAW, /* as if prepare() had returned false */
+    RB_JS_PREPARED_TRANSFER,
+};
+void rb_js_replica_prepared(struct rb_js_group *group, enum rb_js_prepared next);
 
 /**
  * As rb_js_group_read(), but on any replica, and for one read at a time: a follower asks its leader what is

@@ -59,7 +59,7 @@ static enum rb_err ask(struct rb_js_group *group, struct rb_raft_event event)
     if (adds_entry && group->unsent != NULL && replica_runs(r)) {
         (void)rb_js_replica_propose(r);
     }
-    if (!replica_runs(r) || (adds_entry && group->unsent != NULL)) {
+    if (!replica_runs(r) || (adds_entry && (group->unsent != NULL || r->sealed))) {
         return RB_ERR_BUSY; /* commands in the queue know their indexes already */
     }
     enum rb_err err = rb_js_replica_step(r, event);
@@ -156,7 +156,7 @@ void rb_js_replica_tend_members(struct rb_js_replica *r)
     if (r->role != RB_RAFT_LEADER) {
         r->returned = (struct rb_raft_id){ 0 }; /* by this replica's next lead it may be a voter */
     }
-    if (!replica_leads(r) || r->group->unsent != NULL) {
+    if (!replica_leads(r) || r->group->unsent != NULL || r->sealed) {
         return; /* commands in the queue know their indexes already */
     }
     if (r->returned.node != 0) {
@@ -236,6 +236,25 @@ static enum rb_err transfer(struct rb_js_group *group, uint64_t node)
                (struct rb_raft_event){ .kind = RB_RAFT_TRANSFER, .member = { { node, 0 }, true } });
 }
 
+static enum rb_err withdraw_for(struct rb_js_replica *r, uint64_t node)
+{
+    const enum rb_err err = r->hooks.withdraw(r->group->options.owner);
+    if (err != RB_OK) {
+        return err == RB_ERR_MISSING ? transfer(r->group, node) : err;
+    }
+    r->heir = node;
+    r->heir_ns = r->peers->now_ns + r->peers->options.heartbeat_ns / 4;
+    r->heir_latest_ns = r->peers->now_ns + r->peers->options.election_ns * 3 / 4;
+    group_want_turn(r->group);
+    return RB_OK;
+}
+
+static bool may_prepare(const struct rb_js_replica *r)
+{
+    return r->hooks.prepare != NULL && r->peers->disk.writes == RB_JS_DISK_WORKS &&
+           r->peers->disk.space == RB_JS_DISK_FREE && !r->group->no_space;
+}
+
 enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node)
 {
     struct rb_js_replica *r = group->replica;
@@ -253,15 +272,57 @@ enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node)
     }
     const bool withdraws = rb_js_group_find(group, node, &member) && member.member.voter &&
                            replica_leads(r) && node != r->self.node && r->hooks.withdraw != NULL;
-    const enum rb_err err = withdraws ? r->hooks.withdraw(group->options.owner) : RB_ERR_MISSING;
-    if (err != RB_OK) {
-        return err == RB_ERR_MISSING ? transfer(group, node) : err;
+    if (withdraws && may_prepare(r) && r->hooks.prepare(group->options.owner, node)) {
+        r->heir = node;
+        r->heir_ns = UINT64_MAX;
+        /* The heir's answers tell which home has its replica. */
+        (void)ask(group, (struct rb_raft_event){ .kind = RB_RAFT_WAKE });
+        return RB_OK;
     }
-    r->heir = node;
-    r->heir_ns = r->peers->now_ns + r->peers->options.heartbeat_ns / 4;
-    r->heir_latest_ns = r->peers->now_ns + r->peers->options.election_ns * 3 / 4;
-    group_want_turn(group);
-    return RB_OK;
+    return withdraws ? withdraw_for(r, node) : transfer(group, node);
+}
+
+bool rb_js_replica_is_fit(const struct rb_js_group *group, uint64_t node)
+{
+    const struct rb_js_replica *const r = group->replica;
+    struct rb_raft_progress member;
+    bool fit = r != NULL && replica_leads(r) && replica_runs(r) && may_prepare(r);
+    for (uint32_t i = 0; fit && rb_raft_progress(r->raft, i, &member); i++) {
+        const uint64_t other = member.member.id.node;
+        const struct rb_js_remote *const remote =
+            other == r->self.node ? NULL : rb_js_replica_remote(r, other);
+        fit = other == r->self.node ||
+              (member.member.voter && remote != NULL && !remote->silent &&
+               (other != node || (!remote->full && !remote->lame_duck && !remote->cut_off &&
+                                  member.match_index >= r->earlier_commit)));
+    }
+    return fit;
+}
+
+uint64_t rb_js_replica_seal(struct rb_js_group *group)
+{
+    if (replica_runs(group->replica)) {
+        (void)rb_js_replica_propose(group->replica);
+    }
+    group->replica->sealed = true;
+    return group->last;
+}
+
+void rb_js_replica_prepared(struct rb_js_group *group, enum rb_js_prepared next)
+{
+    struct rb_js_replica *const r = group->replica;
+    if (r == NULL) {
+        return;
+    }
+    const uint64_t heir = r->heir;
+    r->heir = 0;
+    if (heir != 0 && replica_leads(r) && next != RB_JS_PREPARED_STAY) {
+        (void)(next == RB_JS_PREPARED_TRANSFER ? transfer(group, heir) : withdraw_for(r, heir));
+    }
+    r->sealed = false;
+    if (replica_leads(r)) {
+        group_want_turn(group);
+    }
 }
 
 void rb_js_replica_pass_on(struct rb_js_replica *r)

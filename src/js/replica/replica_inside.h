@@ -187,6 +187,7 @@ struct rb_js_replica {
     uint64_t held_index, held_ns;  /* where a follower holds the log, and since when */
     uint64_t heir, heir_ns;        /* the node that gets the lead at that time; 0: none */
     uint64_t heir_latest_ns;       /* then also if the owner is not ready */
+    bool sealed;                   /* rb_js_replica_seal() */
     uint64_t given_ns, given_term; /* of the last transfer to this replica */
     struct rb_raft_id returned;    /* to be made a learner */
     struct rb_list removed;        /* own commands that the next leader removed */

@@ -216,6 +216,9 @@ static void detach(struct rb_js_request *request)
 
 void rb_js_request_free(struct rb_js_request *request)
 {
+    if (request->holds_lead) {
+        request->js->shared->meta_lead.request_count--;
+    }
     rb_msgstore_forget(&request->wait.wait);
     rb_list_remove(&request->barrier.link);
     rb_list_remove(&request->read.link);
@@ -233,6 +236,7 @@ void rb_js_request_free(struct rb_js_request *request)
 void rb_js_requests_end(struct rb_js_account *account)
 {
     struct rb_list *at;
+    rb_out_deinit(&account->requests.marks);
     while ((at = rb_list_pop(&account->requests.all)) != NULL) {
         struct rb_js_request *request = RB_CONTAINER(at, struct rb_js_request, link);
         if (request->finish != NULL || request->proposes) {

@@ -87,6 +87,11 @@ struct rb_js_request {
     bool leaderless;     /* about a stream without a leader: this replica answers */
     bool denies_letters; /* its sender may not name the stream for dead letters that it names */
     bool of_system;      /* the system account asked, and gets the answer */
+    /* control/pass_on.c */
+    bool passed;     /* the former meta leader has sent this copy */
+    bool paired;     /* it was compared with the other copies */
+    bool unbegun;    /* no leader has carried it out, however long it waits */
+    bool holds_lead; /* it counts in meta_lead.request_count */
     struct rb_js_change change;
     struct rb_js_body_wait wait;
     rb_js_finish finish;

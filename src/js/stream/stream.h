@@ -179,6 +179,8 @@ struct rb_js_stream {
     /* These are NULL until they are needed. */
     struct rb_js_fast_batches *fast; /* leader/fast_batch.c */
     struct rb_js_handover *handover; /* leader/handover.c */
+    struct rb_js_giver *giver;       /* leader/giver.c */
+    struct rb_js_heir *heir;         /* leader/heir.c */
     struct rb_js_sources *sources;   /* source/source_set.c */
     struct rb_js_recovery *recovery; /* home/recover_job.c */
     struct rb_list step_link;        /* in js->streams->stepping */
@@ -248,6 +250,14 @@ struct rb_js_stream {
     bool spans_clusters; /* the stream is moving to or from another cluster */
     bool contested;      /* another leader may store the message at hand, so it gets no error */
     enum rb_js_refill refill;
+    uint64_t inherited_ns; /* it has the diverted pulls, and all from before this time; 0: none */
+    uint64_t placed_term;  /* a person has given it the lead of this term */
+    struct rb_js_lead_load {
+        uint64_t index,
+            work;      /* at the last tick: applied (0: not known), and that plus deliveries */
+        uint64_t load; /* work a second, smoothed */
+        uint64_t rests_until_ns;
+    } balance; /* meta/balance.c */
 
     /* direct gets */
     bool reads; /* it answers them; js->api.direct_open() sets it */
