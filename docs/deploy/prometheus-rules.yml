@@ -110,3 +110,7 @@ groups:
         expr: max by (job, severity, about) (ringbus_finding{kind="version_held_back"})
         for: 1h
         annotations: {summary: "{{ $labels.about }} holds the version of its cluster back"}
+      - alert: RingbusFewReplicas
+        expr: max by (job, severity, instance) (ringbus_finding{kind="few_replicas"})
+        for: 1h
+        annotations: {summary: "{{ $labels.instance }} has less than half of its share of replicas"}

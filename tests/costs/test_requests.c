@@ -305,7 +305,8 @@ static void compare(uint32_t node_count, const char *config)
 }
 
 #define CONFIG                                                                                     \
-    "jetstream { max_memory_store: 1GB, max_file_store: 1GB }, system_account: S\n"                \
+    "jetstream { balance_leaders: false, max_memory_store: 1GB, max_file_store: 1GB }, "           \
+    "system_account: S\n"                                                                          \
     "accounts { A { jetstream: on, users [{ user: a, password: a }] }, B { jetstream: on }\n"      \
     "           S { users [{ user: s, password: s }] } }\n"
 

@@ -279,7 +279,7 @@ class Server:
 
     def write(self, config):
         with open(self.config_path, "w", encoding="utf-8") as file:
-            file.write(dealt_out(self.binary, config))
+            file.write(dealt_out(self.binary, with_fixed_leaders(self.binary, config)))
 
     def reload(self, config=None):
         """Sends SIGHUP, perhaps for another whole file, and returns the log's line about the reload."""
@@ -382,7 +382,7 @@ def is_ringbus(binary):
 
 @functools.cache
 def balances(binary):
-    """Whether `binary` knows balance_shards."""
+    """Whether `binary` knows balance_shards and balance_leaders."""
     return is_ringbus(binary) and not re.search(r"ringbus:? v?0\.[1-4]\.", version_text(binary))
 
 
@@ -392,6 +392,13 @@ def dealt_out(binary, config):
     if not asked or "balance_shards" in config or os.environ.get("RINGBUS_BALANCE") or not balances(binary):
         return config
     return config[:asked.start()] + "balance_shards: false, " + config[asked.start():]
+
+
+def with_fixed_leaders(binary, config):
+    """Tests rely on a leader that they have looked up. So leaders stay, unless the configuration names the option."""
+    if "routes" not in config or "balance_leaders" in config or not balances(binary):
+        return config
+    return re.sub(r"\bjetstream:? \{(?=[^{}]*\bstore_dir\b)", r"\g<0> balance_leaders: false,", config)
 
 
 def find_oracle():

@@ -111,7 +111,7 @@ static void start(struct world *w, struct node *node)
     (void)snprintf(
         config, sizeof(config),
         "server_name: n%u\n"
-        "jetstream { max_memory_store: 1GB, max_file_store: 1GB }\n"
+        "jetstream { balance_leaders: false, max_memory_store: 1GB, max_file_store: 1GB }\n"
         "cluster { name: sim, port: 6222, pool_size: -1, routes [\"nats-route://10.0.0.1:6222\","
         " \"nats-route://10.0.0.2:6222\", \"nats-route://10.0.0.3:6222\"] }\n",
         node->index);

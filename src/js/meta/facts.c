@@ -56,6 +56,9 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     put_numbers(&writer, server->accounts, server->filter_words);
     rb_write_u32(&writer, server->version);
     rb_write_u8(&writer, server->faults);
+    rb_write_u8(&writer, server->balances);
+    rb_write_u32(&writer, server->leads);
+    rb_write_u64(&writer, server->load);
     rb_assert(writer.ok);
     return rb_writer_len(&writer);
 }
@@ -112,6 +115,9 @@ static bool read_additions(struct rb_reader *reader, struct rb_js_facts *facts)
         get_numbers(reader, server->accounts, RB_JS_FILTER_WORDS, &server->filter_words);
     server->version = rb_read_u32(reader);
     server->faults = rb_read_u8(reader);
+    server->balances = rb_read_u8(reader) != 0;
+    server->leads = rb_read_u32(reader);
+    server->load = rb_read_u64(reader);
     return fits;
 }
 

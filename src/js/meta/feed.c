@@ -291,6 +291,23 @@ bool rb_js_feed_self(struct rb_js_feed *feed, struct rb_js_server *ret_server)
     return complete;
 }
 
+uint64_t rb_js_feed_leads(struct rb_js_feed *feed, uint64_t now_ns, struct rb_js_server *server)
+{
+    uint64_t homes = 0;
+    server->load = server->leads = 0;
+    (void)pthread_mutex_lock(&feed->lock);
+    for (uint32_t i = 0; i < feed->options.home_count; i++) {
+        const struct rb_js_home_facts *const facts = &feed->homes[i].facts;
+        /* An idle home has no ticks. */
+        server->load += rb_js_load_after(
+            facts->load, now_ns > facts->measured_ns ? now_ns - facts->measured_ns : 0);
+        server->leads += facts->leads;
+        homes |= (uint64_t)(facts->leads > 0) << i;
+    }
+    (void)pthread_mutex_unlock(&feed->lock);
+    return homes;
+}
+
 bool rb_js_feed_replaced(struct rb_js_feed *feed, uint64_t version)
 {
     bool all = true;

@@ -169,6 +169,8 @@ static void learn_own(struct rb_js_meta *meta)
     server->memory_reserved = count_of(&js->shared->reserved_memory);
     server->heard_ns = js->now_ns;
     server->lame_duck = rb_js_leaves(js);
+    server->balances = js->settings->balances_leaders;
+    meta->form->leading_homes = rb_js_feed_leads(meta->feed, js->now_ns, server);
     server->faults = own_faults(js);
     report_faults(js, server->faults & ~known_faults);
     server->protocol = rb_js_version_known(meta);
@@ -543,6 +545,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     rb_js_rescue_tend(meta);
     tell_servers(meta);
     rb_js_version_tend(meta);
+    rb_js_balance_tend(meta);
     return true;
 }
 

@@ -108,8 +108,12 @@ struct rb_js_home_facts {
     uint32_t incomplete;  /* rb_js_peers_incomplete() */
     /* version of the list of servers for which nothing is left to do: replace.c */
     uint64_t replaced;
-    bool outdated; /* rb_js_peers_is_outdated() */
+    bool outdated;  /* rb_js_peers_is_outdated() */
+    uint32_t leads; /* these three: balance.c */
+    uint64_t load, measured_ns;
 };
+/** Sets the server's `leads` and `load`. Returns the homes that have such leads, as bits. */
+uint64_t rb_js_feed_leads(struct rb_js_feed *feed, uint64_t now_ns, struct rb_js_server *server);
 void rb_js_feed_set_home(struct rb_js_feed *feed, uint32_t home,
                          const struct rb_js_home_facts *facts);
 /** Name, tags, and what the homes told. False: some have not told their incarnation. */
@@ -306,6 +310,34 @@ void rb_js_clone_turn(struct rb_js_meta *meta);
 /** Adds why a server that is doubted has no leader. */
 void rb_js_clone_status(const struct rb_js_meta *meta, struct rb_js_meta_status *status);
 
+/* ---- balance.c ---- */
+
+/** What a round expects of the servers that take leads, this one first. */
+struct rb_js_lead_plan {
+    uint64_t homes; /* that the round has yet to pass, as bits */
+    uint32_t moves, count;
+    bool by_count, by_load;
+    bool waits; /* a lead is too young to move */
+    struct rb_js_lead_share {
+        uint64_t node, load;
+        int64_t leads;
+    } shares[RB_JS_SERVERS_MAX];
+};
+struct rb_js_lead_balance {
+    struct rb_js_lead_plan plan;
+    uint32_t rounds;           /* that have used it; 0: the next one makes another */
+    bool goes_on;              /* the last plan has moved leads, so a smaller gap counts */
+    uint64_t next_ns, rest_ns; /* their sum is the time of the next round */
+    uint64_t even_ns;          /* when the load was even last */
+    uint64_t nodes, picture;   /* sums over the servers, and over their leads and rough loads */
+};
+/** What remains of a smoothed load after a time without work. */
+uint64_t rb_js_load_after(uint64_t load, uint64_t idle_ns);
+/** For a home's tick; the one before was at `since_ns`. */
+void rb_js_balance_measure(struct rb_js *js, uint64_t since_ns, struct rb_js_home_facts *facts);
+/** For home 0, at least once a second. */
+void rb_js_balance_tend(struct rb_js_meta *meta);
+
 /* ---- home 0: form.c ---- */
 
 /** Another server, since it was heard of. */
@@ -330,6 +362,8 @@ struct rb_js_meta_form {
     bool offered;              /* its cluster, to all that had none when it came to belong there */
     bool raise_asked, raising; /* version.c, like the next */
     uint64_t all_know_ns;
+    struct rb_js_lead_balance balance;
+    uint64_t leading_homes; /* rb_js_feed_leads() */
     struct rb_js_doubt doubt;
     struct rb_js_facts own;
     uint32_t other_count;

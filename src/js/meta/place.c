@@ -81,6 +81,16 @@ static struct rb_slice bare(struct rb_slice tag)
     return is_negated(tag) ? rb_slice_of(tag.ptr + 1, tag.len - 1) : tag;
 }
 
+bool rb_js_tags_suit(const struct rb_js_server *server, const struct rb_js_placement *placement)
+{
+    bool suit = !has_tag(server, RB_S("!jetstream"));
+    for (uint32_t i = 0; placement != NULL && i < placement->tags.count; i++) {
+        suit &=
+            has_tag(server, bare(placement->tags.items[i])) != is_negated(placement->tags.items[i]);
+    }
+    return suit;
+}
+
 static bool tags_match(struct placement_choice *c, const struct rb_js_server *server)
 {
     const struct rb_js_placement *placement = c->place->config->placement;

@@ -25,6 +25,9 @@ bool rb_js_place(const struct rb_js_placement_request *place, const struct rb_js
                  uint32_t server_count, struct rb_doc_strings *ret_members,
                  struct rb_js_error *error);
 
+/** True if the server's tags allow a replica with that placement, which may be NULL. */
+bool rb_js_tags_suit(const struct rb_js_server *server, const struct rb_js_placement *placement);
+
 /**
  * Writes the field `first` of a new stream's record into `arena`: `members` as their servers are now.
  * Empty: memory was refused, or one of them is not among `servers`.

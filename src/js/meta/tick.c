@@ -35,6 +35,7 @@ static void tick(struct rb_js_meta *meta)
     }
     rb_js_peers_stats(js->peers, &stats);
     uint32_t hidden = js->accounts.hidden == NULL ? 0 : js->accounts.hidden->stream_count;
+    const uint64_t since_ns = meta->ticks.facts.measured_ns;
     meta->ticks.facts = (struct rb_js_home_facts){ .incarnation = js->incarnation,
                                                    .replicas = stats.groups - hidden,
                                                    .streams = rb_js_count_streams(js),
@@ -42,6 +43,7 @@ static void tick(struct rb_js_meta *meta)
                                                        js->peers, meta->identity.cluster),
                                                    .replaced = meta->rounds.replaced,
                                                    .outdated = rb_js_peers_is_outdated(js->peers) };
+    rb_js_balance_measure(js, since_ns, &meta->ticks.facts);
     rb_js_feed_set_home(meta->feed, meta->home, &meta->ticks.facts);
 }
 

@@ -193,7 +193,8 @@ struct rb_config_lists {
 /** The jetstream block. Sizes in bytes; 0: the default, where not said otherwise. */
 struct rb_config_jetstream {
     bool enabled;
-    bool lenient;          /* strict: false */
+    bool lenient; /* strict: false */
+    bool balance_leaders;
     bool temporary;        /* the store is deleted with the server */
     bool acks_name_domain; /* the feature flag js_ack_fc_v2 */
     bool lazy; /* sync_interval was given as a duration: acknowledge before the data is on disk */

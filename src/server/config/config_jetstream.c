@@ -229,6 +229,8 @@ const struct rb_option rb_jetstream_options[] = {
       AND(lazy) },
     { "domain", RESTART_AS("JetStreamDomain"), FIELD(TEXT, domain) },
     { "unique_tag", RESTART_AS("JetStreamUniqueTag"), FIELD(TEXT, unique_tag) },
+    { "balance_leaders", RESTART_AS("jetstream balance_leaders"), FIELD(BOOL, balance_leaders),
+      .preset = true },
     { "limits", LIVE_AS("Reloaded: JetStream limits"),
       PARTS(limit_options, "Expected a map to define JetStreamLimits, got") },
     { "max_buffered_size", RESTART_AS("StreamMaxBufferedSize"),

@@ -80,6 +80,7 @@ struct rb_jetstream_member {
     uint64_t silent_ns, lag;
 };
 #define RB_JETSTREAM_HOLDERS_MAX 8
+#define RB_JETSTREAM_LEAD_REASONS 5
 /** The meta group as this server knows it. */
 struct rb_jetstream_meta {
     const char *cluster; /* NULL: there is none */
@@ -96,7 +97,13 @@ struct rb_jetstream_meta {
         incomplete_groups; /* of streams in the whole cluster: their leader lacks a current follower */
     struct rb_jetstream_member others[RB_JS_SERVERS_MAX];
     uint32_t other_count;
-    uint32_t version; /* the cluster's */
+    uint32_t
+        mean_ha_assets; /* of the cluster's servers that are online; 0: this one is to get none */
+    struct rb_jetstream_lead_moves {
+        const char *reason;
+        uint64_t count;
+    } lead_moves[RB_JETSTREAM_LEAD_REASONS]; /* leads of streams that this server has given away */
+    uint32_t version;                        /* the cluster's */
     /* A server that is refused for its release (an empty name: none), and the first that hold the version back. */
     struct rb_jetstream_old_server {
         char name[256];

@@ -205,6 +205,28 @@ static void add_member(struct rb_jetstream_meta *meta, const struct rb_js_server
         server->heard_ns == 0 || server->heard_ns > now_ns ? 0 : now_ns - server->heard_ns;
 }
 
+static void view_leads(const struct rb_jetstream *jetstream, const struct rb_js_server *servers,
+                       uint32_t count, struct rb_jetstream_meta *meta)
+{
+    static const char *const reasons[] = { "forced", "leaving", "request", "count", "load" };
+    _Static_assert(RB_JETSTREAM_LEAD_REASONS == RB_JS_LEAD_REASONS, "each reason has a name");
+    for (uint32_t i = 0; i < RB_JS_LEAD_REASONS; i++) {
+        meta->lead_moves[i] =
+            (struct rb_jetstream_lead_moves){ reasons[i], jetstream->shared.lead_moves[i] };
+    }
+    uint64_t replicas = 0, near = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (servers[i].online && strcmp(servers[i].cluster, servers[0].cluster) == 0) {
+            replicas += servers[i].replicas;
+            near++;
+        }
+    }
+    if (near > 0 && servers[0].balances && servers[0].current && !servers[0].empties &&
+        !servers[0].removed) {
+        meta->mean_ha_assets = (uint32_t)(replicas / near);
+    }
+}
+
 bool rb_jetstream_is_current(const struct rb_jetstream *jetstream)
 {
     struct rb_js_meta_status status;
@@ -260,6 +282,7 @@ void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
         memcpy(ret_meta->taking_over, taking->name, sizeof(ret_meta->taking_over));
     }
     view_version(&status, servers, count, ret_meta);
+    view_leads(jetstream, servers, count, ret_meta);
     ret_meta->size = status.size;
     ret_meta->quorum = status.voters / 2 + 1;
     for (uint32_t i = 0; i < count; i++) {

@@ -301,6 +301,7 @@ static void set_settings(struct rb_jetstream *jetstream)
         .max_storage = -1,
         .domain = rb_slice_text(config->domain),
         .strict = !config->lenient,
+        .balances_leaders = config->balance_leaders,
         .lazy = config->lazy,
         .temporary = config->temporary,
         .max_buffered_msgs = config->max_buffered_msgs,

@@ -155,6 +155,11 @@ static void add_meta_view(const struct rb_jetstream_meta *meta, struct rb_out *j
     rb_json_set_uint(json, "lag", meta->lag);
     rb_json_opt_uint(json, "incomplete_groups", meta->incomplete_groups);
     rb_doc_js_members(meta, json);
+    rb_json_set_object(json, "leader_moves");
+    for (uint32_t i = 0; i < RB_JETSTREAM_LEAD_REASONS; i++) {
+        rb_json_opt_uint(json, meta->lead_moves[i].reason, meta->lead_moves[i].count);
+    }
+    rb_json_object_end(json);
     rb_json_object_end(json);
 }
 

@@ -10,6 +10,7 @@
 #include "server/text/text.h"
 
 /* Tools that renew certificates do so 30 days before their end. */
+#define REPLICA_GAP 4u
 #define CERTIFICATE_NEAR_S (21 * 86400)
 #define NEAR_TENTHS 9                     /* of a disk or a limit */
 #define SAMPLE_BYTES (UINT64_C(64) << 20) /* so many stored bytes show what files take for them */
@@ -77,6 +78,10 @@ static const struct {
                                        "cluster "
                                        "peer-remove. The version rises a day later, or at once "
                                        "with $JS.API.META.UPGRADE (upgrading.md)." },
+    [RB_FINDING_FEW_REPLICAS] = { "few_replicas",
+                                  "It can lead only streams of which it has a replica. Move some "
+                                  "from the fullest servers: nats stream cluster peer-remove "
+                                  "STREAM SERVER (jetstream-cluster.md)." },
 };
 
 const char *rb_finding_name(enum rb_finding_kind kind)
@@ -382,6 +387,11 @@ static void find_old_servers(const struct rb_jetstream_meta *meta,
         rb_finding_give(sink, about(RB_FINDING_VERSION_HELD_BACK, old->name),
                         "%s %s, and holds the cluster at version %u", old->name, why,
                         meta->version);
+    }
+    if (meta->mean_ha_assets >= 2 * meta->ha_assets + REPLICA_GAP) {
+        rb_finding_give(sink, about(RB_FINDING_FEW_REPLICAS, ""),
+                        "this server has %u replicas, and the cluster's servers have %u on average",
+                        meta->ha_assets, meta->mean_ha_assets);
     }
 }
 

@@ -112,6 +112,12 @@ static void add_meta_metrics(const struct rb_jetstream_meta *meta, struct rb_out
     add_gauge(out, "ringbus_meta_lag_entries", "Records of the meta group that this server lacks.",
               meta->lag);
     add_gauge(out, "ringbus_meta_version", "The version of the cluster.", meta->version);
+    rb_metric_family(out, "ringbus_leader_moves_total", "counter", NULL,
+                     "Leads of streams that this server has given away, by reason.");
+    for (size_t i = 0; i < COUNT(meta->lead_moves) && meta->lead_moves[i].reason != NULL; i++) {
+        rb_out_printf(out, "ringbus_leader_moves_total{reason=\"%s\"} %llu\n",
+                      meta->lead_moves[i].reason, (unsigned long long)meta->lead_moves[i].count);
+    }
     rb_metric_family(out, "ringbus_meta_peer_online", "gauge", NULL,
                      "1: this server reaches the other member of the meta group.");
     for (uint32_t i = 0; i < meta->other_count; i++) {

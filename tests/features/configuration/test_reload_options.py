@@ -292,6 +292,7 @@ TABLES = {
         "users": Change([{"nkey": NKEY}], answers("Authorization Violation")), "proxy_required": True,
         "auth_callout": Change({"issuer": STRANGER.system.public, "auth_users": ["u"]}, given={"users": [LOGIN]})}),
     ("jetstream", "rb_jetstream_options"): ("plain", ("jetstream",), {
+        "balance_leaders": False,
         "enabled": Change(True, scene="without"), "strict": False, "store_dir": Change("<folder>/other", refusal="storage directory"), "take_over": "<folder>",
         "max_mem_store": Change(1 << 27, varz("jetstream.config.max_memory", 1 << 27), alone=True),
         "max_file_store": Change(1 << 27, varz("jetstream.config.max_storage", 1 << 27), alone=True),

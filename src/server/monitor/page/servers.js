@@ -37,6 +37,7 @@ function serversSection({ servers, silent }) {
     figure("In/s", from => perSecond(traffic(from, "in_msgs"))), figure("Out/s", from => perSecond(traffic(from, "out_msgs"))),
     figure("Leads", from => from.jetstream ? count(from.jetstream.led_streams) : ""),
     figure("On disk", from => from.jetstream ? size(from.jetstream.storage) + " of " + size(from.jetstream.max_storage) : ""),
+    ...meta ? [figure("Leads given away", from => Object.entries(from.jetstream?.meta?.leader_moves || {}).map(([reason, moves]) => `${reason} ${count(moves)}`).join(", "))] : [],
   ], items, ""));
 }
 

@@ -27,7 +27,7 @@ interface Data {
   finding_counts: Record<string, number>;
   jetstream?: {
     storage: number; max_storage: number; led_streams: number; led_consumers: number; led_messages: number; pending: number; ack_pending: number;
-    meta?: { leader?: string; lag: number; replicas?: Replica[] };
+    meta?: { leader?: string; lag: number; replicas?: Replica[]; leader_moves?: Record<string, number> };
   };
   // Of some views:
   table?: Table;

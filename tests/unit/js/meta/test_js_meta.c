@@ -264,7 +264,7 @@ TEST_WITH(facts, NULL, NULL)
         uint8_t *copy = malloc(i + 1); /* so that a sanitizer sees its end */
         memcpy(copy, bytes + 1, i);
         assert_int_equal(rb_js_facts_read(rb_slice_of(copy, i), &read),
-                         i == len - 27 ? RB_OK : RB_ERR_CORRUPT); /* those of 0.2.0 end there */
+                         i == len - 40 ? RB_OK : RB_ERR_CORRUPT); /* those of 0.2.0 end there */
         free(copy);
         bytes[1 + i] ^= 0xff;
         (void)!rb_js_facts_read(rb_slice_of(bytes + 1, len), &read);
@@ -272,11 +272,11 @@ TEST_WITH(facts, NULL, NULL)
                     read.server.home_count <= RB_SHARDS_MAX);
         bytes[1 + i] ^= 0xff;
     }
-    bytes[1 + len - 23] = 2; /* what both 0.3.0 and 0.4.0 tell */
+    bytes[1 + len - 36] = 2; /* what both 0.3.0 and 0.4.0 tell */
     const struct {
         size_t lacks;
         uint32_t protocol;
-    } releases[] = { { 27, RB_PROTOCOL_0_2 }, { 16, RB_PROTOCOL_0_3 }, { 7, RB_PROTOCOL_0_4 } };
+    } releases[] = { { 40, RB_PROTOCOL_0_2 }, { 29, RB_PROTOCOL_0_3 }, { 20, RB_PROTOCOL_0_4 } };
     for (size_t i = 0; i < 3; i++) {
         assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len - releases[i].lacks), &read),
                          RB_OK);
