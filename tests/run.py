@@ -216,6 +216,8 @@ def new_seeds():
         yield simulator("system", "system_moves_%d" % first, "--seeds", "%d..%d" % (first, first + 9))
     yield simulator("system", "system_upgrade", "--seeds", "6000000..6000059")
     yield simulator("system", "system_late_links", "--seeds", "5100000..5100011")
+    yield simulator("system", "system_uploads_moving", "--seeds", "5090000..5090011")
+    yield simulator("system", "system_leads", "--seeds", "5200000..5200011")
     for name, (_, _, seeds) in SIMULATORS.items():
         yield simulator(name, name, "--seeds", seeds)
         if name != "accounts":  # a timed run of "node" has both kinds

@@ -59,10 +59,10 @@ void uploads_repeat(struct world *w)
 
 void uploads_answer(struct world *w, uint32_t what, uint32_t number, const struct sim_op *reply)
 {
-    struct chunk *chunk = &w->uploads->chunks[number];
     if (what == UPLOAD_ADMIN) {
         return;
     }
+    struct chunk *chunk = &w->uploads->chunks[number];
     if (chunk->answered) {
         seed_fail(&w->seed, "message %u gets a second answer", number);
     }

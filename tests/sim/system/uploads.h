@@ -5,7 +5,7 @@
  * body of its newest message. The ledger has the rules for what is stored. In a planned change also:
  * 1. A worker that acknowledges each message gets none twice.
  * 2. A listing of keys with a history has them all.
- * 3. After a step-down on good links, each publish has an answer, unless a hub sends some.
+ * 3. On good links each publish is acknowledged at its first attempt, unless a hub sends it or its server stops.
  */
 #pragma once
 
@@ -52,6 +52,14 @@ void uploads_repeat(struct world *w);
 /** Asks the JetStream of the cluster, and ignores the answer. */
 __attribute__((format(printf, 4, 5))) void
 uploads_ask(struct world *w, uint32_t host, const char *request, const char *format, ...);
+
+/* uploads_changes.c */
+/** A replica that the server has; waits while it is between two shards. */
+struct rb_js_stream *uploads_replica(struct world *w, uint32_t server, const char *name);
+void uploads_set_lame_duck(struct server *server, bool lame_duck);
+
+/* leads.c */
+void leads_scenario(struct world *w);
 
 /* listing.c */
 void listing_begin(struct world *w, uint32_t host);

@@ -21,6 +21,7 @@ enum change {
     KILL,
     POWER_LOSS,
     PAUSE,
+    INTERRUPTED, /* a step-down, and a fault in its middle */
     KIND_COUNT
 };
 
@@ -33,6 +34,25 @@ static uint32_t leader_of(const struct world *w)
         }
     }
     return NO_SERVER;
+}
+
+struct rb_js_stream *uploads_replica(struct world *w, uint32_t server, const char *name)
+{
+    for (uint32_t ms = 0; check_replica(w, server, name) == NULL; ms++) {
+        rb_assert(ms < 5000);
+        sim_hosts_run(&w->hosts, MS);
+    }
+    return check_replica(w, server, name);
+}
+
+/* The leader may be between two shards. */
+static uint32_t await_leader(struct world *w)
+{
+    for (uint32_t ms = 0; leader_of(w) == NO_SERVER; ms++) {
+        rb_assert(ms < 5000);
+        sim_hosts_run(&w->hosts, MS);
+    }
+    return leader_of(w);
 }
 
 static uint32_t host_beside(struct world *w, uint32_t leader)
@@ -97,7 +117,7 @@ static void settle(struct world *w)
     }
 }
 
-static void set_lame_duck(struct server *server, bool lame_duck)
+void uploads_set_lame_duck(struct server *server, bool lame_duck)
 {
     for (uint32_t i = 0; i < server->node.shard_count; i++) {
         rb_shard_core(server->node.shards[i])->lame_duck = lame_duck;
@@ -105,13 +125,41 @@ static void set_lame_duck(struct server *server, bool lame_duck)
     server->node.turn_ns = 0;
 }
 
+/* Hits the leader, its heir or another server, at any stage of their succession. */
+static void interrupt(struct world *w, uint32_t leader)
+{
+    for (uint32_t ms = 0; ms < 1000 && !uploads_replica(w, leader, UPLOADS_STREAM)->consumers_rest;
+         ms++) {
+        upload(w, 1, ms < 50);
+    }
+    const uint32_t ms = seed_below(&w->seed, 60);
+    upload(w, ms, ms);
+    const uint32_t hit = seed_below(&w->seed, w->server_count);
+    const uint32_t other = (hit + 1 + seed_below(&w->seed, w->server_count - 1)) % w->server_count;
+    if (seed_chance(&w->seed, 250)) {
+        rb_sim_net_break(w->hosts.net, hit, other);
+    } else if (seed_chance(&w->seed, 330)) {
+        sim_link_set(&w->hosts, hit, other, (struct rb_sim_link){ .cut = true });
+    } else {
+        sim_host_fault(&w->hosts, hit,
+                       SEED_PICK(&w->seed, FAULT_KILL, FAULT_POWER_LOSS, FAULT_PAUSE), 2400 * MS);
+    }
+}
+
 static void bring_about(struct world *w, enum change change, uint32_t leader)
 {
     struct server *server = &w->servers[leader];
-    if (change == STEP_DOWN) {
+    if (change == STEP_DOWN) { /* the next may meet any stage of the one before */
+        for (uint32_t left = SEED_PICK(&w->seed, 1, 1, 3); left > 0; left--) {
+            uploads_ask(w, leader, "STREAM.LEADER.STEPDOWN." UPLOADS_STREAM, "{}");
+            const uint32_t ms = seed_below(&w->seed, 80);
+            upload(w, ms, ms);
+        }
+    } else if (change == INTERRUPTED) {
         uploads_ask(w, leader, "STREAM.LEADER.STEPDOWN." UPLOADS_STREAM, "{}");
+        interrupt(w, leader);
     } else if (change == LAME_DUCK) {
-        set_lame_duck(server, true);
+        uploads_set_lame_duck(server, true);
     } else if (change == SCALE) {
         configure(w, "STREAM.UPDATE." UPLOADS_STREAM, 1);
     } else if (change == SILENT_DISK) {
@@ -136,16 +184,19 @@ static void bring_about(struct world *w, enum change change, uint32_t leader)
     if (change == SILENT_DISK) {
         sim_host_hang_disks(&w->hosts, leader, false);
     } else if (change == LAME_DUCK) {
-        set_lame_duck(server, false);
+        uploads_set_lame_duck(server, false);
     }
 }
 
-/* Rule 3. */
-static void check_answers(struct world *w)
+/* Rule 3. `excused`: a bit for each host. */
+static void check_answers(struct world *w, uint32_t excused)
 {
     for (uint32_t number = w->uploads->first_chunk; number < w->ledger.entry_count; number++) {
-        if (!w->uploads->chunks[number].answered) {
-            seed_fail(&w->seed, "message %u gets no answer during a step-down", number);
+        const struct chunk *const chunk = &w->uploads->chunks[number];
+        if ((excused >> chunk->host & 1) == 0 &&
+            (chunk->repeat_count > 0 || !w->ledger.entries[number].acknowledged)) {
+            seed_fail(&w->seed, "message %u of n%u gets %s during a planned change", number,
+                      chunk->host, chunk->answered ? "an error" : "no answer");
         }
     }
 }
@@ -153,9 +204,10 @@ static void check_answers(struct world *w)
 static void change_leader(struct world *w)
 {
     struct uploads *u = w->uploads;
-    const enum change change =
-        seed_chance(&w->seed, 300) ? STEP_DOWN : seed_below(&w->seed, KIND_COUNT);
-    const uint32_t leader = leader_of(w), hosts = w->server_count + 1;
+    const enum change change = seed_chance(&w->seed, 300)   ? STEP_DOWN
+                               : seed_chance(&w->seed, 200) ? INTERRUPTED
+                                                            : seed_below(&w->seed, KIND_COUNT);
+    const uint32_t leader = await_leader(w), hosts = w->server_count + 1;
     const bool lags = seed_chance(&w->seed, 500);
     seed_trace(&w->seed, "the leader n%u of the uploads has change %d", leader, change);
     /* A server that stops does not wait for what is late. */
@@ -188,9 +240,16 @@ static void change_leader(struct world *w)
     sim_hosts_run(&w->hosts, 600 * MS);
     upload(w, 150, 150);
     bring_about(w, change, leader);
+    if (change == INTERRUPTED) { /* the worker may have lost its server */
+        sim_hosts_run(&w->hosts, 2 * SECOND);
+        sim_client_say(&w->servers[u->worker_host].client, "SUB work %u\r\n", SID_WORKER);
+    }
     settle(w);
-    if (change == STEP_DOWN && !lags && w->edge.link != EDGE_HUB) {
-        check_answers(w);
+    if (change <= STOP && !lags) {
+        const uint32_t edge = 1u << w->server_count;
+        check_answers(w, change == STOP             ? edge | 1u << leader
+                         : w->edge.link == EDGE_HUB ? edge
+                                                    : 0);
     }
     if (seed_chance(&w->seed, 300)) { /* the next change meets a leader that is not new */
         sim_hosts_run(&w->hosts, 30 * SECOND);
@@ -201,7 +260,7 @@ static void change_leader(struct world *w)
 static void change_with_late_link(struct world *w)
 {
     struct uploads *u = w->uploads;
-    const uint32_t leader = leader_of(w);
+    const uint32_t leader = await_leader(w);
     uint32_t next;
     do {
         next = seed_below(&w->seed, w->server_count);
@@ -229,15 +288,19 @@ static void change_with_late_link(struct world *w)
     u->first_chunk = w->ledger.entry_count;
     upload(w, 100, 50);
     settle(w);
-    check_answers(w);
+    check_answers(w, 0);
     sim_hosts_run(&w->hosts, 20 * SECOND);
-    if (!w->seed.failed && check_replica(w, leader_of(w), UPLOADS_STREAM)->handover != NULL) {
+    if (!w->seed.failed && check_replica(w, await_leader(w), UPLOADS_STREAM)->handover != NULL) {
         seed_fail(&w->seed, "the leader stays in its queue group after all links have caught up");
     }
 }
 
 void uploads_scenario(struct world *w)
 {
+    if (w->seed.number / 100000 == 52) {
+        leads_scenario(w);
+        return;
+    }
     w->uploads = calloc(1, sizeof(*w->uploads));
     rb_assert(w->uploads != NULL);
     w->uploads->target = ledger_target(w, UPLOADS_STREAM);
