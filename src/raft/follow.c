@@ -117,10 +117,17 @@ void rb_raft_on_append(struct step *step, const struct rb_raft_message *message)
 void rb_raft_on_heartbeat(struct step *step, const struct rb_raft_message *message)
 {
     struct rb_raft *raft = step->raft;
+    /* The leader has just heard this member confirm its last entry, and asks nothing. */
+    const bool only_commits = message->commit_index > raft->known_commit &&
+                              message->commit_index == message->index && message->round == 0 &&
+                              !message->quiet;
     raft->known_commit = rb_max(raft->known_commit, message->commit_index);
     rb_raft_commit_to(step, rb_min(raft->known_commit, raft->durable));
     raft->quiet = message->quiet && raft->term_durable && raft->commit == raft->last &&
                   raft->last == message->index && raft->matched == raft->last;
+    if (only_commits) {
+        return;
+    }
     struct rb_raft_message *answer = rb_raft_send(step, RB_RAFT_HEARTBEAT_ANSWER, message->from);
     answer->index = confirmed(raft);
     answer->received_index = raft->matched;

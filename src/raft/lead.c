@@ -320,13 +320,13 @@ static bool is_calm(const struct step *step)
            raft->round == raft->round_confirmed && raft->transfer.node == 0;
 }
 
-static void send_heartbeat(struct step *step, struct slot *slot, bool calm)
+static void send_heartbeat(struct step *step, struct slot *slot, bool calm, uint64_t round)
 {
     const struct rb_raft *raft = step->raft;
     struct rb_raft_message *message = rb_raft_send(step, RB_RAFT_HEARTBEAT, slot->member.id);
     message->index = raft->last;
     message->commit_index = rb_min(raft->commit, slot->match);
-    message->round = raft->round;
+    message->round = round;
     message->quiet = calm;
     slot->told_commit = message->commit_index;
 }
@@ -336,7 +336,7 @@ static void send_heartbeats(struct step *step, bool calm)
     struct rb_raft *raft = step->raft;
     for (uint32_t i = 0; i < raft->count; i++) {
         if (!is_self(raft, &raft->slots[i])) {
-            send_heartbeat(step, &raft->slots[i], calm);
+            send_heartbeat(step, &raft->slots[i], calm, raft->round);
         }
     }
 }
@@ -404,7 +404,7 @@ void rb_raft_lead_turn(struct step *step)
         if (!is_self(raft, slot)) {
             feed(step, slot);
             if (lacks_commit(raft, slot)) {
-                send_heartbeat(step, slot, false);
+                send_heartbeat(step, slot, false, 0); /* it needs no answer */
             }
         }
     }

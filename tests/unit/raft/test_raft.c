@@ -354,8 +354,10 @@ TEST(followers_hear_of_the_last_commit)
     struct rig *rig = rig_create(3);
     rig_elect(rig, 1);
     rig_wait(rig, 1); /* between two heartbeats */
+    const uint32_t answers = rig->sent_count[RB_RAFT_HEARTBEAT_ANSWER];
     assert_int_equal(rig_propose(rig, 1, 7), RB_OK);
     rig_settle(rig);
+    assert_int_equal(rig->sent_count[RB_RAFT_HEARTBEAT_ANSWER], answers);
     uint64_t commit = rig_status(rig, 1).commit_index;
     assert_int_equal(rig_status(rig, 2).commit_index, commit);
     assert_int_equal(rig_status(rig, 3).commit_index, commit);
