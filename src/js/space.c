@@ -234,6 +234,7 @@ void rb_js_space_ask(struct rb_js *js)
     space->log_serial = log.serial;
     (void)snprintf(space->log_file, sizeof(space->log_file), "log/%016" PRIx64 ".wal", log.serial);
     space->probe_bytes = rb_js_quota_probe(js);
+    space->asks_early = !js->ready_to_serve;
     const enum rb_err err = rb_disk_check_space(
         js->disk, &space->op, space->probe_bytes, log.serial == 0 ? NULL : space->log_file,
         log.serial == 0 || stores.disk_bytes == 0 ? NULL : "streams");
@@ -301,6 +302,7 @@ void rb_js_space_complete(struct rb_js *js)
     } else if (log.serial != 0 && log.serial == space->log_serial) { /* else it was reused */
         rb_wal_fail(js->log, RB_ERR_MISSING);
     }
+    space->share.awaits_probe &= space->asks_early || js->shared->resources.probed_ns == UINT64_MAX;
     end_claims(&space->share, space->asking_claimed_bytes);
     rb_msgstore_home_claim_again(js->store_home);
     ask_if_out_of_date(js); /* a late answer may refuse all publishes, and then none would ask */
@@ -312,6 +314,7 @@ void rb_js_space_init(struct rb_js *js)
 {
     set_moment(js);
     js->space.share.space = &js->shared->resources.disk;
+    js->space.share.awaits_probe = true;
     js->space.log_bytes_max = LOGGED_BYTES_MAX;
     rb_budget_reserve(js->budget);
 }

@@ -67,6 +67,7 @@ struct rb_js_space {
     bool refused;            /* the disk has refused a write since the last probe */
     bool index_pressed;      /* changed pages of indexes exceed their limit while memory is short */
     bool full, lacks_memory; /* its bits of full_homes and short_homes */
+    bool asks_early;         /* the question to the disk is from before the home could probe */
     struct rb_js_ballast ballast;
     struct rb_js_pace pace; /* bounds the memory of commands that wait for the log */
 };

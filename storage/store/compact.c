@@ -91,9 +91,10 @@ static struct store_segment *take_candidate(struct rb_msgstore *store)
     struct rb_msgstore_home *const home = store->home;
     struct store_segment *const segment =
         RB_CONTAINER(rb_list_pop(&store->candidates), struct store_segment, candidate);
+    const bool waits = home->options.space != NULL && home->options.space->awaits_probe;
     if (store->memory || store->condemned_count > 0 ||
-        rb_space_claim(home->options.space, segment->live_bytes,
-                       rb_msgstore_checkpoint_bytes(store))) {
+        (!waits && rb_space_claim(home->options.space, segment->live_bytes,
+                                  rb_msgstore_checkpoint_bytes(store)))) {
         return segment;
     }
     rb_list_append(&store->candidates, &segment->candidate); /* a smaller one may fit */
