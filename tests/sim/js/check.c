@@ -333,14 +333,18 @@ void check_found(struct run *r)
 }
 
 /* What was confirmed and is not there must have been named as damage. Only an index that was made again from the files, both
- * checkpoints being damaged, has messages again that were removed one by one. */
+ * checkpoints being damaged, has messages again that were removed one by one; and a stream whose log has lost the removal. */
 static void look_for_loss(struct run *r, struct sim_stream *s)
 {
     const struct model *m = &s->model;
-    bool rebuilt = js_rig_logged(&r->rig, "the index was built again");
+    char shortened[64];
+    (void)snprintf(shortened, sizeof(shortened), "\"%s\" of account \"A\" is served without",
+                   s->name);
+    bool may_return =
+        js_rig_logged(&r->rig, "the index was built again") || js_rig_logged(&r->rig, shortened);
     for (uint64_t seq = 1; seq <= m->last && s->op_first == s->op_count; seq++) {
         uint32_t there = r->actual[seq];
-        if (there != 0 && there != m->at[seq] && !(rebuilt && there == m->was[seq])) {
+        if (there != 0 && there != m->at[seq] && !(may_return && there == m->was[seq])) {
             seed_fail(&r->seed, "%s: %llu is message %u after damage, not %u", s->name,
                       (unsigned long long)seq, there, m->at[seq]);
         } else if (there != m->at[seq] && r->rig.log_count == 0) {
