@@ -35,9 +35,9 @@ struct rb_js_giver {
     uint64_t asked_ns;
     struct rb_internal_sub diversion; /* from DIVERTS on */
     uint64_t diverted_ns;
-    uint64_t peers; /* whose routes have lasted since then */
-    uint64_t fenced_ns,
-        index; /* when it had all that was not diverted (0: not yet), and its last command then */
+    uint64_t peers;     /* whose routes have lasted since then */
+    uint64_t fenced_ns; /* when it had all that was not diverted; 0: not yet */
+    uint64_t index;     /* of its last command then */
 };
 
 struct rb_js_party *rb_js_giver_party(const struct rb_js_stream *stream)
@@ -372,9 +372,8 @@ bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir)
                                                  { .node = heir } } };
     rb_js_party_init(&giver->party, stream, RB_GIVER_QUEUE_PREFIX);
     if (!rb_js_party_join(&giver->party) || !ask_heir(stream)) {
-        end_giver(
-            stream,
-            RB_JS_PREPARED_WITHDRAW); /* the replica has no heir yet, so its caller does that */
+        /* The replica has no heir yet, so the caller withdraws. */
+        end_giver(stream, RB_JS_PREPARED_WITHDRAW);
     }
     return stream->giver != NULL;
 }

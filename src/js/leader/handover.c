@@ -257,8 +257,7 @@ enum rb_err rb_js_handover_lead(struct rb_js_stream *stream)
 enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream)
 {
     const struct rb_js *const js = stream->account->js;
-    if (stream->account
-            ->hidden) { /* rb_js_giver_begin() has withdrawn the meta leader, or none does */
+    if (stream->account->hidden) { /* only rb_js_giver_begin() withdraws the meta leader */
         return js->shared->meta_lead.withdrawn_ns == js->now_ns ? RB_OK : RB_ERR_MISSING;
     }
     if (stream->consumers_rest || (stream->giver == NULL && rb_js_givers_are_many(js))) {

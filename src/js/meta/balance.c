@@ -21,8 +21,8 @@
 #define ROUND_MOVES 3u
 #define PLAN_ROUNDS 10u
 #define FACTS_NS (3 * RB_SECOND_NS)
-#define CALM_NS                                                                                    \
-    (5 * RB_SECOND_NS) /* since a server has come or gone, and since the load is uneven */
+/* since a server has come or gone, and since the load is uneven */
+#define CALM_NS (5 * RB_SECOND_NS)
 #define YOUNG_NS (10 * RB_SECOND_NS) /* so long a new lead stays */
 #define RARE_NS (60 * RB_SECOND_NS)
 #define LOAD_GAP 400u /* this and the next: commands and deliveries a second */

@@ -10,8 +10,8 @@
 #include "server/text/text.h"
 
 /* Tools that renew certificates do so 30 days before their end. */
-#define REPLICA_GAP 4u
 #define CERTIFICATE_NEAR_S (21 * 86400)
+#define REPLICA_GAP 4u
 #define NEAR_TENTHS 9                     /* of a disk or a limit */
 #define SAMPLE_BYTES (UINT64_C(64) << 20) /* so many stored bytes show what files take for them */
 
