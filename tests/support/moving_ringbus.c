@@ -8,7 +8,7 @@
 #define PERIOD_NS 20000000 /* at most, between the rounds of a shard that has turns */
 #define MOVES_MAX 4u
 
-/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+/* NOLINTBEGIN(*-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
 bool __real_rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns);
 bool __wrap_rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns);
 
@@ -44,4 +44,4 @@ bool __wrap_rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     }
     return __real_rb_shard_turn(shard, timeout_max_ns);
 }
-/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+/* NOLINTEND(*-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
