@@ -1,6 +1,6 @@
 /* sizes.c - the size of the log's new files, between file_bytes_min and file_bytes.
  *
- *   a span of SPAN_NS fills a file -----------> larger, at once
+ *   a few batches fill a file within SPAN_NS -> larger, at once
  *   a period of rest_ns has no span above a quarter of a file --> smaller
  *   a period has no write --------------------> the log rests: no batch has memory, nothing is due
  *
@@ -17,6 +17,7 @@
 #define SPAN_NS                                                                                    \
     UINT64_C(125000000) /* a longer one would make files that are zeroed and never used */
 #define FILES_MANY 16u
+#define BATCHES_MANY 512u /* in one file: a larger one would save little, and needs more zeroes */
 
 uint64_t rb_wal_size_for(const struct wal *w, uint64_t bytes)
 {
@@ -105,7 +106,8 @@ void rb_wal_sizes_count(struct wal *w, const struct wal_batch *batch)
     s->span_batches++;
     s->period_bytes += rb_disk_pad(batch->used);
     s->peak_bytes = rb_max(s->peak_bytes, s->span_bytes);
-    if (s->span_bytes > s->file_bytes) { /* each step holds a waiting writer up, so it gets fewer */
+    if (s->span_bytes > s->file_bytes && (s->span_batches < BATCHES_MANY || w->refused)) {
+        /* Each step holds a waiting writer up, so it gets fewer. */
         grow_to(w, rb_wal_size_for(w, s->file_bytes * (w->refused ? 16 : 4)));
     }
 }

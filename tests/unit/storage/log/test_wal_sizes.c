@@ -133,6 +133,19 @@ TEST(a_burst_grows_the_files_and_a_pause_shrinks_them)
     assert_int_equal(info_of(f, 2).state_count, 1);
 }
 
+TEST(small_batches_do_not_get_the_largest_files)
+{
+    struct fixture *const f = *state;
+    f->rig.options.file_bytes = 16 * LARGE;
+    reopen(f);
+    for (uint64_t index = 1; index <= 2500; index++) {
+        f->write_count = 0;
+        append_some(f, 1, index, index, 100);
+    }
+    finish_files(f);
+    assert_int_equal(largest_file(f), 4 * LARGE);
+}
+
 TEST_WITH(a_close_leaves_no_unused_file_of_a_new_size, NULL, NULL)
 {
     for (uint32_t turns = 0; turns < 12; turns++) {
