@@ -271,9 +271,9 @@ def stalls():
 
 
 def moving():
-    """Leaves out the tests that need a message to be taken at once, or a stream to stay on its shard."""
+    """Leaves out the tests that need a message to be taken at once, or a stream or client to stay on its shard."""
     return [pytest("moving", "interop", str(ROOT / "build/tests/support/moving_ringbus"), "features/jetstream", "features/mqtt",
-                   "-k", "not (test_traced or changes_its_shards or test_js_balance)", workers=4)]
+                   "-k", "not (test_traced or test_accounts or test_js_shards or test_js_balance)", workers=4)]
 
 
 def replicas():

@@ -50,6 +50,7 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
     rb_list_init(&own->requests.listings);
     rb_list_init(&own->requests.fenced);
     rb_list_init(&own->requests.pauses);
+    rb_list_init(&own->requests.paused);
     rb_list_init(&own->tickets);
     rb_list_init(&own->assignments);
     rb_list_init(&own->review_link);

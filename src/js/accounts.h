@@ -20,8 +20,8 @@ struct rb_js_limits {
 
 /** What an account's API requests have under way. */
 struct rb_js_requests {
-    struct rb_list all, transfers;                    /* of request/ and backup/ */
-    struct rb_list gathers, listings, fenced, pauses; /* of control/ */
+    struct rb_list all, transfers;                            /* of request/ and backup/ */
+    struct rb_list gathers, listings, fenced, pauses, paused; /* of control/ */
     uint32_t count, query_count, transfer_count, listing_count;
     uint64_t large_bytes;              /* of the requests with long bodies */
     uint64_t dropped, dropped_told_ns; /* since the last advisory; its time */

@@ -1,21 +1,15 @@
 /* pause.c - see pause.h. */
 #include "js/control/pause.h"
 
-static bool has_waiters(const struct rb_js_pause *pause)
-{
-    return !rb_list_empty(&pause->requests) || !rb_list_empty(&pause->calls);
-}
-
 bool rb_js_pause_begin(struct rb_js_pause *pause, struct rb_js_account *account,
                        struct rb_slice stream)
 {
     RB_LIST_EACH (const struct rb_js_pause, other, &account->requests.pauses, link) {
-        if (has_waiters(other)) {
+        if (!rb_list_empty(&other->calls) || !rb_list_empty(&account->requests.paused)) {
             return false;
         }
     }
     *pause = (struct rb_js_pause){ .account = account, .stream = stream };
-    rb_list_init(&pause->requests);
     rb_list_init(&pause->calls);
     rb_list_append(&account->requests.pauses, &pause->link);
     rb_js_account_hold(account);
@@ -36,12 +30,12 @@ static struct rb_js_pause *pause_of(struct rb_js_account *account, struct rb_sli
 void rb_js_pause_admit(struct rb_js_request *request,
                        void (*dispatch)(struct rb_js_request *request))
 {
-    struct rb_js_pause *const pause = pause_of(request->account, request->name);
-    request->after_pause = pause == NULL ? NULL : dispatch;
-    if (pause == NULL) {
+    struct rb_list *const paused = &request->account->requests.paused;
+    if (rb_list_empty(paused) && pause_of(request->account, request->name) == NULL) {
         dispatch(request);
     } else {
-        rb_list_append(&pause->requests, &request->barrier.link);
+        request->after_pause = dispatch;
+        rb_list_append(paused, &request->barrier.link);
     }
 }
 
@@ -56,34 +50,48 @@ bool rb_js_pause_keeps(struct rb_js_account *account, const struct rb_js_call *c
     return pause != NULL;
 }
 
+/* The oldest request that waits; NULL: there is none, or a pause concerns it. */
+static struct rb_js_request *next_free_request(struct rb_js_account *account)
+{
+    if (rb_list_empty(&account->requests.paused)) {
+        return NULL;
+    }
+    struct rb_js_request *const request =
+        RB_CONTAINER(account->requests.paused.next, struct rb_js_request, barrier.link);
+    return pause_of(account, request->name) == NULL ? request : NULL;
+}
+
 bool rb_js_pause_end(struct rb_js_pause *pause)
 {
     struct rb_js *const js = pause->account->js;
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
     rb_list_remove(&pause->link);
-    while (has_waiters(pause) && !js->core->mail_tight && rb_pass_goes_on(&pass)) {
-        if (rb_list_empty(&pause->calls)) {
-            struct rb_js_request *const request =
-                RB_CONTAINER(rb_list_pop(&pause->requests), struct rb_js_request, barrier.link);
-            rb_js_pause_admit(request, request->after_pause);
-        } else {
+    while (!js->core->mail_tight && rb_pass_goes_on(&pass)) {
+        struct rb_js_request *const request = next_free_request(pause->account);
+        if (!rb_list_empty(&pause->calls)) {
             struct rb_js_call *const call =
                 RB_CONTAINER(rb_list_pop(&pause->calls), struct rb_js_call, link);
             call->take(js, call);
             rb_js_call_free(call);
+        } else if (request != NULL) {
+            void (*const dispatch)(struct rb_js_request *) = request->after_pause;
+            rb_list_remove(&request->barrier.link);
+            request->after_pause = NULL;
+            dispatch(request);
+        } else {
+            rb_js_account_release(pause->account);
+            pause->account = NULL;
+            return true;
         }
     }
-    if (has_waiters(pause)) { /* so that new requests do not overtake them */
-        rb_list_append(&pause->account->requests.pauses, &pause->link);
-        return false;
-    }
-    rb_js_pause_abandon(pause);
-    return true;
+    rb_list_append(&pause->account->requests.pauses, &pause->link);
+    return false;
 }
 
 void rb_js_pause_abandon(struct rb_js_pause *pause)
 {
-    RB_LIST_EACH_SAFE (struct rb_js_request, request, &pause->requests, barrier.link) {
+    RB_LIST_EACH_SAFE (struct rb_js_request, request, &pause->account->requests.paused,
+                       barrier.link) {
         rb_js_request_free(request);
     }
     RB_LIST_EACH_SAFE (struct rb_js_call, call, &pause->calls, link) {

@@ -1,5 +1,6 @@
 /* pause.h - while a stream moves between homes, its account's home keeps what would look for it: the requests about it,
- * and requests, questions and purges that concern all streams of the account. */
+ * and requests, questions and purges that concern all streams of the account. Later requests wait behind those,
+ * since one may need the subjects or the room that an earlier one frees. */
 #pragma once
 
 #include "js/request/request.h"
@@ -9,7 +10,7 @@ struct rb_js_pause {
     struct rb_list link;           /* in account->requests.pauses */
     struct rb_js_account *account; /* held; NULL: it has not begun, or has ended */
     struct rb_slice stream;        /* borrowed */
-    struct rb_list requests, calls;
+    struct rb_list calls;
 };
 
 /** False: something waits for another pause, and must not meet this one afterwards. */

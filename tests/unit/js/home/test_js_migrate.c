@@ -287,6 +287,19 @@ TEST(a_flooded_stream_with_100000_messages_pauses_briefly)
     end(w);
 }
 
+TEST(a_request_about_another_stream_does_not_overtake)
+{
+    struct world *const w = begin(1, "file");
+    const struct rb_js_homes *const homes = stream_of(w->nodes)->account->js->homes;
+    (void)begin_move(w->nodes);
+    RUN_UNTIL(w, homes->pause_count > 0);
+    tell(w, "$JS.API.STREAM.UPDATE.S", "", "{\"name\":\"S\",\"subjects\":[\"other\"]}");
+    tell(w, "$JS.API.STREAM.CREATE.T", "", "{\"name\":\"T\",\"subjects\":[\"s\"]}");
+    run(w, SECOND);
+    ask(w, "s", "", "\"stream\":\"T\"");
+    end(w);
+}
+
 TEST(a_pull_and_a_batch_go_on_in_the_new_home)
 {
     struct world *const w = begin(1, "file");
