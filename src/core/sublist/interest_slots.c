@@ -11,6 +11,8 @@
 
 #include <stdlib.h>
 
+#include "base/number.h"
+
 #define BLOCK_SLOTS 16u /* the fewest, too */
 /* With each change, so that readers soon have one array again, and the new one cannot fill up first. */
 #define MOVED_SLOTS 256u
@@ -73,7 +75,10 @@ static void put(struct rb_interest_slots *slots, struct rb_interest_fill *fill,
     }
     rb_assert(((uintptr_t)node & ~POINTER_BITS) == 0);
     fill->used_count += atomic_load(&slots->at[at]) == 0;
-    atomic_store(&slots->at[at], (uint64_t)(node->hash >> 16) << 48 | (uintptr_t)node | mark);
+    /* The change ends with a full barrier. One here would make a resize wait for each cache miss. */
+    atomic_store_explicit(&slots->at[at],
+                          (uint64_t)(node->hash >> 16) << 48 | (uintptr_t)node | mark,
+                          memory_order_release);
 }
 
 /* Returns the number of slots that have become empty. */
@@ -106,7 +111,11 @@ static bool move_some(struct rb_interest_user *user, struct rb_interest_slots *s
     if (old == NULL) {
         return true;
     }
-    for (uint32_t i = 0; i < MOVED_SLOTS && fill->moved_count <= old->mask; i++) {
+    const uint32_t end = (uint32_t)rb_min(fill->moved_count + MOVED_SLOTS, old->mask + 1);
+    for (uint32_t at = fill->moved_count; at < end; at++) {
+        __builtin_prefetch(node_in(atomic_load(&old->at[at])));
+    }
+    while (fill->moved_count < end) {
         const struct shared_node *node = node_in(atomic_load(&old->at[fill->moved_count++]));
         if (node != NULL) {
             put(slots, fill, node, SLOT_COPY);
