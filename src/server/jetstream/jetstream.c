@@ -460,8 +460,9 @@ static bool tell_some(struct rb_chore *chore, uint32_t steps)
             return true;
         }
     }
-    if (part->phase == TELLS) {
-        rb_jetstream_wake_all(part->jetstream); /* wakes this shard for its next turn, too */
+    if (part->phase == TELLS) { /* SERVES begins in the next turn */
+        const struct rb_jetstream_options *const options = &part->jetstream->options;
+        options->wake(options->ctx, part->core->options.shard_index);
     }
     return false;
 }
