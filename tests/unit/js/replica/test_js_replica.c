@@ -111,6 +111,23 @@ TEST(a_majority_must_have_it_on_disk)
     end(world);
 }
 
+TEST(a_follower_counts_a_command_that_waits_for_its_disk)
+{
+    struct world *world = make(3, false);
+    struct group *leader = leader_of(world);
+    struct home *slow = other_home(world, leader, 0);
+    rb_sim_disk_hold(slow->disk, true);
+    assert_int_equal(publish(leader), RB_OK);
+    const uint64_t bytes = leader->group.pending_bytes;
+    run_for(world, 50);
+    assert_true(bytes > 0);
+    assert_int_equal(slow->groups[0].pace.unapplied_bytes, bytes);
+    rb_sim_disk_hold(slow->disk, false);
+    run_for(world, 100);
+    assert_int_equal(slow->groups[0].pace.unapplied_bytes, 0);
+    end(world);
+}
+
 /* The owner of the disk's space must know of them: each has yet to be written to a store. Most of
  * them are in the log only. */
 TEST(a_follower_counts_the_commands_that_it_has_not_applied)
