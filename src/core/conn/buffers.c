@@ -9,7 +9,8 @@
 #define MILLISECOND_NS UINT64_C(1000000)
 #define REST_NS (1000 * MILLISECOND_NS)
 #define DELAYED_ACK_NS (200 * MILLISECOND_NS) /* the kernel keeps delivered bytes for so long */
-#define HARMLESS_PARTS 32u /* buffers within this part of the budget slow nobody while it is free */
+/* While memory is free, buffers below the budget divided by this slow no publisher. */
+#define HARMLESS_PARTS 32u
 #define CLOSES_FACTOR 3u
 #define URGENT_FACTOR 7u
 #define EXCUSED_PARTS 16u /* of the weight of a link, and of input that the shard holds back */

@@ -239,7 +239,7 @@ bool rb_js_tail_durable(struct rb_js_replica *r, struct rb_raft_mark *ret_mark);
 enum rb_err rb_js_tail_item(struct rb_js_replica *r, uint64_t index, struct rb_js_item *ret_item);
 /** Call it before the group applies `item`, its next entry. */
 void rb_js_tail_count_applied(struct rb_js_replica *r, const struct rb_js_item *item);
-/** Counts the entries that are not applied anew, after a snapshot has changed which they are. */
+/** Counts the bytes of unapplied entries from scratch: after an open, a cut, a snapshot or a move. */
 void rb_js_tail_recount(struct rb_js_replica *r);
 /** Counts how long own commands took that are committed when the group moves on to `committed`. */
 void rb_js_tail_measure(struct rb_js_replica *r, uint64_t committed);
