@@ -16,7 +16,7 @@ stage=$out/stage
 trap 'rm -rf "$stage"' EXIT
 trap 'exit 1' HUP INT TERM
 
-# The time in all archives: that of the last commit, so that the same commit gives the same bytes.
+# The time in all archives: that of the last commit, so that the same programs give the same bytes.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$source" log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH
 
