@@ -38,7 +38,7 @@ unit_files = {
     'js_placement', 'js_replace', 'js_replicas', 'js_rescue', 'js_servers'],
   'js/api': ['js_api', 'js_api_cluster', 'js_api_direct', 'js_api_memory', 'js_read_after_write'],
   'js/backup': ['js_backup', 'js_restore'],
-  'js/control': ['js_control'],
+  'js/control': ['js_control', 'js_pass_on'],
   'js/home': ['js_damage', 'js_erasure', 'js_migrate', 'js_move', 'js_power_cuts', 'js_recover', 'js_tidy'],
   'server/config': ['args', 'conf', 'config', 'config_auth', 'config_blocks', 'config_cluster', 'config_diff', 'config_links',
     'config_ocsp', 'config_tls', 'config_transport'],

@@ -3,17 +3,21 @@
  * 1. The leader that withdraws begins no request, and transfers the lead when it has answered the others.
  * 2. Then it passes those that wait to its heir, and for a moment all new ones: the heir may have left them to it.
  * 3. The heir takes requests from the transfer on. Of the copies of one, it takes the first.
+ * 4. A passed copy can overtake its client's subscription to the answer, so it waits for that.
  *
  * A client that does not wait for its answers may have these requests carried out in another order.
  */
 #include <string.h>
 
 #include "base/duration.h"
+#include "core/account/replies.h"
+#include "core/account/share.h"
 #include "js/control/control_inside.h"
 #include "js/control/gather_inside.h"
 #include "js/group/saved.h"
 
 #define ELECTION_NS RB_SECOND_NS
+#define SUBSCRIPTION_NS RB_SECOND_NS /* then the client has gone, or wants no answer */
 #define PAIR_NS (2 * RB_JS_META_GIVES_NS)
 #define MARK_BYTES_MAX (32u << 10)
 
@@ -113,11 +117,23 @@ void rb_js_take_passed(struct rb_js_account *account, struct rb_slice payload)
     }
 }
 
+/* Rule 4. */
+static bool awaits_subscription(const struct rb_js_request *request)
+{
+    return request->passed && !request->paired && request->reply.len > 0 &&
+           request->js->now_ns < request->since_ns + SUBSCRIPTION_NS &&
+           !rb_reply_is_mapped(request->reply) &&
+           !rb_account_wanted(request->account->account, request->reply);
+}
+
 enum rb_js_passing rb_js_pass_on(struct rb_js_request *request, bool is_elected)
 {
     struct rb_js *const js = request->js;
     if (request->of_system || request->handed) {
         return RB_JS_PASSING_NONE;
+    }
+    if (awaits_subscription(request)) {
+        return RB_JS_PASSING_WAITS;
     }
     const struct rb_slice leader = rb_slice_text(rb_js_meta_status_of(js)->leader);
     const bool gives =
