@@ -129,6 +129,7 @@ void rb_js_consumer_leader_reset(struct rb_js_consumer *consumer)
         leader->batch = NULL;
     }
     leader->deliveries_from = consumer->next_seq;
+    leader->awaits_last_ns = 0;
     leader->resume_ns = leader->replay_time_ns = leader->acked_through = leader->again_from = 0;
     leader->silent = false;
 }

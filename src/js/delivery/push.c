@@ -8,7 +8,8 @@
  * copy has. So under a new leader it `compares`: it delivers once a heartbeat with its position and epoch is answered.
  *
  * After a planned change, the next leader's deliveries take another way to the client, and could overtake the last ones
- * of the former leader. So that one sends a last request behind them, and the next one waits for the reply.
+ * of the former leader. So that one sends a last request behind them, and the next one waits for the reply. A leader
+ * that still waits itself asks only after that reply, or it would release the next one too early.
  */
 #include <stdio.h>
 #include <string.h>
@@ -236,10 +237,16 @@ static int64_t under_way_ns(const struct rb_js_consumer *consumer)
                      (int64_t)rb_js_consumer_js(consumer)->wall_ns;
 }
 
+static bool awaits_last(const struct rb_js_consumer *consumer)
+{
+    return consumer->leader->awaits_last_ns > rb_js_consumer_js(consumer)->now_ns;
+}
+
 void rb_js_consumer_mark_last(struct rb_js_consumer *consumer)
 {
     /* The next leader's clock may be a second behind. */
-    if (consumer->leader->active && under_way_ns(consumer) > -(int64_t)RB_SECOND_NS) {
+    if (consumer->leader->active && !awaits_last(consumer) &&
+        under_way_ns(consumer) > -(int64_t)RB_SECOND_NS) {
         send_request(consumer, RB_JS_HANDOVER_TOKEN);
     }
 }
@@ -248,7 +255,7 @@ void rb_js_consumer_await_last(struct rb_js_consumer *consumer)
 {
     const int64_t wait_ns = under_way_ns(consumer);
     if (consumer->stream->given_ns != 0 && wait_ns > 0) {
-        consumer->leader->resume_ns =
+        consumer->leader->resume_ns = consumer->leader->awaits_last_ns =
             consumer->stream->given_ns + rb_min((uint64_t)wait_ns, UNDER_WAY_NS);
     }
 }
@@ -295,7 +302,11 @@ void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
     struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_js_flow *flow = leader->flow;
     if (flow != NULL && !leader->doomed && rb_slice_equal(token, RB_S(RB_JS_HANDOVER_TOKEN))) {
-        leader->resume_ns = 0;
+        const bool owes_request = awaits_last(consumer) && consumer->stream->consumers_rest;
+        leader->resume_ns = leader->awaits_last_ns = 0;
+        if (owes_request) {
+            rb_js_consumer_mark_last(consumer);
+        }
         rb_js_consumer_ready(consumer);
     }
     if (flow == NULL || flow->asked == 0 || leader->doomed ||
