@@ -66,6 +66,11 @@ bool rb_js_pause_end(struct rb_js_pause *pause)
     struct rb_js *const js = pause->account->js;
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
     rb_list_remove(&pause->link);
+    struct rb_js_pause *const other = pause_of(pause->account, RB_S(""));
+    if (other != NULL) { /* in slices, two pauses would hand the calls back and forth for ever */
+        rb_list_splice(&pause->calls, &other->calls);
+        rb_list_splice(&other->calls, &pause->calls);
+    }
     while (!js->core->mail_tight && rb_pass_goes_on(&pass)) {
         struct rb_js_request *const request = next_free_request(pause->account);
         if (!rb_list_empty(&pause->calls)) {
