@@ -100,6 +100,16 @@ static const char *unfinished(struct world *w)
                                       : check_unhealthy(w);
 }
 
+/* Over late links a scale-down may outlast the tries to scale up again. */
+static void scale_up_if_left_short(struct world *w)
+{
+    const uint32_t leader = leader_of(w);
+    if (leader != NO_SERVER &&
+        check_replica(w, leader, UPLOADS_STREAM)->config->num_replicas == 1) {
+        configure(w, "STREAM.UPDATE." UPLOADS_STREAM, 3);
+    }
+}
+
 /* Also waits for the deliveries that a lost ack would repeat. */
 static void settle(struct world *w)
 {
@@ -108,6 +118,9 @@ static void settle(struct world *w)
     for (uint64_t whole_ns = begin_ns;
          w->now_ns < whole_ns + ACK_WAIT_NS + SECOND && !w->seed.failed;) {
         uploads_repeat(w);
+        if (w->now_ns > begin_ns + 5 * SECOND) {
+            scale_up_if_left_short(w);
+        }
         sim_hosts_run(&w->hosts, 50 * MS);
         const char *why = unfinished(w);
         whole_ns = why == NULL ? whole_ns : w->now_ns;
