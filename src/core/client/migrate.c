@@ -132,13 +132,17 @@ void rb_migrate_pause(struct rb_migration *migration, struct rb_conn *conn)
     (void)rb_parse_next(&conn->parser, &(struct rb_slice){ NULL, 0 }, &(struct rb_op){ 0 });
 }
 
-/* Two shards cannot count towards one maximum. The inbox of a single request is worth waiting for. */
-static enum rb_err check_maximums(const struct rb_conn *conn)
+/* Two shards cannot count towards one maximum. The inbox of a single request is worth waiting for.
+ * Without echo, the twin of a queue member would draw messages that it must refuse. */
+static enum rb_err check_movable_subs(const struct rb_conn *conn)
 {
     uint32_t at = 0;
     for (const struct rb_sub *sub; (sub = rb_map_next(&conn->subs, &at)) != NULL;) {
         if (sub->max != 0) {
             return sub->max == 1 ? RB_ERR_BUSY : RB_ERR_LIMIT;
+        }
+        if (!conn->echo && rb_sublist_queue(&sub->ref).len > 0) {
+            return RB_ERR_LIMIT;
         }
     }
     return RB_OK;
@@ -181,7 +185,7 @@ enum rb_err rb_migrate_offer(struct rb_migration *migration)
     }
     enum rb_err err = rb_transport_offer(conn->core->transport, conn->id, &migration->stream);
     if (err == RB_OK) {
-        err = rb_codec_input_bytes(conn->codec) > 0 ? RB_ERR_CANCELED : check_maximums(conn);
+        err = rb_codec_input_bytes(conn->codec) > 0 ? RB_ERR_CANCELED : check_movable_subs(conn);
     }
     if (err == RB_OK) {
         err = list_subs(migration);

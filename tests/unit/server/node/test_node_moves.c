@@ -1,5 +1,5 @@
 /* Clients with real sockets flood each other while they move between the threads of a server. Each gets
- * every message of the others once and in order, half of them as the only member of a queue group. */
+ * every message once and in order, half of them as the only member of a queue group. */
 #include <arpa/inet.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -66,11 +66,9 @@ static void log_in(struct flooder *client)
         SSL_CTX_free(context);
     }
     client->bio = BIO_push(BIO_new(BIO_f_buffer()), bio);
-    assert_true(
-        BIO_printf(
-            client->bio,
-            "CONNECT {\"verbose\":false,\"echo\":false}\r\nSUB even 1\r\nSUB odd q%u 2\r\nPING\r\n",
-            client->index) > 0);
+    assert_true(BIO_printf(client->bio,
+                           "CONNECT {\"verbose\":false}\r\nSUB even 1\r\nSUB odd q%u 2\r\nPING\r\n",
+                           client->index) > 0);
     assert_int_equal(BIO_flush(client->bio), 1);
     get_line(client->bio, line, sizeof(line));
     assert_string_equal(line, "PONG\r\n");
@@ -88,7 +86,7 @@ static void take_message(struct flooder *client, char *line, int cap)
     rb_assert(strncmp(line, "MSG ", 4) == 0);
     get_line(client->bio, line, cap);
     const int count = sscanf(line, "%u %u", &from, &number);
-    rb_assert(count == 2 && from < CLIENTS && from != client->index);
+    rb_assert(count == 2 && from < CLIENTS);
     rb_assert(number == client->next[from] && strlen(line) == (size_t)body_len(number) + 2);
     client->next[from]++;
 }
@@ -106,7 +104,7 @@ static void *flood(void *arg)
         }
         (void)BIO_flush(client->bio);
         for (uint32_t from = 0; from < CLIENTS; from++) {
-            while (from != client->index && client->next[from] < number) {
+            while (client->next[from] < number) {
                 take_message(client, line, sizeof(line));
             }
         }

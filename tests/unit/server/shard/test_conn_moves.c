@@ -287,6 +287,20 @@ TEST(a_client_stays_while_a_subscription_has_a_maximum)
     }
 }
 
+TEST(a_client_without_echo_stays_while_it_is_in_a_queue_group)
+{
+    for (uint32_t in_group = 0; in_group <= 1; in_group++) {
+        begin("a", "other");
+        mover_on(0)->echo = false;
+        SAY(MOVER, "SUB work %s 2\r\n", in_group ? "queue" : "");
+        pass_ms(1);
+        move();
+        pass_ms(10);
+        assert_moves(!in_group, in_group);
+        end();
+    }
+}
+
 static void subscribe_many(uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
