@@ -196,6 +196,16 @@ static uint64_t weigh_input(const struct rb_conn *conn, struct backlog input)
     return weight_of(input) / (conn->credit ? 1 : EXCUSED_PARTS);
 }
 
+/* Invariant 5. */
+static uint64_t patience_ns(struct rb_core *core, bool receives)
+{
+    const enum rb_pressure pressure = rb_buffers_pressure(core);
+    const bool are_few =
+        core->budget->pool->buffer_bytes <= rb_budget_total(core->budget) / HARMLESS_PARTS;
+    return by_pressure[!receives && are_few ? rb_min(pressure, RB_PRESSURE_CLOSES) : pressure]
+        .still_ns;
+}
+
 static void visit_watched(struct rb_conn *conn)
 {
     struct rb_core *const core = conn->core;
@@ -216,7 +226,7 @@ static void visit_watched(struct rb_conn *conn)
     }
     buffers->weight = rb_max(buffers->weight, weight);
     if (weight <= buffers->closing_weight || !frees_more(core) ||
-        worse.still_ns < by_pressure[rb_buffers_pressure(core)].still_ns) {
+        worse.still_ns < patience_ns(core, receives)) {
         return;
     }
     buffers->freed_bytes += output.bytes + input.bytes;

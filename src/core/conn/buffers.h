@@ -9,6 +9,8 @@
  *    or sends its messages promptly outlasts those that do not, also if they are many and small.
  * 4. A client whose message has arrived waits only for the shard. That message may grow, and the
  *    shard closes such clients only while many of them wait, on all shards together.
+ * 5. While buffers are a small part of the budget, others have used it up. A message may then take
+ *    as long to arrive as under RB_PRESSURE_CLOSES, since closing its client would free little.
  */
 #pragma once
 

@@ -132,6 +132,29 @@ TEST(unfinished_messages_are_closed_and_no_stranger)
     assert_in_range(reported(RB_GROWTH_CONNECTIONS), COUNT / 4, COUNT - 1);
 }
 
+TEST(a_client_may_pause_in_a_message_while_others_have_used_the_memory_up)
+{
+    static const uint8_t body[100000];
+    static void *blocks[BUDGET_BYTES / 8192];
+    struct fixture *const f = *state;
+    uint32_t count = 0;
+    say(f, 0, "PUB nobody 120000\r\n");
+    rb_sim_peer_send(f->peers[0], rb_slice_of(body, sizeof(body)));
+    pass(f, 5 * MILLISECOND_NS);
+    rb_buffers_watch(conn_of(f, 0));
+    while (rb_budget_left(&f->budgets[0]) > sizeof(body) / 2) {
+        assert_non_null(blocks[count++] = rb_alloc(&f->budgets[0], 8192));
+    }
+    pass(f, 200 * MILLISECOND_NS);
+    assert_int_equal(reported(RB_GROWTH_CONNECTIONS), 0);
+    assert_int_equal(rb_buffers_pressure(conn_of(f, 0)->core), RB_PRESSURE_URGENT);
+    pass(f, 200 * MILLISECOND_NS);
+    assert_int_equal(reported(RB_GROWTH_CONNECTIONS), 1);
+    while (count > 0) {
+        rb_free(&f->budgets[0], blocks[--count], 8192);
+    }
+}
+
 /* JetStream has room, an operator gets in, and the memory comes back when the crowd has left. */
 static void expect_way_out(struct fixture *f)
 {
