@@ -15,7 +15,13 @@ struct rb_slice {
 /** A slice of a string literal. */
 #define RB_S(literal) ((struct rb_slice){ (const uint8_t *)(literal), sizeof(literal) - 1 })
 /** printf arguments for "%.*s". */
-#define RB_S_ARG(slice) (int)(slice).len, (const char *)(slice).ptr
+#define RB_S_ARG(slice) (int)(slice).len, rb_chars_or_empty((slice).ptr)
+
+/** printf takes no NULL, even for no characters. */
+static inline const char *rb_chars_or_empty(const void *ptr)
+{
+    return ptr == NULL ? "" : (const char *)ptr;
+}
 
 static inline struct rb_slice rb_slice_of(const void *ptr, size_t len)
 {

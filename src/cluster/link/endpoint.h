@@ -36,7 +36,7 @@ const char *rb_endpoint_format(const struct rb_endpoint *endpoint, char out[RB_E
 
 static inline void rb_copy_text(char out[RB_LINK_TEXT_MAX], struct rb_slice text)
 {
-    (void)snprintf(out, RB_LINK_TEXT_MAX, "%.*s", RB_S_ARG(text.len == 0 ? RB_S("") : text));
+    (void)snprintf(out, RB_LINK_TEXT_MAX, "%.*s", RB_S_ARG(text));
 }
 
 static inline bool rb_is_text(const char *text, struct rb_slice other)
