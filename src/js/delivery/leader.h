@@ -49,7 +49,7 @@ struct rb_js_consumer_leader {
     struct rb_msgstore_wait wait;
     struct rb_msgstore_ahead ahead;
     uint64_t resume_ns;      /* rate limit, replay or new leader: no delivery before this */
-    uint64_t awaits_last_ns; /* push.c: so long a new leader waits for the former one's request */
+    uint64_t awaits_last_ns; /* until then it waits for the former leader's flow control request */
     uint64_t replay_at_ns;   /* monotonic time of the last delivery */
     uint64_t replay_time_ns; /* stored time of the last message */
     uint64_t full_ns;        /* rate limit: when the bucket will be full again */
