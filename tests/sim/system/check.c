@@ -11,6 +11,8 @@
 #include <string.h>
 
 #include "js/meta/assignment.h"
+#include "js/home/home_inside.h"
+#include "js/home/migrate.h"
 #include "js/meta/meta.h"
 #include "js/replica/replica.h"
 #include "js/stream/stream.h"
@@ -68,6 +70,21 @@ struct rb_js_stream *check_any_replica(const struct world *w, uint32_t server, c
         found = replica != NULL ? replica : found;
     }
     return found;
+}
+
+const struct rb_js_stream *check_replica_in_transit(const struct world *w, uint32_t server,
+                                                    const char *name)
+{
+    const struct node *node = &w->servers[server].node;
+    for (uint32_t shard = 0; node->listens && shard < node->shard_count; shard++) {
+        RB_LIST_EACH (struct rb_js_migration, m,
+                      &rb_js_home(home_of(w, server, shard))->migrations.begun, link) {
+            if (m->work->transit.stream != NULL && rb_slice_equal(m->name, rb_slice_text(name))) {
+                return m->work->transit.stream;
+            }
+        }
+    }
+    return NULL;
 }
 
 struct rb_js_stream *check_replica(const struct world *w, uint32_t server, const char *name)

@@ -138,6 +138,7 @@ void jobs_watch(struct world *w)
     struct settings *s = &w->settings;
     for (uint32_t i = 0; i < w->server_count; i++) {
         const struct rb_js_stream *letters = check_any_replica(w, i, "LETTERS");
+        letters = letters != NULL ? letters : check_replica_in_transit(w, i, "LETTERS");
         while (letters != NULL && letters->store != NULL &&
                letters->phase == RB_JS_STREAM_SERVING &&
                rb_msgstore_has(letters->store, s->letter_count + 1) && !w->seed.failed) {

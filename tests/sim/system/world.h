@@ -254,6 +254,9 @@ void answers_take(struct world *w, uint32_t host, const struct sim_op *reply);
 struct rb_js_stream *check_replica(const struct world *w, uint32_t server, const char *name);
 /** The same, also while the server ends. */
 struct rb_js_stream *check_any_replica(const struct world *w, uint32_t server, const char *name);
+/** One that has left its home, and not yet reached the next. */
+const struct rb_js_stream *check_replica_in_transit(const struct world *w, uint32_t server,
+                                                    const char *name);
 /** The server that the meta group gave the only replica of a stream; NO_SERVER: there are several. */
 uint32_t check_only_replica(struct world *w, const struct stream *stream);
 /** What keeps the cluster from being healthy; NULL: nothing. */
