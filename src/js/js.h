@@ -213,6 +213,7 @@ struct rb_js_api_hooks {
     void (*repair)(struct rb_js_stream *stream);
     /** A view of the stream's store is there, or has failed. */
     void (*viewed)(struct rb_js_stream *stream, enum rb_err err);
+    bool (*gets_snapshot)(const struct rb_js_stream *stream);
     /** The stream ends. */
     void (*snapshots_end)(struct rb_js_stream *stream);
     /** The name of a server that has a replica of the stream; empty: not known. */

@@ -441,6 +441,7 @@ static const struct rb_js_api_hooks hooks = {
     .want_snapshot = rb_js_snapshots_want,
     .repair = rb_js_snapshots_damaged,
     .viewed = rb_js_snapshots_viewed,
+    .gets_snapshot = rb_js_snapshots_is_receiving,
     .snapshots_end = rb_js_snapshots_end,
     .server_name = rb_js_others_name,
     .rebuild_meta = rb_js_meta_rebuild,

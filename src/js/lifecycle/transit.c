@@ -26,7 +26,8 @@ bool rb_js_stream_is_movable(const struct rb_js_stream *stream)
            stream->giver == NULL && stream->heir == NULL && stream->refill != RB_JS_REFILL_RUNS &&
            !rb_js_stream_is_restoring(stream) && !rb_js_stream_is_bulky(stream) &&
            !rb_js_group_stopped(&stream->group) && !stream->group.no_space &&
-           rb_js_replica_can_move(&stream->group) && rb_msgmove_is_able(stream->store);
+           rb_js_replica_can_move(&stream->group) && rb_msgmove_is_able(stream->store) &&
+           !stream->account->js->api.gets_snapshot(stream);
 }
 
 void rb_js_stream_pause(struct rb_js_stream *stream, bool paused)

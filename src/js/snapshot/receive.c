@@ -20,6 +20,12 @@ static struct rb_js_receiving *find_receiving(const struct rb_js *js, uint64_t n
     return NULL;
 }
 
+bool rb_js_snapshots_is_receiving(const struct rb_js_stream *stream)
+{
+    const struct rb_js *const js = stream->account->js;
+    return js->snapshots != NULL && find_receiving(js, rb_js_stream_group_number(stream)) != NULL;
+}
+
 /* Its name, or the number that stands for it in frames. */
 static struct rb_slice server(const struct rb_js_receiving *receiving)
 {

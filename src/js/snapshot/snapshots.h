@@ -44,6 +44,7 @@ bool rb_js_snapshots_stop(struct rb_js *js);
 
 /* js->api */
 void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t index);
+bool rb_js_snapshots_is_receiving(const struct rb_js_stream *stream);
 void rb_js_snapshots_viewed(struct rb_js_stream *stream, enum rb_err err);
 void rb_js_snapshots_end(struct rb_js_stream *stream);
 

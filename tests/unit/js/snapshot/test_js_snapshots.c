@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "js/lifecycle/transit.h"
 #include "js/meta/meta_inside.h"
 #include "js/snapshot/inside.h"
 #include "ringbus/msgmend.h"
@@ -231,6 +232,33 @@ TEST(sender_ends)
     server_start(leader);
     servers_run_for(&w->all, 3000);
     check_whole(w, leader, 2 * MESSAGES);
+}
+
+/* A move to another shard would end the copy, and the next one would begin anew. */
+TEST(sender_and_receiver_stay_on_their_shards)
+{
+    struct world *w = *state;
+    publish(w, 1);
+    struct server *away = follower(w), *leader = servers_stream_leader(&w->all, "S");
+    uint32_t receiving_ms = 0, sending_ms = 0;
+    stop(away);
+    publish(w, MESSAGES + 1);
+    trim(w, false);
+    server_start(away);
+    for (uint32_t ms = 0; ms < 5000 && !came_as_snapshot(away); ms++) {
+        if (replica(away) != NULL && !rb_list_empty(&away->rig.js->snapshots->receivings)) {
+            assert_false(rb_js_stream_is_movable(replica(away)));
+            receiving_ms++;
+        }
+        if (!rb_list_empty(&leader->rig.js->snapshots->sendings)) {
+            assert_false(rb_js_stream_is_movable(replica(leader)));
+            sending_ms++;
+        }
+        servers_run(&w->all);
+    }
+    assert_true(receiving_ms > 0 && sending_ms > 0);
+    servers_run_for(&w->all, 5000);
+    assert_true(rb_js_stream_is_movable(replica(away)) && rb_js_stream_is_movable(replica(leader)));
 }
 
 /* Links break again and again: the copy goes on where it was. */
