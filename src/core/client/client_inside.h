@@ -74,8 +74,8 @@ static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)
 
 /** False if the present pinned_certs or ca_file of its listener shut the client out. */
 bool rb_client_is_certified(const struct rb_conn *conn);
-/** Validates a live connection by new settings, see docs/internals/connections.md. */
-void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before);
+/** Validates a connection once in each reload, see docs/internals/connections.md. */
+void rb_client_revalidate(struct rb_conn *conn);
 /** Gives a client that may stay the limits and permissions that hold now. */
 void rb_client_renew(struct rb_conn *conn);
 

@@ -222,9 +222,14 @@ enum rb_close_reason rb_conn_why_refused(const struct rb_conn *conn, const struc
                                                                              : RB_CLOSE_AUTH;
 }
 
-void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before)
+void rb_client_revalidate(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
+    if (core->reload.before == NULL || conn->round == core->reload.round) {
+        return;
+    }
+    conn->round = core->reload.round;
+    const struct rb_policy *const before = core->reload.before->policy;
     const struct rb_policy_user *user = NULL;
     enum rb_close_reason reason = RB_CLOSE_NONE;
     bool validated = rb_conn_open(conn) && !rb_list_empty(&conn->account_link);

@@ -3,6 +3,7 @@
 
 #include "base/steps.h"
 #include "core/account/imports.h"
+#include "core/client/client_inside.h"
 #include "core/conn/conn.h"
 #include "core/account/domain.h"
 #include "core/account/mapping.h"
@@ -171,6 +172,7 @@ static void shadow_conn(struct rb_settling *settling, struct rb_conn *conn, uint
                         uint32_t cost)
 {
     uint32_t at = 0;
+    rb_client_revalidate(conn); /* invariant 4 */
     if (conn->subs.count > *steps / cost && rb_visit_subs(&settling->subs, conn)) {
         return;
     }

@@ -7,6 +7,8 @@
  * 2. Each subscription then gets the shadows of the new imports before it loses the others: other
  *    shards see at most a change of weight, so no messages are lost, and none comes twice.
  * 3. Unchanged imports and mappings stay, and are only pointed to the new policy.
+ * 4. A reload validates a connection before it gets new shadows, so a user that it removes gets
+ *    nothing of the imports that it adds.
  */
 #pragma once
 

@@ -74,10 +74,7 @@ static bool apply_some(struct rb_core *core, uint32_t steps)
         }
         turn->conn_at = turn->conn_at->next;
         rb_steps_take(1);
-        if (conn->round != turn->round) {
-            conn->round = turn->round;
-            rb_client_revalidate(conn, turn->before->policy);
-        }
+        rb_client_revalidate(conn);
     }
     const struct rb_core_settings *before = turn->before;
     turn->before = NULL;
