@@ -61,8 +61,13 @@ bool rb_link_set_interest(struct rb_link *link, struct rb_account *account,
         return true;
     }
     link->lacks_interest = true;
-    if (!plain || !may_widen || !rb_account_remote(account, &all, dest, 1)) {
+    if (!plain || !may_widen) {
         rb_account_say_unknown(account, key);
+        return false;
+    }
+    if (!rb_account_remote(account, &all, dest, 1)) { /* invariant 5 */
+        rb_account_say_unknown(account, key);
+        rb_link_fail(link, RB_CLOSE_MEMORY, "no memory is left for any of its interest");
         return false;
     }
     const struct rb_core *const core = link->conn.core;

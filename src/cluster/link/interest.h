@@ -6,6 +6,7 @@
  *    kept: the peer gets all messages of the account, and matches them itself.
  * 3. Nothing can stand in for a queue group, so those get a larger part.
  * 4. Such a link ends when memory is free again (link.c), and the next one brings the exact interest.
+ * 5. Without memory even for ">" it ends at once, or its peer would miss messages until then.
  */
 #pragma once
 
