@@ -56,10 +56,16 @@ void rb_js_saving_written(struct rb_js_stream *stream)
 {
     struct rb_js_saving *saving = &stream->life->saving;
     rb_out_deinit(&saving->outline);
-    if (saving->lent != NULL) {
-        rb_msgstore_home_discard(stream->account->js->store_home, saving->lent, saving->lent_bytes);
-        saving->lent = NULL;
+    if (saving->lent == NULL) {
+        return;
     }
+    const struct rb_js *const js = stream->account->js;
+    if (js->store_home == NULL) { /* the simulator has killed the server */
+        rb_free(js->budget, saving->lent, saving->lent_bytes);
+    } else {
+        rb_msgstore_home_discard(js->store_home, saving->lent, saving->lent_bytes);
+    }
+    saving->lent = NULL;
 }
 
 /* A view keeps other checkpoints away while it is written. */
