@@ -113,8 +113,13 @@ static void delete_consumers(struct world *w)
 
 /* ---- unacknowledged messages ---- */
 
-#define HOLDERS 16u
 #define BACKLOG 80000u
+
+/* On a disk the backlog cannot grow later, and a small one must suffice to use up the reserve. */
+static uint32_t holder_count(const struct world *w)
+{
+    return w->resource == MEMORY ? 16 : 48;
+}
 
 static bool add_backlog(struct world *w)
 {
@@ -127,7 +132,7 @@ static bool add_backlog(struct world *w)
 /* On a disk they take little, so messages fill it first, unless the other servers would go on. */
 static void begin_holders(struct world *w)
 {
-    for (uint32_t i = 0; i < HOLDERS; i++) {
+    for (uint32_t i = 0; i < holder_count(w); i++) {
         (void)ask(w, SIM_TEXT("$JS.API.CONSUMER.CREATE.G.c%u", i),
                   SIM_TEXT("{\"stream_name\":\"G\",\"config\":{\"durable_name\":\"c%u\",\"ack_"
                            "policy\":\"all\","
@@ -146,7 +151,7 @@ static void begin_holders(struct world *w)
 /* The pull gets no error: it waits, as at max_ack_pending. */
 static bool add_unacked(struct world *w)
 {
-    const uint32_t holder = w->made++ % HOLDERS;
+    const uint32_t holder = w->made++ % holder_count(w);
     if (holder == 0 && w->resource == MEMORY && !add_backlog(w)) {
         w->made--;
         return true;
@@ -159,7 +164,7 @@ static bool add_unacked(struct world *w)
 
 static void ack_all(struct world *w)
 {
-    for (uint32_t i = 0; i < HOLDERS; i++) {
+    for (uint32_t i = 0; i < holder_count(w); i++) {
         const char *info = ask(w, SIM_TEXT("$JS.API.CONSUMER.INFO.G.c%u", i), "");
         (void)ask(w,
                   SIM_TEXT("$JS.ACK.G.c%u.1.%llu.%llu.1.0", i,
