@@ -11,7 +11,7 @@
 #include "storage/disk/sim.h"
 
 #define SECTOR 512u
-#define FILES_MAX 2048
+#define FILES_MAX 4096
 #define OPEN_MAX 512
 #define JOINED_MAX RB_SHARDS_MAX
 #define MOVES_MAX 64
