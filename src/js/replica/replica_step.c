@@ -286,9 +286,16 @@ static enum rb_growth growth_of(uint8_t type)
                : RB_GROWTHS;
 }
 
-/* Returns how many of the entries a follower takes. One without room stays behind, and asks for a snapshot, which
- * comes when the stream has shrunk. But it takes entries that cannot commit without it: the leader admits no further ones
- * then, and a purge may wait behind them. */
+/* A follower without room asks for a snapshot, which comes when the stream has shrunk. */
+static void stay_behind(struct rb_js_replica *r)
+{
+    if (r->snapshot_index == RB_JS_NO_SNAPSHOT) {
+        r->snapshot_index = r->group->applied;
+    }
+}
+
+/* Returns how many of the entries a follower takes. Without room it takes only those that cannot commit without it:
+ * the leader admits no further ones then, and a purge may wait behind them. */
 static uint32_t count_admitted(struct rb_js_replica *r, const struct rb_js_message *message)
 {
     const struct rb_raft_message *const raft = &message->raft;
@@ -308,8 +315,7 @@ static uint32_t count_admitted(struct rb_js_replica *r, const struct rb_js_messa
     if (raft->commit_index <= raft->index + first) {
         return rb_js_replica_majority_has_room(r->group) ? first : raft->entry_count;
     }
-    r->snapshot_index =
-        r->snapshot_index == RB_JS_NO_SNAPSHOT ? r->group->applied : r->snapshot_index;
+    stay_behind(r);
     return first;
 }
 
@@ -345,7 +351,11 @@ void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *messag
         r->told_commit = raft->commit_index;
     }
     set_goal(r, raft);
-    bool behind = group->last - r->tail.given > BEHIND_MAX || (group->no_space && group->log_busy);
+    const bool is_full = group->no_space && group->log_busy;
+    const bool behind = is_full || group->last - r->tail.given > BEHIND_MAX;
+    if (is_full && from_leader && raft->commit_index > group->last) {
+        stay_behind(r);
+    }
     if (raft->entry_count > 0) {
         message->raft.entry_count = behind ? 0 : count_admitted(r, message);
         if (raft->entry_count == 0) {
