@@ -75,6 +75,7 @@ struct node {
     struct node_moves {
         uint64_t msgs, done;
     } client_moves[RB_SHARDS_MAX], stream_moves[RB_SHARDS_MAX]; /* counters, as last seen */
+    bool streams_stay; /* while a check reads their stores */
     struct rb_node_shared shared;
     struct rb_mail mail;
     struct rb_loads loads;

@@ -24,7 +24,7 @@ void node_move_streams(struct node *node, uint32_t shard)
     }
     seen->done = done;
     RB_JS_EACH_STREAM (stream, js) {
-        if (rb_js_group_busy(&stream->group) &&
+        if (!node->streams_stay && rb_js_group_busy(&stream->group) &&
             seed_chance(node->seed, node->seed_number % 2 == 0 ? 5 : 50) &&
             rb_js_stream_move(stream, seed_below(node->seed, node->shard_count), RB_MOVE_BUSY)) {
             seed_trace(node->seed, "n%u: stream %.*s is to leave shard %u", node->index,

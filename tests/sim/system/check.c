@@ -10,13 +10,14 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "js/meta/assignment.h"
 #include "js/home/home_inside.h"
 #include "js/home/migrate.h"
+#include "js/meta/assignment.h"
 #include "js/meta/meta.h"
 #include "js/replica/replica.h"
 #include "js/stream/stream.h"
 #include "server/jetstream/jetstream.h"
+#include "stream_moves.h"
 #include "world.h"
 
 #define READ_NS (2 * SECOND)
@@ -277,8 +278,21 @@ static void check_message(struct world *w, uint32_t server, uint32_t index, uint
     w->totals->compared++;
 }
 
+static void keep_streams(struct world *w, bool stay)
+{
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        struct node *node = &w->servers[i].node;
+        node->streams_stay = stay;
+        for (uint32_t ms = 0; stay && node->listens && node_streams_move(node) && ms < 20000;
+             ms++) {
+            sim_hosts_run(&w->hosts, MS);
+        }
+    }
+}
+
 void check_replicas(struct world *w)
 {
+    keep_streams(w, true);
     for (uint32_t index = 0; index < w->stream_count; index++) {
         const struct stream *stream = &w->streams[index];
         for (uint32_t i = 0; i < w->server_count && stream->state == STREAM_LIVE; i++) {
@@ -288,4 +302,5 @@ void check_replicas(struct world *w)
             }
         }
     }
+    keep_streams(w, false);
 }
