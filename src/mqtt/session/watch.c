@@ -9,6 +9,7 @@
  * 1. Only the server that leads the stream of the sessions takes those of a lost shard. A shard that this server
  *    does not reach can store nothing, while a broken link between two others harms no client.
  * 2. A server that has been cut off, or has stood still, begins the grace anew.
+ * 3. A server that misses a shard repeats its greeting, since the leader may have begun to watch after it.
  */
 #include "mqtt/session/session.h"
 
@@ -164,7 +165,10 @@ static void look_at(struct rb_mqtt_owner *owner)
     const uint64_t now_ns = account->js.core->now_ns, grace_ns = rb_mqtt_grace_ns(account->js.core);
     const struct rb_slice inbox = rb_slice_text(owner->inbox);
     if (!rb_account_has(account->js.account, inbox, RB_S(""))) {
-        owner->missing_ns = owner->missing_ns == 0 ? now_ns : owner->missing_ns;
+        if (owner->missing_ns == 0) { /* invariant 3 */
+            owner->missing_ns = now_ns;
+            (void)rb_account_publish(account->js.account, GREETINGS, RB_S(""), 0, inbox);
+        }
         owner->doubts |=
             now_ns >= owner->missing_ns + grace_ns / 2; /* another server may be ahead */
         if (!owner->lost && now_ns >= owner->missing_ns + grace_ns) {
