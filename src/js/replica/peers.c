@@ -57,9 +57,9 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
     struct rb_wal_stats stats;
     rb_wal_stats(options->log, &stats);
     p->body_max = stats.body_max;
-    p->durable = stats.durable;
-    p->found = stats.found;
     rb_js_known_begin(p);
+    p->durable = p->known.base + stats.durable;
+    p->found = p->known.base + stats.found;
     *ret_peers = p;
     return RB_OK;
 }

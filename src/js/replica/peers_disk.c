@@ -38,12 +38,18 @@ static void log_change(const struct rb_js_peers *p, const struct rb_js_disk *bef
     }
 }
 
+static uint64_t durable_position(const struct rb_js_peers *p, const struct rb_wal_stats *stats)
+{
+    const uint64_t position = p->known.base + stats->durable;
+    return position > p->durable ? position : p->durable;
+}
+
 bool rb_js_disk_beat(struct rb_js_peers *p)
 {
     struct rb_js_disk *disk = &p->disk, before = *disk;
     struct rb_wal_stats stats;
     rb_wal_stats(p->options.log, &stats);
-    p->durable = stats.durable > p->durable ? stats.durable : p->durable;
+    p->durable = durable_position(p, &stats);
     disk->free_ns = stats.full ? disk->free_ns : p->now_ns;
     bool exhausted = disk->spent || disk->free_ns + DISK_PATIENCE_NS < p->now_ns;
     bool stuck = stats.oldest_write_ns != 0 && stats.oldest_write_ns + DISK_PATIENCE_NS < p->now_ns;
@@ -61,7 +67,7 @@ bool rb_js_disk_has_news(const struct rb_js_peers *p)
 {
     struct rb_wal_stats stats;
     rb_wal_stats(p->options.log, &stats);
-    return stats.durable > p->durable || stats.oldest_write_ns != 0 || stats.full ||
+    return durable_position(p, &stats) > p->durable || stats.oldest_write_ns != 0 || stats.full ||
            stats.failure != RB_OK;
 }
 
@@ -69,7 +75,7 @@ void rb_js_disk_read_position(struct rb_js_peers *p)
 {
     struct rb_wal_stats stats;
     rb_wal_stats(p->options.log, &stats);
-    p->durable = stats.durable > p->durable ? stats.durable : p->durable;
+    p->durable = durable_position(p, &stats);
 }
 
 bool rb_js_disk_is_tight(const struct rb_js_peers *p)

@@ -11,7 +11,10 @@
  *    replicas that they had at the start ignore a server until home 0 has heard it.
  * 5. The others forget a loss when this home says `anew`. So it first notes the loss in its log, under key 1, and
  *    keeps that note until all its replicas have new incarnations on disk; home 0 until those of all homes have. A
- *    start that finds the note goes back again. */
+ *    start that finds the note goes back again.
+ * 6. A home that never hears `anew` keeps a position from before the loss, and would accuse this home after its next
+ *    start. So before the note goes, this home raises the base of its positions to the time of day in nanoseconds,
+ *    which is above all that it has told. Any key above 1 is such a base, and the highest counts. */
 #include "js/replica/replica_inside.h"
 
 #define VERSION 1u
@@ -164,7 +167,7 @@ static void look_at_server(struct rb_js_peers *p)
     }
 }
 
-/* ---- the note of a loss: invariant 5 ---- */
+/* ---- the note of a loss: invariants 5 and 6 ---- */
 
 void rb_js_known_begin(struct rb_js_peers *p)
 {
@@ -175,6 +178,8 @@ void rb_js_known_begin(struct rb_js_peers *p)
         if (at.type == RB_JS_STATE_KNOWN && at.key == LOSS_KEY) {
             p->known.loss = RB_JS_LOSS_NOTED;
             rb_js_peers_went_back(p);
+        } else if (at.type == RB_JS_STATE_KNOWN && at.key > p->known.base) {
+            p->known.base = at.key;
         }
     }
 }
@@ -189,6 +194,19 @@ static bool is_renewed(struct rb_js_peers *p)
            p->options.home != 0;
 }
 
+static void raise_base(struct rb_js_peers *p)
+{
+    struct rb_js_known *known = &p->known;
+    const uint64_t wall_ns = p->options.env->wall_ns(p->options.env->ctx);
+    const uint64_t least = known->base + LOSS_KEY + 1; /* the clock may have gone back */
+    const uint64_t base = wall_ns > least ? wall_ns : least;
+    if (rb_wal_put_state(p->options.log, &known->loss_write, p->options.state_group,
+                         RB_JS_STATE_KNOWN, base, RB_S("b")) == RB_OK) {
+        known->base = base;
+        known->loss = RB_JS_LOSS_RAISING;
+    }
+}
+
 void rb_js_known_note_loss(struct rb_js_peers *p)
 {
     struct rb_js_known *known = &p->known;
@@ -199,13 +217,17 @@ void rb_js_known_note_loss(struct rb_js_peers *p)
     }
     if (known->loss == RB_JS_LOSS_WRITING) {
         known->loss = write->err == RB_OK ? RB_JS_LOSS_NOTED : RB_JS_LOSS_UNNOTED;
+    } else if (known->loss == RB_JS_LOSS_RAISING) {
+        known->loss = write->err == RB_OK ? RB_JS_LOSS_RAISED : RB_JS_LOSS_NOTED;
     }
     *write = (struct rb_wal_write){ .owner = p, .tag = RB_JS_WRITE_PEERS };
     if (known->loss == RB_JS_LOSS_UNNOTED &&
         rb_wal_put_state(p->options.log, write, group, RB_JS_STATE_KNOWN, LOSS_KEY, RB_S("l")) ==
             RB_OK) {
         known->loss = RB_JS_LOSS_WRITING;
-    } else if (known->loss == RB_JS_LOSS_NOTED && is_renewed(p) &&
+    } else if (known->loss == RB_JS_LOSS_NOTED && is_renewed(p)) {
+        raise_base(p);
+    } else if (known->loss == RB_JS_LOSS_RAISED &&
                rb_wal_remove_state(p->options.log, write, group, RB_JS_STATE_KNOWN, LOSS_KEY) ==
                    RB_OK) {
         known->loss = RB_JS_LOSS_RENEWED;

@@ -164,11 +164,12 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
     remote->session = frame->session;
     note_log(p, remote, frame);
     if (went_back(heard, opened) && !p->went_back) {
-        rb_js_peers_complain(p,
-                             "shard %u of server %.8s has heard of batch %llu of this log, which "
-                             "ended with batch %llu when it was opened",
-                             remote->end.home, (const char *)&remote->end.node,
-                             (unsigned long long)frame->known, (unsigned long long)p->found);
+        rb_js_peers_complain(
+            p,
+            "shard %u of server %.8s has heard of position %llu of this log, which "
+            "ended at %llu when it was opened",
+            remote->end.home, (const char *)&remote->end.node, (unsigned long long)frame->known,
+            (unsigned long long)p->found);
         rb_js_peers_went_back(p);
     }
 }

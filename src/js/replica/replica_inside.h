@@ -30,7 +30,7 @@
 enum rb_js_replica_record {
     RB_JS_STATE_VOTE = 32,    /* key 0: number, term, vote, incarnation */
     RB_JS_STATE_MEMBERS = 33, /* key 0: index and term of their entry, its body */
-    RB_JS_STATE_KNOWN = 34,   /* of options.state_group, keys 0 and 1: peers_known.c */
+    RB_JS_STATE_KNOWN = 34,   /* of options.state_group: peers_known.c */
     RB_JS_STATE_TERMS = 35,   /* key 0: struct rb_js_term_ends */
 };
 
@@ -399,12 +399,20 @@ struct rb_js_clock {
     uint64_t behind_ns; /* since when frames show an earlier time; 0: they do not */
 };
 
-/** The record of how far other homes' logs went. */
 /** How far a home that went back has come; each state follows the one before it. */
-enum rb_js_loss { RB_JS_LOSS_UNNOTED, RB_JS_LOSS_WRITING, RB_JS_LOSS_NOTED, RB_JS_LOSS_RENEWED };
+enum rb_js_loss {
+    RB_JS_LOSS_UNNOTED,
+    RB_JS_LOSS_WRITING,
+    RB_JS_LOSS_NOTED,
+    RB_JS_LOSS_RAISING,
+    RB_JS_LOSS_RAISED,
+    RB_JS_LOSS_RENEWED,
+};
 
+/** The record of how far other homes' logs went. */
 struct rb_js_known {
     enum rb_js_loss loss;
+    uint64_t base; /* a position of this log is this plus the number of a batch */
     struct rb_wal_write loss_write;
     struct rb_wal_read read;
     struct rb_wal_record record;

@@ -330,6 +330,49 @@ TEST(backup_that_ends_before_it_has_noted_the_loss_is_noticed_again)
     cluster_end(w);
 }
 
+static bool starts_outdated(struct cluster_rig *w, struct server *server)
+{
+    server_start(server);
+    cluster_run(w, 3000);
+    return rb_js_peers_is_outdated(server->rig.js->peers);
+}
+
+/* The absent server knows only the log from before the loss, which was longer than the present one. */
+TEST(server_that_was_away_does_not_report_a_repaired_loss)
+{
+    struct cluster_rig *w = cluster_serve(5);
+    struct server *first = make(w);
+    struct server *away = &w->servers.server[(first->number + 1) % 5];
+    back_up_all(w);
+    for (uint32_t i = 0; i < 300; i++) {
+        cluster_expect(w, "s", "more", "\"seq\":");
+    }
+    cluster_run(w, 3000);
+    cluster_hold(w, away->number);
+    cluster_hold(w, first->number);
+    restore(first);
+    assert_true(starts_outdated(w, first));
+    cluster_hold(w, first->number);
+    server_start(away);
+    assert_false(starts_outdated(w, first));
+    cluster_end(w);
+}
+
+TEST(backup_from_after_a_repaired_loss_is_noticed)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    struct server *first = start_from_backup(w);
+    cluster_run(w, 3000);
+    back_up_all(w);
+    cluster_expect(w, "$JS.API.STREAM.CREATE.T", "{\"name\":\"T\",\"num_replicas\":3}",
+                   "\"did_create\":true");
+    cluster_run(w, 2000);
+    cluster_hold(w, first->number);
+    restore(first);
+    assert_true(starts_outdated(w, first));
+    cluster_end(w);
+}
+
 /* With eight servers the restored one stays a learner. It ends before it has made a later stream. */
 TEST(restored_learner_makes_a_later_stream)
 {
