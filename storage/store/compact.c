@@ -10,6 +10,8 @@
  *    last one that referred to it.
  * 4. No checkpoint completes before the moved messages are written. So compaction begins a segment
  *    only when the disk has room for all its messages and for the checkpoints (space.h).
+ * 5. Moving takes memory until the next checkpoint. So a store of files begins a segment only while
+ *    its home can afford one, or many stores together would take the memory that clients need.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -338,6 +340,13 @@ static bool move_first(struct rb_msgstore *store, bool *ret_again)
     return true;
 }
 
+/* Invariant 5. */
+static bool waits_for_memory(const struct rb_msgstore *store)
+{
+    return !store->memory && store->condemned_count == 0 &&
+           !rb_msgstore_home_affords_checkpoint(store->home);
+}
+
 static bool move_some(struct rb_msgstore *store)
 {
     struct rb_msgstore_home *home = store->home;
@@ -357,6 +366,9 @@ static bool move_some(struct rb_msgstore *store)
             return true;
         }
         if (store->moving == NULL) {
+            if (waits_for_memory(store)) {
+                return true;
+            }
             store->moving = take_candidate(store);
             if (store->moving == NULL) {
                 return false;
