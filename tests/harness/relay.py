@@ -6,6 +6,8 @@ import socket
 import ssl
 import threading
 
+from harness import timing
+
 
 class Relay:
     """Passes connections to its `port` on to the port `to`. `greet`(socket) may talk first, and returns the socket to relay or None."""
@@ -17,6 +19,7 @@ class Relay:
         self.lock, self.sockets, self.mode, self.swallowed = threading.Lock(), [], "passes", b""
         self.accepted_count, self.returned_bytes = 0, 0  # the bytes have come from `to`
         self.flowing, self.stall_at = threading.Event(), None  # it stalls once, before it passes on the bytes `stall_at`
+        self.delay_at = None  # once, the connection with these bytes alone waits for 0.3 s
         self.flowing.set()
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -81,6 +84,9 @@ class Relay:
                     if self.stall_at and self.stall_at in data:
                         self.stall()
                         self.stall_at = None
+                    if self.delay_at and self.delay_at in data:
+                        self.delay_at = None
+                        timing.pause(0.3)
                     self.flowing.wait()
                     self.returned_bytes += len(data) if source is far else 0
                     if self.mode == "swallows":

@@ -140,14 +140,18 @@ bool rb_js_spans_clusters(const struct rb_js *js, const struct rb_js_meta_record
     return spans;
 }
 
-/* The record has come by a replication link, and may have overtaken the client's interest on a route. */
+/* The record has come by a replication link, and may have overtaken the interest in its answer on a route. */
 static bool awaits_inbox(const struct rb_js_duty *duty)
 {
     const struct rb_js_assignment_answer *const answer = duty->assignment->doc->answer;
-    return answer != NULL && answer->reply.len > 0 && !answer->of_system &&
-           duty->js->now_ns + RB_JS_PATIENCE_NS - INBOX_NS < duty->answer_until_ns &&
-           duty->assignment->answered < duty->assignment->version &&
-           !rb_account_wanted(duty->assignment->account->account, answer->reply);
+    if (answer == NULL || answer->reply.len == 0 ||
+        duty->js->now_ns + RB_JS_PATIENCE_NS - INBOX_NS >= duty->answer_until_ns ||
+        duty->assignment->answered >= duty->assignment->version) {
+        return false;
+    }
+    struct rb_account *const account =
+        answer->of_system ? rb_account_system(duty->js->core) : duty->assignment->account->account;
+    return account != NULL && !rb_account_wanted(account, answer->reply);
 }
 
 uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)

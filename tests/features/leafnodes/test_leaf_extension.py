@@ -5,7 +5,7 @@ import tempfile
 import pytest
 
 from harness import timing
-from harness.configs import JS_ACCOUNTS
+from harness.configs import JS_ACCOUNTS, cluster_block
 from harness.js_sites import Api, expect_once, servers_of, wait_meta
 from harness.leaves import block, cluster, remote, url, wait_leafs
 from harness.relay import Relay
@@ -62,6 +62,24 @@ def test_single_edge(binary):
         settle([site.client(node, "sys") for node in (*hubs, edge)])
         wait_meta([*hubs, edge])
         far.holds("hub", 102)
+
+
+@pytest.mark.timed
+def test_answer_waits_for_the_route(binary):
+    """The record of a move to the edge overtakes the meta leader's subscription to the answer."""
+    with Site(3) as site:
+        ports = site.ports[ROUTES]
+        route = site.enter_context(Relay(ports[0]))
+        texts = (cluster_block(ports[0], ports[:1], name="hub") + block(site.ports[HUB]), cluster_block(ports[1], [route.port], name="hub") + block(None))
+        hubs = [site.node(binary, "hub%d" % at, "server_tags: [hub%d]\n" % at + jetstream(site, "") + text, JS_ACCOUNTS) for at, text in enumerate(texts)]
+        wait_meta(hubs)
+        wait_meta([*hubs, start_edge(site, binary, site.ports[HUB])])
+        holder = next(node for node in hubs if node.page("/jsz")["meta_cluster"]["leader"] != node.name)
+        api = Api(site, holder)
+        api.create("S", placement={"tags": [holder.name]})
+        route.delay_at = b" _R_."
+        assert "error" not in api.ask("STREAM.UPDATE.S", {"name": "S", "placement": {"cluster": "edge"}})
+        assert route.delay_at is None, "no subscription was late"
 
 
 def test_server_without_jetstream(binary):
