@@ -556,7 +556,7 @@ bool rb_deliver_traced(struct rb_account *account, const struct rb_msg *msg)
 }
 
 /* Delivers to the group for which another shard chose this one. Without a member here the message
- * goes on to a shard that has one. */
+ * goes on to a shard that has one, and then to another server. */
 INLINE void deliver_chosen(struct rb_delivery *d, const struct rb_match *match,
                            struct rb_slice queue, bool traced)
 {
@@ -567,14 +567,16 @@ INLINE void deliver_chosen(struct rb_delivery *d, const struct rb_match *match,
         return;
     }
     uint32_t next = group == NULL ? DEST_NONE : next_shard(group, core->options.shard_index);
-    if (next == DEST_NONE && group != NULL && group->sub_count == 0) {
-        rb_delivery_pass_on(d, match, group);
-        return;
-    }
     /* It may meet a twin before the cut, and the original after it. */
     const uint32_t rounds = clients_move(core) ? 3 : 1;
     if (next == DEST_NONE || d->msg->hop_count > rounds * core->options.shard_count) {
-        rb_delivery_drop_for(d, queue);
+        /* Members that refuse keep their interest, so a routed message could go in circles. */
+        if (group != NULL && ((next == DEST_NONE && group->sub_count == 0) ||
+                              (!rb_msg_is_routed(d->msg) && is_of_clients(queue)))) {
+            rb_delivery_pass_on(d, match, group);
+        } else {
+            rb_delivery_drop_for(d, queue);
+        }
         return;
     }
     struct rb_msg onward = *d->msg;

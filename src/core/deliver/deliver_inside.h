@@ -122,6 +122,12 @@ static inline const struct rb_match_group *find_group(const struct rb_match *mat
     return NULL;
 }
 
+static inline bool is_of_clients(struct rb_slice queue)
+{
+    return !rb_queue_is_internal(queue) && !rb_queue_is_about_leader(queue) &&
+           !rb_slice_equal(queue, RB_REPLICA_QUEUE);
+}
+
 /* Notes every member of the group of local internal subscriptions. */
 static inline void note_local(struct rb_delivery *d, const struct rb_match_group *group)
 {
@@ -187,7 +193,7 @@ uint32_t rb_delivery_fit_line(const struct rb_delivery *d, const struct rb_slice
 bool rb_delivery_to_gateways(struct rb_delivery *d);
 /** Sends to other servers; `routed` may be NULL. False: sent to none. */
 bool rb_delivery_send_to_peers(struct rb_delivery *d, uint64_t peers, const struct routed *routed);
-/** Gives a message to another server with members of the group, since this node's have left. */
+/** Gives a message to another server with members of the group, since none of this node takes it. */
 void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
                          const struct rb_match_group *group);
 

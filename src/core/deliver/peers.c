@@ -3,6 +3,7 @@
 
 #include "core/account/leaf_interest.h"
 #include "core/account/replies.h"
+#include "core/account/share.h"
 #include "proto/route.h"
 
 void rb_delivery_drop_groups(struct rb_core *core, struct rb_slice subject, uint32_t count)
@@ -130,9 +131,35 @@ static uint64_t peers_with_leafs(const struct rb_delivery *d)
     return peers;
 }
 
+/* Passes a message that was published here to a member behind a leaf node, or else a gateway. Such
+ * links carry no message for a group alone, so none of their kind may have plain interest. */
+static bool pass_beyond(struct rb_delivery *d, struct rb_slice queue)
+{
+    if (!d->core->beyond_cluster || d->way != NULL || d->msg->origin.kind > RB_ORIGIN_CLIENT ||
+        !is_of_clients(queue)) {
+        return false;
+    }
+    struct rb_way way = { .from = RB_FROM_HERE, .queues = &queue, .queue_count = 1 };
+    struct rb_served by_leafs;
+    struct rb_match_hint hint = { 0 };
+    ROUTED(routed, 1);
+    d->way = &way;
+    const struct rb_match *const leafs = rb_leaf_interest_match(d->account, d->msg->subject);
+    bool sent = leafs != NULL && leafs->plain_count == 0 &&
+                (rb_delivery_to_leafs(d, &by_leafs, &routed) ||
+                 rb_delivery_send_to_peers(d, routed.dests.peers, &routed));
+    if (!sent) {
+        const struct rb_match *const far =
+            rb_account_match_gateways(d->account, d->msg->subject, &hint);
+        sent = far != NULL && far->remote.peers == 0 && rb_delivery_to_gateways(d);
+    }
+    d->way = NULL;
+    return sent;
+}
+
 /* Passes a message on to another server with members of the group, when this node was chosen and
- * its members have left. Servers with plain subscribers are left out: these would get the message
- * twice. It does not come here again, since the route has told of the members' end before. */
+ * its members have left or refuse it. Servers with plain subscribers are left out: these would get the
+ * message twice. It does not come here again, since the route has told of the members' end before. */
 void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
                          const struct rb_match_group *group)
 {
@@ -156,8 +183,12 @@ void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
     onward.flags |=
         RB_MSG_QUEUES_ONLY; /* a subscription that is being made there would get it late */
     d->msg = &onward;
-    if (dest == DEST_NONE || !rb_delivery_send_to_peers(d, routed.dests.peers, &routed)) {
+    bool sent = dest != DEST_NONE && rb_delivery_send_to_peers(d, routed.dests.peers, &routed);
+    /* A peer looks for members behind its leaf nodes only without that flag. */
+    onward.flags &= (uint8_t)~RB_MSG_QUEUES_ONLY;
+    sent = sent || pass_beyond(d, group->queue);
+    d->msg = msg;
+    if (!sent) {
         rb_delivery_drop_for(d, group->queue);
     }
-    d->msg = msg;
 }
