@@ -182,11 +182,13 @@ static bool replaces(const struct member *member, const struct rb_join *join)
                           : join->renews && (about->accepted || about->dials));
 }
 
-/* Returns the lowest free slot; -1: there is none. */
+/* Returns the lowest free slot; -1: there is none. Only the first route announces a renewal, and the
+ * peer would add any that overtakes it to the old ones. So the others wait for the pool's dialers. */
 static int32_t free_slot(const struct member *member)
 {
     const struct rb_route_pool pool = atomic_load(&member->pool);
-    for (uint32_t i = 0; i < (pool.size == 0 ? 1 : pool.size); i++) {
+    const uint32_t count = pool.size == 0 || member->before != NULL ? 1 : pool.size;
+    for (uint32_t i = 0; i < count; i++) {
         if (atomic_load(&member->shards[i]) == 0) {
             return (int32_t)i;
         }

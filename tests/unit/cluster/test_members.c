@@ -217,6 +217,17 @@ TEST(ends_routes_to_nats_server_first)
     assert_int_equal(rb_members_peer(members, RB_S("N")), RB_PEERS_MAX);
 }
 
+/* Two dialers may lead to one server: by two of its names, or from two shards after a reload. */
+TEST(begins_a_renewal_with_one_route)
+{
+    struct rb_members *members = *state;
+    const struct rb_join any = join_of("Z", -1, true), pooled = join_of("Z", 1, true);
+    rb_members_renew(members, joins(members, &any).ref);
+    const struct rb_joined first = joins(members, &any);
+    refused(members, &any, RB_JOIN_DUPLICATE);
+    assert_int_equal(joins(members, &pooled).ref.peer, first.ref.peer);
+}
+
 /* Both servers were reloaded and dial each other at once: they keep one route, as always. */
 TEST(settles_renewals_of_both)
 {
