@@ -5,6 +5,9 @@
  * - when files and debts have taken half of what the last probe got;
  * - when the disk has refused a write;
  * - now and then under a quota that is nearly used up, which may have been raised.
+ *
+ * btrfs keeps an extent until its last byte is overwritten. So a log, which reuses its files, takes up to twice their size, and only
+ * the next probe would show that. Ordinary growth leaves so much free.
  */
 #include "base/duration.h"
 #include "base/number.h"
@@ -55,6 +58,8 @@ uint64_t rb_js_quota_answer(struct rb_js *js)
         space->refused = false;
     }
     const uint64_t quota_bytes = all->quota_bytes;
+    const uint64_t log_bytes = file_bytes - rb_min(file_bytes, all->store_bytes);
+    space->hidden_bytes = quota_bytes != 0 && op->copies_on_write ? log_bytes : 0;
     return quota_bytes == 0
                ? space->told_bytes
                : rb_min(space->told_bytes, quota_bytes - rb_min(quota_bytes, file_bytes));

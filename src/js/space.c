@@ -174,9 +174,10 @@ uint64_t rb_js_space_left(const struct rb_js *js, enum rb_js_urgency urgency)
     }
     const uint64_t ballast_bytes =
         atomic_load_explicit(&js->shared->resources.ballast_missing_bytes, memory_order_relaxed);
-    const uint64_t needed_bytes = (space->reserve_bytes >> urgency) + space->others_bytes +
-                                  unwritten_bytes(js) + 2 * space->used_bytes +
-                                  (urgency == RB_JS_ORDINARY ? ballast_bytes : 0);
+    const uint64_t needed_bytes =
+        (space->reserve_bytes >> urgency) + space->others_bytes + unwritten_bytes(js) +
+        2 * space->used_bytes +
+        (urgency == RB_JS_ORDINARY ? ballast_bytes + space->hidden_bytes : 0);
     return space->reserve_bytes == 0 ? INT64_MAX
                                      : space->free_bytes - rb_min(space->free_bytes, needed_bytes);
 }

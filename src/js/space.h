@@ -49,6 +49,7 @@ struct rb_js_space {
     uint64_t probe_bytes;   /* and to allocate so much (quota.c) */
     uint64_t told_bytes;    /* its answer */
     uint64_t free_bytes;    /* that, or less under a quota */
+    uint64_t hidden_bytes;  /* of that, what old extents of the logs may take unseen (quota.c) */
     uint64_t reserve_bytes; /* ordinary growth leaves this much free; 0: not known yet */
     uint64_t used_bytes;    /* by growth since the disk was asked */
     uint64_t asking_bytes;  /* `used_bytes` when the disk was asked */

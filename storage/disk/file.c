@@ -333,6 +333,7 @@ static enum rb_err run_space(struct disk_base *base, struct rb_disk_op *op)
     op->size =
         space.f_blocks == 0 ? INT64_MAX : (uint64_t)space.f_bavail * (uint64_t)space.f_frsize;
     const uint32_t type = (uint32_t)space.f_type;
+    op->copies_on_write = type == BTRFS_TYPE;
     /* Network and FUSE file systems make their number of inodes up. */
     if (space.f_files != 0 && (type == EXT4_TYPE || type == XFS_TYPE || type == TMPFS_TYPE)) {
         op->len = (uint32_t)rb_min(space.f_ffree, UINT32_MAX);

@@ -256,6 +256,7 @@ enum rb_err rb_sim_disk_run_op(struct rb_sim_disk *d, struct rb_disk_op *op)
                            ? UINT64_MAX
                            : d->options.capacity_bytes;
         op->size = cap > used ? cap - used : 0;
+        op->copies_on_write = d->options.copies_on_write;
         if (!rb_sim_disk_space_for(d, op->offset)) {
             op->offset = d->options.capacity_bytes > used ? d->options.capacity_bytes - used : 0;
         }

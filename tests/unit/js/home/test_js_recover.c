@@ -374,6 +374,36 @@ TEST(waiting_commands_keep_their_room)
     close_rig(rig);
 }
 
+/* Between two probes, old extents of the log could else use up the reserve of a qgroup. */
+TEST(log_counts_twice_under_a_quota_with_copy_on_write)
+{
+    struct js_rig *rig = open_rig();
+    struct rb_sim_disk_options disk = { .capacity_bytes = 64u << 20, .hides_capacity = true };
+    static char body[20000];
+    memset(body, 'b', sizeof(body) - 1);
+    rb_sim_disk_set(rig->disk, &disk);
+    js_rig_make(rig, "{\"name\":\"R\",\"subjects\":[\"r\"]}");
+    for (int i = 0; i < 200; i++) {
+        js_rig_expect(rig, "r", NULL, body, "\"seq\"");
+    }
+    rb_js_checkpoint(js_rig_stream(rig, "R"), true);
+    js_rig_advance(rig, UINT64_C(2000000000));
+    uint64_t gap_bytes[2];
+    for (int copies = 0; copies < 2; copies++) {
+        disk.copies_on_write = copies;
+        rb_sim_disk_set(rig->disk, &disk);
+        rb_js_space_ask(rig->js);
+        js_rig_settle(rig);
+        gap_bytes[copies] =
+            rb_js_space_left(rig->js, RB_JS_URGENT) - rb_js_space_left(rig->js, RB_JS_ORDINARY);
+    }
+    struct rb_wal_stats log;
+    rb_wal_stats(rig->js->log, &log);
+    assert_true(log.file_bytes > 0);
+    assert_int_equal(gap_bytes[1] - gap_bytes[0], log.file_bytes);
+    close_rig(rig);
+}
+
 static bool is_taken(struct js_rig *rig)
 {
     return strstr(js_rig_request(rig, "k", NULL, "x"), "error") == NULL;
