@@ -16,7 +16,8 @@
 #define FIRST_BYTES (UINT64_C(1) << 20) /* smaller stores are not worth a probe */
 #define AHEAD_BYTES_MIN (UINT64_C(192) << 20)
 #define AHEAD_BYTES_MAX (UINT64_C(1) << 30)
-#define FREE_PARTS 3u /* a probe takes at most one of them: other programs write meanwhile */
+#define FREE_PARTS 3u   /* a probe takes at most one of them: other programs write meanwhile */
+#define HIDDEN_PARTS 8u /* of a quota: more would leave a small one no room beside its logs */
 #define RAISED_NS (5 * RB_SECOND_NS)
 
 uint64_t rb_js_quota_probe(struct rb_js *js)
@@ -59,7 +60,7 @@ uint64_t rb_js_quota_answer(struct rb_js *js)
     }
     const uint64_t quota_bytes = all->quota_bytes;
     const uint64_t log_bytes = file_bytes - rb_min(file_bytes, all->store_bytes);
-    space->hidden_bytes = quota_bytes != 0 && op->copies_on_write ? log_bytes : 0;
+    space->hidden_bytes = op->copies_on_write ? rb_min(log_bytes, quota_bytes / HIDDEN_PARTS) : 0;
     return quota_bytes == 0
                ? space->told_bytes
                : rb_min(space->told_bytes, quota_bytes - rb_min(quota_bytes, file_bytes));
