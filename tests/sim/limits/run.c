@@ -65,6 +65,9 @@ static void use_up(struct world *w, const struct growth *growth)
     for (; (!w->logged || (!goes_on && refusals < 3)) && !w->seed.failed; rounds++) {
         sim_hosts_run(&w->hosts, refusals > 0 ? SECOND : 0);
         refusals = growth->grow(w) ? 0 : refusals + 1;
+        if (refusals == 10 && !goes_on && !w->logged && w->majority_full) {
+            break;
+        }
         if (rounds == ROUNDS_MAX || refusals == 10) {
             seed_fail(&w->seed, "%u refusals in a row, and %s line \"%s\"", refusals,
                       w->logged ? "a" : "no", w->wanted_line);
@@ -101,7 +104,9 @@ static void check_reports(struct world *w, const struct growth *growth)
 {
     const char *finding =
         w->resource == MEMORY ? "resource_exhausted memory" : "storage_failed disk";
-    const char *user = rb_growth_name(growth->reported_as);
+    /* Where a leader with room refuses, its full followers report that for messages (js/space.c). */
+    const char *user =
+        rb_growth_name(!w->logged && w->majority_full ? RB_GROWTH_MESSAGES : growth->reported_as);
     bool counted = false, found = false;
     for (uint32_t host = 0; host < (w->role == ALL ? SERVERS_MAX : 1); host++) {
         const struct status status = status_of(w, host);

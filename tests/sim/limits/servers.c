@@ -161,6 +161,7 @@ static void take_line(struct node *node, const char *line)
 {
     struct world *w = node->world;
     w->logged |= strstr(line, w->wanted_line) == line;
+    w->majority_full |= strstr(line, "a majority is out of disk space or memory") != NULL;
     w->totals->snapshots += strstr(line, "has its snapshot") != NULL;
     w->totals->rejoins += strstr(line, "no room for both") != NULL;
     if (strstr(line, "is offline") != NULL || strstr(line, "damaged") != NULL) {

@@ -27,6 +27,7 @@ struct world {
     uint64_t capacity_bytes;
     char wanted_line[128]; /* in the log of a short server */
     bool logged;
+    bool majority_full; /* a leader has logged that it refuses because most replicas lack room */
 
     struct sim_client client; /* at server 0 */
     uint32_t asked, waiting;  /* the tag of the last requests, and how many have no answer */
