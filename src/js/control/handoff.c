@@ -86,14 +86,16 @@ bool rb_js_hand_off(struct rb_js_request *request, uint32_t home)
                                      .account_name = request->account->ledger->name,
                                      .number = request->ticket,
                                      .body = rb_out_slice(&out) };
-    if (!out.failed && !alternates.failed && rb_js_call_send_through(js, &call, request->shard)) {
+    const bool sent =
+        !out.failed && !alternates.failed && rb_js_call_send_through(js, &call, request->shard);
+    if (sent) {
         request->ticket = 0;
+        rb_js_request_free(request);
     } else {
-        rb_js_request_dropped(request->account);
+        rb_js_request_give_up(request);
     }
     rb_out_deinit(&alternates);
     rb_out_deinit(&out);
-    rb_js_request_free(request);
     return true;
 }
 

@@ -8,6 +8,7 @@
 
 #include "core/deliver/letter_guard.h"
 #include "proto/subject.h"
+#include "ringbus/budget.h"
 
 #define LARGE_REQUEST_BYTES 4096u /* of payload; the count alone bounds smaller requests */
 
@@ -163,18 +164,37 @@ void rb_js_request_dropped(struct rb_js_account *account)
     }
 }
 
+/* In a cluster another server may carry the request out, so an error could be wrong. */
+void rb_js_request_give_up(struct rb_js_request *request)
+{
+    if (!rb_js_in_cluster(request->js) && !rb_budget_is_ample(request->js->budget)) {
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
+    } else {
+        rb_js_request_dropped(request->account);
+        rb_js_request_free(request);
+    }
+}
+
 struct rb_js_request *rb_js_request_receive(struct rb_js_account *account,
                                             const struct rb_js_endpoint *endpoint,
                                             const struct rb_js_request_parts *parts)
 {
-    struct rb_js_request *request =
-        is_allowed(account, endpoint) && has_memory_for_request(account, parts)
-            ? rb_js_request_create(account, endpoint, parts)
-            : NULL;
-    if (request == NULL) {
+    if (!is_allowed(account, endpoint) || !has_memory_for_request(account, parts)) {
+        rb_js_request_dropped(account);
+        return NULL;
+    }
+    struct rb_js_request *const request = rb_js_request_create(account, endpoint, parts);
+    if (request != NULL) {
+        return request;
+    }
+    const struct rb_js_request_parts bare = { .path = parts->path, .reply = parts->reply };
+    struct rb_js_request *const refused = rb_js_request_create(account, endpoint, &bare);
+    if (refused != NULL) {
+        rb_js_request_give_up(refused);
+    } else {
         rb_js_request_dropped(account);
     }
-    return request;
+    return NULL;
 }
 
 struct rb_js_request *rb_js_request_validated(struct rb_js_account *account, struct rb_slice type,
