@@ -6,14 +6,16 @@
  * - when the disk has refused a write;
  * - now and then under a quota that is nearly used up, which may have been raised.
  *
+ * Until the first probe has ended, logs keep small files: a few large ones could fill a small quota.
+ *
  * btrfs keeps an extent until its last byte is overwritten. So a log, which reuses its files, takes up to twice their size, and only
- * the next probe would show that. Ordinary growth leaves so much free.
+ * the next probe would show that. Ordinary growth leaves the size of the logs free, up to an eighth of the quota.
  */
 #include "base/duration.h"
 #include "base/number.h"
 #include "js/js.h"
 
-#define FIRST_BYTES (UINT64_C(1) << 20) /* smaller stores are not worth a probe */
+#define FIRST_BYTES (UINT64_C(1) << 20) /* smaller stores and logs are not worth a probe */
 #define AHEAD_BYTES_MIN (UINT64_C(192) << 20)
 #define AHEAD_BYTES_MAX (UINT64_C(1) << 30)
 #define FREE_PARTS 3u   /* a probe takes at most one of them: other programs write meanwhile */
@@ -27,7 +29,7 @@ uint64_t rb_js_quota_probe(struct rb_js *js)
     const uint64_t owed_bytes = all->disk.owed_bytes, file_bytes = all->file_bytes;
     uint64_t probed_ns = all->probed_ns;
     const bool due =
-        (all->store_bytes + owed_bytes >= FIRST_BYTES &&
+        (rb_max(all->store_bytes + owed_bytes, space->file_bytes) >= FIRST_BYTES &&
          file_bytes + owed_bytes > all->probe_at_bytes) ||
         (space->refused && js->now_ns >= probed_ns + RB_SECOND_NS) ||
         (all->quota_bytes != 0 && space->share.tight && js->now_ns >= probed_ns + RAISED_NS);
@@ -58,6 +60,8 @@ uint64_t rb_js_quota_answer(struct rb_js *js)
         all->probed_ns = js->now_ns;
         space->refused = false;
     }
+    space->share.log_file_bytes_max =
+        all->probe_at_bytes == 0 && op->err == RB_OK ? FIRST_BYTES : 0;
     const uint64_t quota_bytes = all->quota_bytes;
     const uint64_t log_bytes = file_bytes - rb_min(file_bytes, all->store_bytes);
     space->hidden_bytes = op->copies_on_write ? rb_min(log_bytes, quota_bytes / HIDDEN_PARTS) : 0;

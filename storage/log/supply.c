@@ -92,11 +92,20 @@ static void make_long_file(struct wal *w)
     }
 }
 
+/* The wanted size, as far as the owner lets files grow for now. */
+static uint64_t allowed_size(const struct wal *w)
+{
+    const uint64_t bytes_max = w->space == NULL ? 0 : w->space->log_file_bytes_max;
+    return bytes_max == 0 ? w->sizes.wanted_bytes
+                          : rb_min(w->sizes.wanted_bytes,
+                                   rb_max(rb_wal_size_for(w, bytes_max), w->sizes.file_bytes));
+}
+
 /* Smaller files free space, so they need no claim. */
 static void make_resized_file(struct wal *w)
 {
     const uint64_t present_bytes = w->sizes.file_bytes;
-    uint64_t bytes = may_replace_next(w) ? w->sizes.wanted_bytes : present_bytes;
+    uint64_t bytes = may_replace_next(w) ? allowed_size(w) : present_bytes;
     while (bytes > present_bytes && !rb_space_claim(w->space, bytes, GROWTH_PARTS * bytes)) {
         const uint64_t half_bytes = rb_wal_size_for(w, bytes / 2);
         bytes = half_bytes < bytes ? rb_max(half_bytes, present_bytes) : present_bytes;
@@ -117,7 +126,8 @@ static void replace_next(struct wal *w)
         if (w->next != SLOT_NONE && w->spare_count > 0) { /* the reserve comes first */
             make_long_file(w);
         }
-    } else if (w->sizes.wanted_bytes != 0 && !w->sizes.refused) {
+    } else if (w->sizes.wanted_bytes != 0 && !w->sizes.refused &&
+               allowed_size(w) != w->sizes.file_bytes) {
         make_resized_file(w);
     }
 }

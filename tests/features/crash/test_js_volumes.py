@@ -36,8 +36,8 @@ def fill(server, js, ledger):
     raise AssertionError("the disk does not stay full")
 
 
-def test_btrfs_quota(binary, evidence):
-    quota = 100
+@pytest.mark.parametrize("quota", [32, 100])
+def test_btrfs_quota(binary, evidence, quota):
     with Disk(evidence, 1024 * MB, "btrfs") as disk:
         store = disk.path + "/store"
         run("btrfs", "subvolume", "create", store)
@@ -53,6 +53,7 @@ def test_btrfs_quota(binary, evidence):
                         until_taken(js, ledger)
                         fill(server, js, ledger)
                     assert server.page("/healthz") == {"status": "ok"}
+                    assert max(file.stat().st_size for file in pathlib.Path(store).rglob("*.wal")) <= quota * MB // 16
                 if restarts:
                     server.stop(signal.SIGKILL)
                     server.start()

@@ -374,11 +374,10 @@ TEST(waiting_commands_keep_their_room)
     close_rig(rig);
 }
 
-/* Between two probes, old extents of the log could else use up the reserve of a qgroup. */
-TEST(log_counts_twice_under_a_quota_with_copy_on_write)
+/* What ordinary growth leaves free in addition, if the file system under a quota copies on write. */
+static uint64_t bytes_for_old_extents(struct js_rig *rig, uint64_t quota_bytes)
 {
-    struct js_rig *rig = open_rig();
-    struct rb_sim_disk_options disk = { .capacity_bytes = 64u << 20, .hides_capacity = true };
+    struct rb_sim_disk_options disk = { .capacity_bytes = quota_bytes, .hides_capacity = true };
     static char body[20000];
     memset(body, 'b', sizeof(body) - 1);
     rb_sim_disk_set(rig->disk, &disk);
@@ -397,10 +396,46 @@ TEST(log_counts_twice_under_a_quota_with_copy_on_write)
         gap_bytes[copies] =
             rb_js_space_left(rig->js, RB_JS_URGENT) - rb_js_space_left(rig->js, RB_JS_ORDINARY);
     }
+    return gap_bytes[1] - gap_bytes[0];
+}
+
+/* Between two probes, old extents of the log could else use up the reserve of a qgroup. */
+TEST(log_counts_twice_under_a_quota_with_copy_on_write)
+{
+    struct js_rig *rig = open_rig();
+    const uint64_t bytes = bytes_for_old_extents(rig, 64u << 20);
     struct rb_wal_stats log;
     rb_wal_stats(rig->js->log, &log);
     assert_true(log.file_bytes > 0);
-    assert_int_equal(gap_bytes[1] - gap_bytes[0], log.file_bytes);
+    assert_int_equal(bytes, log.file_bytes);
+    close_rig(rig);
+}
+
+TEST(old_extents_count_for_an_eighth_of_a_small_quota)
+{
+    struct js_rig *rig = open_rig();
+    const uint64_t bytes = bytes_for_old_extents(rig, 32u << 20);
+    assert_in_range(bytes, 3u << 20, 4u << 20);
+    assert_int_equal(bytes, rig->js->shared->resources.quota_bytes / 8);
+    close_rig(rig);
+}
+
+TEST(log_keeps_small_files_until_the_first_probe)
+{
+    struct js_rig *rig = malloc(sizeof(*rig));
+    assert_non_null(rig);
+    js_rig_init(rig, 11);
+    rig->wal_file_bytes_min = 64u << 10;
+    js_rig_open(rig);
+    static char body[20000];
+    memset(body, 'b', sizeof(body) - 1);
+    js_rig_make(rig, "{\"name\":\"R\",\"subjects\":[\"r\"]}");
+    assert_int_equal(rig->js->space.share.log_file_bytes_max, 1u << 20);
+    for (int i = 0; i < 100; i++) {
+        js_rig_expect(rig, "r", NULL, body, "\"seq\"");
+    }
+    js_rig_advance(rig, UINT64_C(2000000000));
+    assert_int_equal(rig->js->space.share.log_file_bytes_max, 0);
     close_rig(rig);
 }
 

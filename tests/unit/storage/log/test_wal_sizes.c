@@ -240,6 +240,21 @@ TEST(a_long_entry_takes_a_smaller_file_on_a_disk_with_little_room)
     rig_close(&f->rig);
 }
 
+TEST(files_grow_beyond_the_owners_bound_as_soon_as_that_ends)
+{
+    struct fixture *const f = *state;
+    struct rb_space_share share = { .log_file_bytes_max = 2 * SMALL };
+    rb_wal_share_space(f->rig.log, &share);
+    append_some(f, 1, 1, 200, 4000);
+    finish_files(f);
+    assert_int_equal(largest_file(f), 2 * SMALL);
+    share.log_file_bytes_max = 0;
+    append_some(f, 1, 201, 202, 4000);
+    finish_files(f);
+    assert_true(largest_file(f) > 2 * SMALL);
+    rig_close(&f->rig);
+}
+
 /* 64 files of the smallest size would be used up after 1,024 blocks. */
 TEST(a_slow_log_that_frees_nothing_grows)
 {
