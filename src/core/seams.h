@@ -97,9 +97,10 @@ struct rb_core_shards {
 /** Another server, as a trace describes it. */
 struct rb_peer_about {
     char name[RB_PEER_NAME_MAX];
-    uint8_t kind; /* enum rb_trace_kind */
-    uint64_t cid; /* of the connection that the message would take */
-    bool traces;  /* the server reports traces itself */
+    uint8_t kind;      /* enum rb_trace_kind */
+    uint64_t cid;      /* of the connection that the message would take */
+    bool traces;       /* the server reports traces itself */
+    bool spares_plain; /* a peer that keeps RB_MSG_QUEUES_ONLY from its plain subscribers */
 };
 
 /**

@@ -136,6 +136,7 @@ static struct member *begin_member(struct rb_members *members, const struct rb_j
     struct member *member = &members->members[peer];
     member->about = (struct rb_member){ .state = RB_MEMBER_PRESENT,
                                         .order = ++members->order,
+                                        .protocol = join->protocol,
                                         .ringbus = join->ringbus,
                                         .accepted = !join->dialled,
                                         .replication = join->replication };

@@ -95,10 +95,11 @@ struct rb_join {
     uint64_t dedicated; /* accounts with routes of their own, if this is the first route */
     int32_t slot;       /* the slot wanted; -1: the lowest free one */
     uint32_t shard;
-    bool dialled;  /* by this server */
-    bool explicit; /* a configuration names the peer */
-    bool renews;   /* the peer has given its other routes up */
-    bool ringbus;  /* the peer is a ringbus server */
+    uint32_t protocol; /* of the peer (proto/protocol.h) */
+    bool dialled;      /* by this server */
+    bool explicit;     /* a configuration names the peer */
+    bool renews;       /* the peer has given its other routes up */
+    bool ringbus;      /* the peer is a ringbus server */
     struct rb_member_replication replication;
 };
 
@@ -170,8 +171,9 @@ struct rb_member {
     enum rb_member_state state;
     struct rb_member_ref ref;
     char id[RB_MEMBER_TEXT_MAX], name[RB_MEMBER_TEXT_MAX], address[RB_MEMBER_TEXT_MAX];
-    uint64_t order;   /* counts the peers as they join */
-    uint32_t gateway; /* of a distant server: its cluster's number */
+    uint64_t order;    /* counts the peers as they join */
+    uint32_t gateway;  /* of a distant server: its cluster's number */
+    uint32_t protocol; /* of a peer (proto/protocol.h) */
     bool ringbus, explicit;
     bool accepted;      /* the peer dialled its first route */
     bool authenticated; /* one of the two has accepted the other's login */

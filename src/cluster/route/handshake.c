@@ -230,6 +230,7 @@ static void join(struct rb_route *route, const struct rb_info *info, uint32_t po
         .shard = conn->core->options.shard_index,
         .dialled = dialer != NULL,
         .explicit = dialer != NULL && dialer->origin == RB_DIAL_CONFIGURED,
+        .protocol = rb_info_protocol(info),
         .ringbus = info->ringbus_version.len > 0,
         .renews = info->renews && dialer == NULL,
         .replication = replication_of(route, info),

@@ -203,12 +203,14 @@ static bool about_peer(void *ctx, uint32_t peer, const struct rb_account *accoun
     if (!rb_members_is_there(routes->members, (struct rb_member_ref){ peer, name->generation })) {
         struct rb_member member = rb_members_get(routes->members, peer);
         name->generation = member.ref.generation;
+        name->protocol = member.protocol;
         memcpy(name->text, member.name, sizeof(name->text));
     }
     struct rb_route_stats stats = rb_members_stats(routes->members, peer, slot);
     memcpy(ret_about->name, name->text, sizeof(ret_about->name));
     ret_about->cid = stats.cid;
     ret_about->traces = stats.traces != 0;
+    ret_about->spares_plain = rb_protocol_has(name->protocol, RB_FEATURE_ONLY_QUEUE);
     return true;
 }
 

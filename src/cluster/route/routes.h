@@ -47,7 +47,7 @@ struct rb_routes {
     struct rb_interest_walk sweep_walk;
     /* Copies of the members' names, so that a traced message takes no lock. */
     struct rb_route_name {
-        uint32_t generation;
+        uint32_t generation, protocol;
         char text[RB_PEER_NAME_MAX];
     } names[RB_PEERS_MAX];
 };

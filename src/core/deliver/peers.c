@@ -131,8 +131,27 @@ static uint64_t peers_with_leafs(const struct rb_delivery *d)
     return peers;
 }
 
-/* Passes a message that was published here to a member behind a leaf node, or else a gateway. Such
- * links carry no message for a group alone, so none of their kind may have plain interest. */
+/* Returns the peers that can give the message to a member of `queue` without repeating it to a plain
+ * subscriber. A route names one flag only, and those of a handover go first. */
+static uint64_t peers_without_repeats(const struct rb_delivery *d, const struct rb_match *match,
+                                      struct rb_slice queue)
+{
+    const struct rb_core_cluster *const cluster = &d->core->cluster;
+    const uint64_t plain = cluster->live & (match->remote.peers | peers_with_leafs(d));
+    const bool has_flag = is_of_clients(queue) && (d->msg->flags & RB_MSG_HANDOVER) == 0;
+    uint64_t peers = cluster->live & ~plain;
+    for (uint64_t rest = has_flag ? plain : 0; rest != 0; rest &= rest - 1) {
+        struct rb_peer_about about;
+        if (cluster->about(cluster->ctx, (uint32_t)__builtin_ctzll(rest), d->account, &about) &&
+            about.spares_plain) {
+            peers |= rest & -rest;
+        }
+    }
+    return peers;
+}
+
+/* Passes a message that was published here to a member behind a leaf node, or else a gateway. Plain
+ * subscribers there would get it twice, so it takes a kind of link only if none has plain interest. */
 static bool pass_beyond(struct rb_delivery *d, struct rb_slice queue)
 {
     if (!d->core->beyond_cluster || d->way != NULL || d->msg->origin.kind > RB_ORIGIN_CLIENT ||
@@ -158,12 +177,12 @@ static bool pass_beyond(struct rb_delivery *d, struct rb_slice queue)
 }
 
 /* Passes a message on to another server with members of the group, when this node was chosen and
- * its members have left or refuse it. Servers with plain subscribers are left out: these would get the
- * message twice. It does not come here again, since the route has told of the members' end before. */
+ * its members have left or refuse it. It does not come here again, since the route has told of
+ * the members' end before. */
 void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
                          const struct rb_match_group *group)
 {
-    uint64_t able = d->core->cluster.live & ~match->remote.peers & ~peers_with_leafs(d);
+    const uint64_t able = peers_without_repeats(d, match, group->queue);
     uint32_t weight = 0, dest = DEST_NONE;
     for (uint32_t i = 0; i < group->remote_count; i++) {
         const struct rb_remote_weight *remote = &group->remotes[i];
@@ -180,8 +199,7 @@ void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
     routed.queue[0] = group->queue;
     const struct rb_msg *const msg = d->msg;
     struct rb_msg onward = *msg;
-    onward.flags |=
-        RB_MSG_QUEUES_ONLY; /* a subscription that is being made there would get it late */
+    onward.flags |= RB_MSG_QUEUES_ONLY; /* plain subscribers would get it twice, or late */
     d->msg = &onward;
     bool sent = dest != DEST_NONE && rb_delivery_send_to_peers(d, routed.dests.peers, &routed);
     /* A peer looks for members behind its leaf nodes only without that flag. */

@@ -99,7 +99,10 @@ __attribute__((noinline)) static void read_reply(struct rb_account *account, str
 static inline void deliver_by_way(struct rb_account *account, const struct rb_msg *msg,
                                   struct rb_way *way)
 {
-    if (account->core->beyond_cluster || way->from != RB_FROM_ROUTE) {
+    if ((msg->flags & RB_MSG_QUEUES_ONLY) != 0) {
+        (msg->trace == NULL ? rb_deliver_mail : rb_deliver_traced_mail)(account, msg, way->queues,
+                                                                        way->queue_count);
+    } else if (account->core->beyond_cluster || way->from != RB_FROM_ROUTE) {
         (void)rb_deliver_on_way(account, msg, way);
     } else {
         (void)rb_deliver_routed(account, msg, way->queues, way->queue_count, way->hint);
@@ -157,8 +160,6 @@ void rb_deliver_inbound(struct rb_conn *conn, const char *name, struct rb_accoun
     if (msg->header_len >= RB_TRACE_HEADER_MIN &&
         rb_trace_mentioned(rb_slice_of(msg->payload.ptr, msg->header_len))) {
         deliver_traced(conn, name, account, msg, way);
-    } else if ((msg->flags & RB_MSG_QUEUES_ONLY) != 0) {
-        rb_deliver_mail(account, msg, way->queues, way->queue_count);
     } else {
         deliver_by_way(account, msg, way);
     }

@@ -81,3 +81,26 @@ def test_plain_subscriber_gets_no_repeat(binary, start):
         for _ in range(2):  # a message that is passed on takes a longer way than the first round
             settle([*publishers, shy, worker])
         assert payloads(worker, "plain") == [str(at) for at in range(SHARDS)]
+
+
+@on_both
+@pytest.mark.parametrize("headers", [None, {"Nats-Trace-Dest": "trace"}], ids=["plain", "traced"])
+def test_member_beside_a_plain_subscriber_of_a_peer(binary, headers):
+    with Site(4, shards=SHARDS) as site:
+        near, far = routed(site, binary)
+        publishers = [site.client(near) for _ in range(SHARDS)]
+        shy, worker = site.client(near, "shy"), site.client(far)
+        watchers = [site.client(far) for _ in range(SHARDS)]
+        for member in (shy, worker):
+            member.sub("w", "work.*", "team")
+        for watcher in watchers:
+            watcher.sub("plain", "work.*")
+        everybody = [*publishers, shy, worker, *watchers]
+        settle(everybody)
+        sent = sorted("%d.%d" % (at, number) for at in range(SHARDS) for number in range(50))
+        for body in sent:
+            publishers[int(body[0])].pub("work.secret", body, headers=headers)
+        worker.wait(lambda _: len(worker.bodies("w")) >= len(sent))
+        settle(everybody)
+        assert payloads(worker, "w") == sent, "the worker got %d of %d" % (len(worker.bodies("w")), len(sent))
+        assert all(payloads(watcher, "plain") == sent for watcher in watchers)
