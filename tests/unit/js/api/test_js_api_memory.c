@@ -47,6 +47,16 @@ TEST(large_requests_are_dropped_and_small_ones_answered)
     js_rig_expect(rig, "$JS.API.STREAM.PURGE.S", NULL, body, "\"success\":true");
 }
 
+TEST(a_request_that_cannot_be_copied_gets_an_error)
+{
+    struct js_rig *rig = *state;
+    static char body[500000];
+    memset(body, ' ', sizeof(body) - 1);
+    rig->budget.limit_bytes -= LEFT_BYTES - sizeof(body) / 2;
+    js_rig_expect(rig, "$JS.API.STREAM.PURGE.S", NULL, body, "\"err_code\":10023");
+    js_rig_expect(rig, "$JS.API.STREAM.INFO.S", NULL, "", "\"messages\":1,");
+}
+
 TEST(direct_gets_are_refused_while_many_wait)
 {
     struct js_rig *rig = *state;
