@@ -76,7 +76,7 @@ struct rb_disk_op {
     enum rb_disk_kind kind;
     enum rb_err err; /* valid after the completion */
     bool in_flight;
-    bool copies_on_write; /* SPACE: the file system does */
+    bool copies_on_write; /* SPACE: an overwrite takes new blocks, as on btrfs */
     uint32_t flags;
     struct rb_disk_file *file;  /* OPEN: the result */
     const char *name, *name_to; /* relative to the disk's directory; "." is that directory */

@@ -183,8 +183,8 @@ static bool replaces(const struct member *member, const struct rb_join *join)
                           : join->renews && (about->accepted || about->dials));
 }
 
-/* Returns the lowest free slot; -1: there is none. Only the first route announces a renewal, and the
- * peer would add any that overtakes it to the old ones. So the others wait for the pool's dialers. */
+/* Returns the lowest free slot; -1: there is none. A renewal has only one slot at first: its first
+ * route announces it, and the peer would count a second route that overtakes it among the old ones. */
 static int32_t free_slot(const struct member *member)
 {
     const struct rb_route_pool pool = atomic_load(&member->pool);

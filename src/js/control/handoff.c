@@ -86,9 +86,7 @@ bool rb_js_hand_off(struct rb_js_request *request, uint32_t home)
                                      .account_name = request->account->ledger->name,
                                      .number = request->ticket,
                                      .body = rb_out_slice(&out) };
-    const bool sent =
-        !out.failed && !alternates.failed && rb_js_call_send_through(js, &call, request->shard);
-    if (sent) {
+    if (!out.failed && !alternates.failed && rb_js_call_send_through(js, &call, request->shard)) {
         request->ticket = 0;
         rb_js_request_free(request);
     } else {

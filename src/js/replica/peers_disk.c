@@ -5,6 +5,7 @@
  *
  * Frames tell the peers when space is not FREE. The home gives its leads away when space is EXHAUSTED, and
  * when writes are STUCK or FAILING. */
+#include "base/number.h"
 #include "js/replica/replica_inside.h"
 
 #define SPENT_FILES_MAX 5u /* of a log that followers hold on a full disk */
@@ -40,8 +41,7 @@ static void log_change(const struct rb_js_peers *p, const struct rb_js_disk *bef
 
 static uint64_t durable_position(const struct rb_js_peers *p, const struct rb_wal_stats *stats)
 {
-    const uint64_t position = p->known.base + stats->durable;
-    return position > p->durable ? position : p->durable;
+    return rb_max(p->known.base + stats->durable, p->durable);
 }
 
 bool rb_js_disk_beat(struct rb_js_peers *p)
