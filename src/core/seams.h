@@ -94,7 +94,7 @@ struct rb_core_shards {
 };
 
 #define RB_PEER_NAME_MAX 256
-/** Another server, as a trace describes it. */
+/** What the core knows of another server, mostly for traces. */
 struct rb_peer_about {
     char name[RB_PEER_NAME_MAX];
     uint8_t kind;      /* enum rb_trace_kind */
