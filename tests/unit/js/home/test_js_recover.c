@@ -12,11 +12,17 @@
 #include "storage/disk/sim.h"
 #include "test.h"
 
-static struct js_rig *open_with_log_files(uint64_t file_bytes)
+static struct js_rig *unopened_rig(uint64_t seed)
 {
     struct js_rig *rig = malloc(sizeof(*rig));
     assert_non_null(rig);
-    js_rig_init(rig, 11);
+    js_rig_init(rig, seed);
+    return rig;
+}
+
+static struct js_rig *open_with_log_files(uint64_t file_bytes)
+{
+    struct js_rig *rig = unopened_rig(11);
     rig->wal_file_bytes = file_bytes;
     js_rig_open(rig);
     return rig;
@@ -225,9 +231,7 @@ TEST(given_up_before)
 /* The log is used up: publishes are refused by name, checkpoints make room, and it goes on by itself. */
 TEST(full_log)
 {
-    struct js_rig *rig = malloc(sizeof(*rig));
-    assert_non_null(rig);
-    js_rig_init(rig, 12);
+    struct js_rig *rig = unopened_rig(12);
     rig->wal_file_bytes = 2u << 20;
     rig->wal_files_max = 4;
     js_rig_open(rig);
@@ -264,9 +268,7 @@ TEST(full_log)
 /* On a full log what gives space back is still taken, reads go on, and afterwards publishes as well. */
 TEST(full_log_is_purged)
 {
-    struct js_rig *rig = malloc(sizeof(*rig));
-    assert_non_null(rig);
-    js_rig_init(rig, 13);
+    struct js_rig *rig = unopened_rig(13);
     rig->wal_file_bytes = 2u << 20;
     js_rig_open(rig);
     assert_non_null(
@@ -374,17 +376,22 @@ TEST(waiting_commands_keep_their_room)
     close_rig(rig);
 }
 
+static void publish_large(struct js_rig *rig, const char *subject, int count)
+{
+    static char body[20000];
+    memset(body, 'b', sizeof(body) - 1);
+    for (int i = 0; i < count; i++) {
+        js_rig_expect(rig, subject, NULL, body, "\"seq\"");
+    }
+}
+
 /* What ordinary growth leaves free in addition, if the file system under a quota copies on write. */
 static uint64_t bytes_for_old_extents(struct js_rig *rig, uint64_t quota_bytes)
 {
     struct rb_sim_disk_options disk = { .capacity_bytes = quota_bytes, .hides_capacity = true };
-    static char body[20000];
-    memset(body, 'b', sizeof(body) - 1);
     rb_sim_disk_set(rig->disk, &disk);
     js_rig_make(rig, "{\"name\":\"R\",\"subjects\":[\"r\"]}");
-    for (int i = 0; i < 200; i++) {
-        js_rig_expect(rig, "r", NULL, body, "\"seq\"");
-    }
+    publish_large(rig, "r", 200);
     rb_js_checkpoint(js_rig_stream(rig, "R"), true);
     js_rig_advance(rig, UINT64_C(2000000000));
     uint64_t gap_bytes[2];
@@ -399,7 +406,7 @@ static uint64_t bytes_for_old_extents(struct js_rig *rig, uint64_t quota_bytes)
     return gap_bytes[1] - gap_bytes[0];
 }
 
-/* Between two probes, old extents of the log could else use up the reserve of a qgroup. */
+/* Between two probes, old extents of the log could otherwise use up the reserve of a qgroup. */
 TEST(log_counts_twice_under_a_quota_with_copy_on_write)
 {
     struct js_rig *rig = open_rig();
@@ -422,18 +429,12 @@ TEST(old_extents_count_for_an_eighth_of_a_small_quota)
 
 TEST(log_keeps_small_files_until_the_first_probe)
 {
-    struct js_rig *rig = malloc(sizeof(*rig));
-    assert_non_null(rig);
-    js_rig_init(rig, 11);
+    struct js_rig *rig = unopened_rig(11);
     rig->wal_file_bytes_min = 64u << 10;
     js_rig_open(rig);
-    static char body[20000];
-    memset(body, 'b', sizeof(body) - 1);
     js_rig_make(rig, "{\"name\":\"R\",\"subjects\":[\"r\"]}");
     assert_int_equal(rig->js->space.share.log_file_bytes_max, 1u << 20);
-    for (int i = 0; i < 100; i++) {
-        js_rig_expect(rig, "r", NULL, body, "\"seq\"");
-    }
+    publish_large(rig, "r", 100);
     js_rig_advance(rig, UINT64_C(2000000000));
     assert_int_equal(rig->js->space.share.log_file_bytes_max, 0);
     close_rig(rig);
@@ -684,9 +685,7 @@ TEST(half_restored)
 /* A shard takes a turn when the disk has something for it or when something is due, and not because the last turn did something. */
 TEST(starts_by_itself)
 {
-    struct js_rig *rig = malloc(sizeof(*rig));
-    assert_non_null(rig);
-    js_rig_init(rig, 5);
+    struct js_rig *rig = unopened_rig(5);
     for (uint32_t life = 0; life < 3; life++) {
         js_rig_start(rig);
         (void)js_rig_turn(rig);
