@@ -53,7 +53,8 @@ def test_btrfs_quota(binary, evidence, quota):
                         until_taken(js, ledger)
                         fill(server, js, ledger)
                     assert server.page("/healthz") == {"status": "ok"}
-                    assert max(file.stat().st_size for file in pathlib.Path(store).rglob("*.wal")) <= quota * MB // 16
+                    sizes = run("find", store, "-ignore_readdir_race", "-name", "*.wal", "-printf", "%s ")  # the log renames its files
+                    assert max(map(int, sizes.split())) <= quota * MB // 16
                 if restarts:
                     server.stop(signal.SIGKILL)
                     server.start()
