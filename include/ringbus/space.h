@@ -23,7 +23,7 @@ struct rb_space_share {
     uint64_t owed_bytes, claimed_bytes;
     /* the home's log keeps files of this size at least, as its reserve for a full disk */
     uint64_t log_file_bytes;
-    /* and lets them grow to this size at most, while a quota may hide behind the free space; 0: any */
+    /* the log's files grow to this size at most, until the server has probed for a quota; 0: no bound */
     uint64_t log_file_bytes_max;
     bool known;        /* the disk has told its free space */
     bool awaits_probe; /* the start has not looked for a quota yet, so compaction waits */

@@ -132,7 +132,7 @@ static uint64_t peers_with_leafs(const struct rb_delivery *d)
 }
 
 /* Returns the peers that can give the message to a member of `queue` without repeating it to a plain
- * subscriber. A route names one flag only, and those of a handover go first. */
+ * subscriber. A routed message carries one flag only, and a handover's flag displaces RB_ONLY_QUEUE. */
 static uint64_t peers_without_repeats(const struct rb_delivery *d, const struct rb_match *match,
                                       struct rb_slice queue)
 {
@@ -151,7 +151,7 @@ static uint64_t peers_without_repeats(const struct rb_delivery *d, const struct 
 }
 
 /* Passes a message that was published here to a member behind a leaf node, or else a gateway. Plain
- * subscribers there would get it twice, so it takes a kind of link only if none has plain interest. */
+ * subscribers there would get it twice, so it skips all leaf nodes, or all gateways, if one has any. */
 static bool pass_beyond(struct rb_delivery *d, struct rb_slice queue)
 {
     if (!d->core->beyond_cluster || d->way != NULL || d->msg->origin.kind > RB_ORIGIN_CLIENT ||
@@ -177,8 +177,8 @@ static bool pass_beyond(struct rb_delivery *d, struct rb_slice queue)
 }
 
 /* Passes a message on to another server with members of the group, when this node was chosen and
- * its members have left or refuse it. It does not come here again, since the route has told of
- * the members' end before. */
+ * its members have left or refuse it. The message does not come back, since the route has
+ * already told the peer that they left. */
 void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
                          const struct rb_match_group *group)
 {

@@ -149,7 +149,7 @@ struct rb_js_request *rb_js_request_receive(struct rb_js_account *account,
                                             const struct rb_js_request_parts *parts);
 /** Counts a request that gets no answer; an advisory tells of those once a second at most. */
 void rb_js_request_dropped(struct rb_js_account *account);
-/** Ends a request for which there is no room: a single server that lacks memory says so, any other drops it. */
+/** Frees a request that the server cannot keep. A single server that lacks memory answers 10023; otherwise it is dropped. */
 void rb_js_request_give_up(struct rb_js_request *request);
 /**
  * A request about a stream that another server of the cluster received and validated, to be answered
