@@ -31,7 +31,7 @@ unit_files = {
   'js/leader': ['js_batch', 'js_brake', 'js_fast_batch'],
   'js/lifecycle': ['js_checkpoint', 'js_replicated', 'js_role', 'js_staging', 'js_update'],
   'js/consumer': ['js_consumer', 'js_consumer_acks', 'js_consumer_config', 'js_consumer_pull', 'js_consumer_push',
-    'js_consumer_random', 'js_consumer_sets', 'js_dead_letters', 'js_delays', 'js_order'],
+    'js_consumer_random', 'js_consumer_sets', 'js_dead_letters', 'js_delays', 'js_order', 'js_rate'],
   'js/source': ['js_epochs', 'js_source', 'js_source_history'],
   'js/snapshot': ['js_snapshots'],
   'js/meta': ['js_answers', 'js_assign', 'js_claims', 'js_locks', 'js_meta', 'js_moves', 'js_outdated', 'js_place',

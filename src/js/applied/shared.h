@@ -24,6 +24,7 @@ struct rb_js_consumer {
     uint32_t subject_count, filter_count; /* equal, or 1 and 0 */
     struct rb_msgstore_cursor *cursor;    /* over the messages that they match */
     struct rb_slice dead_letter_stream;   /* in `config`; empty: none */
+    uint32_t max_deliver_rate;            /* a second; 0: no limit */
 
     /* The positions that clients see: those of `applied`, and what the leader has sent since. */
     struct rb_js_consumer_position delivered, ack_floor;

@@ -214,6 +214,7 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command_con
     rb_js_meta_copy_changed(consumer);
     if (rb_js_stream_leads(stream)) {
         rb_js_consumer_opened(consumer);
+        leader->rate_full_ns = 0; /* no leader has delivered before */
         if (leader->flow != NULL) {
             leader->flow->compares = false; /* the answer has the epochs */
         }

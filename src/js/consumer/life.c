@@ -89,6 +89,7 @@ bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_comi
         rb_js_dead_stop(consumer);
     }
     consumer->dead_letter_stream = settings.dead_letter_stream;
+    consumer->max_deliver_rate = settings.max_deliver_rate;
     const bool counted = consumer->config != NULL;
     if (counted) {
         count_in_tier(consumer, -1);

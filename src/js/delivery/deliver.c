@@ -603,11 +603,13 @@ void rb_js_consumers_log_more(struct rb_js_stream *stream)
 static uint32_t deliver(struct rb_js_consumer *consumer, uint32_t max, enum delivery_step *ret_last)
 {
     struct delivery_run run;
+    const bool limited = consumer->max_deliver_rate > 0;
+    const uint32_t allowed = limited ? rb_js_rate_allows(consumer, max) : max;
     uint32_t sent = 0;
     *ret_last = STEP_SENT;
     begin(&run, consumer);
     consumer->leader->resume_ns = 0;
-    while (sent < max) {
+    while (sent < allowed) {
         enum delivery_step step = deliver_one(&run);
         *ret_last = step;
         if (step == STEP_STOP || step == STEP_NOBODY) {
@@ -616,6 +618,9 @@ static uint32_t deliver(struct rb_js_consumer *consumer, uint32_t max, enum deli
         sent += step == STEP_SENT;
     }
     rb_free(run.js->budget, run.scratch, run.scratch_cap);
+    if (limited) {
+        rb_js_rate_pay(consumer, sent);
+    }
     return sent;
 }
 

@@ -122,6 +122,8 @@ uint64_t rb_js_pulls_asked(const struct rb_js_consumer *consumer, uint64_t max);
 void rb_js_pull_served(struct rb_js_consumer *consumer, struct rb_js_pull *pull, uint64_t bytes);
 /** Call when there is nothing to deliver: ends pulls that do not wait. */
 void rb_js_pulls_nothing_left(struct rb_js_consumer *consumer);
+/** Call when the rate holds messages back: ends pulls that do not wait and have got a message. */
+void rb_js_pulls_held_back(struct rb_js_consumer *consumer);
 /** Ends expired pulls and sends heartbeats. Returns when to check again. */
 uint64_t rb_js_pulls_due(struct rb_js_consumer *consumer);
 
@@ -152,6 +154,14 @@ void rb_js_consumer_flow_idle(struct rb_js_consumer *consumer);
 void rb_js_consumer_heartbeat(struct rb_js_consumer *consumer, struct rb_slice to);
 /** Sends the heartbeat of a push consumer if due. Returns when to check again. */
 uint64_t rb_js_consumer_beat_due(struct rb_js_consumer *consumer);
+
+/* rate.c */
+/** Gives a new leader its bucket. */
+void rb_js_rate_open(struct rb_js_consumer *consumer);
+/** How many messages a consumer with a rate may send now, `max` at most. */
+uint32_t rb_js_rate_allows(const struct rb_js_consumer *consumer, uint32_t max);
+/** Pays for those that it has sent. If it may send no more, it runs again when it may. */
+void rb_js_rate_pay(struct rb_js_consumer *consumer, uint32_t count);
 
 /* outbox.c */
 /** True if no further delivery may be added. */

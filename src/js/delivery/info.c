@@ -122,6 +122,11 @@ struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, s
                    ? RB_S("each pending message waits for the ack of an earlier one with its key")
                    : RB_S("65536 keys have an unacknowledged message, and no more may");
     }
+    if (leader->rate_due_ns != 0) {
+        (void)snprintf(out, cap, RB_JS_MAX_DELIVER_RATE " of %u a second is reached",
+                       consumer->max_deliver_rate);
+        return rb_slice_text(out);
+    }
     return rb_slice_text(why_now(consumer));
 }
 

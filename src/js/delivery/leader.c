@@ -92,6 +92,7 @@ void rb_js_consumer_leader_open(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_leader *leader = consumer->leader;
     forget_unlogged(consumer);
+    rb_js_rate_open(consumer);
     leader->deliveries_from = consumer->next_seq;
     leader->active_ns = leader->sent_ns = rb_js_consumer_js(consumer)->now_ns;
     for (struct rb_js_unacked_entry *entry = rb_js_unacked_first(&consumer->applied.unacked);
@@ -113,6 +114,7 @@ void rb_js_consumer_use_config(struct rb_js_consumer *consumer)
     const struct rb_js_consumer_config *config = consumer->config;
     leader->paused =
         config->pause_until != RB_DOC_NO_TIME && config->pause_until > (int64_t)js->wall_ns;
+    leader->rate_due_ns = 0; /* the next run finds it for the new rate */
     if (config->flow_control && leader->flow == NULL) {
         /* without memory there is no flow control */
         leader->flow = rb_alloc(consumer->stream->budget, sizeof(*leader->flow));

@@ -426,6 +426,16 @@ void rb_js_pulls_nothing_left(struct rb_js_consumer *consumer)
     }
 }
 
+/* The others wait for their first message, because a 404 would tell them that the consumer has none. */
+void rb_js_pulls_held_back(struct rb_js_consumer *consumer)
+{
+    RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &consumer->leader->pulls, link) {
+        if (pull->served) {
+            (void)end_impatient(consumer, pull);
+        }
+    }
+}
+
 /* True if the heartbeat or the end of a pull is due. */
 static bool some_due(const struct rb_js_consumer *consumer, uint64_t now_ns)
 {
@@ -445,7 +455,8 @@ uint64_t rb_js_pulls_due(struct rb_js_consumer *consumer)
     struct rb_js_consumer_leader *leader = consumer->leader;
     uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns, due_ns = UINT64_MAX;
     bool delivers = !rb_list_empty(&consumer->link) || leader->wait.waiting ||
-                    leader->resume_ns > now_ns || consumer->stream->consumers_rest;
+                    leader->resume_ns > now_ns || leader->rate_due_ns != 0 ||
+                    consumer->stream->consumers_rest;
     bool end = !delivers && some_due(consumer, now_ns);
     RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &leader->pulls, link) {
         if (pull->expires_ns != 0 && now_ns >= pull->expires_ns) {

@@ -103,6 +103,7 @@ void rb_js_consumer_timer(struct rb_js_consumer *consumer, struct rb_timer *time
     due_ns = rb_min(due_ns, rb_js_consumer_is_push(consumer) ? rb_js_consumer_beat_due(consumer)
                                                              : rb_js_pulls_due(consumer));
     due_ns = rb_min(due_ns, wait_due(consumer, &leader->resume_ns));
+    due_ns = rb_min(due_ns, wait_due(consumer, &leader->rate_due_ns));
     due_ns = rb_min(due_ns, wait_due(consumer, &leader->retry_ns));
     due_ns = rb_min(due_ns, position_due(consumer));
     due_ns =

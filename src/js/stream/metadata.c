@@ -7,6 +7,7 @@
 #define PREFIX RB_S("ringbus.")
 #define KEY_SHOWN_MAX 128
 #define TOKEN_MAX 32
+#define RATE_MAX 1000000000u /* a delivery costs at least a nanosecond */
 
 static bool is_key(const struct rb_doc_pair *pair, const char *key)
 {
@@ -95,9 +96,17 @@ static const char *read_consumer_pair(struct rb_slice stream,
                                       const struct rb_doc_pair *pair,
                                       struct rb_js_consumer_settings *settings)
 {
+    if (is_key(pair, RB_JS_MAX_DELIVER_RATE)) {
+        uint64_t rate;
+        if (!rb_slice_decimal(pair->value, 10, &rate) || rate == 0 || rate > RATE_MAX) {
+            return " must be a whole number of deliveries a second, from 1 to 1000000000";
+        }
+        settings->max_deliver_rate = (uint32_t)rate;
+        return NULL;
+    }
     if (!is_key(pair, RB_JS_ORDER_BY) && !is_key(pair, RB_JS_DEAD_LETTER_STREAM)) {
         return " is no setting of a consumer, which has " RB_JS_ORDER_BY
-               " and " RB_JS_DEAD_LETTER_STREAM;
+               ", " RB_JS_DEAD_LETTER_STREAM " and " RB_JS_MAX_DELIVER_RATE;
     }
     if (config->ack_policy != RB_JS_ACK_EXPLICIT) {
         return " needs ack policy explicit";

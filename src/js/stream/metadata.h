@@ -10,6 +10,7 @@
 #define RB_JS_READ_AFTER_WRITE "ringbus.read_after_write"
 #define RB_JS_ORDER_BY "ringbus.order_by"
 #define RB_JS_DEAD_LETTER_STREAM "ringbus.dead_letter_stream"
+#define RB_JS_MAX_DELIVER_RATE "ringbus.max_deliver_rate"
 /** The subject of a request that carries a dead letter, before the stream's name. Its body is an encoded RB_COMMAND_LETTER. */
 #define RB_JS_LETTER_PATH "STREAM.DEAD_LETTER."
 #define RB_JS_LETTERS_DENIED                                                                       \
@@ -26,6 +27,7 @@ struct rb_js_consumer_settings {
     /* 0: no order per key; RB_JS_ORDER_BY_SUBJECT; else bit n is set if token n + 1 is part of the key */
     uint64_t order_tokens;
     struct rb_slice dead_letter_stream; /* in the configuration; empty: none */
+    uint32_t max_deliver_rate;          /* deliveries a second; 0: no limit */
 };
 /** `stream`: the name of the consumer's. */
 struct rb_js_consumer_settings rb_js_consumer_settings(struct rb_slice stream,
