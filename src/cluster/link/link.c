@@ -115,9 +115,9 @@ void rb_link_admit(struct rb_link *link, const struct rb_link_kind *kind)
 bool rb_link_ping(struct rb_link *link, uint32_t ping_max, bool heard)
 {
     struct rb_conn *conn = &link->conn;
-    /* The last PING or its PONG may wait behind messages, or in input that is not read. */
+    /* The last PING or its PONG may wait behind messages, or in input that is not read. A send of the PING's turn has begun after it. */
     bool busy = heard || !conn->credit ||
-                (rb_conn_pending(conn) > BUSY_BYTES && conn->send_started_ns > conn->ping_sent_ns);
+                (rb_conn_pending(conn) > BUSY_BYTES && conn->send_started_ns >= conn->ping_sent_ns);
     conn->pings_out = busy ? 0 : conn->pings_out;
     if (conn->pings_out + 1u > ping_max) {
         rb_conn_log(conn, RB_LOG_INF, "Stale Client Connection - Closing");
