@@ -38,6 +38,8 @@ enum {
     RB_TIMER_LOG,
     RB_TIMER_ACCOUNTS,
     RB_TIMER_PACE,
+    RB_TIMER_FEEDERS,
+    RB_TIMER_HOLDS,
     RB_TIMER_CLUSTER,
     RB_TIMER_SYSTEM,
     RB_TIMER_REPLIES,
@@ -143,6 +145,16 @@ struct rb_buffers {
     uint64_t waiting_bytes;       /* of this pass: input that waits only for the shard */
     uint64_t waiting_bytes_max;   /* of this pass: so much of that weighs nothing */
     uint64_t closing_weight;      /* of this pass; UINT64_MAX: it closes none */
+};
+
+/** The feeders of a shard that receivers hold back by notices (conn/feeders.h). */
+struct rb_feeders {
+    struct rb_map held, links;
+    struct rb_list all;            /* of `held` */
+    struct rb_named_feeder *named; /* NULL: this shard has named none */
+    struct rb_timer timer;
+    uint64_t salt;     /* 0: not drawn yet */
+    uint32_t openings; /* of gates, when `all` was looked at */
 };
 
 struct rb_core {
@@ -256,6 +268,7 @@ struct rb_core {
     struct rb_gates *gates;           /* of the node; NULL: clients are never held back */
     struct rb_timer pace_timer;       /* armed while one of `gated` is only paced (stall.h) */
     uint32_t openings;                /* of gates, when `gated` was looked at */
+    struct rb_feeders feeders;
     struct rb_buffers buffers;
     struct rb_list reserved; /* clients in the reserve, oldest first (conn/admit.h) */
     uint32_t reserved_count, reserve_round;

@@ -7,7 +7,8 @@
 #include "ringbus/check.h"
 
 #define TICKETS 1024u /* of a shard, by cid; a power of two */
-#define ALL_OF_SHARD (RB_GATES_OF_SHARD + RB_GATES_PACED_OF_SHARD) /* the paced ones come last */
+#define FIRST_PACED (RB_GATES_OF_SHARD + RB_GATES_RECEIVERS_OF_SHARD)
+#define ALL_OF_SHARD (FIRST_PACED + RB_GATES_PACED_OF_SHARD)
 #define PACED_TICKETS 8192u /* of the node, by cid; a power of two */
 
 struct rb_gates {
@@ -65,25 +66,30 @@ uint64_t rb_gates_close(struct rb_gates *gates, uint32_t home)
     return close_one_of(gates, home, 0, RB_GATES_OF_SHARD);
 }
 
+uint64_t rb_gates_close_for_receiver(struct rb_gates *gates, uint32_t home)
+{
+    return close_one_of(gates, home, RB_GATES_OF_SHARD, FIRST_PACED);
+}
+
 uint64_t rb_gates_close_paced(struct rb_gates *gates, uint32_t home)
 {
-    return close_one_of(gates, home, RB_GATES_OF_SHARD, ALL_OF_SHARD);
+    return close_one_of(gates, home, FIRST_PACED, ALL_OF_SHARD);
 }
 
 bool rb_gates_is_paced(uint64_t ticket)
 {
-    return (ticket >> 32) % ALL_OF_SHARD >= RB_GATES_OF_SHARD;
+    return (ticket >> 32) % ALL_OF_SHARD >= FIRST_PACED;
 }
 
-static bool is_closed(const struct rb_gates *gates, uint64_t ticket)
+bool rb_gates_is_closed(const struct rb_gates *gates, uint64_t ticket)
 {
-    return atomic_load_explicit(&gates->turns[ticket >> 32], memory_order_relaxed) ==
-           (uint32_t)ticket;
+    return ticket != 0 && atomic_load_explicit(&gates->turns[ticket >> 32], memory_order_relaxed) ==
+                              (uint32_t)ticket;
 }
 
 void rb_gates_open(struct rb_gates *gates, uint64_t ticket)
 {
-    rb_assert(is_closed(gates, ticket));
+    rb_assert(rb_gates_is_closed(gates, ticket));
     atomic_store_explicit(&gates->turns[ticket >> 32], (uint32_t)ticket + 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&gates->openings, 1, memory_order_release); /* invariant 3 */
 }
@@ -96,7 +102,7 @@ static _Atomic uint64_t *entry_of(const struct rb_gates *gates, uint32_t shard, 
 static uint64_t closed_ticket(const struct rb_gates *gates, const _Atomic uint64_t *entry)
 {
     uint64_t ticket = atomic_load_explicit(entry, memory_order_relaxed);
-    return ticket != 0 && is_closed(gates, ticket) ? ticket : 0;
+    return rb_gates_is_closed(gates, ticket) ? ticket : 0;
 }
 
 void rb_gates_name(struct rb_gates *gates, uint64_t ticket, uint32_t shard, uint64_t cid)

@@ -23,7 +23,8 @@
 
 #include "ringbus/errors.h"
 
-#define RB_GATES_OF_SHARD 64 /* gates that a shard can close at once */
+#define RB_GATES_OF_SHARD 64 /* gates that the streams of a shard can close at once */
+#define RB_GATES_RECEIVERS_OF_SHARD 4096
 #define RB_GATES_PACED_OF_SHARD 1024
 #define RB_GATES_FREE_BYTES (64u << 10)
 
@@ -38,9 +39,13 @@ void rb_gates_destroy(struct rb_gates *gates); /* NULL is allowed */
  * back.
  */
 uint64_t rb_gates_close(struct rb_gates *gates, uint32_t home);
+/** The same for a receiver. It cannot use up the gates of streams. */
+uint64_t rb_gates_close_for_receiver(struct rb_gates *gates, uint32_t home);
 /** The same for a paced gate. */
 uint64_t rb_gates_close_paced(struct rb_gates *gates, uint32_t home);
 bool rb_gates_is_paced(uint64_t ticket);
+/** False for ticket 0. */
+bool rb_gates_is_closed(const struct rb_gates *gates, uint64_t ticket);
 /**
  * Opens a gate, on the thread that closed it. The caller then wakes the shards with clients that it
  * named.

@@ -7,7 +7,7 @@ libraries += {'src/core': {
     'account': ['account.c', 'bindings.c', 'copy.c', 'domain.c', 'imports.c', 'leaf_interest.c', 'mapping.c', 'perms.c', 'records.c',
       'replies.c', 'share.c', 'subscribe.c'],
     'conn': ['admit.c', 'buffers.c', 'client_info.c', 'codec.c', 'codec_out.c', 'codec_s2.c', 'codec_tls.c', 'codec_ws.c', 'conn.c',
-      'errors.c', 'input.c', 'output.c', 'refusals.c', 'responses.c', 'sockets.c', 'stall.c', 'subs.c', 'verdict.c', 'visit.c',
+      'errors.c', 'feeders.c', 'input.c', 'output.c', 'refusals.c', 'responses.c', 'sockets.c', 'stall.c', 'subs.c', 'verdict.c', 'visit.c',
       'watermark.c', 'wire_log.c'],
     'deliver': ['deliver.c', 'delivery.c', 'extension.c', 'handover.c', 'internal.c', 'latency.c', 'latency_remote.c', 'leafs.c',
       'letter_guard.c', 'peers.c', 'repeats.c', 'request.c', 'request_info.c', 'response.c', 'service.c', 'trace.c', 'trace_remote.c',

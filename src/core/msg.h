@@ -33,16 +33,23 @@ enum rb_origin_kind {
     RB_ORIGIN_GATEWAY
 };
 
+/* A feeder behind a link, or a consumer's window (conn/feeders.h). The link's FROM has the same bits. */
+#define RB_FEEDER_ID 0x3fffffffu /* never 0 */
+#define RB_FEEDER_WINDOW                                                                           \
+    0x40000000u /* it has its messages in store, and can wait for the receiver */
+#define RB_FEEDER_SLOWED 0x80000000u /* it was held back already when it published the message */
+
 /**
  * Where a message entered this server. It travels with the message to every shard, and has no
  * padding. Zeroed: the server itself published the message.
  */
 struct rb_origin {
-    uint64_t cid;   /* of the connection that brought it */
-    uint32_t peer;  /* of a route: the server that sent it */
-    uint16_t shard; /* which has that connection */
-    uint8_t kind;   /* enum rb_origin_kind */
-    bool no_echo;   /* that connection does not get the message itself */
+    uint64_t cid;    /* of the connection that brought it */
+    uint32_t feeder; /* RB_FEEDER_*; 0: none, or the client itself */
+    uint8_t peer;    /* of a route: the server that sent it */
+    uint8_t shard;   /* which has that connection, or the window */
+    uint8_t kind;    /* enum rb_origin_kind */
+    bool no_echo;    /* that connection does not get the message itself */
 };
 
 /** One message on its way. Slices are borrowed for the call. */
@@ -80,6 +87,11 @@ static inline bool rb_msg_is_routed(const struct rb_msg *msg)
 static inline bool rb_msg_is_remote(const struct rb_msg *msg)
 {
     return msg->origin.kind >= RB_ORIGIN_ROUTE;
+}
+
+static inline bool rb_msg_has_window(const struct rb_msg *msg)
+{
+    return (msg->origin.feeder & RB_FEEDER_WINDOW) != 0;
 }
 
 static inline bool rb_msg_is_js_request(const struct rb_msg *msg)

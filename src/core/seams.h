@@ -64,6 +64,13 @@ struct rb_interest_notice {
     bool for_routes, for_gateways;
 };
 
+/** A receiver has named a feeder at its gate (conn/feeders.h). */
+struct rb_feeder_notice {
+    uint64_t cid; /* of the link; 0: it is a window */
+    uint64_t ticket, since_ns;
+    uint32_t id;
+};
+
 /** How the core reaches the other shards of its node. `account` is an account's id. */
 struct rb_core_shards {
     /** Sends `msg` to `shard`, with the queue groups in which the shard must choose a member. */
@@ -86,6 +93,8 @@ struct rb_core_shards {
      * is the cluster's. False: not sent.
      */
     bool (*frame)(void *ctx, uint32_t to, struct rb_slice mark, struct rb_slice body);
+    /** Sends a notice to `shard`, which calls rb_feeders_notice. False: not sent. */
+    bool (*hold)(void *ctx, uint32_t shard, const struct rb_feeder_notice *notice);
     /** Returns a phase (cut.h) that begins soon. A match in it or later sees this shard's present interest. */
     uint64_t (*cut)(void *ctx);
     /** True once all shards have published what they matched before that phase. */

@@ -378,7 +378,11 @@ static inline bool rb_js_is_admitting(const struct rb_js_account *account, struc
  */
 bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_slice subject,
                 struct rb_slice reply, uint32_t header_len, struct rb_slice payload);
-/** The same for a body without headers or a reply subject. */
+/** The same, so that the receiver can fill the window with that `feeder` (core/conn/feeders.h). */
+bool rb_js_send_in_window(struct rb_js_account *account, struct rb_slice to,
+                          struct rb_slice subject, struct rb_slice reply, uint32_t header_len,
+                          struct rb_slice payload, uint32_t feeder);
+/** As rb_js_send(), for a body without headers or a reply subject. */
 void rb_js_send_body(struct rb_js_account *account, struct rb_slice to, struct rb_slice body);
 #define RB_JS_STATUS_MAX 1024u
 /** The bytes that rb_js_send_status() sends, in `out`; empty: they are too many. */

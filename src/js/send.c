@@ -5,13 +5,20 @@
 #include "js/js.h"
 #include "proto/reserved.h"
 
-bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_slice subject,
-                struct rb_slice reply, uint32_t header_len, struct rb_slice payload)
+bool rb_js_send_in_window(struct rb_js_account *account, struct rb_slice to,
+                          struct rb_slice subject, struct rb_slice reply, uint32_t header_len,
+                          struct rb_slice payload, uint32_t feeder)
 {
     /* A client chose `to`, in a request or a configuration, so it must not address the server's own
      * functions. */
     return !rb_reserved_js(to) &&
-           rb_account_deliver(account->account, to, subject, reply, header_len, payload);
+           rb_account_deliver(account->account, to, subject, reply, header_len, payload, feeder);
+}
+
+bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_slice subject,
+                struct rb_slice reply, uint32_t header_len, struct rb_slice payload)
+{
+    return rb_js_send_in_window(account, to, subject, reply, header_len, payload, 0);
 }
 
 void rb_js_send_body(struct rb_js_account *account, struct rb_slice to, struct rb_slice body)
@@ -60,7 +67,7 @@ static void advise(struct rb_js *js, struct rb_account *account, struct rb_slice
     rb_json_object_end(&out);
     if (!out.failed) {
         (void)rb_account_deliver(account, subject, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0,
-                                 rb_out_slice(&out));
+                                 rb_out_slice(&out), 0);
     }
     rb_out_deinit(&out);
 }

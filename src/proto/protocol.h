@@ -28,6 +28,7 @@ enum rb_feature {
     RB_FEATURE_LAG_IN_PONG = RB_PROTOCOL_0_5,     /* for the watermark */
     RB_FEATURE_BINDINGS = RB_PROTOCOL_0_5,        /* it translates the names of accounts */
     RB_FEATURE_SUCCESSION = RB_PROTOCOL_0_5,      /* js/leader/succession.h */
+    RB_FEATURE_HOLDS = RB_PROTOCOL_0_5,           /* cluster/link/holds.h */
     /* of a cluster */
     RB_FEATURE_ANY_HOME = RB_PROTOCOL_0_3, /* a replica need not be in its account's home */
     RB_FEATURE_VERSION_COMMAND = RB_PROTOCOL_0_5,

@@ -30,7 +30,13 @@ enum rb_route_op_kind {
     RB_ROUTE_PONG, /* text: a ringbus's lag */
     RB_ROUTE_OK,
     RB_ROUTE_ERR, /* text: without the quotes */
+    /* ringbus's own (cluster/link/holds.h) */
+    RB_ROUTE_FROM, /* feeder */
+    RB_ROUTE_HOLD, /* feeder, hold */
 };
+
+/** How a feeder is held back. The numbers are on the wire. */
+enum rb_hold { RB_HOLD_NONE, RB_HOLD_PACE, RB_HOLD_STOP };
 
 struct rb_route_op {
     enum rb_route_op_kind kind;
@@ -45,6 +51,8 @@ struct rb_route_op {
     uint32_t header_len;     /* of MSG: 0 without headers */
     struct rb_slice payload; /* headers and body */
     struct rb_buf *buf;      /* when set, `payload` lies in it (hold it to keep the bytes) */
+    uint32_t feeder;         /* set for FROM and HOLD only */
+    enum rb_hold hold;       /* likewise */
 };
 
 enum rb_route_parse {
@@ -101,3 +109,8 @@ size_t rb_route_put_leaf_msg(uint8_t *out, struct rb_slice origin, struct rb_sli
                              struct rb_slice subject, struct rb_slice reply,
                              const struct rb_slice *queues, uint32_t queue_count,
                              uint32_t header_len, uint32_t total_len);
+
+#define RB_ROUTE_FEEDER_LINE_MAX 24
+/** "FROM feeder\r\n" and "HOLD feeder hold\r\n". */
+size_t rb_route_put_from(uint8_t out[RB_ROUTE_FEEDER_LINE_MAX], uint32_t feeder);
+size_t rb_route_put_hold(uint8_t out[RB_ROUTE_FEEDER_LINE_MAX], uint32_t feeder, enum rb_hold hold);

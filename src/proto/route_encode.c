@@ -92,3 +92,16 @@ size_t rb_route_put_leaf_msg(uint8_t *out, struct rb_slice origin, struct rb_sli
     at = put_receivers(at, reply, queues, queue_count);
     return (size_t)(put_sizes(at, true, header_len, total_len) - out);
 }
+
+size_t rb_route_put_from(uint8_t out[RB_ROUTE_FEEDER_LINE_MAX], uint32_t feeder)
+{
+    uint8_t *const at = rb_line_put_u32(put_word(out, RB_S("FROM")), feeder);
+    return (size_t)(rb_line_put(at, RB_S("\r\n")) - out);
+}
+
+size_t rb_route_put_hold(uint8_t out[RB_ROUTE_FEEDER_LINE_MAX], uint32_t feeder, enum rb_hold hold)
+{
+    uint8_t *const at = rb_line_put_u32(put_word(out, RB_S("HOLD")), feeder);
+    *at = ' ';
+    return (size_t)(rb_line_put(rb_line_put_u32(at + 1, hold), RB_S("\r\n")) - out);
+}

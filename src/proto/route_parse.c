@@ -15,6 +15,7 @@
 #include "ringbus/check.h"
 
 #include "base/ascii.h"
+#include "base/number.h"
 #include "proto/line.h"
 
 #define ROUTE_ARGS_MAX (RB_ROUTE_QUEUES_MAX + 8)
@@ -35,6 +36,8 @@ struct route_verb {
 static const struct route_verb route_verbs[] = {
     { "RMSG", 4, RB_ROUTE_MSG, true, false, 1, "processRoutedMsgArgs" },
     { "HMSG", 4, RB_ROUTE_MSG, true, false, 2, "processRoutedHeaderMsgArgs" },
+    { "FROM", 4, RB_ROUTE_FROM, true, false, 0, "FROM" },
+    { "HOLD", 4, RB_ROUTE_HOLD, true, false, 0, "HOLD" },
     { "RS+", 3, RB_ROUTE_SUB, true, false, 0, "processRemoteSub" },
     { "RS-", 3, RB_ROUTE_UNSUB, true, false, 0, "processRemoteUnsub" },
     { "LMSG", 4, RB_ROUTE_MSG, true, true, 2, "processRoutedOriginClusterMsgArgs" },
@@ -295,6 +298,21 @@ static enum rb_route_parse take_interest(struct rb_route_parser *parser,
     return RB_ROUTE_PARSE_OP;
 }
 
+static enum rb_route_parse take_feeder(struct rb_route_parser *parser,
+                                       const struct route_verb *verb, const struct rb_slice *args,
+                                       uint32_t count, struct rb_slice line, struct rb_route_op *op)
+{
+    const bool holds = verb->kind == RB_ROUTE_HOLD;
+    uint64_t feeder, hold = RB_HOLD_NONE;
+    if (count != 1u + holds || !rb_slice_decimal(args[0], 10, &feeder) || feeder > UINT32_MAX ||
+        (holds && (!rb_slice_decimal(args[1], 1, &hold) || hold > RB_HOLD_STOP))) {
+        return fail_route(parser, verb->parser, " Parse Error", line);
+    }
+    op->feeder = (uint32_t)feeder;
+    op->hold = (enum rb_hold)hold;
+    return RB_ROUTE_PARSE_OP;
+}
+
 /* ---- lines ---- */
 
 static enum rb_route_parse fail_long(struct rb_route_parser *parser, const uint8_t *at,
@@ -380,8 +398,9 @@ static inline enum rb_route_parse take_line(struct rb_route_parser *parser, cons
         }
     }
     struct rb_slice line = rb_slice_of(from + 1, (size_t)(*ret_next - from - 1));
-    return verb->kind == RB_ROUTE_MSG ? take_msg(parser, verb, args, count, line, op)
-                                      : take_interest(parser, verb, args, count, line, op);
+    return verb->kind == RB_ROUTE_MSG    ? take_msg(parser, verb, args, count, line, op)
+           : verb->kind >= RB_ROUTE_FROM ? take_feeder(parser, verb, args, count, line, op)
+                                         : take_interest(parser, verb, args, count, line, op);
 }
 
 /* ---- payloads and what is split ---- */

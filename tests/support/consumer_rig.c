@@ -117,8 +117,8 @@ struct rig *consumer_rig_create(void)
     rig->env = (struct rb_env){ rig_now, rig_wall, rig_entropy, rig, { 0 } };
     rb_env_seed(&rig->env, 7);
     struct rb_js *js = &rig->js;
-    js->env = &rig->env;
-    js->core = &rig->core;
+    js->env = rig->core.env = &rig->env;
+    js->core = rig->core_account.core = &rig->core;
     js->budget = &rig->budget;
     js->settings = &rig->settings;
     js->shared = &rig->shared;

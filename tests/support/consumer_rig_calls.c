@@ -102,10 +102,10 @@ char *rig_text_of(struct rb_slice s)
 WRAP(rb_account_deliver);
 bool wrap_rb_account_deliver(struct rb_account *account, struct rb_slice to,
                              struct rb_slice subject, struct rb_slice reply, uint32_t header_len,
-                             struct rb_slice payload)
+                             struct rb_slice payload, uint32_t feeder)
 {
     if (the_rig == NULL) {
-        return real_rb_account_deliver(account, to, subject, reply, header_len, payload);
+        return real_rb_account_deliver(account, to, subject, reply, header_len, payload, feeder);
     }
     struct rig *rig = RB_CONTAINER(account, struct rig, core_account);
     if (rig->quiet) {
@@ -168,7 +168,7 @@ void wrap_rb_js_advise(struct rb_js_account *account, struct rb_slice subject, s
     int len =
         snprintf(text, sizeof(text), "{\"type\":\"%.*s\",%.*s}", RB_S_ARG(type), RB_S_ARG(members));
     (void)wrap_rb_account_deliver(account->account, subject, RB_S(""), RB_S(""), 0,
-                                  rb_slice_of(text, (size_t)len));
+                                  rb_slice_of(text, (size_t)len), 0);
 }
 
 WRAP(rb_js_advise_consumer);
@@ -183,7 +183,7 @@ void wrap_rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_sli
     int len = snprintf(subject, sizeof(subject), "$JS.EVENT.ADVISORY.CONSUMER.%s.%.*s", action,
                        RB_S_ARG(name));
     (void)wrap_rb_account_deliver(stream->account->account, rb_slice_of(subject, (size_t)len),
-                                  RB_S(""), RB_S(""), 0, RB_S("{}"));
+                                  RB_S(""), RB_S(""), 0, RB_S("{}"), 0);
 }
 
 WRAP(rb_service_wanted);

@@ -132,6 +132,8 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
             take_error(link, op.text);
             break;
         case RB_ROUTE_OK:
+        case RB_ROUTE_FROM:
+        case RB_ROUTE_HOLD:
             break;
         }
     }

@@ -302,6 +302,7 @@ static void start(struct rb_leaf *leaf)
     uint64_t first_ns = FIRST_PING_NS + rb_env_below(core->env, FIRST_PING_NS / 5);
     uint64_t interval_ns = rb_leafs_options(leaf->leafs)->ping_interval_ns;
     drop_doc(leaf);
+    rb_holds_begin(&leaf->link.holds, core, leaf->protocol);
     conn->quiet = false;
     rb_conn_make_label(conn);
     rb_conn_log(conn, RB_LOG_INF, "Leafnode connection created for account: %.*s - Remote: %s",

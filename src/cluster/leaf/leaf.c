@@ -131,6 +131,8 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
         break;
     case RB_ROUTE_ACCOUNT:
     case RB_ROUTE_OK:
+    case RB_ROUTE_FROM:
+    case RB_ROUTE_HOLD:
         break;
     }
 }

@@ -248,6 +248,7 @@ static void end(struct rb_link *link)
         rb_link_opening_end(link);
     }
     link->kind->end(link);
+    rb_holds_end(&link->holds, link->conn.core);
     rb_route_parser_deinit(&link->parser);
     if (link->dialer != NULL) {
         rb_dialer_lose(link->dialer);

@@ -80,6 +80,7 @@ bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
 {
     struct rb_conn *conn = &link->conn;
     struct rb_link_traffic traffic = rb_link_traffic_of(conn, account);
+    rb_holds_announce(&link->holds, conn, msg);
     bool written =
         msg->shown.len > 0 && rb_slice_starts(rb_reply_plain(msg->reply), RB_S("$JS.ACK."))
             ? write_delivery(conn, line, msg)
@@ -96,7 +97,7 @@ bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
     if (conn->queued_ns == 0) {
         conn->queued_ns = msg->published_ns;
     }
-    rb_conn_written_msg(conn, msg);
+    rb_conn_written_msg(conn, msg, NULL);
     return true;
 }
 

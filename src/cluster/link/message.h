@@ -60,7 +60,8 @@ static inline void rb_link_read_msg(struct rb_link *link, struct rb_account *acc
                             : conn->type == RB_TYPE_GATEWAY ? RB_ORIGIN_GATEWAY
                                                             : RB_ORIGIN_LEAF,
                     .cid = conn->cid,
-                    .shard = (uint16_t)conn->core->options.shard_index },
+                    .feeder = link->holds.peer_tag,
+                    .shard = (uint8_t)conn->core->options.shard_index },
         .published_ns = conn->core->now_ns,
     };
     conn->in_msgs++;

@@ -253,7 +253,7 @@ void rb_route_deliver(struct rb_route *route, const struct rb_route_op *op)
                           .origin = op->origin,
                           .hint = &route->link.conn.hint };
     rb_link_read_msg(&route->link, account, op, &msg);
-    msg.origin.peer = route->id.ref.peer;
+    msg.origin.peer = (uint8_t)route->id.ref.peer;
     if (!rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES)) {
         msg.flags |= RB_MSG_UNCHECKED;
     }

@@ -409,6 +409,7 @@ uint64_t rb_migrate_arrive(struct rb_migration *migration)
     }
     take_input(twin, state);
     const uint64_t copied_bytes = take_output(twin, state->seg_head);
+    rb_stall_count_window(twin, state->stall.window_bytes);
     if (migration->owes_info) {
         (void)rb_conn_tell_info(twin, false);
     }

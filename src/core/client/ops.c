@@ -93,7 +93,7 @@ static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
                           .from = conn,
                           .origin = { .kind = RB_ORIGIN_CLIENT,
                                       .cid = conn->cid,
-                                      .shard = (uint16_t)core->options.shard_index,
+                                      .shard = (uint8_t)core->options.shard_index,
                                       .no_echo = !conn->echo },
                           .published_ns = core->now_ns,
                           .trace = trace };

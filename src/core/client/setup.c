@@ -185,6 +185,7 @@ void rb_core_deinit(struct rb_core *core)
     rb_ws_deflater_destroy(core->deflater);
     rb_s2_packer_destroy(core->packer);
     rb_visits_deinit(core);
+    rb_feeders_deinit(core);
     rb_map_deinit(&core->logins);
     rb_zones_deinit(&core->zones);
     rb_free(core->budget, core->scratch, RB_CORE_SCRATCH);

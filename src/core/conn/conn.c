@@ -225,7 +225,9 @@ static bool leave_some(struct rb_chore *chore, uint32_t steps)
 
 static void finish_send(struct rb_conn *conn, enum rb_err err)
 {
+    const uint64_t bytes = conn->send_bytes;
     rb_conn_sent(conn);
+    rb_stall_sent(conn, bytes);
     rb_stall_review(conn);
     if (conn->queued_ns != 0) {
         rb_histogram_add(&conn->core->stats.delivery_ns, conn->core->now_ns - conn->queued_ns);
@@ -326,6 +328,7 @@ void rb_conns_init(struct rb_core *core)
     rb_list_init(&core->leaving);
     rb_list_init(&core->reserved);
     rb_buffers_init(core);
+    rb_feeders_init(core);
     rb_chore_init(&core->leave, "withdrawing subscriptions of clients that left", leave_some);
     rb_timer_init(&core->pace_timer, RB_TIMER_PACE);
     core->on_timer[RB_TIMER_CONN] = fire_main;

@@ -4,6 +4,7 @@
 #include "core/core.h"
 #include "base/map.h"
 #include "core/account/account.h"
+#include "core/conn/feeders.h"
 #include "proto/encode.h"
 #include "proto/parse.h"
 #include "ringbus/budget.h"
@@ -84,11 +85,12 @@ struct rb_conn_about {
 
 /** A connection's part in back-pressure from receivers (stall.h). */
 struct rb_stall {
-    uint64_t ticket;        /* of the gate that it has closed as a receiver; 0: none */
-    uint64_t shards;        /* with publishers that it has named there */
-    uint64_t excused_bytes; /* of its output, which do not count against its limit */
-    uint64_t count;         /* times that it held a publisher back */
-    uint64_t free_ns;       /* as a publisher: when the floor has caught up with its input */
+    struct rb_gate gate, window_gate; /* which it closes for publishers, and for windows */
+    uint32_t window_bytes;            /* of its output, in messages with a window */
+    uint32_t window_end;              /* bytes of its output up to the last of those */
+    uint64_t excused_bytes;           /* of its output, which do not count against its limit */
+    uint64_t count;                   /* times that it held a publisher back */
+    uint64_t free_ns; /* as a publisher: when the floor has caught up with its input */
 };
 
 /** A connection's part in buffers.h and sockets.h. */
@@ -152,6 +154,11 @@ struct rb_conn_kind {
     /** For RB_SUB_SELECTS. False: the subscription does not get the message. */
     bool (*selects)(const struct rb_delivery *delivery, const struct rb_sub *sub);
     struct rb_unfinished (*unfinished)(const struct rb_conn *conn); /* may be NULL */
+    /**
+     * Bytes of messages with a window that it keeps until the peer has read or acknowledged others. The kind calls
+     * rb_stall_review() when they have become fewer. May be NULL.
+     */
+    uint64_t (*queued_bytes)(const struct rb_conn *conn);
     /** Goes on with the operation in `again`. False: the connection still waits. */
     bool (*resume)(struct rb_conn *conn);
     /** `timer` fired, and the codec is open. */

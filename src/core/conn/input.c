@@ -249,6 +249,7 @@ void rb_conn_interest_taken(struct rb_core *core)
 
 void rb_conn_look_at_gates(struct rb_core *core)
 {
+    rb_feeders_review(core);
     if (rb_list_empty(&core->gated)) {
         return;
     }

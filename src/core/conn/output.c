@@ -131,7 +131,8 @@ __attribute__((noinline)) static bool end_slow(struct rb_conn *conn)
 {
     const struct rb_budget *budget = conn->core->budget;
     uint64_t max = conn->kind->pending_max(conn), pending = rb_conn_pending(conn);
-    bool exceeds = pending > max + conn->stall.excused_bytes && !rb_conn_is_moving(conn);
+    bool exceeds = pending > max + conn->stall.excused_bytes + conn->stall.window_bytes &&
+                   !rb_conn_is_moving(conn);
     bool takes_rest = rb_budget_is_short(budget, 16) && pending > rb_budget_left(budget) &&
                       pending > conn->core->options.max_payload + (uint64_t)RB_CONN_SEND_BYTES;
     if (rb_list_empty(&conn->buffers.link) && pending > RB_UNKNOWN_PENDING_MAX) {

@@ -129,7 +129,7 @@ static bool deliver_to(struct rb_delivery *d, struct rb_sub *sub)
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return false;
     }
-    rb_conn_written_msg(conn, msg);
+    rb_conn_written_msg(conn, msg, sub);
     count_delivery(d, conn, sub);
     if (conn->perms != NULL && msg->reply.len > 0 && !rb_perms_publish(conn->perms, msg->reply)) {
         rb_conn_allow_response(conn, msg->reply);
@@ -786,17 +786,20 @@ bool rb_delivery_match_on_way(struct rb_account *account, const struct rb_msg *m
 bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
                         uint32_t header_len, struct rb_slice payload)
 {
-    return rb_account_deliver(account, subject, RB_S(""), reply, header_len, payload);
+    return rb_account_deliver(account, subject, RB_S(""), reply, header_len, payload, 0);
 }
 
 bool rb_account_deliver(struct rb_account *account, struct rb_slice to, struct rb_slice subject,
-                        struct rb_slice reply, uint32_t header_len, struct rb_slice payload)
+                        struct rb_slice reply, uint32_t header_len, struct rb_slice payload,
+                        uint32_t feeder)
 {
     struct rb_msg msg = { .subject = to,
                           .shown = subject,
                           .reply = reply,
                           .payload = payload,
                           .header_len = header_len,
+                          .origin = { .feeder = feeder,
+                                      .shard = (uint8_t)account->core->options.shard_index },
                           .published_ns = account->core->now_ns };
     return rb_deliver_publish(account, &msg);
 }

@@ -36,7 +36,8 @@ bool rb_account_publish(struct rb_account *account, struct rb_slice subject, str
 /**
  * Publishes as the server itself to the subscribers of `to`: plain ones, one member of each queue
  * group, on every shard, across imports. They see `subject` (empty: `to`). True if a subscriber got
- * the message.
+ * the message. `feeder`: that of a window of this shard (conn/feeders.h), or 0.
  */
 bool rb_account_deliver(struct rb_account *account, struct rb_slice to, struct rb_slice subject,
-                        struct rb_slice reply, uint32_t header_len, struct rb_slice payload);
+                        struct rb_slice reply, uint32_t header_len, struct rb_slice payload,
+                        uint32_t feeder);

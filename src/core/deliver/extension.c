@@ -95,7 +95,8 @@ static bool refuse(struct rb_account *account, struct rb_slice reply)
         account, reply, RB_S(""), RB_S(""), 0,
         waits ? REFUSAL(10008, "JetStream system temporarily unavailable")
               : REFUSAL(10039, "JetStream not enabled for account: it needs a leaf node "
-                               "remote to an account of the hub that no other remote binds"));
+                               "remote to an account of the hub that no other remote binds"),
+        0);
     return true;
 }
 

@@ -212,7 +212,10 @@ static bool take_response(struct rb_account *exporter, void *ctx, const struct r
     onward.subject = rb_slice_of(reply, rb_writer_len(&out));
     onward.sender = (struct rb_slice){ NULL, 0 };
     /* In the requestor's account the answer is new: it may leave for other servers again. */
-    onward.origin = rb_msg_is_remote(msg) ? (struct rb_origin){ 0 } : msg->origin;
+    if (rb_msg_is_remote(msg)) {
+        onward.origin.kind = RB_ORIGIN_SERVER;
+        onward.origin.cid = msg->origin.feeder == 0 ? 0 : msg->origin.cid;
+    }
     onward.origin.no_echo = false;
     onward.flags = RB_MSG_ANSWER;
     if (response->latency != NULL) {

@@ -39,3 +39,5 @@ bool rb_js_api_is_answering(const struct rb_js_stream *stream, uint64_t before_n
 bool rb_js_api_has_requests(const struct rb_js_stream *stream);
 /** The same for direct gets, and for pulls that wait at the barrier. */
 bool rb_js_api_has_reads(const struct rb_js_stream *stream);
+/** True if a batched get waits for its client to read, which may take long. */
+bool rb_js_api_awaits_reader(const struct rb_js_stream *stream);

@@ -3,7 +3,7 @@
  * The server works on a get at once. If that takes longer (a body must be read from disk, a batch
  * is long), the get goes into the account's list `gets`, and its body or its timer continues it. A
  * batch sends at most TURN_BYTES per turn, so that the receiver's output is flushed in between and
- * the shard can do other work.
+ * the shard can do other work. It waits while its window is full (core/conn/feeders.h).
  *
  *   single:  find -> send
  *   batch:   from `at` on: next message that matches -> send; at the end of `left`, bytes or
@@ -15,6 +15,7 @@
 #include <stdio.h>
 
 #include "core/account/account.h"
+#include "core/conn/feeders.h"
 #include "js/api/api_inside.h"
 #include "js/api/direct_multi.h"
 #include "js/api/message_get.h"
@@ -37,6 +38,7 @@ struct get {
     struct rb_slice reply, filter;     /* filter: of batches; empty: all */
     struct rb_msgstore_cursor *cursor; /* of such a batch, once it had to wait; NULL: no cursor */
     struct rb_msgstore_ahead ahead;
+    struct rb_window window; /* of a batch */
     bool batch, no_hdr;
     uint64_t at;         /* next sequence to check; for a single get the requested one */
     int64_t left;        /* messages left of the batch */
@@ -54,7 +56,7 @@ struct get {
     size_t bytes;       /* of this allocation; 0: on the stack */
 };
 
-enum get_step { STEP_DONE, STEP_BODY, STEP_LATER, STEP_SLICE };
+enum get_step { STEP_DONE, STEP_BODY, STEP_LATER, STEP_SLICE, STEP_WINDOW };
 
 /* ---- answers ---- */
 
@@ -80,7 +82,8 @@ static void send_message(struct get *get, const struct rb_message *message)
     struct rb_slice body = rb_slice_of(message->payload.ptr + message->header_len,
                                        message->payload.len - message->header_len);
     if (get->no_hdr) {
-        rb_js_send_body(get->api->account, get->reply, body);
+        (void)rb_js_send_in_window(get->api->account, get->reply, RB_S(""), RB_S(""), 0, body,
+                                   get->window.feeder);
     } else {
         struct rb_out *out = &get->api->scratch;
         get->pending -= get->pending > 0;
@@ -89,8 +92,8 @@ static void send_message(struct get *get, const struct rb_message *message)
         uint32_t header_len = (uint32_t)out->len;
         rb_out_put(out, body);
         if (!out->failed) {
-            (void)rb_js_send(get->api->account, get->reply, RB_S(""), RB_S(""), header_len,
-                             rb_out_slice(out));
+            (void)rb_js_send_in_window(get->api->account, get->reply, RB_S(""), RB_S(""),
+                                       header_len, rb_out_slice(out), get->window.feeder);
         }
         if (out->failed || out->cap > SCRATCH_KEEP) {
             rb_out_deinit(out);
@@ -128,6 +131,7 @@ static void free_get(struct get *get)
         return;
     }
     rb_chore_cancel(&get->chore);
+    rb_window_cancel(&get->window);
     rb_msgstore_forget(&get->wait.wait);
     rb_wheel_disarm(&js->wheel, &get->timed.timer);
     rb_list_remove(&get->link);
@@ -209,8 +213,9 @@ static enum get_step run_single(struct get *get)
 
 static enum get_step run_batch(struct get *get)
 {
+    struct rb_core *const core = get->api->account->js->core;
     uint64_t sent_bytes = 0;
-    uint32_t steps = get->api->account->js->core->chores.slice_steps;
+    uint32_t steps = core->chores.slice_steps;
     for (uint32_t count = 0; get->left > 0 && get->bytes_left > 0; count++) {
         struct rb_message message;
         uint64_t seq;
@@ -220,8 +225,11 @@ static enum get_step run_batch(struct get *get)
         if (seq == 0) {
             break;
         }
-        if (count >= TURN_MESSAGES || sent_bytes >= TURN_BYTES) {
+        if (count >= TURN_MESSAGES || sent_bytes >= TURN_BYTES || core->mail_tight) {
             return STEP_LATER;
+        }
+        if (rb_window_is_full(core, &get->window)) {
+            return STEP_WINDOW;
         }
         enum rb_err err = get_body(get, seq, &message);
         if (err == RB_ERR_BUSY) {
@@ -300,8 +308,9 @@ static void wait_for(struct get *get, enum get_step step)
     case STEP_LATER:
         rb_wheel_arm(&js->wheel, &get->timed.timer, js->now_ns + TICK_NS);
         break;
-    /* the wait continues it */
+    /* the wait or the window continues it */
     case STEP_BODY:
+    case STEP_WINDOW:
         break;
     case STEP_SLICE:
         rb_chores_add(&js->core->chores, &get->chore);
@@ -329,6 +338,11 @@ static void get_loaded(struct rb_js_body_wait *wait)
     continue_get(RB_CONTAINER(wait, struct get, wait));
 }
 
+static void window_opened(void *get)
+{
+    wait_for(get, STEP_SLICE);
+}
+
 static void get_fired(struct rb_js_api_timed *timed)
 {
     continue_get(RB_CONTAINER(timed, struct get, timed));
@@ -350,6 +364,9 @@ static void put_aside(struct get *get, enum get_step step)
     struct rb_js_api *api = get->api;
     struct rb_js *js = api->account->js;
     size_t bytes = sizeof(*get) + get->reply.len + get->filter.len;
+    if (step == STEP_WINDOW) {
+        rb_window_cancel(&get->window);
+    }
     struct get *copy =
         api->get_count < GETS_MAX && rb_account_admit_request(api->account->account,
                                                               api->get_count * bytes, "direct gets")
@@ -366,6 +383,9 @@ static void put_aside(struct get *get, enum get_step step)
     copy->reply = rb_js_copy_into(&out, get->reply);
     copy->filter = rb_js_copy_into(&out, get->filter);
     rb_js_body_wait_init(&copy->wait, get_loaded);
+    copy->window.opened = window_opened;
+    copy->window.ctx = copy;
+    rb_list_init(&copy->window.link);
     copy->timed.fired = get_fired;
     rb_timer_init(&copy->timed.timer, RB_JS_TIMER_API);
     rb_chore_init(&copy->chore, "looking up messages by subject", get_slice);
@@ -374,7 +394,7 @@ static void put_aside(struct get *get, enum get_step step)
     if (copy->cursor == NULL) {
         make_cursor(copy);
     }
-    if (step == STEP_BODY) {
+    if (step == STEP_BODY || step == STEP_WINDOW) {
         continue_get(copy); /* asks again, with a wait this time */
     } else {
         wait_for(copy, step);
@@ -389,6 +409,20 @@ static void begin(struct get *get)
     } else {
         put_aside(get, step);
     }
+}
+
+bool rb_js_api_awaits_reader(const struct rb_js_stream *stream)
+{
+    const struct rb_js_api *const api = stream->account->api;
+    if (api == NULL) {
+        return false;
+    }
+    RB_LIST_EACH (const struct get, get, &api->gets, link) {
+        if (get->stream == stream && rb_window_waits(&get->window)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool rb_js_has_gets(const struct rb_js_api *api, const struct rb_js_stream *stream)
@@ -491,7 +525,8 @@ static void begin_batch(struct get *get, const struct rb_js_message_get *doc)
 }
 
 /* Begins a get; `doc` is in the caller's arena. */
-static void begin_get(struct get *get, const struct rb_js_message_get *doc)
+static void begin_get(struct get *get, const struct rb_js_message_get *doc,
+                      const struct rb_origin *origin)
 {
     uint64_t most = get->api->account->js->core->options.max_pending;
     get->bytes_left = most > 0 ? most : UINT64_MAX;
@@ -500,6 +535,9 @@ static void begin_get(struct get *get, const struct rb_js_message_get *doc)
     }
     get->no_hdr = doc->no_hdr;
     get->batch = doc->batch != 0 || doc->multi_last.count > 0;
+    if (get->batch) {
+        rb_window_init(&get->window, get->api->account->account, origin, get->reply);
+    }
     if (doc->multi_last.count > 0) {
         const char *refusal = prepare_multi(get, doc);
         if (refusal == NULL) {
@@ -555,7 +593,7 @@ void rb_js_direct_request(struct rb_js_stream *stream, struct rb_slice subject,
     if (refusal != NULL) {
         send_status(&get, refusal, RB_S(""));
     } else {
-        begin_get(&get, &doc);
+        begin_get(&get, &doc, &msg->origin);
     }
     rb_arena_destroy(arena);
 }

@@ -524,7 +524,7 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
             ack(consumer, stream_seq, consumer_seq, RB_S(""), true);
         }
         if (reply.len > 0 && !rb_js_consumer_is_push(consumer)) {
-            rb_js_pull_on_request(consumer, reply, trim(rest), false);
+            rb_js_pull_on_request(consumer, NULL, reply, trim(rest), false);
         }
     } else if (starts(payload, RB_S("+TERM"), &rest)) {
         if (delivered) {

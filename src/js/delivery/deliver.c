@@ -10,6 +10,8 @@
  * 2. Memory for the delivery's state is reserved before the message is sent.
  * 3. The head of the ack subject is built once per run; a message needs memory only if headers are
  *    added.
+ * 4. A message counts as delivered, and its ack wait begins, only when its receiver's window has room
+ *    (core/conn/feeders.h). A receiver on another shard says so a little later, so a run ends after RUN_BYTES.
  */
 #include "base/chore.h"
 #include "base/duration.h"
@@ -22,6 +24,7 @@
 
 #define ACK_HEAD_MAX (16 + 2 * RB_JS_NAME_MAX)
 #define ACK_MAX (ACK_HEAD_MAX + RB_JS_SCOPE_MAX + 5 * 21)
+#define RUN_BYTES (256u << 10)
 #define REPLAY_MIN_NS 1000000u
 /** Limit for deliveries whose DELIVERED the log refused; none are made beyond it. */
 #define UNLOGGED_BYTES_MAX 4096
@@ -32,6 +35,7 @@ struct delivery_run {
     struct rb_js *js;
     bool push;
     bool commits_first; /* messages leave when their DELIVERED is committed */
+    uint64_t sent_bytes;
     uint32_t head_len;
     uint32_t scratch_cap;
     uint8_t *scratch; /* payloads with added headers */
@@ -72,6 +76,7 @@ static void begin(struct delivery_run *run, struct rb_js_consumer *consumer)
     run->js = rb_js_consumer_js(consumer);
     run->push = rb_js_consumer_is_push(consumer);
     run->commits_first = rb_js_consumer_logs(consumer) && rb_js_stream_has_other_replicas(stream);
+    run->sent_bytes = 0;
     run->scratch = NULL;
     run->scratch_cap = 0;
     run->head.body_len = 0;
@@ -460,6 +465,7 @@ static enum delivery_step send_one(struct delivery_run *run, const struct next_d
         .reply = reply,
         .payload = message->payload,
         .header_len = message->header_len,
+        .feeder = (pull == NULL ? &consumer->leader->window : &pull->window)->feeder,
         .consumer_seq = run->commits_first ? consumer->delivered.consumer_seq + 1 : 0,
         .again = choice->entry != NULL,
         .ends = pull != NULL && pull->batch == 1 && !pull->sized,
@@ -491,11 +497,13 @@ static enum delivery_step deliver_one(struct delivery_run *run)
     if (choice.seq == 0 || rb_js_outbox_full(&consumer->leader->outbox)) {
         return STEP_STOP;
     }
-    if (choice.entry != NULL && rb_js_consumer_give_up_queued(consumer, choice.entry)) {
+    if (run->sent_bytes >= RUN_BYTES ||
+        (choice.entry != NULL && rb_js_consumer_give_up_queued(consumer, choice.entry))) {
         consumer->leader->run_again = true;
         return STEP_STOP;
     }
-    if (run->push && !rb_js_consumer_push_open(consumer)) {
+    if (run->push && (!rb_js_consumer_push_open(consumer) ||
+                      rb_window_is_full(run->js->core, &consumer->leader->window))) {
         return STEP_STOP;
     }
     if (!run->push && (pull = rb_js_pulls_next(consumer)) == NULL) {
@@ -545,6 +553,7 @@ static enum delivery_step deliver_one(struct delivery_run *run)
         return step;
     }
     count_delivery(run, &choice, stored_ns);
+    run->sent_bytes += bytes;
     if (pin.len > 0) {
         rb_js_consumer_pin_to(consumer, pull, pin);
     }

@@ -16,6 +16,7 @@
  */
 struct rb_js_pull {
     struct rb_list link;
+    struct rb_window window;
     uint64_t batch, bytes;
     uint64_t expires_ns, beat_ns, next_beat_ns;
     uint64_t min_pending, min_ack_pending;
@@ -51,6 +52,7 @@ struct rb_js_pin {
 struct rb_js_outgoing {
     struct rb_slice to, subject, reply, payload;
     uint32_t header_len;
+    uint32_t feeder;       /* of its window; 0: it has none */
     uint64_t consumer_seq; /* it waits until this delivery is committed; 0: only for earlier ones */
     bool again;            /* a redelivery */
     bool ends;             /* the last that a pull request gets */
@@ -111,9 +113,12 @@ void rb_js_pull_end(struct rb_js_consumer *consumer, struct rb_js_pull *pull, st
                     bool with_rest);
 /** Drops pulls whose client no longer listens. */
 void rb_js_pulls_prune(struct rb_js_consumer *consumer);
-/** Handles a pull, whose messages go to `reply`. `deferred`: it has waited for earlier commands. */
-void rb_js_pull_on_request(struct rb_js_consumer *consumer, struct rb_slice reply,
-                           struct rb_slice text, bool deferred);
+/** Handles a pull, whose messages go to `reply`. `origin` may be NULL. `deferred`: it has waited for earlier commands. */
+void rb_js_pull_on_request(struct rb_js_consumer *consumer, const struct rb_origin *origin,
+                           struct rb_slice reply, struct rb_slice text, bool deferred);
+/** Begins a window that wakes the consumer; see rb_window_init(). */
+void rb_js_consumer_init_window(struct rb_js_consumer *consumer, struct rb_window *window,
+                                const struct rb_origin *request, struct rb_slice subject);
 /** The pull to serve next; NULL: none can be served now. */
 struct rb_js_pull *rb_js_pulls_next(struct rb_js_consumer *consumer);
 /** Number of messages that the pulls ask for, `max` at most. */

@@ -8,6 +8,8 @@
 #include "js/delivery/order.h"
 #include "js/stream/metadata.h"
 
+#define WHY_WINDOW "waiting for the client to read earlier messages"
+
 void rb_js_consumer_info(struct rb_js_consumer *consumer, struct rb_js_consumer_info *ret_info)
 {
     struct rb_js_consumer_leader *leader = consumer->leader;
@@ -41,6 +43,9 @@ static const char *why_push(const struct rb_js_consumer *consumer)
                    ? "nobody of the deliver group subscribed to the deliver subject"
                    : "nobody subscribed to the deliver subject";
     }
+    if (rb_window_waits(&leader->window)) {
+        return WHY_WINDOW;
+    }
     return leader->flow != NULL && leader->flow->sent > leader->flow->window
                ? "the flow control window is full, its request was not answered"
                : NULL;
@@ -51,12 +56,16 @@ static const char *why_pull(struct rb_js_consumer *consumer)
     if (consumer->leader->waiting == 0) {
         return "no pull request is waiting";
     }
+    bool is_full = false;
     RB_LIST_EACH (struct rb_js_pull, pull, &consumer->leader->pulls, link) {
-        if (rb_js_pull_eligible(consumer, pull) == RB_JS_ELIGIBLE) {
+        if (rb_window_waits(&pull->window)) {
+            is_full = true;
+        } else if (rb_js_pull_eligible(consumer, pull) == RB_JS_ELIGIBLE) {
             return NULL;
         }
     }
-    return consumer->config->priority_policy == RB_JS_PRIORITY_PINNED
+    return is_full ? WHY_WINDOW
+           : consumer->config->priority_policy == RB_JS_PRIORITY_PINNED
                ? "the pinned client has no pull request waiting"
                : "too little is pending for the pull requests that wait";
 }

@@ -79,6 +79,7 @@ void rb_js_consumer_leader_init(struct rb_js_consumer *consumer)
     leader->wait = (struct rb_msgstore_wait){ .owner = consumer, .tag = RB_JS_WAIT_CONSUMER };
     rb_list_init(&leader->pulls);
     rb_list_init(&leader->of_watch);
+    rb_list_init(&leader->window.link);
 }
 
 static void forget_unlogged(struct rb_js_consumer *consumer)
@@ -115,6 +116,11 @@ void rb_js_consumer_use_config(struct rb_js_consumer *consumer)
     leader->paused =
         config->pause_until != RB_DOC_NO_TIME && config->pause_until > (int64_t)js->wall_ns;
     leader->rate_due_ns = 0; /* the next run finds it for the new rate */
+    rb_window_cancel(&leader->window);
+    if (rb_js_consumer_is_push(consumer)) {
+        rb_js_consumer_init_window(consumer, &leader->window, NULL, config->deliver_subject);
+        rb_js_consumer_ready(consumer);
+    }
     if (config->flow_control && leader->flow == NULL) {
         /* without memory there is no flow control */
         leader->flow = rb_alloc(consumer->stream->budget, sizeof(*leader->flow));
@@ -142,6 +148,7 @@ void rb_js_consumer_leader_release(struct rb_js_consumer *consumer)
     struct rb_js *js = rb_js_consumer_js(consumer);
     rb_js_dead_shut(consumer);
     rb_js_consumer_unwatch(consumer);
+    rb_window_cancel(&leader->window);
     rb_wheel_disarm(&js->wheel, &leader->alarm.timer);
     rb_msgstore_forget(&leader->wait);
     rb_list_remove(&consumer->link);

@@ -9,6 +9,7 @@
  */
 #pragma once
 
+#include "core/conn/feeders.h"
 #include "js/applied/progress.h"
 #include "js/delivery/delivery.h"
 
@@ -80,6 +81,7 @@ struct rb_js_consumer_leader {
     struct rb_js_watch *watch; /* NULL also if memory was refused */
     struct rb_list of_watch;
     struct rb_js_flow *flow;
+    struct rb_window window;
     uint64_t sent_ns; /* last message or heartbeat */
     bool active;      /* a client listens to the deliver subject */
     bool look;        /* interest changed: check whether a client listens */
@@ -117,6 +119,8 @@ bool rb_js_group_name_valid(struct rb_slice name);
 /** True if a client listens to the deliver subject of such a consumer. */
 bool rb_js_consumer_heard(const struct rb_js_stream *stream,
                           const struct rb_js_consumer_config *config);
+/** Ends the waits for windows, which belong to the shard. */
+void rb_js_consumer_cancel_windows(struct rb_js_consumer *consumer);
 /** Stops watching interest in the deliver subject. */
 void rb_js_consumer_unwatch(struct rb_js_consumer *consumer);
 /** Watches interest in the deliver subject, and checks who listens now. */

@@ -28,7 +28,7 @@ struct rb_js_outbox_block {
 /* Followed by to, subject, reply and payload. */
 struct outbox_item {
     uint64_t consumer_seq;
-    uint32_t to_len, subject_len, reply_len, header_len, payload_len;
+    uint32_t to_len, subject_len, reply_len, header_len, payload_len, feeder;
     bool again, ends;
 };
 
@@ -69,6 +69,7 @@ static bool add(struct rb_js_consumer *consumer, const struct rb_js_outgoing *me
                                       .reply_len = (uint32_t)message->reply.len,
                                       .header_len = message->header_len,
                                       .payload_len = (uint32_t)message->payload.len,
+                                      .feeder = message->feeder,
                                       .again = message->again,
                                       .ends = message->ends };
     uint8_t *at = alloc_item(consumer, item_bytes(&item));
@@ -95,8 +96,8 @@ enum rb_err rb_js_outbox_deliver(struct rb_js_consumer *consumer,
     struct rb_js_account *account = consumer->stream->account;
     rb_js_stream_works(consumer->stream, message->payload.len, NULL);
     if (message->consumer_seq == 0 && consumer->leader->outbox.count == 0) {
-        return rb_js_send(account, message->to, message->subject, message->reply,
-                          message->header_len, message->payload)
+        return rb_js_send_in_window(account, message->to, message->subject, message->reply,
+                                    message->header_len, message->payload, message->feeder)
                    ? RB_OK
                    : RB_ERR_MISSING;
     }
@@ -150,8 +151,8 @@ static void send_first(struct rb_js_consumer *consumer)
     struct rb_slice subject = rb_slice_of(to.ptr + to.len, item->subject_len);
     struct rb_slice reply = rb_slice_of(subject.ptr + subject.len, item->reply_len);
     /* if the client has left meanwhile, the ack wait brings the message back */
-    (void)rb_js_send(consumer->stream->account, to, subject, reply, item->header_len,
-                     rb_slice_of(reply.ptr + reply.len, item->payload_len));
+    (void)rb_js_send_in_window(consumer->stream->account, to, subject, reply, item->header_len,
+                               rb_slice_of(reply.ptr + reply.len, item->payload_len), item->feeder);
     drop_first(consumer);
 }
 

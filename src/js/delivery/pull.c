@@ -62,6 +62,7 @@ refuse_format(struct rb_js_consumer *consumer, struct rb_slice reply, const char
 static void free_pull(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
     rb_list_remove(&pull->link);
+    rb_window_cancel(&pull->window);
     consumer->leader->waiting--;
     consumer->leader->active_ns = rb_js_consumer_js(consumer)->now_ns;
     rb_free(consumer->stream->budget, pull, pull->alloc_bytes);
@@ -224,8 +225,8 @@ static void queue_pull(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 }
 
 /* NULL: it is refused. */
-static struct rb_js_pull *add_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
-                                   const struct pull_body *body)
+static struct rb_js_pull *add_pull(struct rb_js_consumer *consumer, const struct rb_origin *origin,
+                                   struct rb_slice reply, const struct pull_body *body)
 {
     struct rb_js *js = rb_js_consumer_js(consumer);
     struct rb_slice pin = body->group.id;
@@ -257,6 +258,7 @@ static struct rb_js_pull *add_pull(struct rb_js_consumer *consumer, struct rb_sl
         .pin_len = (uint16_t)pin.len,
     };
     (void)rb_js_put(rb_js_put(pull->text, reply), pin);
+    rb_js_consumer_init_window(consumer, &pull->window, origin, reply);
     queue_pull(consumer, pull);
     consumer->leader->waiting++;
     if (pull->beat_ns > 0) {
@@ -279,7 +281,7 @@ static void on_deferred(struct rb_js_account *account, struct rb_js_stream *stre
     } else if (!consumer->opened || !rb_js_stream_leads(stream)) {
         rb_js_send_status(account, msg->reply, RB_S(""), RB_S("409 Leadership Change"), RB_S(""));
     } else {
-        rb_js_pull_on_request(consumer, msg->reply, msg->payload, true);
+        rb_js_pull_on_request(consumer, NULL, msg->reply, msg->payload, true);
     }
 }
 
@@ -291,8 +293,8 @@ static bool defer(struct rb_js_consumer *consumer, struct rb_slice reply, struct
     return rb_js_defer(consumer->stream, consumer->name, &msg, on_deferred);
 }
 
-void rb_js_pull_on_request(struct rb_js_consumer *consumer, struct rb_slice reply,
-                           struct rb_slice text, bool deferred)
+void rb_js_pull_on_request(struct rb_js_consumer *consumer, const struct rb_origin *origin,
+                           struct rb_slice reply, struct rb_slice text, bool deferred)
 {
     struct rb_arena *arena;
     struct pull_body body;
@@ -305,7 +307,7 @@ void rb_js_pull_on_request(struct rb_js_consumer *consumer, struct rb_slice repl
         (!body.no_wait ||
          ((deferred || !defer(consumer, reply, text)) && check_no_wait(consumer, reply, &body))) &&
         admits_pull(consumer, reply, &body)) {
-        (void)add_pull(consumer, reply, &body);
+        (void)add_pull(consumer, origin, reply, &body);
     }
     rb_arena_destroy(arena);
 }
@@ -346,7 +348,7 @@ void rb_js_pull_on_message(struct rb_js_consumer *consumer, const struct rb_msg 
     } else if (level_too_high(msg)) {
         rb_js_pull_refuse(consumer, msg->reply, RB_S("412 Required Api Level"));
     } else {
-        rb_js_pull_on_request(consumer, msg->reply, rb_msg_body(msg), false);
+        rb_js_pull_on_request(consumer, &msg->origin, msg->reply, rb_msg_body(msg), false);
     }
 }
 
@@ -362,7 +364,8 @@ struct rb_js_pull *rb_js_pulls_next(struct rb_js_consumer *consumer)
         }
         switch (rb_js_pull_eligible(consumer, pull)) {
         case RB_JS_ELIGIBLE:
-            if (end_unheard(consumer, pull)) {
+            if (rb_window_is_full(rb_js_consumer_js(consumer)->core, &pull->window) ||
+                end_unheard(consumer, pull)) {
                 break;
             }
             return pull;
@@ -409,10 +412,11 @@ void rb_js_pull_served(struct rb_js_consumer *consumer, struct rb_js_pull *pull,
 }
 
 /* Ends a pull that does not wait for more messages. True: ended. A pull with `expires` does
- * wait for its first message. */
+ * wait for its first message, and each waits for its window. */
 static bool end_impatient(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
 {
-    if (!pull->no_wait || (!pull->served && pull->expires_ns != 0)) {
+    if (!pull->no_wait || (!pull->served && pull->expires_ns != 0) ||
+        rb_window_waits(&pull->window)) {
         return false;
     }
     rb_js_pull_end(consumer, pull, RB_S("404 No Messages"), false);
@@ -552,7 +556,7 @@ void rb_js_pulls_take(struct rb_js_consumer *consumer, struct rb_slice bytes, ui
         if (!rb_reader_ok(&in) || reply.len == 0 || reply.len > UINT16_MAX) {
             return;
         }
-        struct rb_js_pull *const pull = add_pull(consumer, reply, &body);
+        struct rb_js_pull *const pull = add_pull(consumer, NULL, reply, &body);
         if (pull != NULL) {
             pull->served = served;
             pull->next_beat_ns = rb_min(pull->next_beat_ns, next_beat_ns);

@@ -78,3 +78,23 @@ void rb_js_consumers_rest(struct rb_js_stream *stream, bool rest)
         }
     }
 }
+
+static void window_opened(void *consumer)
+{
+    rb_js_consumer_ready(consumer);
+}
+
+void rb_js_consumer_init_window(struct rb_js_consumer *consumer, struct rb_window *window,
+                                const struct rb_origin *request, struct rb_slice subject)
+{
+    *window = (struct rb_window){ .opened = window_opened, .ctx = consumer };
+    rb_window_init(window, consumer->stream->account->account, request, subject);
+}
+
+void rb_js_consumer_cancel_windows(struct rb_js_consumer *consumer)
+{
+    rb_window_cancel(&consumer->leader->window);
+    RB_LIST_EACH (struct rb_js_pull, pull, &consumer->leader->pulls, link) {
+        rb_window_cancel(&pull->window);
+    }
+}

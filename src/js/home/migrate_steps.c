@@ -53,7 +53,8 @@ static struct rb_js_stream *leaving_stream(const struct rb_js *js, const struct 
 {
     struct rb_js_stream *const stream = rb_js_migration_stream(m, m->source_account);
     return stream != NULL && stream->account->enabled && stream->in_memory != m->has_files &&
-                   rb_js_stream_is_movable(stream) && rb_js_migration_suits(js, m->has_files)
+                   rb_js_stream_is_movable(stream) && !rb_js_api_awaits_reader(stream) &&
+                   rb_js_migration_suits(js, m->has_files)
                ? stream
                : NULL;
 }

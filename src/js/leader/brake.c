@@ -41,15 +41,30 @@ void rb_js_brake_open(struct rb_js *js, struct rb_js_brake *brake)
     brake->ticket = brake->shards = 0;
 }
 
-void rb_js_brake_hold(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg)
+/* False: the sender of `msg` cannot be held, or no gate is left, and the next message tries again. */
+static bool close_brake(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg)
 {
     if (js->core->gates == NULL || msg->origin.kind == RB_ORIGIN_SERVER) {
-        return;
+        return false;
     }
     if (brake->ticket == 0) {
         brake->ticket = rb_gates_close(js->core->gates, js->core->options.shard_index);
     }
-    if (brake->ticket != 0) { /* otherwise the next message tries again */
+    return brake->ticket != 0;
+}
+
+static void hold_behind_link(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg)
+{
+    if (msg->origin.feeder != 0 && close_brake(js, brake, msg)) {
+        struct rb_gate gate = { .ticket = brake->ticket };
+        (void)rb_feeders_hold(js->core, &gate, RB_HOLD_STOP, &msg->origin);
+        brake->shards |= gate.shards;
+    }
+}
+
+void rb_js_brake_hold(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg)
+{
+    if (close_brake(js, brake, msg)) {
         rb_gates_name(js->core->gates, brake->ticket, msg->origin.shard, msg->origin.cid);
         brake->shards |= (uint64_t)(msg->from == NULL) << msg->origin.shard;
     }
@@ -59,10 +74,13 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_brake *brake = &stream->leader->brake;
-    if (!is_behind(stream, 1) || brake->still) {
+    if (!is_behind(stream, msg->origin.feeder != 0 ? 2 : 1) || brake->still) {
         return;
     }
-    rb_js_brake_hold(js, brake, msg);
+    hold_behind_link(js, brake, msg);
+    if (is_behind(stream, 1)) {
+        rb_js_brake_hold(js, brake, msg);
+    }
     if (brake->ticket != 0 && rb_list_empty(&brake->link)) {
         brake->moved_ns = js->now_ns;
         brake->written = written(stream);

@@ -8,8 +8,10 @@
  * While the brake is CLOSED, each client that publishes to the stream is named at the stream's
  * gate. Only progress of the disk opens the gate; no client can keep it closed. When the disk
  * stands still (STILL), clients are read again, and messages beyond the limit are refused with an
- * error. A route or gateway is held like a client, with all else that it carries: its server then holds back the
- * publishers.
+ * error.
+ *
+ * A publisher behind a link is held from half the limit on (core/conn/feeders.h), which leaves room for what it has under
+ * way. At the limit the link is held like a client, with all else that it carries.
  */
 #pragma once
 

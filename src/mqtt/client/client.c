@@ -324,6 +324,7 @@ struct rb_conn_kind rb_mqtt_kind(void)
     kind.unfinished = unfinished;
     kind.write_msg = rb_mqtt_write_msg;
     kind.selects = rb_mqtt_selects;
+    kind.queued_bytes = rb_mqtt_queued_bytes;
     kind.timer = on_client_timer;
     kind.sent = sent;
     kind.verdict = take_verdict;

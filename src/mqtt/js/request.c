@@ -481,7 +481,7 @@ void rb_mqtt_js_store(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct 
     if (call->publisher != NULL) {
         model.origin = (struct rb_origin){ .kind = RB_ORIGIN_CLIENT,
                                            .cid = call->publisher->cid,
-                                           .shard = (uint16_t)js->core->options.shard_index };
+                                           .shard = (uint8_t)js->core->options.shard_index };
     }
     begin_request(&model, message == NULL ? NULL
                                           : &(struct rb_mqtt_message){

@@ -24,6 +24,7 @@
 #include <stdio.h>
 
 #include "base/steps.h"
+#include "core/conn/stall.h"
 #include "mqtt/wire/topic.h"
 #include "base/time_text.h"
 
@@ -141,6 +142,10 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
         .header_len = msg->header_len,
     };
     rb_mqtt_deliver_stored(consumer->sub, place.seq, place.count, msg->reply, &message);
+    /* A full member of a shared subscription gives messages back, so that the others go on. */
+    if (consumer->shared.len == 0 && rb_mqtt_is_open(session)) {
+        rb_stall_hold_window(session->conn, msg);
+    }
     return true;
 }
 

@@ -7,10 +7,13 @@
  *    unless that id was in use. For QoS 2 another id would lose a message, so the record has the ids.
  * 3. Live messages wait behind the retained ones of their subscription, which are older.
  * 4. Inside a delivery of the core nothing is published: live messages are sent or queued, no more.
+ * 5. The output and the queues fill the windows of the session's consumers (core/conn/stall.h). The queues count only while
+ *    they wait for the client or the record: otherwise they may wait for a message that a consumer has still to bring.
  */
 #include "mqtt/session/session.h"
 
 #include "base/steps.h"
+#include "core/conn/stall.h"
 #include "core/deliver/deliver.h"
 
 #define ID_COUNT 65535u
@@ -222,13 +225,27 @@ static bool has_output_room(const struct rb_mqtt_session *session)
     return rb_conn_pending(session->conn) <= room_bytes(session);
 }
 
+static bool has_flight_room(const struct rb_mqtt_session *session)
+{
+    return session->flight_count < session->receive_max &&
+           session->flight_count < rb_mqtt_max_ack_pending(rb_mqtt_options(session->mqtt->core));
+}
+
+/* Invariant 5. */
+uint64_t rb_mqtt_queued_bytes(const struct rb_conn *conn)
+{
+    const struct rb_mqtt_session *const session = conn->mqtt;
+    return session == NULL || (has_flight_room(session) && has_output_room(session) &&
+                               session->exact_count < EXACT_MAX && rb_list_empty(&session->outbox))
+               ? 0
+               : session->queued_bytes;
+}
+
 static bool has_quota(const struct rb_mqtt_delivery *delivery)
 {
     const struct rb_mqtt_session *session = delivery->session;
     return delivery->qos == 0 ||
-           (session->flight_count < session->receive_max &&
-            session->flight_count < rb_mqtt_max_ack_pending(rb_mqtt_options(session->mqtt->core)) &&
-            (delivery->id != 0 || session->by_id.count < ID_COUNT) &&
+           (has_flight_room(session) && (delivery->id != 0 || session->by_id.count < ID_COUNT) &&
             (!is_recorded(delivery) || session->exact_count < EXACT_MAX));
 }
 
@@ -269,6 +286,7 @@ static void transmit(struct rb_mqtt_delivery *delivery, const struct rb_mqtt_mes
     const bool sent = rb_mqtt_write_publish(message, &sending);
     if (sent && delivery->seq != 0) {
         count_sent(delivery->session, message);
+        rb_stall_count_window(delivery->session->conn, message->subject.len + message->payload.len);
     }
     if (sent && (delivery->qos > 0 || !delivery->retained)) {
         uint64_t *last = &sub->sent_seq[delivery->retained];

@@ -8,6 +8,7 @@
 #include "mqtt/session/session.h"
 
 #include "base/steps.h"
+#include "core/conn/stall.h"
 
 #define PUMP_MAX 512u   /* deliveries of one call */
 #define RENEW_MAX 2048u /* likewise */
@@ -79,7 +80,7 @@ static void merge(struct rb_mqtt_session *session, uint32_t *left)
     rb_mqtt_queues_watch(session);
 }
 
-void rb_mqtt_pump(struct rb_mqtt_session *session)
+static void pump(struct rb_mqtt_session *session)
 {
     uint32_t left = PUMP_MAX;
     if (!session->accepted ||
@@ -104,6 +105,14 @@ void rb_mqtt_pump(struct rb_mqtt_session *session)
     rb_steps_take(PUMP_MAX - left);
     if (left == 0 || (!was_due && rb_mqtt_retained_due(session))) {
         rb_mqtt_wake(session);
+    }
+}
+
+void rb_mqtt_pump(struct rb_mqtt_session *session)
+{
+    pump(session);
+    if (rb_mqtt_is_open(session)) {
+        rb_stall_review(session->conn);
     }
 }
 

@@ -660,6 +660,7 @@ struct rb_mqtt_facts rb_mqtt_live_facts(const struct rb_msg *msg);
 /** For rb_conn_kind: messages that come by the core. */
 bool rb_mqtt_selects(const struct rb_delivery *delivery, const struct rb_sub *core_sub);
 bool rb_mqtt_write_msg(struct rb_delivery *delivery, struct rb_sub *core_sub);
+uint64_t rb_mqtt_queued_bytes(const struct rb_conn *conn);
 /** Takes what a consumer delivers, for the `count`th time. */
 void rb_mqtt_deliver_stored(struct rb_mqtt_sub *sub, uint64_t seq, uint64_t count,
                             struct rb_slice ack, struct rb_mqtt_message *message);

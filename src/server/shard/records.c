@@ -6,6 +6,7 @@
  *   INTEREST  a notice: a key of an interest table has changed (core/account/share.h)
  *   REPORT    what became of a traced message
  *   FRAME     of another server, for this shard (core/replication.h)
+ *   HOLD      a receiver holds back a feeder of this shard (core/conn/feeders.h)
  *
  * Each record begins with a struct of its type; the texts follow in the order of their lengths
  * there. Large payloads are not copied into a record: a block that refers to them, or has a copy,
@@ -36,7 +37,8 @@ enum mail_record_type {
     RECORD_FORWARD,
     RECORD_INTEREST,
     RECORD_REPORT,
-    RECORD_FRAME
+    RECORD_FRAME,
+    RECORD_HOLD
 };
 
 struct record_head {
@@ -82,6 +84,11 @@ struct report_record {
 struct frame_record {
     struct record_head head;
     uint32_t mark_len, body_len;
+};
+
+struct hold_record {
+    struct record_head head;
+    struct rb_feeder_notice notice;
 };
 
 /* Writing */
@@ -279,6 +286,16 @@ static bool send_frame(void *ctx, uint32_t to, struct rb_slice mark, struct rb_s
     return true;
 }
 
+static bool send_hold(void *ctx, uint32_t to, const struct rb_feeder_notice *notice)
+{
+    struct hold_record record = { .head = { .type = RECORD_HOLD }, .notice = *notice };
+    uint8_t *const at = begin_record(ctx, to, &record.head, sizeof(record));
+    if (at != NULL) {
+        memcpy(at, &record, sizeof(record));
+    }
+    return at != NULL;
+}
+
 /* Waits for room in the middle of applying settings: the other shard runs its turns and takes
  * mail. */
 static void wait_for_room(struct rb_shard *shard, uint32_t to)
@@ -340,6 +357,7 @@ void rb_shard_connect_mail(struct rb_shard *shard)
                                                   .forward = send_forward,
                                                   .report = send_report,
                                                   .frame = send_frame,
+                                                  .hold = send_hold,
                                                   .ctx = shard };
 }
 
@@ -508,6 +526,13 @@ static void step_frame(struct rb_shard *shard, struct rb_mail_block *block, cons
     }
 }
 
+static void step_hold(struct rb_shard *shard, const uint8_t *at)
+{
+    struct hold_record record;
+    memcpy(&record, at, sizeof(record));
+    rb_feeders_notice(&shard->core, &record.notice);
+}
+
 /* Carries out one record; returns its length. */
 static uint32_t step_record(struct rb_shard *shard, uint32_t from, struct rb_mail_block *block,
                             const uint8_t *at)
@@ -530,6 +555,9 @@ static uint32_t step_record(struct rb_shard *shard, uint32_t from, struct rb_mai
         break;
     case RECORD_FRAME:
         step_frame(shard, block, at);
+        break;
+    case RECORD_HOLD:
+        step_hold(shard, at);
         break;
     default:
         rb_unreachable("shards of one program know each other's records");

@@ -402,6 +402,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
         core->on_timer[timer->kind](core, timer);
         worked = true;
     }
+    rb_feeders_review(core); /* consumers fill the output that has just been sent */
     /* No stream may deliver over a new link by the binding of the old one. */
     follow_bindings(shard);
     if (shard->jetstream != NULL && !core->mail_tight) {

@@ -44,6 +44,19 @@ def test_backlog(stage, qos):
         assert sub.rest(pub, "a", qos) == []
 
 
+@pytest.mark.parametrize("qos, connect", [(1, {}), (1, {"receive_max": 2}), (2, {})], ids=["unread", "unacknowledged", "qos2"])
+def test_consumer_waits_for_its_client(stage, qos, connect):
+    """Most of a backlog stays in the stream, where no ack wait runs."""
+    node, count = stage.serve(), 1000
+    pub, slow = stage.client(), stage.session("slow", **connect).subscribe("a", qos)
+    for number in range(count):
+        pub.publish("a", str(number) + LARGE, qos)
+    (consumer,) = [one for account in node.page("/jsz?accounts=1&streams=1&consumers=1")["account_details"]
+                   for stream in account["stream_detail"] for one in stream.get("consumer_detail", [])]
+    assert consumer["num_ack_pending"] < (100 if connect else count // 2)
+    assert [int(slow.message().payload.rstrip("x")) for _ in range(count)] == list(range(count))
+
+
 def test_many_retained(stage):
     """They are loaded as the client takes them. Values that change meanwhile end as the last one."""
     stage.serve()

@@ -154,7 +154,7 @@ static void deliver_here(void *shard, void *arg)
     assert_non_null(account);
     order->delivered = rb_account_deliver(
         account, rb_slice_text(order->to), rb_slice_text(order->subject),
-        rb_slice_text(order->reply), order->header_len, rb_slice_text(order->payload));
+        rb_slice_text(order->reply), order->header_len, rb_slice_text(order->payload), 0);
 }
 
 static bool deliver(struct fixture *f, uint32_t shard, struct order order)
@@ -655,7 +655,7 @@ static void deliver_far(void *shard, void *arg)
     set_remote(account, RB_S("far"), RB_S("workers"), RB_DEST_PEERS + 1, 1);
     core->cluster = (struct rb_core_cluster){ .live = 7, .msg = send_far, .ctx = arg };
     assert_true(
-        rb_account_deliver(account, RB_S("far"), RB_S(""), RB_S(""), 0, rb_slice_text(payload)));
+        rb_account_deliver(account, RB_S("far"), RB_S(""), RB_S(""), 0, rb_slice_text(payload), 0));
     core->cluster = (struct rb_core_cluster){ 0 };
 }
 

@@ -106,8 +106,8 @@ static void deliver(struct origin *o, uint32_t from, uint32_t to, uint32_t time_
                        ++o->consumer_seq, time_s + seq - from);
         js_rig_begin(o->rig);
         (void)rb_account_deliver(o->rig->account, rb_slice_text(o->deliver), RB_S("o"),
-                                 rb_slice_text(reply), (uint32_t)header_len,
-                                 rb_slice_text(payload));
+                                 rb_slice_text(reply), (uint32_t)header_len, rb_slice_text(payload),
+                                 0);
     }
     js_rig_advance(o->rig, SECOND_NS / 100);
 }
