@@ -168,6 +168,9 @@ function ratio_target(full, key,    scenario) {
     if (scenario ~ /(cli|paced)_/) {
         return 1.0
     }
+    if (scenario ~ /neighbour_/) {
+        return 0.5
+    }
     if (scenario ~ /^jwt_/) {
         return 0.25
     }
@@ -369,7 +372,17 @@ function print_mqtt(server, scenario, key, unit) {
 }
 
 function print_rows(server, scenario) {
-    if (scenario ~ /app_/) {
+    if (scenario ~ /neighbour_/) {
+        print_row(server, scenario, "p99_us", "the quiet client, p99, us", scenario ~ /_fast_/ ? PLAIN : "")
+        print_row(server, scenario, "unanswered", "its requests without an answer", CONTEXT)
+        if (scenario ~ /_js_api$/) {
+            print_row(server, scenario, "load_answers_per_s", "the load, answers per s", CONTEXT)
+            print_row(server, scenario, "load_refusals", "its errors and timeouts", CONTEXT)
+        } else {
+            print_row(server, scenario, "load_kib_per_s", "the load, KiB received per s", CONTEXT)
+            print_row(server, scenario, "load_closed", "its receivers that the server closed", CONTEXT)
+        }
+    } else if (scenario ~ /app_/) {
         print_row(server, scenario, "cpu_ms", "CPU, ms")
         print_row(server, scenario, "time_ms", "time, ms")
         print_row(server, scenario, "rss_mib", "RSS afterwards, MiB")

@@ -49,7 +49,11 @@ app_js_lone app_js_shared app_js_confirm app_js_stages app_js_tenants app_kv_upd
 cluster_app_js_sync cluster_app_js_jobs cluster_app_js_lone cluster_app_js_stages cluster_app_kv_update"
 slow="app_js_sync_slow app_js_shared_slow app_js_stages_slow app_js_tenants_slow"
 slow_writes=3000
-scenarios="core jetstream waits cluster links operator users heavy space mqtt apps slow"
+neighbours="$(for one in '' cluster_ leaf_ gateway_ hops_; do
+    echo "${one}neighbour_fast_sub ${one}neighbour_slow_sub ${one}neighbour_stopped_sub"
+done)
+neighbour_js_fetch cluster_neighbour_js_fetch neighbour_rate neighbour_js_api cluster_neighbour_js_api"
+scenarios="core jetstream waits cluster links operator users heavy space mqtt apps slow neighbours"
 count=
 store=
 beside=
@@ -60,8 +64,8 @@ usage() {
 usage: bench/run.sh [options]
   -s, --scenarios LIST  names, separated by commas or blanks (default: all);
                         "core", "jetstream", "waits", "cluster", "links", "operator", "users", "heavy",
-                        "space", "mqtt", "apps", "slow": all of these; only when named: cluster_js_idle, cluster_js_scale,
-                        cluster_js_space_keys, cluster_js_space_streams
+                        "space", "mqtt", "apps", "slow", "neighbours": all of these; only when named:
+                        cluster_js_idle, cluster_js_scale, cluster_js_space_keys, cluster_js_space_streams
   -r, --rounds N        rounds; the servers take turns in each (default $rounds)
   -d, --seconds S       how long each flow is measured (default $seconds)
   -t, --threads N       receiving threads of the generator (default $threads)
@@ -71,7 +75,7 @@ usage: bench/run.sh [options]
       --beside DIR      also measures each program in DIR, such as other builds of ringbus
   -c, --count N         messages stored, or consumers, in js_ scenarios; those measured in cli_ and
                         paced_ scenarios; leaf nodes in hub_ scenarios; sessions in mqtt_mem_ scenarios;
-                        the size of app_ scenarios in percent
+                        the size of app_ and the length of neighbour_ scenarios in percent
                         (default: each its own)
       --store DIR       where the servers store (default: the build folder; must be a real disk)
   -q, --quick           one short round, for a look
@@ -130,6 +134,7 @@ scenarios=$(for one in $scenarios; do
     mqtt) echo "$mqtt" ;;
     apps) echo "$apps" ;;
     slow) echo "$slow" ;;
+    neighbours) echo "$neighbours" ;;
     *) echo "$one" ;;
     esac
 done)
@@ -235,12 +240,28 @@ allow='["a.>", "b.*.c", "orders.*.created", "orders.*.paid", "_INBOX.>", "svc.*"
 # shellcheck disable=SC2016 # the dollars are part of it
 bcrypt='$2a$10$V4XTAuW19lppgf7dRTthju5fwsYlvQ0DNfjUigp6xCpwpt1aaS7qe'
 
+# The accounts of a quiet client and its neighbour. $1: options of both; $2: those of the neighbour.
+two_accounts() {
+    echo "no_auth_user: quiet
+        accounts {
+            QUIET { users: [ { user: quiet, password: p } ]
+                $1 }
+            LOUD { users: [ { user: loud, password: p } ]
+                $1
+                $2 } }"
+}
+
 # The part of the configuration that a scenario needs, beside host and port (load/variant.c has the
 # clients' side). $2: number of the server, if it is not the first of a cluster. WebSocket and MQTT clients come to $port.
 scenario_conf() {
     case $1 in
     tls_handshakes_rsa) key=server-rsa ;;
     *) key=server-ecdsa ;;
+    esac
+    case "$label $1" in
+    ringbus*" neighbour_rate") two_accounts "" "limits { max_publish_rate: 10000 }" ;;
+    *" neighbour_rate") two_accounts "" "" ;;
+    *neighbour_js_api) two_accounts "jetstream: enabled" "" ;;
     esac
     case $1 in
     tls_*|mem_tls_*)
@@ -283,6 +304,11 @@ scenario_conf() {
         else
             echo "leafnodes { remotes: [ { url: \"nats://127.0.0.1:$link_port\" } ] }"
         fi ;;
+    hops_*) # 1 has a route to 2, whose leaf node is 3
+        case ${2:-1} in
+        2) echo "leafnodes { listen: \"127.0.0.1:$link_port\" }" ;;
+        3) echo "leafnodes { remotes: [ { url: \"nats://127.0.0.1:$link_port\" } ] }" ;;
+        esac ;;
     gateway_*)
         if [ $# -eq 1 ]; then
             echo "gateway { name: one, listen: \"127.0.0.1:$link_port\" }"
@@ -335,8 +361,8 @@ make_slow_group() {
 
 # The name and the cluster block of server number $1, which listens for routes on port $2.
 peer_conf() {
-    case $scenario in
-    leaf_*|gateway_*) return ;;
+    case "$scenario $1" in
+    leaf_*|gateway_*|hops_*" 3") return ;;
     esac
     printf 'server_name: bench%s\ncluster { name: bench, listen: "127.0.0.1:%s", pool_size: -1, routes: [' \
         "$1" "$2"
@@ -353,11 +379,14 @@ make_cluster() {
     first_route=$route_ports
     numbers=2
     case $scenario in
-    cluster_fan*|cluster_js_*|cluster_cli_*|cluster_paced_*|cluster_app_*) numbers="2 3" ;;
+    cluster_fan*|cluster_js_*|cluster_cli_*|cluster_paced_*|cluster_app_*|cluster_neighbour_js_*|hops_*) numbers="2 3" ;;
     esac
     for number in $numbers; do
         peer_ports="$peer_ports $("$load" free-port)"
-        route_ports="$route_ports $("$load" free-port)"
+        case "$scenario $number" in
+        hops_*" 3") ;;
+        *) route_ports="$route_ports $("$load" free-port)" ;;
+        esac
     done
     peer_conf 1 "$first_route" >>"$work/server.conf"
     number=1
@@ -382,7 +411,7 @@ run_one() {
     ws_*|mqtt_*)
         listen_port=$("$load" free-port)
         [ "$listen_port" != "$port" ] || listen_port=$("$load" free-port) ;;
-    hub_*|leaf_*|gateway_*)
+    hub_*|leaf_*|gateway_*|hops_*)
         link_port=$("$load" free-port)
         http_port=$("$load" free-port) ;;
     esac
@@ -411,7 +440,12 @@ run_one() {
     esac
     : >"$work/server.log"
     case $scenario in
-    cluster_*|leaf_*|gateway_*) make_cluster ;;
+    cluster_*|leaf_*|gateway_*|hops_*) make_cluster ;;
+    neighbour_rate)
+        if ! "$program" -t -c "$work/server.conf" >"$work/server.log" 2>&1 && grep -q max_publish_rate "$work/server.log"; then
+            skip "n/a: $label refuses max_publish_rate"
+            return
+        fi ;;
     esac
     case $scenario in
     startup|jwt_*)
@@ -439,7 +473,7 @@ run_one() {
         stop_server
         return ;;
     hub_*) peers="-L $link_port -M $http_port" ;;
-    cluster_*|leaf_*|gateway_*)
+    cluster_*|leaf_*|gateway_*|hops_*)
         number=1
         for peer_port in $peer_ports; do
             number=$((number + 1))
@@ -454,7 +488,7 @@ run_one() {
     esac
     # shellcheck disable=SC2086 # several words
     case $scenario in
-    *app_*)
+    *app_*|*neighbour_*)
         run_generator "$apps_tool" -N "$port:$server_pid" $peers -l "$label" ${count:+-n "$count"} "$scenario"
         stop_server
         drop_store
@@ -486,11 +520,15 @@ run_relay() {
     run_load -R -p 1 $peers -l "$label" -d "$seconds" -w "$warmup" $quick "$scenario"
 }
 
-# True, and noted for the report with the reason $2, when the program or folder $1 is missing.
+# Notes for the report that the scenario does not run, with the reason $1.
+skip() {
+    echo "  SKIP: $1" >&2
+    [ "$round" -gt 1 ] || printf '{"scenario":"%s","skipped":"%s"}\n' "$scenario" "$1" >>"$work/results"
+}
+
+# True, and noted with the reason $2, when the program or folder $1 is missing.
 lacks() {
-    [ ! -x "$1" ] || return 1
-    echo "  SKIP: $2" >&2
-    [ "$round" -gt 1 ] || printf '{"scenario":"%s","skipped":"%s"}\n' "$scenario" "$2" >>"$work/results"
+    [ ! -x "$1" ] && skip "$2"
 }
 
 is_crowded() {
@@ -506,8 +544,8 @@ esac
 case $scenarios in
 *jwt*) "$load" write-jwts "$work" || fail "no JWTs" ;;
 esac
-case $scenarios in
-*_slow*) make_slow_group ;;
+case " $(echo "$scenarios" | tr '\n' ' ') " in
+*"_slow "*) make_slow_group ;;
 esac
 
 labels=
@@ -535,7 +573,7 @@ while [ $round -lt "$rounds" ]; do
         echo "round $round of $rounds: $scenario" >&2
         case $scenario in
         *cli_*) ! lacks "$tool" "needs the nats tool (go install github.com/nats-io/natscli/nats@v0.5.0)" || continue ;;
-        *app_*) ! lacks "$apps_tool" "needs Go, with which ./dev bench builds bench/apps" || continue ;;
+        *app_*|*neighbour_*) ! lacks "$apps_tool" "needs Go, with which ./dev bench builds bench/apps" || continue ;;
         esac
         case $scenario in
         *_slow) ! lacks "$slow_group" "needs root, and a cgroup that can throttle the disk" || continue ;;

@@ -1,5 +1,5 @@
-// Command apps runs one app_ scenario of the benchmark (../README.md) through nats.go, against servers
-// that run.sh has started, and prints a line of JSON as ringbus_load does.
+// Command apps runs one app_ or neighbour_ scenario of the benchmark (../README.md) through nats.go,
+// against servers that run.sh has started, and prints a line of JSON as ringbus_load does.
 package main
 
 import (
@@ -9,6 +9,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -18,6 +19,9 @@ import (
 )
 
 const patience = 5 * time.Minute
+
+// affixes are the parts of a scenario's name that only say how run.sh starts the servers.
+var affixes = regexp.MustCompile(`^(cluster|leaf|gateway|hops)_|_slow$`)
 
 type server struct{ port, pid string }
 
@@ -120,9 +124,13 @@ func main() {
 		s.servers = append(s.servers, server{port, pid})
 		return nil
 	})
+	quiet := flag.String("quiet", "", "be the quiet client of a neighbour_ scenario, and ask this subject")
 	flag.Parse()
 	s.scenario = flag.Arg(0)
-	run, known := scenarios[strings.TrimSuffix(strings.TrimPrefix(s.scenario, "cluster_"), "_slow")]
+	run, known := scenarios[affixes.ReplaceAllString(s.scenario, "")]
+	if *quiet != "" {
+		run, known = func(s *session) { askQuietly(s, *quiet) }, true
+	}
 	if !known || len(s.servers) == 0 {
 		s.need(errors.New("unknown scenario, or no server"))
 	}

@@ -28,6 +28,13 @@ var scenarios = map[string]func(*session){
 	"app_js_object":  getObject,
 	"app_kv_get":     getKeys,
 	"app_kv_keys":    listKeys,
+
+	"neighbour_fast_sub":    func(s *session) { floodSubscriber(s, "quiet", fast) },
+	"neighbour_slow_sub":    func(s *session) { floodSubscriber(s, "quiet", slow) },
+	"neighbour_stopped_sub": func(s *session) { floodSubscriber(s, "quiet", stopped) },
+	"neighbour_rate":        func(s *session) { floodSubscriber(s, "loud", fast) },
+	"neighbour_js_fetch":    fetchSlowly,
+	"neighbour_js_api":      floodJetStream,
 }
 
 func noise(length int) []byte {
