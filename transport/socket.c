@@ -11,6 +11,7 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -310,4 +311,10 @@ void rb_socket_release(struct rb_descriptors *descriptors, struct rb_socket sock
 {
     rb_socket_close(socket.fd);
     rb_descriptors_give(descriptors, socket.pool);
+}
+
+bool rb_socket_has_input(int fd)
+{
+    int bytes = 0;
+    return ioctl(fd, FIONREAD, &bytes) == 0 && bytes > 0;
 }

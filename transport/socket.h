@@ -68,3 +68,5 @@ int rb_listen_socket_accept(const struct rb_listen_socket *listener,
 void rb_socket_close(int fd);
 /** Closes the socket and removes its file, unless another server has replaced the file. */
 void rb_listen_socket_close(struct rb_listen_socket *socket);
+/** True if the kernel has received bytes that are not read yet. Linux keeps them after a reset. */
+bool rb_socket_has_input(int fd);

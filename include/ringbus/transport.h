@@ -6,7 +6,8 @@
  *     (connect: CONNECTED or FAILED; send: SENT; close: CLOSED); after an error none does.
  *  2. Events of one connection come in order. After CLOSED its id is stale and no event names it.
  *  3. FAILED says the peer is gone or the stream broke; it comes at most once per connection, and
- *     the owner then calls close(). After FAILED or close() no more RECEIVED comes.
+ *     the owner then calls close(). After FAILED or close() no more RECEIVED comes. After a send has
+ *     failed, FAILED may wait for credit, behind the bytes that the kernel has received.
  *  4. Bytes of RECEIVED and the event array itself are borrowed until the next poll().
  *  5. Slices given to send() are lent until its SENT, which also comes (with an error) when the
  *     connection is closed first. At most one send per connection is in flight. SENT with RB_OK

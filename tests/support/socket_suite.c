@@ -227,6 +227,28 @@ TEST_IN(peers, sends_work_after_the_peers_orderly_end)
     shut_raw(&raw);
 }
 
+/* A peer that has written and closed answers a send with a reset. Its bytes still come before FAILED. */
+TEST_IN(sockets, a_failed_send_loses_no_input)
+{
+    struct raw raw;
+    const struct rb_slice word = RB_S("word");
+    open_raw_v4(&raw, 0);
+    const int fd = dial_raw(&raw);
+    POLL_UNTIL(&raw, raw.accepted_count == 1);
+    rb_transport_credit(raw.member.t, raw.last, false);
+    poll_raw(&raw, MS);
+    assert_int_equal(write(fd, "last", 4), 4);
+    close(fd);
+    for (uint32_t count = 1; raw.sent_err == RB_OK; count++) {
+        assert_int_equal(rb_transport_send(raw.member.t, raw.last, &word, 1), RB_OK);
+        POLL_UNTIL(&raw, raw.sent_count == count);
+    }
+    rb_transport_credit(raw.member.t, raw.last, true);
+    POLL_UNTIL(&raw, raw.closed_count == 1);
+    assert_int_equal(raw.received_bytes, 4);
+    shut_raw(&raw);
+}
+
 /* A send that meets a reset: SENT with the error and one FAILED, also without receive credit. */
 TEST_IN(sockets, a_send_into_a_reset_fails_once)
 {

@@ -256,7 +256,11 @@ static void write_some(struct epoll_transport *t, struct epoll_conn *conn)
         } else if (errno == EAGAIN) {
             conn->writable = false;
         } else if (errno != EINTR) {
-            fail(t, conn, rb_socket_err(errno)); /* ends the send as well */
+            const enum rb_err err = rb_socket_err(errno);
+            finish_send(t, conn, err);
+            if (conn->state != EPOLL_CONN_OPEN || !rb_socket_has_input(conn->fd)) {
+                fail(t, conn, err);
+            }
         }
     }
 }

@@ -323,7 +323,7 @@ void rb_uring_on_send(struct uring_transport *t, uint64_t what, int32_t res)
             conn->state != URING_CONN_OPEN ? RB_ERR_CANCELED : rb_socket_err(res < 0 ? -res : EIO);
     }
     rb_uring_conn_event(t, conn, RB_EVENT_SENT, err);
-    if (left && conn->state == URING_CONN_OPEN) {
+    if (left && conn->state == URING_CONN_OPEN && !rb_socket_has_input(conn->fd)) {
         fail(t, conn, err);
     }
     end_if_idle(t, conn);
