@@ -79,6 +79,9 @@ type Grant struct {
 	Permissions *Permissions
 	// Lifetime ends the connection, rounded up to seconds; 0: never.
 	Lifetime time.Duration
+	// MaxPublishRate and MaxPublishBytesRate limit the messages and the bytes that the user publishes per second; 0: no limit.
+	// Grants with the same Account and User share them.
+	MaxPublishRate, MaxPublishBytesRate int64
 }
 
 // Permissions are those of a user in a configuration file.
@@ -195,11 +198,21 @@ func accept(ticket *C.struct_rb_auth_ticket, grant *Grant, memory *cMemory) erro
 	if grant.Lifetime < 0 {
 		memory.fail(errors.New("Grant.Lifetime is over"))
 	}
+	if grant.MaxPublishRate < 0 {
+		memory.fail(errors.New("Grant.MaxPublishRate is negative"))
+	}
+	if grant.MaxPublishBytesRate < 0 {
+		memory.fail(errors.New("Grant.MaxPublishBytesRate is negative"))
+	}
 	if memory.err != nil {
 		return memory.err
 	}
 	seconds := min(math.Ceil(grant.Lifetime.Seconds()), math.MaxUint32)
-	switch C.rb_auth_ticket_accept_for(ticket, &answer, C.uint32_t(seconds)) {
+	limits := C.struct_rb_auth_limits{
+		max_publish_rate:       C.int64_t(grant.MaxPublishRate),
+		max_publish_bytes_rate: C.int64_t(grant.MaxPublishBytesRate),
+	}
+	switch C.rb_auth_ticket_accept_limited(ticket, &answer, C.uint32_t(seconds), &limits) {
 	case C.RB_AUTH_ANSWERED, C.RB_AUTH_LATE:
 		return nil
 	case C.RB_AUTH_UNKNOWN_ACCOUNT:

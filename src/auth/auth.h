@@ -146,3 +146,4 @@ void rb_auth_request_wipe(const struct rb_auth_request *request);
 
 struct rb_auth_custom *rb_auth_custom_hold(struct rb_auth_custom *custom);
 void rb_auth_custom_release(struct rb_auth_custom *custom); /* NULL is allowed */
+struct rb_rates rb_auth_custom_rates(const struct rb_auth_custom *custom);

@@ -32,6 +32,7 @@ struct rb_auth_custom {
     struct rb_arena *arena; /* this struct lies in it as well */
     struct rb_slice account, name;
     uint64_t lifetime_ns;
+    struct rb_rates rates;
     const struct rb_permissions *permissions;
     const char *reason; /* of a refusal; NULL: granted */
 };
@@ -63,6 +64,11 @@ void rb_auth_custom_release(struct rb_auth_custom *custom)
         atomic_fetch_sub_explicit(&custom->ref_count, 1, memory_order_acq_rel) == 1) {
         rb_arena_destroy(custom->arena);
     }
+}
+
+struct rb_rates rb_auth_custom_rates(const struct rb_auth_custom *custom)
+{
+    return custom->rates;
 }
 
 static struct rb_auth_custom *create_custom(void)
@@ -196,6 +202,17 @@ static enum rb_auth_result copy_rules(struct rb_arena *arena, const struct rb_au
         permissions->publish_allow.set = true; /* as policy.h asks for */
     }
     *ret_permissions = permissions;
+    return RB_AUTH_ANSWERED;
+}
+
+static enum rb_auth_result copy_limits(const struct rb_auth_limits *limits,
+                                       struct rb_rates *ret_rates)
+{
+    if (limits->max_publish_rate < 0 || limits->max_publish_bytes_rate < 0) {
+        return RB_AUTH_BAD_LIMIT;
+    }
+    ret_rates->per_second[RB_RATE_MSGS] = (uint64_t)limits->max_publish_rate;
+    ret_rates->per_second[RB_RATE_BYTES] = (uint64_t)limits->max_publish_bytes_rate;
     return RB_AUTH_ANSWERED;
 }
 
@@ -510,11 +527,22 @@ enum rb_auth_result rb_auth_ticket_accept_for(struct rb_auth_ticket *ticket,
                                               const struct rb_auth_grant *grant,
                                               uint32_t lifetime_s)
 {
+    return rb_auth_ticket_accept_limited(ticket, grant, lifetime_s, NULL);
+}
+
+enum rb_auth_result rb_auth_ticket_accept_limited(struct rb_auth_ticket *ticket,
+                                                  const struct rb_auth_grant *grant,
+                                                  uint32_t lifetime_s,
+                                                  const struct rb_auth_limits *limits)
+{
     pthread_mutex_lock(&ticket->lock);
     enum rb_auth_result result = RB_AUTH_LATE;
     if (!ticket->answered) {
         struct rb_auth_custom *custom = create_custom();
         result = custom == NULL ? RB_AUTH_NO_MEMORY : fill_grant(custom, ticket->policy, grant);
+        if (result == RB_AUTH_ANSWERED && limits != NULL) {
+            result = copy_limits(limits, &custom->rates);
+        }
         if (result == RB_AUTH_ANSWERED) {
             custom->lifetime_ns = lifetime_s * UINT64_C(1000000000);
             ticket->custom = custom;

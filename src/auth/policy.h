@@ -14,6 +14,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "auth/rates.h"
 #include "ringbus/errors.h"
 #include "ringbus/mem.h"
 #include "ringbus/slice.h"
@@ -72,12 +73,14 @@ struct rb_policy_user {
     uint32_t types;       /* RB_TYPE_*; RB_TYPE_ALL when not restricted */
     const struct rb_permissions
         *permissions; /* NULL: everything; default_permissions are filled in */
+    struct rb_rates rates;
     bool proxy_required;
 };
 
 /** -1: no limit. */
 struct rb_account_limits {
     int64_t connections, subscriptions, payload, leafnodes;
+    struct rb_rates rates;
 };
 
 enum rb_response_type { RB_RESPONSE_SINGLE, RB_RESPONSE_STREAM, RB_RESPONSE_CHUNKED };

@@ -269,6 +269,7 @@ static void read_limits(struct rb_jwt_reader *reader, struct rb_jwt_account *cla
     account->limits.subscriptions = rb_jwt_limit(reader, limits, "subs", 0);
     account->limits.payload = rb_jwt_limit(reader, limits, "payload", 0);
     account->limits.leafnodes = rb_jwt_limit(reader, limits, "leaf", 0);
+    account->limits.rates = rb_jwt_read_rates(reader, &claims->jwt, "account");
     (void)rb_jwt_int(reader, limits, "data", 0);
     account->jetstream = read_jetstream(reader, limits);
     claims->no_bearers = rb_jwt_bool(reader, limits, "disallow_bearer");

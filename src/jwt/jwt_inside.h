@@ -81,6 +81,12 @@ const struct rb_permissions *rb_jwt_permissions(struct rb_jwt_reader *reader,
 /** Splits "subject queue". False: one of the two is not valid, or `queues` forbids the second. */
 bool rb_jwt_split_entry(struct rb_slice text, bool queues, struct rb_perm_entry *ret_entry);
 
+/* rates.c */
+
+/** Reads the limits in the tags. `what` is "account" or "user", for the error. */
+struct rb_rates rb_jwt_read_rates(struct rb_jwt_reader *reader, const struct rb_jwt *jwt,
+                                  const char *what);
+
 /* template.c */
 
 /** Replaces the lists of a scope's template by those for one user. */

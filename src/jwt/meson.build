@@ -1,7 +1,7 @@
 libraries += {'src/jwt': {
   'uses': ['auth', 'proto'],
   'rooms': {
-    '.': ['account.c', 'admit.c', 'callout.c', 'link.c', 'mappings.c', 'reader.c', 'rules.c', 'shares.c', 'template.c', 'token.c',
+    '.': ['account.c', 'admit.c', 'callout.c', 'link.c', 'mappings.c', 'rates.c', 'reader.c', 'rules.c', 'shares.c', 'template.c', 'token.c',
       'trust.c', 'user.c'],
   },
 }}

@@ -43,6 +43,7 @@ struct rb_jwt_user {
     uint32_t ref_count;     /* of one thread */
     struct rb_jwt jwt;
     struct rb_slice tags_json; /* jwt.tags as an array; empty: there are none */
+    struct rb_rates rates;     /* of its tags */
     /** Its own; rb_jwt_admit puts those of its scope here, without networks, hours and zone. */
     struct rb_jwt_rules rules;
     const struct rb_permissions *permissions; /* NULL: the account's default ones */

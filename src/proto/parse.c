@@ -632,3 +632,21 @@ enum rb_parse_result rb_parse_next(struct rb_parser *parser, struct rb_slice *in
     *input = rb_slice_of(cursor.at, (size_t)(cursor.end - cursor.at));
     return (enum rb_parse_result)step;
 }
+
+void rb_parser_put_back(struct rb_parser *parser, const struct rb_op *op, struct rb_slice *input)
+{
+    rb_assert(op->kind == RB_OP_PUB && parser->state == STATE_START);
+    if (op->buf != NULL) { /* its last byte has come with this input */
+        parser->hold->len--;
+        parser->state = STATE_PAYLOAD;
+        *input = rb_slice_of(input->ptr - 1, input->len + 1);
+        return;
+    }
+    const struct rb_slice last = op->reply.len > 0 ? op->reply : op->subject;
+    const struct rb_slice names =
+        rb_slice_of(op->subject.ptr, (size_t)(last.ptr + last.len - op->subject.ptr));
+    struct cursor no_payload = { op->payload.ptr, op->payload.ptr };
+    struct rb_op again = *op;
+    *input = rb_slice_of(op->payload.ptr, op->payload.len + 2 + input->len);
+    (void)begin_payload(parser, names, &no_payload, &again);
+}

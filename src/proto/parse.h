@@ -80,3 +80,8 @@ void rb_parser_deinit(struct rb_parser *parser);
  */
 enum rb_parse_result rb_parse_next(struct rb_parser *parser, struct rb_slice *input,
                                    struct rb_op *op);
+/**
+ * Takes back the PUB that the last call has returned, so that the next one returns it again, or fails
+ * for lack of memory. *input is as that call has left it; afterwards it is not empty.
+ */
+void rb_parser_put_back(struct rb_parser *parser, const struct rb_op *op, struct rb_slice *input);

@@ -90,6 +90,11 @@ void rb_route_parser_deinit(struct rb_route_parser *parser);
  *  exceeds the line limit plus the payload announced. */
 enum rb_route_parse rb_route_parse_next(struct rb_route_parser *parser, struct rb_slice *input,
                                         struct rb_route_op *op);
+/** Takes back the MSG that the last call has returned, so that the next one returns it again. `before` and `after` are that call's input.
+ *  Returns the input for the next one, which is not empty. */
+struct rb_slice rb_route_parser_put_back(struct rb_route_parser *parser,
+                                         const struct rb_route_op *op, struct rb_slice before,
+                                         struct rb_slice after);
 
 /** Bytes that a line may need beside its texts and one more per queue group. */
 #define RB_ROUTE_LINE_EXTRA 64

@@ -621,3 +621,21 @@ enum rb_route_parse rb_route_parse_next(struct rb_route_parser *parser, struct r
     *input = rb_slice_of(next, (size_t)(end - next));
     return result;
 }
+
+struct rb_slice rb_route_parser_put_back(struct rb_route_parser *parser,
+                                         const struct rb_route_op *op, struct rb_slice before,
+                                         struct rb_slice after)
+{
+    rb_assert(op->kind == RB_ROUTE_MSG);
+    if (!parser->given) {
+        return before;
+    }
+    parser->given = false;
+    if (op->buf != NULL) { /* its last byte has come with this input */
+        parser->need_bytes = parser->hold->len--;
+        return rb_slice_of(after.ptr - 1, after.len + 1);
+    }
+    parser->line_len = parser->hold->len;
+    parser->need_bytes = (uint32_t)(parser->line_len + op->payload.len + 2);
+    return rb_slice_of(op->payload.ptr, op->payload.len + 2 + after.len);
+}

@@ -102,6 +102,8 @@ func TestWhatRefusesALogin(t *testing.T) {
 		"invalid subject":              grant(ringbus.Grant{Permissions: deny("a..b")}),
 		"Publish.Deny contains a NUL":  grant(ringbus.Grant{Permissions: deny("a\x00b")}),
 		"Lifetime is over":             grant(ringbus.Grant{Lifetime: -1}),
+		"MaxPublishRate is negative":   grant(ringbus.Grant{MaxPublishRate: -1}),
+		"BytesRate is negative":        grant(ringbus.Grant{MaxPublishBytesRate: -1}),
 		"":                             grant(ringbus.Grant{}),
 	}
 	var lines log
@@ -151,6 +153,22 @@ func TestGrantGivesAccountPermissionsAndLifetime(t *testing.T) {
 	config.Authenticator = granting(&ringbus.Grant{Lifetime: time.Millisecond})
 	check(t, server.Reload(local(config)))
 	until(t, "the login has expired", connect(t, server).IsClosed)
+}
+
+func TestGrantsOfOneUserShareARateLimit(t *testing.T) {
+	for _, grant := range []*ringbus.Grant{{User: "ann", MaxPublishRate: 100}, {User: "ann", MaxPublishBytesRate: 1000}} {
+		server := start(t, ringbus.Config{Authenticator: granting(grant)})
+		began := time.Now()
+		for _, nc := range []*nats.Conn{connect(t, server), connect(t, server)} {
+			for i := 0; i < 75; i++ {
+				check(t, nc.Publish("x", []byte("0123456789")))
+			}
+			check(t, nc.FlushTimeout(limit))
+		}
+		if took := time.Since(began); took < 480*time.Millisecond {
+			t.Fatalf("%+v: one and a half seconds' worth passes in %v", grant, took)
+		}
+	}
 }
 
 func TestContextEndsWithTheWait(t *testing.T) {

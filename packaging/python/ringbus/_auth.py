@@ -11,7 +11,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from ._library import AuthGrant, AuthRules, decode, encode, in_range, library, nanoseconds
+from ._library import AuthGrant, AuthLimits, AuthRules, decode, encode, in_range, library, nanoseconds
 
 if TYPE_CHECKING:
     import asyncio
@@ -81,6 +81,10 @@ class Grant:
     permissions: Permissions | None = None
     lifetime: float | None = None
     """Seconds after which the server ends the connection."""
+    max_publish_rate: int | None = None
+    """Messages that the user may publish per second. Grants with the same account and user share the limit."""
+    max_publish_bytes_rate: int | None = None
+    """The same for the bytes of headers and payload."""
 
 
 Authenticator = Callable[[Login], Grant | None | Awaitable[Grant | None]]
@@ -116,6 +120,17 @@ def _rules(permissions: Permissions) -> AuthRules:
     return rules
 
 
+def _limits(grant: Grant) -> AuthLimits:
+    limits = AuthLimits()
+    for name in ("max_publish_rate", "max_publish_bytes_rate"):
+        rate = getattr(grant, name)
+        if not isinstance(rate, int | None):
+            raise TypeError(f"Grant.{name} must be a whole number or None, not {type(rate).__name__}")
+        if rate is not None:
+            setattr(limits, name, in_range("Grant." + name, rate, 1, 2**63 - 1))
+    return limits
+
+
 def _accept(ticket: int, grant: object) -> None:
     if not isinstance(grant, Grant):
         raise TypeError(f"an authenticator returns a ringbus.Grant or None, not {type(grant).__name__}")
@@ -124,7 +139,7 @@ def _accept(ticket: int, grant: object) -> None:
     answer = AuthGrant(user=encode("Grant.user", grant.user), account=encode("Grant.account", grant.account))
     if grant.permissions is not None:
         answer.rules = ctypes.pointer(_rules(grant.permissions))
-    result = library().rb_auth_ticket_accept_for(ticket, answer, math.ceil(min(grant.lifetime or 0, 2**32 - 1)))
+    result = library().rb_auth_ticket_accept_limited(ticket, answer, math.ceil(min(grant.lifetime or 0, 2**32 - 1)), _limits(grant))
     if result in _PROBLEMS:
         raise ValueError(_PROBLEMS[result])
 

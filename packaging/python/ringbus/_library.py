@@ -61,6 +61,10 @@ class AuthGrant(ctypes.Structure):
     _fields_ = [*_fields(c_char_p, "user account"), ("rules", POINTER(AuthRules))]
 
 
+class AuthLimits(ctypes.Structure):
+    _fields_ = _fields(c_int64, "max_publish_rate max_publish_bytes_rate")
+
+
 class LogOpts(ctypes.Structure):
     _fields_ = _fields(c_bool, "debug trace monitor")
 
@@ -76,7 +80,7 @@ _FUNCTIONS: dict[str, tuple[Any, ...]] = {  # names: the result, then the argume
     "server_wait": (c_bool, c_void_p, c_int64),
     "log_opts": (LogOpts, c_char_p, c_char_p),
     "auth_ticket_offer": (POINTER(AuthOffer), c_void_p),
-    "auth_ticket_accept_for": (c_int, c_void_p, POINTER(AuthGrant), c_uint32),
+    "auth_ticket_accept_limited": (c_int, c_void_p, POINTER(AuthGrant), c_uint32, POINTER(AuthLimits)),
     "auth_ticket_refuse": (c_int, c_void_p, c_char_p),
     "auth_offer_signed": (c_bool, POINTER(AuthOffer)),
 }

@@ -9,7 +9,9 @@
 
 #include "base/duration.h"
 #include "core/account/perms.h"
+#include "core/account/replies.h"
 #include "core/client/identity.h"
+#include "core/conn/throttle.h"
 #include "proto/encode.h"
 
 #define LONG_PAUSE_S 30 /* after a mistake of the configuration that costs both sides work */
@@ -143,7 +145,12 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
     if (rb_leaf_of(&link->conn)->state == RB_LEAF_AWAITS_CONNECT) {
         rb_conn_count_changes(&link->conn, 0); /* invariant 3 */
     }
-    while (rb_link_read(link, &input, &op)) {
+    for (struct rb_slice before = input; rb_link_read(link, &input, &op); before = input) {
+        if (link->conn.throttle != NULL && op.kind == RB_ROUTE_MSG && !link->dialled &&
+            !rb_throttle_admits(&link->conn, rb_reply_plain(op.subject), op.payload,
+                                op.header_len)) {
+            return rb_route_parser_put_back(&link->parser, &op, before, input);
+        }
         step(rb_leaf_of(&link->conn), &op, &input);
     }
     return input;

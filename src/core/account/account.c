@@ -81,6 +81,9 @@ static void reset_counters(struct rb_account *account)
     for (size_t i = 0; i < sizeof(counters) / sizeof(counters[0]); i++) {
         reset(counters[i]);
     }
+    for (size_t i = 0; i < RB_RATE_LIMITS; i++) {
+        reset(&account->throttled_ns[i]);
+    }
 }
 
 /* 32-bit FNV-1a, by which nats-server spreads accounts over a pool of routes: both sides must

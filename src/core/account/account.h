@@ -9,6 +9,7 @@
 #include "core/account/records.h"
 #include "core/account/sub.h"
 #include "core/core.h"
+#include "core/rate_limit.h"
 #include "ringbus/check.h"
 
 /** A stream that this account imports. */
@@ -84,7 +85,8 @@ struct rb_account {
     uint32_t counted_id;          /* whose counters these are */
     /* Single writer; any thread may read. */
     struct rb_counter conn_count, sub_count, in_msgs, in_bytes, out_msgs, out_bytes, slow_consumers;
-    struct rb_traffic routes, leafs, gateways; /* parts of the above */
+    struct rb_traffic routes, leafs, gateways;      /* parts of the above */
+    struct rb_counter throttled_ns[RB_RATE_LIMITS]; /* waits of its connections that have ended */
 };
 
 /**

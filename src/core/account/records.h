@@ -14,11 +14,13 @@
 
 #include "auth/policy.h"
 #include "base/map.h"
+#include "core/buckets.h"
 #include "core/sublist/interest.h"
 
 #define RB_ACCOUNTS_MAX 65536 /* at one time; beyond it a configuration is refused */
 #define RB_ACCOUNT_BLOCK 256
 #define RB_ACCOUNT_NONE UINT32_MAX
+#define RB_EXEMPT_KINDS 3
 
 struct rb_account_record {
     _Atomic uint64_t state; /* the id, and in the lower half the count */
@@ -29,6 +31,7 @@ struct rb_account_record {
     /** Not 0 once a shard looks for expired MQTT sessions; the last reload that one has seen to. */
     _Atomic uint64_t mqtt_sweep_ns, mqtt_round;
     _Atomic bool changed; /* shard 0 was asked to tell other servers of `conns` */
+    _Atomic int32_t lookalikes[RB_EXEMPT_KINDS]; /* invariant 2 of exempt.h */
     /** Parts of the shards; they belong to the slot, so the list only grows (rb_account_sum). */
     _Atomic(struct rb_account *) parts;
     struct rb_interest_table interest; /* empty without a count */
@@ -47,6 +50,7 @@ struct rb_account_table {
     struct rb_bindings *bindings; /* bindings.h; holds a count */
     _Atomic uint32_t binding_changes;
     _Atomic bool own_jetstream;
+    struct rb_bucket_table buckets; /* of accounts and their users; has its own lock */
     /* Of all accounts' interest, without the lock: */
     struct rb_interest_common interest;
     _Atomic bool beyond_cluster; /* as in each core, from its next turn on */

@@ -10,6 +10,7 @@
  */
 #include "core/account/account_inside.h"
 
+#include "core/account/exempt.h"
 #include "core/account/leaf_interest.h"
 #include "core/account/share.h"
 #include "proto/subject.h"
@@ -86,15 +87,18 @@ static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
     if (err == RB_OK) {
         err = rb_sublist_add(account->sublist, subject, queue, &sub->ref, &change);
     }
-    if (err != RB_OK || !change.tell) {
+    if (err != RB_OK) {
         return err;
     }
-    err = share(account, subject, queue, change.weight);
+    err = change.tell ? share(account, subject, queue, change.weight) : RB_OK;
     if (err != RB_OK) {
         rb_sublist_remove(account->sublist, &sub->ref, &change);
         return err;
     }
-    tell_here(account, subject, queue, true);
+    rb_exempt_count_sub(account, subject, sub, true);
+    if (change.tell) {
+        tell_here(account, subject, queue, true);
+    }
     return RB_OK;
 }
 
@@ -107,6 +111,7 @@ static void remove_sub(struct rb_account *account, struct rb_sub *sub)
     }
     struct rb_slice subject = rb_sublist_subject(&sub->ref);
     struct rb_slice queue = rb_sublist_queue(&sub->ref);
+    rb_exempt_count_sub(account, subject, sub, false);
     rb_sublist_remove(account->sublist, &sub->ref, &change);
     if (!change.tell) {
         return;

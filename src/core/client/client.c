@@ -9,6 +9,7 @@
 #include "core/conn/conn.h"
 #include "core/client/client_inside.h"
 #include "core/conn/codec.h"
+#include "core/conn/throttle.h"
 #include "core/deliver/trace.h"
 #include "core/conn/visit.h"
 #include "core/conn/wire_log.h"
@@ -276,7 +277,7 @@ static struct rb_slice parse_client(struct rb_conn *conn, struct rb_slice input)
     while (rb_conn_open(conn) && !rb_conn_must_wait(conn)) {
         switch (rb_parse_next(&conn->parser, &input, &op)) {
         case RB_PARSE_OP:
-            rb_conn_op(conn, &op);
+            rb_conn_op(conn, &op, &input);
             break;
         case RB_PARSE_MORE:
             return (struct rb_slice){ NULL, 0 };
@@ -313,7 +314,7 @@ uint64_t rb_client_ping_interval(const struct rb_conn *conn)
 static bool ping_needed(const struct rb_conn *conn)
 {
     const struct rb_core *core = conn->core;
-    if (!conn->credit) {
+    if (!conn->credit || rb_throttle_was_held(conn, rb_client_ping_interval(conn))) {
         return false; /* the client may have sent something, which is not read at the moment */
     }
     if (core->now_ns - conn->last_in_ns >= rb_client_ping_interval(conn)) {

@@ -55,8 +55,8 @@ void rb_updates_forget(const struct rb_conn *conn);
 
 /* Of client.c, ops.c and revalidate.c */
 
-/** Carries out one parsed operation (ops.c). */
-void rb_conn_op(struct rb_conn *conn, struct rb_op *op);
+/** Carries out one parsed operation, or puts it back before `input` if a rate limit holds it (ops.c). */
+void rb_conn_op(struct rb_conn *conn, struct rb_op *op, struct rb_slice *input);
 /** Chore: sends INFO to clients in slices. */
 bool rb_conn_tell_some(struct rb_chore *chore, uint32_t steps);
 /** Queues INFO; `connect_info` marks the one after the first PONG. */

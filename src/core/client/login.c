@@ -20,6 +20,7 @@
 #include "core/conn/codec.h"
 #include "core/account/perms.h"
 #include "core/client/settle.h"
+#include "core/conn/throttle.h"
 #include "core/conn/wire_log.h"
 #include "jwt/user.h"
 #include "proto/subject.h"
@@ -96,6 +97,18 @@ uint32_t rb_conn_granted_payload(const struct rb_conn *conn)
     return conn->claims == NULL ? bytes : smaller(bytes, conn->claims->rules.payload);
 }
 
+static struct rb_throttle_rates granted_rates(const struct rb_conn *conn)
+{
+    const struct rb_policy_account *const policy = conn->account->policy;
+    const struct rb_rates none = { 0 };
+    return (struct rb_throttle_rates){ .user = conn->claims != NULL ? conn->claims->rates
+                                               : conn->custom != NULL
+                                                   ? rb_auth_custom_rates(conn->custom)
+                                               : conn->user != NULL ? conn->user->rates
+                                                                    : none,
+                                       .account = policy == NULL ? none : policy->limits.rates };
+}
+
 void rb_conn_take_limits(struct rb_conn *conn)
 {
     const struct rb_core_options *options = &conn->core->options;
@@ -116,6 +129,8 @@ void rb_conn_take_limits(struct rb_conn *conn)
     if (conn->connected) {
         conn->parser.max_payload = conn->max_payload;
     }
+    const struct rb_throttle_rates rates = granted_rates(conn);
+    rb_throttle_set(conn, &rates);
 }
 
 bool rb_conn_lacks_subs(const struct rb_conn *conn)
@@ -138,6 +153,7 @@ void rb_conn_unbind(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
     rb_login_drop(conn);
+    rb_throttle_drop(conn);
     leave_account(conn);
     drop_rights(conn);
     rb_slice_free(core->budget, &conn->identity);

@@ -12,6 +12,7 @@
 #include "core/conn/refusals.h"
 #include "core/conn/segs.h"
 #include "core/conn/stall.h"
+#include "core/conn/throttle.h"
 
 #define MIGRATE_PENDING_MAX (4u << 20)
 
@@ -31,8 +32,8 @@ static bool is_settled(const struct rb_core *core)
 static bool may_leave(const struct rb_conn *conn)
 {
     return conn->kind == &rb_client_kind && conn->state == RB_CONN_READY && rb_conn_open(conn) &&
-           !conn->done && !conn->awaits_verdict && conn->pending == NULL && conn->again == NULL &&
-           conn->unchecked == 0 && conn->subs.count <= RB_MIGRATE_SUBS_MAX &&
+           !conn->done && !conn->failed && !conn->awaits_verdict && conn->pending == NULL &&
+           conn->again == NULL && conn->unchecked == 0 && conn->subs.count <= RB_MIGRATE_SUBS_MAX &&
            !rb_admit_is_reserved(conn) && rb_account_excess(conn->account) <= 0 &&
            is_settled(conn->core);
 }
@@ -58,6 +59,7 @@ static void disown(struct rb_conn *conn)
     conn->custom = NULL;
     conn->claims = NULL;
     conn->refusals = NULL;
+    conn->throttle = NULL;
 }
 
 /* Makes the shard count what changes its owner, or stop counting it. */
@@ -69,6 +71,7 @@ static void count_belongings(struct rb_conn *conn, bool counts)
                             (conn->about == NULL ? 0 : conn->about->bytes));
     rb_codec_count(conn, counts);
     rb_refusals_count(conn, counts);
+    rb_throttle_count(conn, counts);
     rb_conn_count_responses(conn, counts);
     (counts ? rb_counter_add : rb_counter_sub)(&conn->core->stats.conns, 1);
     (counts ? rb_counter_add : rb_counter_sub)(&conn->account->conn_count, conn->account_counted);

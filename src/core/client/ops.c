@@ -14,6 +14,7 @@
 #include "core/deliver/service.h"
 #include "core/deliver/trace.h"
 #include "core/conn/admit.h"
+#include "core/conn/throttle.h"
 #include "core/conn/wire_log.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
@@ -398,7 +399,18 @@ __attribute__((noinline)) static void do_other(struct rb_conn *conn, struct rb_o
     }
 }
 
-void rb_conn_op(struct rb_conn *conn, struct rb_op *op)
+__attribute__((noinline)) static bool holds_publish(struct rb_conn *conn, const struct rb_op *op,
+                                                    struct rb_slice *input)
+{
+    if (rb_throttle_admits(conn, op->subject, op->payload, op->header_len)) {
+        return false;
+    }
+    rb_parser_put_back(&conn->parser, op, input);
+    conn->full_turn = conn->core->turn; /* ends the loop of the parser */
+    return true;
+}
+
+void rb_conn_op(struct rb_conn *conn, struct rb_op *op, struct rb_slice *input)
 {
     if (op->kind != RB_OP_PONG) {
         conn->last_in_ns = conn->core->now_ns;
@@ -407,9 +419,9 @@ void rb_conn_op(struct rb_conn *conn, struct rb_op *op)
     if (rb_list_empty(&conn->account_link) && op->kind != RB_OP_CONNECT && !may_speak(conn)) {
         return;
     }
-    if (op->kind == RB_OP_PUB) {
-        do_publish(conn, op);
-    } else {
+    if (op->kind != RB_OP_PUB) {
         do_other(conn, op);
+    } else if (conn->throttle == NULL || !holds_publish(conn, op, input)) {
+        do_publish(conn, op);
     }
 }

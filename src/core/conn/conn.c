@@ -21,6 +21,7 @@
 #include "core/conn/refusals.h"
 #include "core/conn/sockets.h"
 #include "core/conn/stall.h"
+#include "core/conn/throttle.h"
 #include "core/conn/visit.h"
 #include "ringbus/check.h"
 
@@ -81,12 +82,25 @@ void rb_conn_count_map(const struct rb_conn *conn, bool counts, struct rb_map *m
 
 /* Ending */
 
+/* True if the connection goes on with what its client has sent before it closed. An MQTT client need
+ * not wait for answers, and one that a rate limit holds back cannot know how far the server has read. */
+static bool outlasts_failure(struct rb_conn *conn, enum rb_close_reason reason)
+{
+    const bool throttled = conn->leaf == NULL && rb_throttle_was_held(conn, RB_THROTTLE_PAUSE_NS);
+    if (throttled && reason == RB_CLOSE_WRITE) {
+        return true; /* its socket may have more, and FAILED follows that */
+    }
+    if ((throttled || conn->mqtt != NULL) && conn->held_head != NULL &&
+        (reason == RB_CLOSE_READ || reason == RB_CLOSE_WRITE)) {
+        conn->done = true;
+        return true;
+    }
+    return false;
+}
+
 void rb_conn_want_end(struct rb_conn *conn, enum rb_close_reason reason, bool drop_output)
 {
-    /* An MQTT client need not wait for answers, so what it sent before it closed is carried out. */
-    if (conn->mqtt != NULL && conn->held_head != NULL && rb_conn_open(conn) &&
-        (reason == RB_CLOSE_READ || reason == RB_CLOSE_WRITE) && conn->failed) {
-        conn->done = true;
+    if (conn->failed && rb_conn_open(conn) && outlasts_failure(conn, reason)) {
         return;
     }
     if (conn->end_reason == RB_CLOSE_NONE) {
@@ -145,6 +159,7 @@ static void begin_end(struct rb_conn *conn)
     rb_list_remove(&conn->stalled_link);
     rb_conn_cancel_login(conn);
     conn->kind->end(conn);
+    rb_throttle_drop(conn);
     rb_codec_finish(conn);
     if (!conn->failed && !conn->drop_output) {
         if (conn->credit) {
@@ -335,6 +350,7 @@ void rb_conns_init(struct rb_core *core)
     core->on_timer[RB_TIMER_WRITE] = fire_write;
     core->on_timer[RB_TIMER_PACE] = end_pause;
     rb_visits_init(core);
+    rb_throttles_init(core);
     rb_conn_init_logins(core);
 }
 
@@ -350,6 +366,15 @@ static bool sends_later(const struct rb_conn *conn, uint32_t send_bytes, uint64_
     }
     *turn_bytes += pending;
     return false;
+}
+
+/* For a client that outlasts its failure. Its queue groups have other members, who still read. */
+static void discard_output(struct rb_conn *conn)
+{
+    rb_conn_drop_output(conn);
+    if (conn->mqtt == NULL) {
+        (void)rb_conn_drop_subs(conn, LEAVE_STEPS);
+    }
 }
 
 void rb_conn_effects(struct rb_core *core)
@@ -372,6 +397,8 @@ void rb_conn_effects(struct rb_core *core)
             rb_effects_want(&core->effects, effect, bits); /* others' events go first */
         } else if (ends) {
             step_end(conn);
+        } else if (conn->failed && !conn->sending && rb_conn_open(conn)) {
+            discard_output(conn);
         } else if (!conn->sending && sends_later(conn, send_bytes, &turn_bytes)) {
             rb_effects_want(&core->effects, effect, bits);
             core->postponed_count++;

@@ -251,6 +251,7 @@ struct rb_conn {
     uint64_t gate;             /* the ticket of the last gate that closed for it (gates.h) */
     uint32_t gate_bytes;       /* bytes sent since */
     struct rb_stall stall;
+    struct rb_throttle *throttle; /* throttle.h; NULL: it has no rate limit */
     /* Input that waits: for room in the mail, for a gate, or for a verdict. */
     struct rb_buf *held_head, *held_tail;
     struct rb_buf *again; /* a repeated CONNECT: subscriptions from before it are withdrawn first */

@@ -4,8 +4,8 @@
  * Held input is at most the bytes that the transport had taken when its credit was withdrawn. A
  * waiting connection is in one of the core's lists: `stalled` (for room in the mail, and for
  * conditions that can change each turn), `behind` (until other shards have taken interest), `gated`
- * (for a closed gate, gates.h). A connection that awaits a verdict, or is paused, is in none:
- * rb_conn_unpause() resumes it.
+ * (for a closed gate, gates.h). A connection that awaits a verdict, is paused, or waits for a rate
+ * limit (throttle.h) is in none: rb_conn_unpause() resumes it.
  */
 #include "core/conn/conn.h"
 
@@ -14,6 +14,7 @@
 #include "core/conn/codec.h"
 #include "core/conn/sockets.h"
 #include "core/conn/stall.h"
+#include "core/conn/throttle.h"
 #include "ringbus/check.h"
 
 /* Receives without a large payload, after which a connection goes back to small buffers. The largest
@@ -183,7 +184,7 @@ static bool resume_conn(struct rb_conn *conn)
     }
     while (conn->held_head != NULL && rb_conn_open(conn)) {
         struct rb_buf *buf = conn->held_head;
-        if (is_gated(conn, buf->len)) {
+        if (rb_throttle_waits(conn) || is_gated(conn, buf->len)) {
             return false;
         }
         struct rb_slice left = conn->kind->parse(conn, rb_slice_of(buf->data, buf->len));
@@ -201,6 +202,7 @@ static bool resume_conn(struct rb_conn *conn)
             rb_codec_unpack(conn, RB_S(""));
         }
     }
+    rb_throttle_rest(conn);
     return true;
 }
 
@@ -218,7 +220,7 @@ void rb_conn_resume(struct rb_core *core)
         } else if (conn->state >= RB_CONN_ENDING) {
             rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
         } else if (!resume_conn(conn)) {
-            if (!conn->awaits_verdict && !conn->paused) {
+            if (!conn->awaits_verdict && !conn->paused && !rb_throttle_waits(conn)) {
                 rb_list_append(rb_conn_is_behind(conn) ? &core->behind
                                : is_gated(conn, 0)     ? &core->gated
                                                        : &core->stalled,

@@ -11,6 +11,7 @@
 #include "core/client/identity.h"
 #include "core/client/shared.h"
 #include "core/conn/admit.h"
+#include "core/conn/throttle.h"
 
 #define CONNECT_SMALL_BYTES (32u << 10)
 
@@ -152,18 +153,23 @@ static void trace(struct rb_conn *conn, const struct rb_mqtt_packet *packet)
                 packet->topic.len > 0 ? " " : "", packet->qos, packet->id, packet->payload.len);
 }
 
-static void take_packet(struct rb_mqtt_session *session, struct rb_slice bytes)
+/* False: a rate limit holds the packet back, and it must come again. */
+static bool take_packet(struct rb_mqtt_session *session, struct rb_slice bytes)
 {
     struct rb_conn *conn = session->conn;
     conn->last_in_ns = conn->core->now_ns;
     if (session->version == 0) {
         take_connect(session, bytes);
-        return;
+        return true;
     }
     struct rb_mqtt_packet packet;
     struct rb_mqtt_fault fault =
         rb_mqtt_read_packet(bytes, session->old ? RB_MQTT_V31 : session->version, &packet);
     if (fault.why == NULL) {
+        if (conn->throttle != NULL && packet.type == RB_MQTT_PUBLISH &&
+            !rb_throttle_pay(conn, (uint32_t)(packet.properties.bytes.len + packet.payload.len))) {
+            return false;
+        }
         if (conn->core->log->trace) {
             trace(conn, &packet);
         }
@@ -173,6 +179,7 @@ static void take_packet(struct rb_mqtt_session *session, struct rb_slice bytes)
     if (fault.why != NULL) {
         refuse(session, packet.type, fault);
     }
+    return true;
 }
 
 /* Input */
@@ -205,8 +212,9 @@ static void drop_partial(struct rb_mqtt_session *session)
     rb_out_deinit(&session->partial);
 }
 
-/* Collects a packet that comes in pieces. Memory follows the bytes that came, not those announced. */
-static void take_piece(struct rb_mqtt_session *session, struct rb_slice *input)
+/* Collects a packet that comes in pieces. Memory follows the bytes that came, not those announced.
+ * False: as take_packet(); its last piece is still in the input. */
+static bool take_piece(struct rb_mqtt_session *session, struct rb_slice *input)
 {
     struct rb_core *core = session->mqtt->core;
     struct rb_out *partial = &session->partial;
@@ -224,13 +232,18 @@ static void take_piece(struct rb_mqtt_session *session, struct rb_slice *input)
     }
     if (partial->failed) {
         rb_mqtt_fail_memory(session);
-        return;
+        return true;
     }
     size = rb_mqtt_packet_size(rb_out_slice(partial));
     if (may_take(session, partial->bytes[0], size) && size == partial->len) {
-        take_packet(session, rb_out_slice(partial));
+        if (!take_packet(session, rb_out_slice(partial))) {
+            partial->len -= len;
+            *input = rb_slice_of(input->ptr - len, input->len + len);
+            return false;
+        }
         drop_partial(session);
     }
+    return true;
 }
 
 static struct rb_unfinished unfinished(const struct rb_conn *conn)
@@ -248,9 +261,13 @@ static struct rb_slice parse(struct rb_conn *conn, struct rb_slice input)
     while (input.len > 0 && rb_conn_open(conn) && !conn->paused && !rb_conn_must_wait(conn)) {
         const size_t size = session->partial.len > 0 ? 0 : rb_mqtt_packet_size(input);
         if (size == 0 || size > input.len) {
-            take_piece(session, &input);
+            if (!take_piece(session, &input)) {
+                break;
+            }
         } else if (may_take(session, input.ptr[0], size)) {
-            take_packet(session, rb_slice_of(input.ptr, size));
+            if (!take_packet(session, rb_slice_of(input.ptr, size))) {
+                break;
+            }
             input = rb_slice_of(input.ptr + size, input.len - size);
         }
     }

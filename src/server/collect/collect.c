@@ -7,6 +7,7 @@
 #include "core/account/records.h"
 #include "core/conn/conn.h"
 #include "core/conn/codec.h"
+#include "core/conn/throttle.h"
 #include "core/conn/visit.h"
 #include "jwt/user.h"
 #include "server/shard/closed.h"
@@ -127,6 +128,9 @@ static void copy_account(struct rb_report *report, const struct rb_account *acco
     rb_traffic_add(&out->stats.routes, &account->routes);
     rb_traffic_add(&out->stats.leafs, &account->leafs);
     rb_traffic_add(&out->stats.gateways, &account->gateways);
+    for (uint32_t i = 0; i < RB_RATE_LIMITS; i++) {
+        out->throttled_ns[i] = rb_counter_get(&account->throttled_ns[i]);
+    }
     if (account->core->options.shard_index == 0) { /* the record counts those of all shards */
         out->leafnodes = (uint64_t)atomic_load(&account->record->leafnodes);
         out->stats.subs += atomic_load(&account->record->interest.routed_count);
@@ -207,7 +211,9 @@ static uint32_t copy_open(struct rb_report *report, struct rb_collect *collect,
     if (!is_open || !wanted(&report->request, conn->cid, conn->account->id)) {
         return 1;
     }
-    if (report->request.conn_sum && collect->stage == OPEN) {
+    const bool is_listed =
+        rb_throttle_report_of(conn).held && report->conn_count < RB_REPORT_HELD_MAX;
+    if (report->request.conn_sum && collect->stage == OPEN && !is_listed) {
         struct rb_report_conn one = { 0 };
         rb_conn_describe(conn, &one);
         rb_report_sum_conn(&report->conn_sum, &one);

@@ -68,6 +68,7 @@ struct rb_report_account {
     uint32_t id;
     uint64_t conns, leafnodes;
     struct rb_account_sum stats; /* in: from clients */
+    uint64_t throttled_ns[RB_RATE_LIMITS];
     uint64_t cache_count, insert_count, remove_count, match_count, cache_hit_count;
     uint32_t max_fanout;
     uint64_t fanout_sum, fanout_count; /* over cached results */
@@ -146,6 +147,7 @@ struct rb_report_absent {
 };
 
 #define RB_ACCOUNT_NAME_MAX 512
+#define RB_REPORT_HELD_MAX 100 /* throttled connections that are listed beside conn_sum */
 
 enum { RB_CONNS_OPEN = 1, RB_CONNS_CLOSED = 2 };
 
@@ -154,7 +156,7 @@ struct rb_report_request {
     uint32_t conns; /* RB_CONNS_*; 0: no connections */
     bool conn_subs; /* with their subscriptions */
     bool conn_auth;
-    bool conn_sum;        /* only rb_report.conn_sum of the open ones */
+    bool conn_sum;        /* only rb_report.conn_sum of the open ones, but for throttled ones */
     bool for_probe;       /* no budget refuses it */
     uint64_t cid;         /* only this one; 0: all */
     int64_t conn_account; /* id; -1: all */

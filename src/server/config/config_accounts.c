@@ -211,6 +211,9 @@ static void read_limits(struct rb_load *load, const struct rb_conf_entry *entry,
         { "max_subscriptions max_subs", POLICY, CALL_ON(read_limit, subscriptions) },
         { "max_payload max_pay", POLICY, CALL_ON(read_limit, payload) },
         { "max_leafnodes max_leafs", POLICY, CALL_ON(read_limit, leafnodes) },
+        { "max_publish_rate", POLICY, CALL_ON(rb_load_set_rate, rates.per_second[RB_RATE_MSGS]) },
+        { "max_publish_bytes_rate", POLICY,
+          CALL_ON(rb_load_set_rate, rates.per_second[RB_RATE_BYTES]) },
         { NULL },
     };
 

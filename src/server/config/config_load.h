@@ -236,6 +236,8 @@ const struct rb_permissions *rb_load_permissions(struct rb_load *load,
                                                  const struct rb_conf_entry *entry);
 /** The same into a pointer. */
 rb_load_setter rb_load_set_permissions;
+/** Reads one number of a struct rb_rates. */
+rb_load_setter rb_load_set_rate;
 /** Reads a subject or an array of them; with `queues` also "subject queue". */
 void rb_load_subjects(struct rb_load *load, const struct rb_conf_entry *entry, bool queues,
                       struct rb_perm_list *ret_list);

@@ -241,7 +241,32 @@ void rb_load_set_permissions(struct rb_load *load, const struct rb_conf_entry *e
     *(const struct rb_permissions **)field = rb_load_permissions(load, entry);
 }
 
+void rb_load_set_rate(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    const struct rb_conf_value *const value = entry->value;
+    if (value->kind != RB_CONF_INT || value->integer == 0 || value->integer < -1) {
+        rb_load_error(load, entry, "%.*s must be a positive whole number, or -1 for no limit",
+                      RB_KEY(entry));
+        return;
+    }
+    *(uint64_t *)field = value->integer < 0 ? 0 : (uint64_t)value->integer;
+}
+
 #define BLOCK struct rb_policy_user
+
+static void read_user_limits(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    static const struct rb_option options[] = {
+        { "max_publish_rate", POLICY, CALL_ON(rb_load_set_rate, rates.per_second[RB_RATE_MSGS]) },
+        { "max_publish_bytes_rate", POLICY,
+          CALL_ON(rb_load_set_rate, rates.per_second[RB_RATE_BYTES]) },
+        { NULL },
+    };
+    if (rb_load_expect_shown(load, entry, RB_CONF_MAP,
+                             "Expected user limits to be a map/struct, got")) {
+        rb_load_fields(load, entry->value, options, base, "parsing user limits");
+    }
+}
 
 static void read_nkey(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
@@ -286,6 +311,7 @@ static void read_user(struct rb_load *load, const struct rb_conf_entry *told_at,
           CALL_ON(rb_load_set_permissions, permissions) },
         { "allowed_connection_types connection_types clients", POLICY, CALL(read_types) },
         { "proxy_required", POLICY, FIELD(BOOL, proxy_required) },
+        { "limits", POLICY, CALL(read_user_limits) },
         { NULL },
     };
 #undef BLOCK

@@ -257,7 +257,7 @@ static bool write_server(const struct rb_dashboard *page)
     (void)rb_doc_routez(page->view, &plain, page->json);
     rb_json_key(page->json, "gatewayz");
     (void)rb_doc_gatewayz(page->view, &plain, page->json);
-    return rb_dashboard_slow_and_leafs(page);
+    return rb_dashboard_slow_and_leafs(page) && rb_dashboard_throttled(page);
 }
 
 enum {

@@ -5,6 +5,7 @@
 
 #define BEHIND_BYTES 65536 /* with more pending, a connection is slow */
 #define SLOW_SHOWN 16
+#define HELD_SHOWN 16
 #define LEAFS_SHOWN 25
 #define PART_BYTES 256 /* of row->text */
 
@@ -31,13 +32,16 @@ static void fill_conn(const struct rb_monitor_view *view, const union rb_table_i
                                  : conn->mqtt_id.len > 0 ? conn->mqtt_id
                                                          : conn->name;
     char *const address = row->text, *const client = address + PART_BYTES,
-                *const number = client + PART_BYTES;
+                *const number = client + PART_BYTES, *const limit = number + PART_BYTES;
     const uint64_t end_ns = conn->stop_wall_ns != 0 ? conn->stop_wall_ns : view->now_wall_ns;
-    _Static_assert(RB_ADDR_TEXT_MAX <= PART_BYTES && 3 * PART_BYTES <= sizeof(row->text),
+    _Static_assert(RB_ADDR_TEXT_MAX <= PART_BYTES && 4 * PART_BYTES <= sizeof(row->text),
                    "the parts fit");
     (void)snprintf(client, PART_BYTES, "%.*s%s%.*s", RB_S_ARG(conn->lang),
                    conn->version.len > 0 ? " " : "", RB_S_ARG(conn->version));
     (void)snprintf(number, PART_BYTES, "cid %llu", (unsigned long long)conn->cid);
+    (void)snprintf(limit, PART_BYTES, "%s %llu of the %s",
+                   rb_rate_name(rb_limit_unit(conn->throttle.limit)),
+                   (unsigned long long)conn->throttle.rate, rb_limit_scope(conn->throttle.limit));
     rb_row_text(row, "name",
                 name.len > 0         ? name
                 : conn->user.len > 0 ? conn->user
@@ -58,6 +62,7 @@ static void fill_conn(const struct rb_monitor_view *view, const union rb_table_i
     rb_row_text(row, "tls", rb_slice_text(conn->tls_version));
     rb_row_text(row, "cipher", rb_slice_text(conn->tls_cipher));
     rb_row_text(row, "closed", rb_slice_text(conn->stop_wall_ns != 0 ? conn->reason : NULL));
+    rb_row_text(row, "held_by", rb_slice_text(conn->throttle.held ? limit : NULL));
     rb_row_number(row, "cid", conn->cid);
     rb_row_number(row, "subscriptions", conn->sub_count);
     rb_row_number(row, "pending", conn->pending_bytes);
@@ -66,6 +71,8 @@ static void fill_conn(const struct rb_monitor_view *view, const union rb_table_i
     rb_row_number(row, "in_bytes", conn->in_bytes);
     rb_row_number(row, "out_bytes", conn->out_bytes);
     rb_row_number(row, "rtt_ns", conn->rtt_ns);
+    rb_row_number(row, "held_ns", conn->throttle.held_ns);
+    rb_row_number(row, "held_total_ns", conn->throttle.total_ns);
     rb_row_number(row, "start_ms", conn->start_wall_ns / 1000000);
     rb_row_number(row, "end_ms", end_ns / 1000000);
     rb_row_number(row, "active_ms", conn->last_wall_ns / 1000000);
@@ -145,4 +152,19 @@ bool rb_dashboard_slow_and_leafs(const struct rb_dashboard *page)
         rb_table_offer(&leafs, conn_at(report, report->conn_count + i));
     }
     return rb_table_finish(&leafs, "leafs", page->json, page->error);
+}
+
+bool rb_dashboard_throttled(const struct rb_dashboard *page)
+{
+    static const struct rb_doc_options longest = { .column = "held_ns",
+                                                   .descending = true,
+                                                   .limit = HELD_SHOWN };
+    const struct rb_report *const report = page->view->report;
+    struct rb_table table = { page->view, &longest, fill_conn };
+    for (uint32_t i = 0; i < rb_report_conn_count(report); i++) {
+        if (rb_report_conn_at(report, i)->throttle.held) {
+            rb_table_offer(&table, conn_at(report, i));
+        }
+    }
+    return rb_table_finish(&table, "throttled", page->json, page->error);
 }

@@ -28,3 +28,5 @@ bool rb_dashboard_connections(const struct rb_dashboard *page);
 bool rb_dashboard_connection(const struct rb_dashboard *page);
 /** "slow" and "leafs": the first rows of each. */
 bool rb_dashboard_slow_and_leafs(const struct rb_dashboard *page);
+/** "throttled": the connections that rate limits have been holding back longest. */
+bool rb_dashboard_throttled(const struct rb_dashboard *page);

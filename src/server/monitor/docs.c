@@ -132,6 +132,9 @@ static void add_part(struct rb_report_account *sum, const struct rb_report_accou
     add_traffic(&sum->stats.routes, &part->stats.routes);
     add_traffic(&sum->stats.leafs, &part->stats.leafs);
     add_traffic(&sum->stats.gateways, &part->stats.gateways);
+    for (uint32_t i = 0; i < RB_RATE_LIMITS; i++) {
+        sum->throttled_ns[i] += part->throttled_ns[i];
+    }
     sum->cache_count += part->cache_count;
     sum->insert_count += part->insert_count;
     sum->remove_count += part->remove_count;

@@ -157,6 +157,21 @@ void rb_doc_proxy(struct rb_out *json, const struct rb_report_conn *conn)
     }
 }
 
+static void set_throttle(struct rb_out *json, const struct rb_throttle_report *throttle)
+{
+    if (throttle->rate == 0) {
+        return;
+    }
+    rb_json_set_object(json, "throttle");
+    rb_json_set_bool(json, "held", throttle->held);
+    rb_json_set_text(json, "scope", rb_limit_scope(throttle->limit));
+    rb_json_set_text(json, "limit", rb_rate_name(rb_limit_unit(throttle->limit)));
+    rb_json_set_uint(json, "rate", throttle->rate);
+    rb_json_set_uint(json, "held_ns", throttle->held_ns);
+    rb_json_set_uint(json, "total_ns", throttle->total_ns);
+    rb_json_object_end(json);
+}
+
 void rb_doc_conn(const struct rb_monitor_view *view, struct rb_out *json,
                  const struct rb_report_conn *conn, const struct rb_doc_options *options)
 {
@@ -183,6 +198,7 @@ void rb_doc_conn(const struct rb_monitor_view *view, struct rb_out *json,
     rb_json_set_uint(json, "in_bytes", conn->in_bytes);
     rb_json_set_uint(json, "out_bytes", conn->out_bytes);
     rb_json_opt_uint(json, "stalls", conn->stalls);
+    set_throttle(json, &conn->throttle);
     rb_json_set_uint(json, "subscriptions", conn->sub_count);
     rb_json_opt_string(json, "name", conn->name);
     rb_json_opt_string(json, "lang", conn->lang);

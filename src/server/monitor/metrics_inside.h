@@ -36,3 +36,5 @@ void rb_metrics_findings(const struct rb_monitor_view *view, struct rb_out *out)
 void rb_metrics_js(const struct rb_monitor_view *view, struct rb_out *out);
 /** ringbus_stream_*, ringbus_consumer_* and ringbus_meta_*: what is stuck, and who lags. */
 void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_out *out);
+/** ringbus_throttled_*: who waits for publish rate limits. */
+void rb_metrics_throttles(const struct rb_monitor_view *view, struct rb_out *out);

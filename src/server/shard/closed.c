@@ -4,6 +4,7 @@
 
 #include "core/conn/codec.h"
 #include "core/conn/conn.h"
+#include "core/conn/throttle.h"
 #include "jwt/user.h"
 #include "ringbus/budget.h"
 
@@ -25,6 +26,7 @@ void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
         .rtt_ns = conn->rtt_ns,
         .pending_bytes = rb_conn_pending(conn),
         .stalls = conn->stall.count,
+        .throttle = rb_throttle_report_of(conn),
         .in_msgs = conn->in_msgs,
         .in_bytes = conn->in_bytes,
         .out_msgs = conn->out_msgs,

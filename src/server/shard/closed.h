@@ -1,6 +1,7 @@
 /* closed.h - the last connections that ended on one shard, for /connz?state=closed. */
 #pragma once
 
+#include "core/rate_limit.h"
 #include "ringbus/mem.h"
 #include "ringbus/transport.h"
 
@@ -20,6 +21,7 @@ struct rb_report_conn {
     uint64_t start_wall_ns, last_wall_ns, stop_wall_ns; /* stop: of closed connections */
     const char *reason;                                 /* of closed connections; static */
     uint64_t rtt_ns, pending_bytes, stalls;
+    struct rb_throttle_report throttle;
     uint64_t in_msgs, in_bytes, out_msgs, out_bytes;
     uint32_t sub_count, account; /* account id */
     struct rb_slice name, lang, version, mqtt_id, account_name;

@@ -12,6 +12,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 import urllib.request
 
 import nats
@@ -58,7 +59,8 @@ async def store(server, replicas=1):
 
 def test_structs_are_those_of_the_headers(folder):
     structs = {"rb_server_options": _library.ServerOptions, "rb_auth_offer": _library.AuthOffer, "rb_auth_der": _library.AuthDer,
-               "rb_auth_rules": _library.AuthRules, "rb_auth_grant": _library.AuthGrant, "rb_log_opts": _library.LogOpts}
+               "rb_auth_rules": _library.AuthRules, "rb_auth_grant": _library.AuthGrant, "rb_auth_limits": _library.AuthLimits,
+               "rb_log_opts": _library.LogOpts}
     claims = ["sizeof(struct %s) == %d" % (name, ctypes.sizeof(struct)) for name, struct in structs.items()]
     claims += ["offsetof(struct {0}, {1}) == {2.offset} && sizeof(((struct {0} *)0)->{1}) == {2.size}".format(name, field, getattr(struct, field))
                for name, struct in structs.items() for field, _ in struct._fields_]
@@ -128,12 +130,29 @@ def test_what_refuses_a_login(caplog):
         "invalid subject": lambda: ringbus.Grant(permissions=ringbus.Permissions(publish_deny=["a..b"])),
         "must be a list": lambda: ringbus.Grant(permissions=ringbus.Permissions(publish_deny="secret")),
         "lifetime is over": lambda: ringbus.Grant(lifetime=0),
+        "max_publish_rate is 0": lambda: ringbus.Grant(max_publish_rate=0),
+        "max_publish_bytes_rate must be a whole number": lambda: ringbus.Grant(max_publish_bytes_rate=1.5),
         "good": ringbus.Grant,
     }
     with ringbus.Server(authenticator=lambda login: answers[login.token](), logger=logging.getLogger("bus"), config_text=PATIENT) as server:
         for reason in answers:
             assert may_connect(server, token=reason) == (reason == "good"), reason
             assert reason == "good" or timing.until(lambda: any(reason in line for line in caplog.messages)), "the log lacks " + reason
+
+
+@pytest.mark.parametrize("limit", [{"max_publish_rate": 100}, {"max_publish_bytes_rate": 1000}])
+def test_grants_of_one_user_share_a_rate_limit(limit):
+    async def publish(server):
+        async with await connect(server) as client:
+            for _ in range(75):
+                await client.publish("x", b"0123456789")
+            with contextlib.suppress(nats.errors.NoRespondersError):
+                await client.request("nobody", timeout=timing.LIMIT)
+    with ringbus.Server(authenticator=lambda _: ringbus.Grant(user="ann", **limit), config_text=PATIENT) as server:
+        start = time.monotonic()
+        for _ in range(2):
+            asyncio.run(publish(server))
+        assert time.monotonic() - start > 0.48
 
 
 def test_coroutine_looks_into_a_bucket():

@@ -135,6 +135,15 @@ function movesSections(from) {
     { title: "Streams", kind: "n", cell: item => count(item.streams) }, { title: "Conns", kind: "n", cell: item => count(item.conns) }], items, ""))];
 }
 
+/** @type {(from: Data) => Element[]} */
+function throttledSections({ throttled }) {
+  return throttled?.total ? [section("throttled", "Held back by rate limits", table([
+    { title: "Connection", cell: connectionLink }, { title: "Account", cell: row => row.label }, { title: "User", cell: row => row.user },
+    { title: "Limit", kind: "w", cell: row => row.held_by }, { title: "For", kind: "n", cell: row => time(row.held_ns) },
+    { title: "In all", kind: "n", cell: row => time(row.held_total_ns) },
+  ], throttled.rows, ""), { legend: [link(`${throttled.rows.length} of ${exact(throttled.total)}`, { view: "connections", search: "max_publish" })] })] : [];
+}
+
 /** @type {(cluster: Cluster, asked: URLSearchParams) => Element[]} */
 function serverParts(cluster, asked) {
   const from = cluster.servers.find(one => one.shards), whole = [clusterTiles(cluster.servers), serversSection(cluster)];
@@ -144,5 +153,6 @@ function serverParts(cluster, asked) {
     { title: "State", kind: "w", cell: row => row.closed ? `closed ${age(Date.parse(from.now) - row.end_ms)} ago: ${row.closed}` : "behind" },
     { title: "Address", cell: row => row.address }, { title: "Pending", kind: "n", cell: row => size(row.pending) },
   ], from.slow?.rows || [], "None: every connection takes its messages."), { half: true });
-  return [...whole, ...from.cluster ? [title("Server " + from.server_name)] : [], ...serverCharts(from), subjectsSection(from), slow, ...linkSections(from), shardsSection(from), ...movesSections(from)];
+  return [...whole, ...from.cluster ? [title("Server " + from.server_name)] : [], ...serverCharts(from), subjectsSection(from), slow, ...throttledSections(from), ...linkSections(from),
+    shardsSection(from), ...movesSections(from)];
 }

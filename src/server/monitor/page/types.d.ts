@@ -42,6 +42,7 @@ interface Data {
   routez?: { routes: Link[]; lanes?: Link[] };
   gatewayz?: { name?: string; outbound_gateways: Record<string, { connection: Link }>; inbound_gateways: Record<string, { connection: Link }[]> };
   slow?: Table;
+  throttled?: Table;
   leafs?: Table;
 }
 interface Answer { name: string; answer?: { data?: Data; error?: { description: string } }; problem?: string; advice?: string }

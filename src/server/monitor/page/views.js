@@ -98,6 +98,7 @@ function connectionParts({ servers }, asked) {
       ["TLS", row.tls && row.tls + " " + row.cipher], ["Uptime", age(row.end_ms - row.start_ms)], ["Idle", age(row.end_ms - row.active_ms)],
       ["RTT", row.rtt_ns ? time(row.rtt_ns) : ""], ["Closed", row.closed && `${age(Date.parse(from.now) - row.end_ms)} ago: ${row.closed}`], ["Pending", size(row.pending)],
       ["In", `${count(row.in_msgs)} messages, ${size(row.in_bytes)}`], ["Out", `${count(row.out_msgs)} messages, ${size(row.out_bytes)}`],
+      ["Held back", row.held_by && `for ${time(row.held_ns)} by ${row.held_by}`], ["Held back in all", row.held_total_ns ? time(row.held_total_ns) : ""],
     ]), { half: true }),
     chart("rates", "Messages per second", { in: record(row.id + "in", incoming), out: record(row.id + "out", outgoing) }, count),
   ];

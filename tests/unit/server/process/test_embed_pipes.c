@@ -258,6 +258,12 @@ static void decide(void *ctx, const struct rb_auth_offer *offer, struct rb_auth_
     } else if (strcmp(offer->user, "brief") == 0 || strcmp(offer->user, "lasting") == 0) {
         uint32_t lifetime_s = offer->user[0] == 'b' ? 1 : UINT32_MAX;
         assert_int_equal(rb_auth_ticket_accept_for(ticket, &grant, lifetime_s), RB_AUTH_ANSWERED);
+    } else if (strcmp(offer->user, "limited") == 0) {
+        const struct rb_auth_limits wrong = { 1, -1 }, right = { .max_publish_rate = 4 };
+        assert_int_equal(rb_auth_ticket_accept_limited(ticket, &grant, 0, &wrong),
+                         RB_AUTH_BAD_LIMIT);
+        assert_int_equal(rb_auth_ticket_accept_limited(ticket, &grant, 0, &right),
+                         RB_AUTH_ANSWERED);
     } else if (strcmp(offer->user, "account") == 0) {
         grant.account = "NOBODY";
         if (rb_auth_ticket_accept(ticket, &grant) == RB_AUTH_UNKNOWN_ACCOUNT) {
@@ -322,6 +328,27 @@ TEST(login_expires)
     expect(lasting, "PONG\r\n");
     rb_connection_close(brief);
     rb_connection_close(lasting);
+    rb_server_stop(server);
+}
+
+/* Four messages are the burst, and the fifth waits for a quarter of a second. */
+TEST(a_grant_limits_the_rate)
+{
+    struct judge judge = { 0 };
+    struct timespec begun, ended;
+    struct rb_server *const server = start(PATIENT, decide, &judge);
+    struct rb_connection *const limited = login(server, "limited");
+    expect(limited, "PONG\r\n");
+    assert_int_equal(clock_gettime(CLOCK_MONOTONIC, &begun), 0);
+    for (int i = 0; i < 5; i++) {
+        say(limited, "PUB x 0\r\n\r\n");
+    }
+    say(limited, "PING\r\n");
+    expect(limited, "PONG\r\n");
+    assert_int_equal(clock_gettime(CLOCK_MONOTONIC, &ended), 0);
+    assert_true((ended.tv_sec - begun.tv_sec) * 1000 + (ended.tv_nsec - begun.tv_nsec) / 1000000 >=
+                240);
+    rb_connection_close(limited);
     rb_server_stop(server);
 }
 

@@ -1,0 +1,170 @@
+/* exempt.c - see exempt.h. */
+#include "core/account/exempt.h"
+
+#include "core/account/leaf_interest.h"
+#include "core/account/mapping.h"
+#include "proto/reserved.h"
+#include "proto/subject.h"
+#include "proto/transform.h"
+
+#define EXEMPT_ACCOUNTS_MAX 4 /* on a message's way */
+#define EXEMPT_SUBJECT_MAX RB_INTEREST_ASK_MAX
+
+enum exempt_kind { EXEMPT_ACK, EXEMPT_FLOW, EXEMPT_PULL, EXEMPT_NONE };
+_Static_assert(EXEMPT_NONE == RB_EXEMPT_KINDS, "the record has a count for each kind");
+
+/* True if a token from `position` on is no wildcard. */
+static bool has_name_from(struct rb_slice pattern, uint32_t position)
+{
+    struct rb_tokens tokens = rb_tokens_over(pattern);
+    struct rb_slice token;
+    for (uint32_t at = 1; rb_tokens_next(&tokens, &token); at++) {
+        if (at >= position && !rb_token_is_star(token) && !rb_token_is_tail(token)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* For a subject, and for the patterns with which JetStream listens: they name a stream, or have the whole API. */
+static enum exempt_kind exempt_kind_of(struct rb_slice pattern)
+{
+    const bool acks = rb_slice_starts(pattern, RB_S("$JS.ACK."));
+    if (acks || rb_slice_starts(pattern, RB_S("$JS.FC."))) {
+        return !has_name_from(pattern, 3) ? EXEMPT_NONE : acks ? EXEMPT_ACK : EXEMPT_FLOW;
+    }
+    if (!rb_reserved_js_api(pattern)) {
+        return EXEMPT_NONE;
+    }
+    const bool has_domain = !rb_slice_starts(pattern, RB_S("$JS.API."));
+    const struct rb_slice pulls = has_domain ? RB_S("$JS.*.API.CONSUMER.MSG.NEXT.*.*")
+                                             : RB_S("$JS.API.CONSUMER.MSG.NEXT.*.*");
+    return rb_token_is_tail(rb_subject_token(pattern, 3 + has_domain)) ||
+                   (rb_subject_subset(pattern, pulls) && has_name_from(pattern, 6 + has_domain))
+               ? EXEMPT_PULL
+               : EXEMPT_NONE;
+}
+
+/* NULL: the subscription is a connection's, or a shadow. */
+static const struct rb_internal_sub *internal_of(const struct rb_sub *sub)
+{
+    return (sub->flags & RB_SUB_INTERNAL) == 0
+               ? NULL
+               : RB_CONTAINER(sub, const struct rb_internal_sub, sub);
+}
+
+void rb_exempt_count_sub(const struct rb_account *account, struct rb_slice subject,
+                         const struct rb_sub *sub, bool added)
+{
+    const enum exempt_kind kind = subject.ptr[0] == '$' ? exempt_kind_of(subject) : EXEMPT_NONE;
+    /* Of the server's own subscriptions, those with `imports` are the subjects of streams. */
+    if (kind != EXEMPT_NONE && (internal_of(sub) == NULL || internal_of(sub)->imports)) {
+        atomic_fetch_add(&account->record->lookalikes[kind], added ? 1 : -1);
+    }
+}
+
+/* The receivers of a message in one account. */
+struct receivers {
+    const struct rb_core *core;
+    enum exempt_kind kind; /* of its subject */
+    const struct rb_service_import *import;
+    bool has_others;
+};
+
+static void see_pattern(void *ctx, struct rb_slice pattern)
+{
+    struct receivers *const receivers = ctx;
+    receivers->has_others |=
+        receivers->kind == EXEMPT_NONE || exempt_kind_of(pattern) != receivers->kind;
+}
+
+static void see_sub(struct receivers *receivers, const struct rb_sub_ref *ref)
+{
+    const struct rb_internal_sub *const internal =
+        internal_of(RB_CONTAINER(ref, const struct rb_sub, ref));
+    if (internal == NULL || internal->take != receivers->core->take_request) {
+        see_pattern(receivers, rb_sublist_subject(ref));
+    } else {
+        receivers->has_others |= receivers->import != NULL;
+        receivers->import = internal->ctx;
+    }
+}
+
+static void see_leaf(struct receivers *receivers, const struct rb_sub_ref *ref)
+{
+    if (ref->node != NULL) { /* else the table has it */
+        see_pattern(receivers, rb_sublist_subject(ref));
+    }
+}
+
+static void see_match(struct receivers *receivers, const struct rb_match *match,
+                      void (*see)(struct receivers *receivers, const struct rb_sub_ref *ref))
+{
+    for (uint32_t i = 0; match != NULL && i < match->plain_count && !receivers->has_others; i++) {
+        see(receivers, match->plain[i]);
+    }
+    for (uint32_t i = 0; match != NULL && i < match->group_count; i++) {
+        for (uint32_t k = 0; k < match->groups[i].sub_count && !receivers->has_others; k++) {
+            see(receivers, match->groups[i].subs[k]);
+        }
+    }
+}
+
+static struct receivers find_receivers(struct rb_account *account, struct rb_slice subject)
+{
+    struct receivers found = { .core = account->core, .kind = exempt_kind_of(subject) };
+    found.has_others = found.kind != EXEMPT_NONE && account->record->lookalikes[found.kind] > 0;
+    see_match(&found, rb_account_match(account, subject, NULL), see_sub);
+    if (!found.has_others && (found.kind != EXEMPT_NONE || found.import != NULL)) {
+        see_match(&found, rb_leaf_interest_match(account, subject), see_leaf);
+        rb_interest_each_match(&account->core->interest, &account->record->interest, subject,
+                               see_pattern, &found);
+    }
+    return found;
+}
+
+/* A mapping with weights draws anew for the delivery. Each target is still as likely here as there, so
+ * on average the messages that count are as many as those that others get. Empty: dropped, or too long. */
+static struct rb_slice mapped_subject(const struct rb_account *account, struct rb_slice subject,
+                                      uint8_t out[EXEMPT_SUBJECT_MAX])
+{
+    size_t len = 0;
+    return account->mappings == NULL ||
+                   rb_mappings_apply(account->mappings, subject, rb_env_random(account->core->env),
+                                     out, EXEMPT_SUBJECT_MAX, &len) == RB_MAPPED_NONE
+               ? subject
+               : rb_slice_of(out, len);
+}
+
+static struct rb_slice exported_subject(const struct rb_service_import *import,
+                                        struct rb_slice subject, uint8_t out[EXEMPT_SUBJECT_MAX])
+{
+    return import->fixed          ? import->policy->subject
+           : import->into == NULL ? subject
+                                  : rb_slice_of(out, rb_transform_apply(import->into, subject, 0,
+                                                                        out, EXEMPT_SUBJECT_MAX));
+}
+
+bool rb_is_exempt(struct rb_account *account, struct rb_slice subject, size_t payload_bytes)
+{
+    if (payload_bytes > RB_EXEMPT_BYTES_MAX ||
+        (!rb_slice_starts(subject, RB_S("$JS.")) && account->mappings == NULL &&
+         account->imports.service_count == 0)) {
+        return false;
+    }
+    uint8_t texts[EXEMPT_ACCOUNTS_MAX][2][EXEMPT_SUBJECT_MAX];
+    for (uint32_t i = 0; i < EXEMPT_ACCOUNTS_MAX && account != NULL; i++) {
+        subject = mapped_subject(account, subject, texts[i][0]);
+        if (subject.len == 0 || subject.len > EXEMPT_SUBJECT_MAX ||
+            !rb_subject_valid_literal(subject)) {
+            return false;
+        }
+        const struct receivers found = find_receivers(account, subject);
+        if (found.has_others || found.import == NULL) {
+            return !found.has_others && found.kind != EXEMPT_NONE;
+        }
+        subject = exported_subject(found.import, subject, texts[i][1]);
+        account = rb_account_get(account->core, found.import->to);
+    }
+    return false;
+}

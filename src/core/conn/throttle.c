@@ -1,0 +1,280 @@
+/* throttle.c - see throttle.h. */
+#include "core/conn/throttle.h"
+
+#include "core/account/exempt.h"
+#include "core/buckets.h"
+#include "proto/trace_header.h"
+
+#define ROUND_NS UINT64_C(10000000) /* invariant 3 */
+
+/* A connection's part in one limit. */
+struct rate_share {
+    struct rb_bucket *bucket; /* NULL: there is no limit */
+    uint64_t rate;
+    uint64_t credit_ns; /* paid, and not used yet */
+    bool takes_turns;   /* it is in the bucket's waiting_count */
+};
+
+struct rb_throttle {
+    struct rate_share shares[RB_RATE_LIMITS];
+    struct rb_buckets *of_user, *of_account; /* hold counts; NULL: that one has no limit */
+    struct rb_timer timer;
+    struct rb_conn *conn; /* while the timer is armed */
+    uint64_t ready_ns;    /* 0: it does not wait */
+    /* For the monitor: */
+    enum rb_rate_limit limit;
+    uint64_t limit_rate; /* 0: it has never waited */
+    uint64_t changed_ns; /* when its last wait began or ended */
+    uint64_t since_ns, total_ns;
+};
+
+/* Waiting */
+
+bool rb_throttle_was_held(const struct rb_conn *conn, uint64_t span_ns)
+{
+    const struct rb_throttle *const throttle = conn->throttle;
+    return throttle != NULL && throttle->limit_rate != 0 &&
+           (throttle->ready_ns != 0 || conn->core->now_ns < throttle->changed_ns + span_ns);
+}
+
+/* The turn of a shard to which the connection has moved may have begun earlier. */
+static uint64_t time_since(const struct rb_conn *conn, uint64_t then_ns)
+{
+    return conn->core->now_ns > then_ns ? conn->core->now_ns - then_ns : 0;
+}
+
+static void begin_wait(struct rb_conn *conn, enum rb_rate_limit limit, uint64_t ready_ns)
+{
+    struct rb_throttle *const throttle = conn->throttle;
+    if (!rb_throttle_was_held(conn, RB_THROTTLE_PAUSE_NS)) {
+        throttle->since_ns = conn->core->now_ns;
+    }
+    throttle->ready_ns = ready_ns;
+    throttle->limit = limit;
+    throttle->limit_rate = throttle->shares[limit].rate;
+    throttle->changed_ns = conn->core->now_ns;
+}
+
+static void end_wait(struct rb_conn *conn)
+{
+    struct rb_throttle *const throttle = conn->throttle;
+    if (throttle->ready_ns != 0) {
+        const uint64_t waited_ns = time_since(conn, throttle->changed_ns);
+        rb_wheel_disarm(&conn->core->wheel, &throttle->timer);
+        rb_counter_add(&conn->account->throttled_ns[throttle->limit], waited_ns);
+        throttle->total_ns += waited_ns;
+        throttle->ready_ns = 0;
+        throttle->changed_ns = conn->core->now_ns;
+    }
+}
+
+bool rb_throttle_waits(struct rb_conn *conn)
+{
+    struct rb_throttle *const throttle = conn->throttle;
+    if (throttle == NULL) {
+        return false;
+    }
+    if (throttle->ready_ns <= conn->core->now_ns) {
+        end_wait(conn);
+        return false;
+    }
+    throttle->conn = conn;
+    rb_wheel_arm(&conn->core->wheel, &throttle->timer, throttle->ready_ns);
+    return true;
+}
+
+/* The end of a pause resumes a connection by itself. */
+static void try_again(struct rb_conn *conn)
+{
+    if (!conn->paused && rb_conn_open(conn)) {
+        rb_conn_unpause(conn);
+    }
+}
+
+static void fire_throttle(struct rb_core *core, struct rb_timer *timer)
+{
+    try_again(RB_CONTAINER(timer, struct rb_throttle, timer)->conn);
+}
+
+void rb_throttles_init(struct rb_core *core)
+{
+    core->on_timer[RB_TIMER_THROTTLE] = fire_throttle;
+}
+
+/* Paying */
+
+/* Returns when the share's credit, which covers `cost_ns` from now on, may be used. */
+static uint64_t top_up(struct rate_share *share, uint64_t now_ns, uint64_t cost_ns)
+{
+    struct rb_bucket *const bucket = share->bucket;
+    const uint32_t others = atomic_load(&bucket->waiting_count) - share->takes_turns;
+    const struct rb_payment payment =
+        rb_bucket_pay(bucket, now_ns, cost_ns - share->credit_ns, ROUND_NS / (others + 1));
+    share->credit_ns += payment.paid_ns;
+    if (payment.ready_ns > now_ns && !share->takes_turns) {
+        share->takes_turns = true;
+        atomic_fetch_add(&bucket->waiting_count, 1);
+    }
+    return payment.ready_ns;
+}
+
+bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes)
+{
+    const uint64_t now_ns = conn->core->now_ns;
+    struct rate_share *const shares = conn->throttle->shares;
+    uint64_t costs_ns[RB_RATE_LIMITS];
+    for (enum rb_rate_limit limit = 0; limit < RB_RATE_LIMITS; limit++) {
+        struct rate_share *const share = &shares[limit];
+        const uint32_t amount = rb_limit_unit(limit) == RB_RATE_MSGS ? 1 : payload_bytes;
+        costs_ns[limit] = share->rate == 0 ? 0 : rb_bucket_cost_ns(share->rate, amount);
+        const uint64_t ready_ns =
+            share->credit_ns < costs_ns[limit] ? top_up(share, now_ns, costs_ns[limit]) : now_ns;
+        if (ready_ns > now_ns) {
+            begin_wait(conn, limit, ready_ns);
+            return false;
+        }
+    }
+    for (enum rb_rate_limit limit = 0; limit < RB_RATE_LIMITS; limit++) {
+        shares[limit].credit_ns -= costs_ns[limit];
+    }
+    return true;
+}
+
+bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject, struct rb_slice payload,
+                        uint32_t header_len)
+{
+    /* The report of a trace goes to any subject that the publisher names. */
+    return (rb_is_exempt(conn->account, subject, payload.len) &&
+            (header_len < RB_TRACE_HEADER_MIN ||
+             !rb_trace_mentioned(rb_slice_of(payload.ptr, header_len)))) ||
+           rb_throttle_pay(conn, (uint32_t)payload.len);
+}
+
+static void leave_turns(struct rate_share *share)
+{
+    if (share->takes_turns) {
+        share->takes_turns = false;
+        atomic_fetch_sub(&share->bucket->waiting_count, 1);
+    }
+}
+
+void rb_throttle_rest(struct rb_conn *conn)
+{
+    for (uint32_t i = 0; conn->throttle != NULL && i < RB_RATE_LIMITS; i++) {
+        struct rate_share *const share = &conn->throttle->shares[i];
+        if (share->bucket != NULL) {
+            rb_bucket_refund(share->bucket, share->credit_ns);
+            share->credit_ns = 0;
+            leave_turns(share);
+        }
+    }
+}
+
+/* The limits */
+
+static bool has_limit(const struct rb_rates *rates)
+{
+    return (rates->per_second[RB_RATE_MSGS] | rates->per_second[RB_RATE_BYTES]) != 0;
+}
+
+/* Credit at another rate is not given back: the bucket has converted it with the rest of its debt. */
+static void set_share(struct rb_conn *conn, enum rb_rate_limit limit, struct rb_buckets *buckets,
+                      const struct rb_rates *rates)
+{
+    struct rb_throttle *const throttle = conn->throttle;
+    struct rate_share *const share = &throttle->shares[limit];
+    const uint64_t rate = rates->per_second[rb_limit_unit(limit)];
+    struct rb_bucket *const bucket = rate == 0 ? NULL : &buckets->of[rb_limit_unit(limit)];
+    if (bucket == share->bucket && rate == share->rate) {
+        return;
+    }
+    leave_turns(share);
+    if (bucket != NULL) {
+        rb_bucket_set_rate(bucket, conn->core->now_ns, rate);
+    }
+    *share = (struct rate_share){ .bucket = bucket, .rate = rate };
+    if (throttle->ready_ns != 0 && throttle->limit == limit) {
+        end_wait(conn);
+        try_again(conn);
+    }
+}
+
+/* Sets the two limits from `first` on, and *own to their buckets. False: memory is refused. */
+static bool set_owner(struct rb_conn *conn, enum rb_rate_limit first, const struct rb_rates *rates,
+                      struct rb_buckets **own)
+{
+    struct rb_bucket_table *const table = &conn->core->account_table->buckets;
+    const bool is_user = rb_limit_is_of_user(first);
+    const struct rb_bucket_owner owner = { .account = conn->account->id,
+                                           .is_user = is_user,
+                                           .name = is_user ? conn->identity : RB_S("") };
+    struct rb_buckets *const buckets = has_limit(rates) ? rb_buckets_acquire(table, &owner) : NULL;
+    if (buckets == NULL && has_limit(rates)) {
+        return false;
+    }
+    set_share(conn, first + RB_RATE_MSGS, buckets, rates);
+    set_share(conn, first + RB_RATE_BYTES, buckets, rates);
+    rb_buckets_release(table, *own, conn->core->now_ns);
+    *own = buckets;
+    return true;
+}
+
+void rb_throttle_set(struct rb_conn *conn, const struct rb_throttle_rates *rates)
+{
+    if (!has_limit(&rates->user) && !has_limit(&rates->account)) {
+        rb_throttle_drop(conn);
+        return;
+    }
+    if (conn->throttle == NULL) {
+        conn->throttle = rb_alloc_forced(conn->core->budget, sizeof(*conn->throttle));
+        if (conn->throttle != NULL) {
+            rb_timer_init(&conn->throttle->timer, RB_TIMER_THROTTLE);
+        }
+    }
+    if (conn->throttle == NULL ||
+        !set_owner(conn, RB_LIMIT_USER_MSGS, &rates->user, &conn->throttle->of_user) ||
+        !set_owner(conn, RB_LIMIT_ACCOUNT_MSGS, &rates->account, &conn->throttle->of_account)) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+    }
+}
+
+void rb_throttle_drop(struct rb_conn *conn)
+{
+    struct rb_core *const core = conn->core;
+    struct rb_throttle *const throttle = conn->throttle;
+    if (throttle == NULL) {
+        return;
+    }
+    if (throttle->ready_ns != 0) {
+        end_wait(conn);
+        try_again(conn);
+    }
+    rb_throttle_rest(conn);
+    rb_buckets_release(&core->account_table->buckets, throttle->of_user, core->now_ns);
+    rb_buckets_release(&core->account_table->buckets, throttle->of_account, core->now_ns);
+    rb_free(core->budget, throttle, sizeof(*throttle));
+    conn->throttle = NULL;
+}
+
+void rb_throttle_count(const struct rb_conn *conn, bool counts)
+{
+    if (conn->throttle != NULL) {
+        rb_wheel_disarm(&conn->core->wheel, &conn->throttle->timer);
+        rb_conn_count_bytes(conn, counts, sizeof(*conn->throttle));
+    }
+}
+
+struct rb_throttle_report rb_throttle_report_of(const struct rb_conn *conn)
+{
+    const struct rb_throttle *const throttle = conn->throttle;
+    if (throttle == NULL) {
+        return (struct rb_throttle_report){ 0 };
+    }
+    const bool held = rb_conn_open(conn) && rb_throttle_was_held(conn, RB_THROTTLE_PAUSE_NS);
+    const uint64_t waits_ns = throttle->ready_ns == 0 ? 0 : time_since(conn, throttle->changed_ns);
+    return (struct rb_throttle_report){ .limit = throttle->limit,
+                                        .rate = throttle->limit_rate,
+                                        .held = held,
+                                        .held_ns = held ? time_since(conn, throttle->since_ns) : 0,
+                                        .total_ns = throttle->total_ns + waits_ns };
+}

@@ -1,0 +1,48 @@
+/* throttle.h - holds a connection back while the publish rate limits of its user or account demand it
+ * (docs/internals/connections.md, "Rate limits").
+ *
+ *   a message is parsed --> paid in each bucket --> published
+ *          ^                    `--a bucket is empty--> the message goes back into the input, which
+ *          `-------------------- its time has come ---- is held (input.c)
+ *
+ * 1. A message is paid before it is published, so new connections gain nothing.
+ * 2. It pays one limit after the other, the user's first: a connection that waits for its user takes
+ *    nothing from its account.
+ * 3. A connection that has to wait pays for a whole turn, since timers are too coarse for single
+ *    messages. The turns of all connections that wait for a bucket are equal, and 10 ms together.
+ * 4. It has credit only while it has held input, and gives the rest back.
+ */
+#pragma once
+
+#include "core/conn/conn.h"
+
+struct rb_throttle_rates {
+    struct rb_rates user, account;
+};
+
+void rb_throttles_init(struct rb_core *core);
+/**
+ * Gives a connection the limits of its present identity and account; conn->throttle is NULL if there
+ * are none. A connection that waits for a changed limit tries again. Without memory it ends.
+ */
+void rb_throttle_set(struct rb_conn *conn, const struct rb_throttle_rates *rates);
+void rb_throttle_drop(struct rb_conn *conn);
+/** As rb_conn_count_bytes(), for a move. The shard that stops counting also stops the timer. */
+void rb_throttle_count(const struct rb_conn *conn, bool counts);
+
+/** Pays for a message of a connection with a throttle. False: put it back into the input. */
+RB_MUST_CHECK bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes);
+/** The same, but acks and pulls pass for free (account/exempt.h). */
+RB_MUST_CHECK bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject,
+                                      struct rb_slice payload, uint32_t header_len);
+/** True if the connection's time has not come. A timer then puts it into core->stalled. */
+bool rb_throttle_waits(struct rb_conn *conn);
+/** Call when no input is held any more. */
+void rb_throttle_rest(struct rb_conn *conn);
+/** True if it waits, or has waited within `span_ns`. */
+bool rb_throttle_was_held(const struct rb_conn *conn, uint64_t span_ns);
+
+/** Waits with shorter pauses between them count as one time of being held back. */
+#define RB_THROTTLE_PAUSE_NS UINT64_C(250000000)
+
+struct rb_throttle_report rb_throttle_report_of(const struct rb_conn *conn);
