@@ -12,7 +12,7 @@ import pytest
 
 from harness import ROOT, mqtt_wire, natsclient, prom, timing, wsclient
 from harness.callout import Service, config
-from harness.clusters import joined
+from harness.clusters import Cluster, joined
 from harness.configs import tls_block
 from harness.leaves import block, raw_leaf, remote, wait_leafs
 from harness.marks import each
@@ -253,9 +253,12 @@ def test_a_held_client_is_not_stale(binary):
 
 # Acks and pulls
 
-def consumer(client, count=5, prefix="$JS.API"):
-    assert "error" not in client.ask(prefix + ".STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "storage": "memory"})
-    assert "error" not in client.ask(prefix + ".CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
+STREAM = {"name": "S", "subjects": ["s"], "storage": "memory"}
+
+
+def consumer(client, count=5, replicas=1):
+    assert timing.until(lambda: "error" not in client.ask("$JS.API.STREAM.CREATE.S", STREAM | {"num_replicas": replicas}, 5))
+    assert "error" not in client.ask("$JS.API.CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
     for _ in range(count):
         client.ask("s", "x")
 
@@ -327,6 +330,18 @@ def test_lookalikes_count(binary, shards):
         assert counts("$JS.FC.M.C.abcd")
         assert "error" not in reader.ask("$JS.API.STREAM.CREATE.T", {"name": "T", "subjects": ["$JS.ACK.S.>"], "no_ack": True})
         assert counts(ACK), "a stream gets messages for free"
+
+
+def test_acks_and_pulls_of_a_replicated_stream_pass(binary):
+    texts = ['jetstream { store_dir: "STORE/%d" }\n' % at + accounts(user=TINY, more="jetstream: enabled") for at in range(3)]
+    with Cluster([binary] * 3, texts, shards=2) as cluster:
+        cluster.start()
+        consumer(cluster.client(cluster.nodes[0]), 15, replicas=3)
+        for node in cluster.nodes:
+            client = cluster.client(node)
+            assert timing.until(lambda client=client: "error" not in client.ask("$JS.API.CONSUMER.INFO.S.C", "", 5))
+            run_into_debt(cluster.client(node, "u"))
+            work(node, cluster.client(node, "u"), PULL)
 
 
 def test_acks_and_lookalikes_in_a_cluster(binary):
