@@ -4,6 +4,8 @@
  * 2. The side that finds something wrong ends the connection; an "-ERR" alone does not.
  * 3. Thousands may connect at once. A login counts as changes of interest, and none begins in a
  *    turn that has had its share of those.
+ * 4. A rate limit may keep a server from reading a leaf node for long. It then sends a PING each
+ *    second, and the side that has dialled waits for a send as long as it hears the other.
  */
 #include "cluster/leaf/leaf_inside.h"
 
@@ -16,6 +18,7 @@
 
 #define LONG_PAUSE_S 30 /* after a mistake of the configuration that costs both sides work */
 #define LOGIN_CHANGES 32
+#define HELD_PING_NS RB_SECOND_NS
 #define VERSION_PAUSE_NS (5 * RB_SECOND_NS)
 
 static void check_leaf(const struct rb_link *link)
@@ -149,6 +152,9 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
         if (link->conn.throttle != NULL && op.kind == RB_ROUTE_MSG && !link->dialled &&
             !rb_throttle_admits(&link->conn, rb_reply_plain(op.subject), op.payload,
                                 op.header_len)) {
+            if (link->conn.timer.due_ns > link->conn.core->now_ns + HELD_PING_NS) {
+                rb_link_arm(link, HELD_PING_NS); /* invariant 4 */
+            }
             return rb_route_parser_put_back(&link->parser, &op, before, input);
         }
         step(rb_leaf_of(&link->conn), &op, &input);
@@ -164,6 +170,9 @@ static void fire_timer(struct rb_link *link)
     struct rb_conn *conn = &link->conn;
     const struct rb_leaf_options *options = rb_leafs_options(leaf->leafs);
     uint64_t now_ns = conn->core->now_ns, wait_ns = options->ping_interval_ns;
+    if (rb_throttle_was_held(conn, RB_THROTTLE_PAUSE_NS) && wait_ns > HELD_PING_NS) {
+        wait_ns = HELD_PING_NS;
+    }
     if (leaf->state < RB_LEAF_AWAITS_CONNECT) {
         (void)snprintf(
             link->why, sizeof(link->why), "%s",
@@ -191,6 +200,10 @@ static void finish_send(struct rb_link *link)
 
 static void miss_deadline(struct rb_link *link)
 {
+    const struct rb_conn *const conn = &link->conn;
+    if (link->dialled && conn->core->now_ns - conn->last_in_ns < rb_conn_write_deadline(conn)) {
+        link->stuck_send_ns = 0; /* invariant 4 */
+    }
     rb_counter_add(&link->conn.core->stats.slow_leafs, 1);
     rb_link_report_slow(link,
                         rb_leafs_options(rb_leaf_of(&link->conn)->leafs)->close_on_write_timeout);

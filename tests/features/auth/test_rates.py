@@ -14,7 +14,7 @@ from harness import ROOT, mqtt_wire, natsclient, prom, timing, wsclient
 from harness.callout import Service, config
 from harness.clusters import Cluster, joined
 from harness.configs import tls_block
-from harness.leaves import block, raw_leaf, remote, wait_leafs
+from harness.leaves import block, raw_leaf, remote, wait_leafs, wait_wanted
 from harness.marks import each
 from harness.operators import OperatorSite, comes_to_reach
 from harness.server import try_config
@@ -211,6 +211,21 @@ def test_a_reload_reaches_a_leaf_node(binary):
         assert timing.until(lambda: any(conn.get("throttle") for conn in hub.page("/connz")["connections"] if conn["kind"] == "Leafnode"))
         hub.rewrite(accounts() + listen)
         expect_all(receiver, 10)
+
+
+@pytest.mark.timed
+def test_a_held_leaf_node_stays(binary):
+    """Two missed deadlines of one send end other links."""
+    with concurrent.futures.ThreadPoolExecutor(1) as threads, Site() as site:
+        hub = site.node(binary, "hub", block(site.ports[0]), accounts(TINY))
+        edge = site.node(binary, "edge", block(remotes=[remote(site.ports[0], more="compression: off")], more='write_deadline: "2s"'), accounts())
+        receiver, sender = site.client(hub), site.client(edge)
+        receiver.sub("n", "n")
+        wait_wanted(edge, "hub", ["n"])
+        threads.submit(sender.send, b"PUB n %d\r\n%s\r\n" % (len(LARGE), LARGE) * 300)
+        assert timing.until(lambda: edge.log().count("Slow Consumer Detected") >= 3 or "connection closed" in edge.log())
+        hub.rewrite(accounts() + block(site.ports[0]))
+        assert "connection closed" not in edge.log() and receiver.wait(lambda _: len(receiver.bodies("n")) == 300)
 
 
 # Nothing is lost, and nobody is closed
