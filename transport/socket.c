@@ -189,6 +189,8 @@ void rb_socket_limit(int fd, enum rb_socket_limit what, uint32_t bytes)
     case RB_SOCKET_CLOSED:
         (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
         break;
+    case RB_SOCKET_READ: /* the driver's */
+        break;
     }
 }
 

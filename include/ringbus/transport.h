@@ -134,6 +134,7 @@ enum rb_socket_limit {
     RB_SOCKET_UNSENT, /* output that waits for the peer's window, but for one packet */
     RB_SOCKET_WINDOW, /* `window_bytes` stop growing, and shrink to the limit */
     RB_SOCKET_CLOSED, /* nothing after close(), which then resets the stream; takes no figure */
+    RB_SOCKET_READ, /* any figure but 0: a poll takes one buffer from it, so that little comes after credit is withdrawn */
 };
 
 /** Names a resting connection to another transport of the group (rule 9). For drivers only. */

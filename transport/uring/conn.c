@@ -9,7 +9,7 @@
  * 1. A slot lives until its descriptor is closed, no operation in the kernel refers to it and
  *    CLOSED was delivered. Completions of cancels carry no slot, so the generation check never
  *    meets a reused one.
- * 2. One multishot receive and one send (or the connect) are in the kernel at most.
+ * 2. One receive and one send (or the connect) are in the kernel at most.
  * 3. A receive that ends is armed again while there is credit and the stream is whole. One that
  *    ended for want of a buffer waits in `starved`; as many are armed per turn as buffers came
  *    back. New connections wait in a list of their own, so that the others need not wait behind
@@ -136,7 +136,8 @@ static void arm_recv(struct uring_transport *t, struct uring_conn *conn, bool po
     sqe->fd = conn->fd;
     sqe->flags = IOSQE_BUFFER_SELECT;
     sqe->buf_group = conn->bulk ? URING_BULK_GROUP : URING_BUF_GROUP;
-    sqe->ioprio = IORING_RECV_MULTISHOT | (poll_first ? IORING_RECVSEND_POLL_FIRST : 0);
+    sqe->ioprio = (conn->reads_once ? 0 : IORING_RECV_MULTISHOT) |
+                  (poll_first ? IORING_RECVSEND_POLL_FIRST : 0);
     conn->recv_armed = true;
     conn->recv_bulk = conn->bulk;
 }
@@ -477,7 +478,11 @@ struct rb_socket_usage rb_uring_usage(struct rb_transport *base, struct rb_conn_
 void rb_uring_limit(struct rb_transport *base, struct rb_conn_id id, enum rb_socket_limit what,
                     uint32_t bytes)
 {
-    const struct uring_conn *const conn = find(base, id);
+    struct uring_conn *const conn = find(base, id);
+    if (what == RB_SOCKET_READ && conn != NULL && conn->reads_once != (bytes > 0)) {
+        conn->reads_once = bytes > 0;
+        cancel_recv((struct uring_transport *)base, conn);
+    }
     rb_socket_limit(conn == NULL ? -1 : conn->fd, what, bytes);
 }
 

@@ -54,7 +54,8 @@ struct uring_conn {
     uint8_t pool; /* enum rb_fd_pool */
     uint8_t state, due, due_err;
     bool receive;     /* the owner gives credit, or we drain */
-    bool recv_armed;  /* a multishot receive is in the kernel */
+    bool recv_armed;  /* a receive is in the kernel */
+    bool reads_once;  /* RB_SOCKET_READ: its receives are not multishot */
     bool recv_cancel; /* it has been asked to end */
     bool bulk;        /* the owner wants the large buffers */
     bool recv_bulk;   /* the receive in the kernel takes them */

@@ -219,9 +219,18 @@ static bool set_owner(struct rb_conn *conn, enum rb_rate_limit first, const stru
     return true;
 }
 
+/* Invariant 5. */
+static void limit_reads(const struct rb_conn *conn, bool limits)
+{
+    rb_transport_limit(conn->core->transport, conn->id, RB_SOCKET_READ, limits);
+}
+
 void rb_throttle_set(struct rb_conn *conn, const struct rb_throttle_rates *rates)
 {
     if (!has_limit(&rates->user) && !has_limit(&rates->account)) {
+        if (conn->throttle != NULL) {
+            limit_reads(conn, false);
+        }
         rb_throttle_drop(conn);
         return;
     }
@@ -229,6 +238,7 @@ void rb_throttle_set(struct rb_conn *conn, const struct rb_throttle_rates *rates
         conn->throttle = rb_alloc_forced(conn->core->budget, sizeof(*conn->throttle));
         if (conn->throttle != NULL) {
             rb_timer_init(&conn->throttle->timer, RB_TIMER_THROTTLE);
+            limit_reads(conn, true);
         }
     }
     if (conn->throttle == NULL ||
@@ -261,6 +271,9 @@ void rb_throttle_count(const struct rb_conn *conn, bool counts)
     if (conn->throttle != NULL) {
         rb_wheel_disarm(&conn->core->wheel, &conn->throttle->timer);
         rb_conn_count_bytes(conn, counts, sizeof(*conn->throttle));
+        if (counts) {
+            limit_reads(conn, true);
+        }
     }
 }
 

@@ -11,6 +11,7 @@
  * 3. A connection that has to wait pays for a whole turn, since timers are too coarse for single
  *    messages. The turns of all connections that wait for a bucket are equal, and 10 ms together.
  * 4. It has credit only while it has held input, and gives the rest back.
+ * 5. Its backlog stays in its socket, which the budget can limit (sockets.h). Held input would use memory up.
  */
 #pragma once
 

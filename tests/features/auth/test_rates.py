@@ -130,6 +130,18 @@ def test_a_flooder_starves_nobody(binary, shards):
         assert throttle_of(node, flooder)["held"]
 
 
+def test_held_input_does_not_use_memory_up(binary):
+    with Site() as site:
+        node = site.node(binary, "one", "memory_budget: 128MB", accounts=accounts("max_publish_rate: 100"))
+        flooders = [site.client(node) for _ in range(100)]
+        flood = numbered(20000)
+        for client in flooders:
+            client.sock.setblocking(False)
+            client.sock.send(flood)
+        assert timing.until(lambda: node.page("/varz")["in_msgs"] > 400), "the flooders are not served"
+        assert node.page("/varz")["connections"] == len(flooders), "flooders are closed"
+
+
 def test_a_new_login_does_not_refill(binary):
     with Site(shards=4) as site:
         node = site.node(binary, "one", "", accounts(user=TINY))
