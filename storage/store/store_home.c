@@ -63,7 +63,7 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
                                 &home->dying,         &home->files,      &home->damages,
                                 &home->damages_given, &home->dead_parts, &home->part_loads,
                                 &home->seen,          &home->unseen,     &home->discarded,
-                                &home->refused,       &home->wiping };
+                                &home->refused,       &home->wiping,     &home->doomed };
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
     }

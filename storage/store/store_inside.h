@@ -349,7 +349,9 @@ struct rb_msgstore {
     enum rb_err reported_err;
     uint32_t erase_count, redo_count; /* records to overwrite; blocks to write again after that */
 
-    bool destroying, ending; /* ending: `op` belongs to closing or destroying */
+    bool destroying, ending;    /* ending: `op` belongs to closing or destroying */
+    struct rb_list doomed_link; /* home->doomed */
+    bool removes;               /* it counts in home->removing_count */
     uint32_t end_step;
     char *names; /* names in its directory, while it is destroyed */
     uint32_t names_bytes, names_cap, names_at;
@@ -372,7 +374,9 @@ struct rb_msgstore_home {
     struct rb_budget *budget;
     struct rb_budget_user user;
     struct rb_list stores, busy, told, partial;
-    struct rb_list refused;      /* stores whose compaction waits for room on the disk */
+    struct rb_list refused; /* stores whose compaction waits for room on the disk */
+    struct rb_list doomed;  /* destroyed stores that wait for their turn to remove files */
+    uint32_t doomed_count, removing_count;
     struct rb_list wiping;       /* store_wipe.link */
     struct rb_list seen, unseen; /* all stores: whether store_rest.c has looked in this round */
     uint64_t round_ns;           /* when its next round begins */

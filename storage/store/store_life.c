@@ -2,8 +2,8 @@
  *
  *   open -> OPENED
  *   close -> operations in flight end -> CLOSED
- *   destroy -> operations in flight end -> list -> remove each file -> sync -> remove the directory
- *     -> CLOSED
+ *   destroy -> operations in flight end -> its turn -> list -> remove each file -> sync
+ *     -> remove the directory -> CLOSED
  */
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +14,10 @@
 
 #define NAMES_BYTES (16u << 10)
 #define NAMES_BYTES_MAX (64u << 20)
+/* Stores that remove their files at once, since all other work on names waits behind their operations. One more
+ * may for each DOOMED_PER_REMOVER that wait, so that removals keep up with creations. */
+#define REMOVERS_MIN 2u
+#define DOOMED_PER_REMOVER 2048u
 
 /* ---- opening ---- */
 
@@ -33,7 +37,7 @@ static void init_store(struct rb_msgstore *store, struct rb_msgstore_home *home,
     struct rb_list *lists[] = { &store->busy_link, &store->told_link, &store->partial_link,
                                 &store->dead,      &store->unsynced,  &store->candidates,
                                 &store->erasing,   &store->mended,    &store->refused_link,
-                                &store->wipe.link, &store->pins };
+                                &store->wipe.link, &store->pins,      &store->doomed_link };
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
     }
@@ -394,6 +398,30 @@ void rb_store_end_done(struct rb_msgstore *store, struct rb_disk_op *op)
     }
 }
 
+static void choose_removers(struct rb_msgstore_home *home)
+{
+    while (home->doomed_count > 0 &&
+           home->removing_count < REMOVERS_MIN + home->doomed_count / DOOMED_PER_REMOVER) {
+        struct rb_msgstore *const store =
+            RB_CONTAINER(rb_list_pop(&home->doomed), struct rb_msgstore, doomed_link);
+        home->doomed_count--;
+        home->removing_count++;
+        store->removes = true;
+        rb_store_wake(store);
+    }
+}
+
+static bool may_remove(struct rb_msgstore *store)
+{
+    struct rb_msgstore_home *const home = store->home;
+    if (!store->removes && rb_list_empty(&store->doomed_link)) {
+        rb_list_append(&home->doomed, &store->doomed_link);
+        home->doomed_count++;
+        choose_removers(home);
+    }
+    return store->removes;
+}
+
 bool rb_store_end_step(struct rb_msgstore *store)
 {
     if (store->op_count > 0) {
@@ -403,6 +431,9 @@ bool rb_store_end_step(struct rb_msgstore *store)
         rb_store_opening_free(store);
         rb_store_writing_free(store);
         free_segments(store);
+        if (!may_remove(store)) {
+            return false;
+        }
         enum rb_err err = start_end(store);
         if (err == RB_ERR_FULL) {
             return true;
@@ -416,6 +447,8 @@ bool rb_store_end_step(struct rb_msgstore *store)
     rb_store_opening_free(store);
     rb_store_writing_free(store);
     free_segments(store);
+    store->home->removing_count -= store->removes;
+    choose_removers(store->home);
     store->state = STORE_CLOSED;
     rb_store_tell(store, TELL_CLOSED);
     return false;
