@@ -334,6 +334,7 @@ static void deliver(struct rb_leaf *leaf, const struct rb_route_op *op, struct r
     if (msg->subject.ptr[0] == '$' && msg->reply.len > 0 && rb_is_js_request(msg->subject) &&
         !rb_account_is_system(conn->account)) {
         msg->sender = rb_slice_of(sender, rb_conn_client_info(conn, true, sender, sizeof(sender)));
+        rb_conn_count_js_request(conn);
     }
     struct rb_buf *buf = op->header_len > 0 ? bind_request(conn, msg) : NULL;
     rb_deliver_inbound(conn, leaf->link.peer_name, conn->account, msg, &way);

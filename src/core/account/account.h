@@ -67,6 +67,8 @@ struct rb_account {
     struct rb_perms *default_perms; /* of its JWT, with a count; NULL: not compiled yet */
     /** "_R_.<shard>.>", once this shard called a service of the account. */
     struct rb_internal_sub *responses;
+    /** See rb_conn_count_js_request(). */
+    uint32_t js_turn, js_request_count;
     uint64_t awaited_bytes; /* of its unanswered requests through imports */
     const struct rb_passage
         *passage; /* innermost request under way through an export (service.c) */

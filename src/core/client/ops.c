@@ -102,6 +102,9 @@ static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
     if ((subject.ptr[0] == '_' && rb_service_measured(subject)) ||
         (subject.ptr[0] == '$' && rb_is_js_request(subject))) {
         msg.sender = rb_slice_of(sender, rb_conn_client_info(conn, true, sender, sizeof(sender)));
+        if (subject.ptr[0] == '$') {
+            rb_conn_count_js_request(conn);
+        }
         if (core->far_requests != NULL) {
             rb_far_request_answered(conn->account, subject, msg.sender);
         }

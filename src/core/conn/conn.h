@@ -320,6 +320,8 @@ static inline bool rb_conn_must_wait(const struct rb_conn *conn)
     return conn->core->mail_tight || conn->full_turn == conn->core->turn ||
            rb_conn_is_behind(conn) || conn->awaits_verdict || conn->again != NULL;
 }
+/** Call for each request to JetStream: a flood of them must wait for the next turn, or at its gate. */
+void rb_conn_count_js_request(struct rb_conn *conn);
 void rb_conn_drop_held(struct rb_conn *conn);
 /** Withdraws receive credit: the connection must wait. */
 void rb_conn_stall(struct rb_conn *conn);

@@ -21,6 +21,8 @@
  * payload that nats-server recommends, 8 MiB, takes 32. */
 #define BULK_RECEIVES 40
 
+#define TURN_JS_REQUESTS 128u /* of one account; then one of each connection */
+
 #define AHEAD_BYTES (64u << 10)
 #define AHEAD_RECEIVES 32u
 
@@ -83,6 +85,19 @@ void rb_conn_unpause(struct rb_conn *conn)
     }
     if (!conn->credit && rb_list_empty(&conn->stalled_link)) {
         rb_list_append(&conn->core->stalled, &conn->stalled_link);
+    }
+}
+
+void rb_conn_count_js_request(struct rb_conn *conn)
+{
+    const struct rb_core *const core = conn->core;
+    struct rb_account *const account = conn->account;
+    account->js_request_count = account->js_turn == core->turn ? account->js_request_count + 1 : 1;
+    account->js_turn = core->turn;
+    if (account->js_request_count >= TURN_JS_REQUESTS ||
+        (core->gates != NULL &&
+         rb_gates_ask(core->gates, core->options.shard_index, conn->cid) != 0)) {
+        conn->full_turn = core->turn;
     }
 }
 

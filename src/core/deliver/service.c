@@ -325,6 +325,9 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
     if (denied && marked == NULL) {
         return false;
     }
+    if (msg->from != NULL && rb_is_js_request(request.subject) && !rb_is_js_request(msg->subject)) {
+        rb_conn_count_js_request(msg->from);
+    }
     struct rb_passage passage = { exporter->passage, service->exported };
     exporter->passage = &passage;
     core->import_depth++;
