@@ -19,6 +19,8 @@
 #define TIERS_BYTES (RB_JS_TIERS * sizeof(struct rb_js_limits))
 #define UNLIMITED { -1, -1, -1, -1, -1, -1, -1 } /* of a hub's account that is not bound here */
 
+#define CHORES_AT_ONCE 8u
+
 void rb_js_accounts_init(struct rb_js *js)
 {
     rb_list_init(&js->accounts.all);
@@ -33,6 +35,40 @@ struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account
     return account->id != RB_ACCOUNT_NONE && slot < js->accounts.by_id_cap
                ? js->accounts.by_id[slot]
                : NULL;
+}
+
+/* The oldest few take turns: a long one does not block the others, and few answers are half written. */
+static bool run_chores(struct rb_chore *all, uint32_t steps)
+{
+    struct rb_js_account *const own = RB_CONTAINER(all, struct rb_js_account, chore);
+    struct rb_list *const link = rb_list_pop(&own->chores);
+    if (link == NULL) {
+        return false;
+    }
+    struct rb_chore *const chore = RB_CONTAINER(link, struct rb_chore, link);
+    if (chore->run(chore, steps) && !rb_chore_waits(chore)) {
+        struct rb_list *next = own->chores.next;
+        for (uint32_t i = 1; i < CHORES_AT_ONCE && next != &own->chores; i++) {
+            next = next->next;
+        }
+        rb_list_append(next, link);
+    }
+    if (rb_list_empty(&own->chores)) {
+        return false;
+    }
+    all->name = RB_CONTAINER(own->chores.next, struct rb_chore, link)->name;
+    return true;
+}
+
+void rb_js_account_add_chore(struct rb_js_account *own, struct rb_chore *chore)
+{
+    if (rb_list_empty(&own->chores)) {
+        own->chore.name = chore->name;
+    }
+    if (!rb_chore_waits(chore)) {
+        rb_list_append(&own->chores, &chore->link);
+    }
+    rb_chores_add(&own->js->core->chores, &own->chore);
 }
 
 static void init(struct rb_js *js, struct rb_account *account, struct rb_js_account *own)
@@ -51,6 +87,11 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
     rb_list_init(&own->requests.fenced);
     rb_list_init(&own->requests.pauses);
     rb_list_init(&own->requests.paused);
+    rb_list_init(&own->queue.link);
+    rb_list_init(&own->queue.waiting);
+    rb_list_init(&own->queue.held);
+    rb_list_init(&own->chores);
+    rb_chore_init(&own->chore, "", run_chores);
     rb_list_init(&own->tickets);
     rb_list_init(&own->assignments);
     rb_list_init(&own->review_link);
@@ -216,6 +257,8 @@ struct rb_js_account *rb_js_account_hidden(struct rb_js *js)
 void rb_js_account_free(struct rb_js_account *own)
 {
     struct rb_js *js = own->js;
+    rb_list_remove(&own->queue.link);
+    rb_chore_cancel(&own->chore);
     rb_map_deinit(&own->stream_map);
     rb_list_remove(&own->review_link);
     rb_map_deinit(&own->admitting);

@@ -1,6 +1,7 @@
 /* accounts.h - a home's state for each account. */
 #pragma once
 
+#include "base/chore.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "core/account/account.h"
@@ -23,10 +24,20 @@ struct rb_js_requests {
     struct rb_list all, transfers;                            /* of request/ and backup/ */
     struct rb_list gathers, listings, fenced, pauses, paused; /* of control/ */
     uint32_t count, query_count, transfer_count, listing_count;
-    uint64_t large_bytes;              /* of the requests with long bodies */
+    uint64_t bytes;                    /* of those in `all` */
     uint64_t dropped, dropped_told_ns; /* since the last advisory; its time */
     struct rb_out marks;               /* control/pass_on.c: of those that it has taken */
     uint64_t marks_ns;                 /* in the lead that it was given then */
+};
+
+/** An account's requests at the barrier (stream/barrier.h). */
+struct rb_js_barrier_queue {
+    struct rb_list link;          /* js->barriers->queues */
+    struct rb_list waiting, held; /* struct rb_js_barrier.link: for commands; for the window */
+    uint32_t deferred_count;      /* messages kept */
+    int32_t slot_count;           /* that this home has taken in this epoch of the window */
+    uint64_t epoch;
+    uint64_t moved_ns; /* when a slot was last taken */
 };
 
 /** One account's JetStream in one home. The owner of each map initialises it with its first item. */
@@ -57,8 +68,9 @@ struct rb_js_account {
     struct rb_list assignments; /* meta/assignment.h */
     struct rb_map assignment_map;
     struct rb_js_claims
-        *claims;             /* meta/claims.h: what the assignments take; NULL: to be collected */
-    struct rb_list tickets;  /* control/admit.c, like the next */
+        *claims;            /* meta/claims.h: what the assignments take; NULL: to be collected */
+    struct rb_list tickets; /* control/admit.c, like the next two */
+    uint64_t ticket_ended_ns;
     struct rb_map admitting; /* by the stream's name */
     struct rb_map watches;   /* delivery/push.c: push consumers by deliver subject */
     uint32_t stream_count;   /* in this home, like the next */
@@ -70,6 +82,9 @@ struct rb_js_account {
         bool some; /* of them counted on another server */
     } reported;    /* this home's last one */
     struct rb_js_requests requests;
+    struct rb_js_barrier_queue queue;
+    struct rb_list chores;                 /* rb_js_account_add_chore() */
+    struct rb_chore chore;                 /* runs them */
     uint64_t asked_ns;                     /* barrier.c: when a request last proposed something */
     void *api;                             /* api.c: its subscriptions */
     char hash[RB_JS_ACCOUNT_HASH_LEN + 1]; /* first byte 0: not known yet */
@@ -113,6 +128,8 @@ RB_MUST_CHECK enum rb_err rb_js_listen(struct rb_js_account *own, struct rb_slic
                                        struct rb_internal_sub *internal);
 bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, struct rb_sub_set *set,
                       rb_inbox_take *take, void *ctx, const char *name);
+/** As rb_chores_add(), but all such chores of the account together get the slices of one. */
+void rb_js_account_add_chore(struct rb_js_account *own, struct rb_chore *chore);
 /** The owner of the meta group's stream, likewise. The core does not know it. */
 struct rb_js_account *rb_js_account_hidden(struct rb_js *js);
 /** Reads whether the account has JetStream, and its limits. Its API follows in this turn or the next. */

@@ -16,6 +16,11 @@ static size_t bytes_of(const struct rb_js_call *call)
     return sizeof(*call) + call->account_name.len + call->body.len;
 }
 
+static _Atomic uint64_t *account_bytes_of(struct rb_js_inbox *inbox, const struct rb_js_call *call)
+{
+    return &inbox->account_bytes[rb_slice_hash(call->account_name) % RB_JS_CALL_SHARES];
+}
+
 void rb_js_call_free(struct rb_js_call *call)
 {
     rb_arena_destroy(call->arena);
@@ -89,12 +94,15 @@ bool rb_js_call_send_through(struct rb_js *js, const struct rb_js_call *call, ui
 {
     struct rb_js_inbox *inbox = &js->homes->inboxes[call->to];
     rb_assert(call->arena == NULL);
-    struct rb_js_call *own =
-        inbox->request_bytes < REQUEST_BYTES_MAX ? rb_js_call_copy(js, call) : NULL;
+    _Atomic uint64_t *const account_bytes = account_bytes_of(inbox, call);
+    const bool fits = inbox->request_bytes < REQUEST_BYTES_MAX ||
+                      *account_bytes < REQUEST_BYTES_MAX / RB_JS_CALL_SHARES;
+    struct rb_js_call *own = fits ? rb_js_call_copy(js, call) : NULL;
     if (own != NULL) {
         own->bounded = true;
         js->through_shards |= UINT64_C(1) << shard;
         inbox->request_bytes += bytes_of(own);
+        *account_bytes += bytes_of(own);
         post(js, own, shard);
     }
     return own != NULL;
@@ -132,7 +140,9 @@ static void run(struct rb_js *js, struct rb_js_call *call)
         return;
     }
     if (call->bounded) {
-        js->homes->inboxes[call->to].request_bytes -= bytes_of(call);
+        struct rb_js_inbox *const inbox = &js->homes->inboxes[call->to];
+        inbox->request_bytes -= bytes_of(call);
+        *account_bytes_of(inbox, call) -= bytes_of(call);
     }
     call->account =
         call->account_name.len == 0 ? NULL : rb_js_account_named(js, call->account_name);

@@ -13,6 +13,8 @@
 #include "base/list.h"
 #include "ringbus/mem.h"
 
+#define RB_JS_CALL_SHARES 64u
+
 struct rb_js;
 struct rb_js_account;
 
@@ -37,7 +39,8 @@ struct rb_js_inbox {
     pthread_mutex_t lock; /* over `calls` */
     struct rb_list calls;
     _Atomic bool has_calls;
-    _Atomic uint64_t request_bytes; /* on their way here */
+    _Atomic uint64_t request_bytes;                    /* on their way here */
+    _Atomic uint64_t account_bytes[RB_JS_CALL_SHARES]; /* the same, by the hash of their account */
 };
 
 void rb_js_inbox_init(struct rb_js_inbox *inbox);
@@ -45,7 +48,7 @@ void rb_js_inbox_deinit(struct rb_js_inbox *inbox);
 
 /** Copies `call` with its texts, and takes its arena in any case. False: memory refused. */
 bool rb_js_call_send(struct rb_js *js, const struct rb_js_call *call);
-/** The same for a client's request, through `shard` (rule 2). False also while too many wait for the receiver. */
+/** The same for a client's request, through `shard` (rule 2). False also while too many wait for the receiver, and its account has its share of them. */
 bool rb_js_call_send_through(struct rb_js *js, const struct rb_js_call *call, uint32_t shard);
 /** Sends a call without an arena to each of `homes`, which are bits. */
 void rb_js_call_send_all(struct rb_js *js, struct rb_js_call call, uint64_t homes);

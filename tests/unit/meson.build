@@ -36,7 +36,7 @@ unit_files = {
   'js/snapshot': ['js_snapshots'],
   'js/meta': ['js_answers', 'js_assign', 'js_claims', 'js_locks', 'js_meta', 'js_moves', 'js_outdated', 'js_place',
     'js_placement', 'js_replace', 'js_replicas', 'js_rescue', 'js_servers'],
-  'js/api': ['js_api', 'js_api_cluster', 'js_api_direct', 'js_api_memory', 'js_read_after_write'],
+  'js/api': ['js_api', 'js_api_cluster', 'js_api_direct', 'js_api_memory', 'js_read_after_write', 'js_turns'],
   'js/backup': ['js_backup', 'js_restore'],
   'js/control': ['js_control', 'js_pass_on'],
   'js/home': ['js_damage', 'js_erasure', 'js_migrate', 'js_move', 'js_power_cuts', 'js_recover', 'js_tidy'],

@@ -137,6 +137,18 @@ static void show_to_system(const struct rb_js_request *request, const struct rb_
     }
 }
 
+static void note_asker(const struct rb_js_account *account)
+{
+    struct rb_js_shared *const shared = account->js->shared;
+    if (!shared->has_neighbours && account->enabled) {
+        const uint64_t own = rb_slice_hash(account->ledger->name);
+        uint64_t first = 0;
+        if (!atomic_compare_exchange_strong(&shared->first_asker, &first, own) && first != own) {
+            shared->has_neighbours = true;
+        }
+    }
+}
+
 static bool on_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_api *api = ctx;
@@ -153,6 +165,7 @@ static bool on_request(struct rb_account *account, void *ctx, const struct rb_ms
     if (system && (msg->flags & RB_MSG_OF_SYSTEM) == 0 && rb_request_is_imported(account, msg)) {
         return false;
     }
+    rb_js_api_pace_sender(api, msg);
     const struct rb_js_endpoint *endpoint =
         path.len == 0 ? NULL : rb_js_endpoint_find(api->account->js, path, system);
     struct rb_js_request *request =
@@ -162,6 +175,7 @@ static bool on_request(struct rb_account *account, void *ctx, const struct rb_ms
     }
     request->of_system = (msg->flags & RB_MSG_OF_SYSTEM) != 0;
     if (!system) {
+        note_asker(api->account);
         show_to_system(request, msg);
     }
     const bool is_diverted =
@@ -200,10 +214,9 @@ bool rb_js_api_is_answering(const struct rb_js_stream *stream, uint64_t before_n
             return true;
         }
     }
-    RB_LIST_EACH (const struct rb_js_barrier, barrier, &stream->account->js->barriers->waiting,
-                  link) {
-        if (barrier->account == stream->account && barrier->since_ns != 0 &&
-            barrier->since_ns <= before_ns && rb_slice_equal(barrier->stream, stream->name)) {
+    RB_LIST_EACH (const struct rb_js_barrier, barrier, &stream->account->queue.waiting, link) {
+        if (barrier->since_ns != 0 && barrier->since_ns <= before_ns &&
+            rb_slice_equal(barrier->stream, stream->name)) {
             return true; /* it may be a pull that does not wait for messages */
         }
     }
@@ -223,6 +236,7 @@ struct rb_js_api *rb_js_api_of(struct rb_js_account *account)
         rb_js_directs_init(api);
         rb_list_init(&api->gets);
         rb_js_purges_init(api);
+        rb_js_api_pace_init(api);
         rb_out_init(&api->scratch, account->js->budget);
         account->api = api;
     }
@@ -307,6 +321,7 @@ void rb_js_api_close(struct rb_js_account *account)
         rb_wheel_disarm(&account->js->wheel, &api->following.timer);
         rb_js_meta_wait_end(&api->resting);
         rb_js_purges_end(api);
+        rb_js_api_pace_end(api);
         rb_js_directs_close(api);
         rb_out_deinit(&api->scratch);
         rb_free(account->js->budget, api, sizeof(*api));

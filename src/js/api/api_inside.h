@@ -2,6 +2,7 @@
 #pragma once
 
 #include "js/api/api.h"
+#include "js/leader/brake.h"
 #include "js/meta/meta.h"
 #include "js/request/request.h"
 
@@ -10,6 +11,12 @@ struct rb_js_paged {
     int64_t offset;
 };
 extern const struct rb_doc_type rb_js_paged_type;
+
+struct rb_js_api_pace {
+    struct rb_js_api_timed timed;
+    struct rb_js_brake brake;
+    uint64_t until_ns; /* when the requests so far are paid for */
+};
 
 /** An account's API, in account->api. */
 struct rb_js_api {
@@ -25,6 +32,7 @@ struct rb_js_api {
     uint32_t calm_rounds;    /* begun since that number changed */
     struct rb_list purges;   /* api_account.c: streams that are to be removed */
     struct rb_chore purging;
+    struct rb_js_api_pace pace;
     struct rb_map direct_map; /* by the stream's name */
     struct rb_out scratch;    /* messages under construction */
     bool whole; /* true: one subscription per subject; false: JetStream is disabled here */
@@ -34,6 +42,12 @@ struct rb_js_api {
 
 /** The account's API, created on first use; NULL: memory refused. */
 struct rb_js_api *rb_js_api_of(struct rb_js_account *account);
+
+/* api_pace.c */
+void rb_js_api_pace_init(struct rb_js_api *api);
+/** Call for each request: holds its sender back if the account sends too many. */
+void rb_js_api_pace_sender(struct rb_js_api *api, const struct rb_msg *msg);
+void rb_js_api_pace_end(struct rb_js_api *api);
 
 /* Handlers by file */
 void rb_js_api_info(struct rb_js_request *request);

@@ -367,10 +367,8 @@ static bool confirms(const struct rb_js_stream *stream, bool for_origin)
 bool rb_js_api_has_reads(const struct rb_js_stream *stream)
 {
     const struct rb_js_account *const account = stream->account;
-    RB_LIST_EACH (const struct rb_js_barrier, barrier, &account->js->barriers->waiting, link) {
-        if (barrier->account == account && rb_slice_equal(barrier->stream, stream->name)) {
-            return true;
-        }
+    if (rb_js_barrier_has(stream)) {
+        return true;
     }
     return account->api != NULL && (rb_js_has_gets(account->api, stream) ||
                                     confirms(stream, false) || confirms(stream, true));

@@ -11,7 +11,8 @@
  *    order of the tickets, so a client need not wait for one answer before it sends the next request.
  * 4. The ticket of a request that frees subjects ends with its answer. No log orders the writes of two homes, and
  *    after a crash two streams would have the same subject.
- * 5. A ticket holds up others for two seconds at most. */
+ * 5. A ticket holds up others for two seconds at most. Its time begins anew when the first ticket ends as it should,
+ *    since its request may wait in a long queue. */
 #include "js/control/control_inside.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/claims.h"
@@ -252,6 +253,7 @@ static void validate_first(struct rb_js_account *account)
         return;
     }
     validate(account, admission);
+    account->ticket_ended_ns = js->now_ns;
     ticket->admission = NULL;
     if (admission->ticket == ticket->number && frees_subjects(admission)) { /* invariant 4 */
         rb_wheel_arm(&js->wheel, &ticket->timed.timer, js->now_ns + TICKET_NS);
@@ -270,7 +272,10 @@ static void ticket_fired(struct rb_js_api_timed *timed)
 {
     struct ticket *ticket = RB_CONTAINER(timed, struct ticket, timed);
     struct rb_js_account *account = ticket->account;
-    if (ticket->admission == NULL) {
+    const uint64_t due_ns = account->ticket_ended_ns + TICKET_NS;
+    if (ticket->admission == NULL && account->js->now_ns < due_ns) {
+        rb_wheel_arm(&account->js->wheel, &timed->timer, due_ns);
+    } else if (ticket->admission == NULL) {
         free_ticket(ticket);
     }
     validate_first(account);
@@ -338,7 +343,11 @@ static void take_answered(struct rb_js *js, struct rb_js_call *call)
 {
     struct ticket *ticket = find_ticket(call->account, call->number);
     if (ticket != NULL && ticket->admission == NULL) {
-        ticket_fired(&ticket->timed);
+        if (ticket == first_ticket(call->account)) {
+            call->account->ticket_ended_ns = js->now_ns;
+        }
+        free_ticket(ticket);
+        validate_first(call->account);
     }
 }
 

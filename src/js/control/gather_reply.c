@@ -138,7 +138,7 @@ static void reply_infos(const struct rb_js_asker *asker, struct rb_slice names)
     account->requests.listing_count++;
     rb_list_append(&account->requests.listings, &listing->link);
     rb_chore_init(&listing->chore, "writing infos of streams", list_some);
-    rb_chores_add(&js->core->chores, &listing->chore);
+    rb_js_account_add_chore(account, &listing->chore);
 }
 
 static void reply_usage(const struct rb_js_asker *asker)

@@ -2,11 +2,13 @@
  *
  * 1. A request travels through the shard that it came from (calls.h), so the stream's home has all that the
  *    connection published before.
- * 2. On a server that is alone, a request about all streams first waits at the barrier of each home that has some. */
+ * 2. On a server that is alone, a request about all streams first waits at the barrier of each home that has some.
+ *    That *fence* costs two calls for each home, so the requests of a flood share fences. */
 #include "js/control/control_inside.h"
 #include "js/group/saved.h"
 
 #define FENCE_NS UINT64_C(2500000000) /* longer than a barrier waits */
+#define FENCES_MAX 4u /* of an account under way; beyond that, one for each shard of its clients */
 
 /* ---- requests about a stream ---- */
 
@@ -99,12 +101,24 @@ bool rb_js_hand_off(struct rb_js_request *request, uint32_t home)
 
 /* ---- requests about all streams: invariant 2 ---- */
 
+static void send_fence(struct rb_js_request *request);
+
+/* Those behind it that came after its fence had left need another one. */
 static void end_fence(struct rb_js_api_timed *timed)
 {
-    struct rb_js_request *request = RB_CONTAINER(timed, struct rb_js_request, timed);
+    struct rb_js_request *const request = RB_CONTAINER(timed, struct rb_js_request, timed);
     rb_wheel_disarm(&request->js->wheel, &request->timed.timer);
     rb_list_remove(&request->barrier.link);
     rb_js_barrier_add(&request->barrier);
+    for (struct rb_list *link; (link = rb_list_pop(&request->behind)) != NULL;) {
+        struct rb_js_request *const next = RB_CONTAINER(link, struct rb_js_request, barrier.link);
+        if (next->fence == request->fence) {
+            rb_js_barrier_add(&next->barrier);
+        } else {
+            rb_list_splice(&next->behind, &request->behind);
+            send_fence(next);
+        }
+    }
 }
 
 static void take_passed(struct rb_js *js, struct rb_js_call *call)
@@ -141,7 +155,8 @@ static void take_fence(struct rb_js *js, struct rb_js_call *call)
     }
 }
 
-static bool begin_fence(struct rb_js_request *request)
+/* For the request and all behind it. */
+static void send_fence(struct rb_js_request *request)
 {
     struct rb_js *js = request->js;
     struct rb_js_account *account = request->account;
@@ -152,13 +167,34 @@ static bool begin_fence(struct rb_js_request *request)
         call.to = (uint32_t)__builtin_ctzll(homes);
         request->fence_count += rb_js_call_send_through(js, &call, request->shard);
     }
-    if (request->fence_count > 0) {
-        request->fence = call.number;
-        request->timed.fired = end_fence;
-        rb_wheel_arm(&js->wheel, &request->timed.timer, js->now_ns + FENCE_NS);
-        rb_list_append(&account->requests.fenced, &request->barrier.link);
+    request->fence = call.number;
+    RB_LIST_EACH (struct rb_js_request, other, &request->behind, barrier.link) {
+        other->fence = call.number;
     }
-    return request->fence_count > 0;
+    request->timed.fired = end_fence;
+    rb_wheel_arm(&js->wheel, &request->timed.timer,
+                 js->now_ns + (request->fence_count > 0 ? FENCE_NS : 0));
+    rb_list_append(&account->requests.fenced, &request->barrier.link);
+}
+
+/* False: the request needs none. */
+static bool begin_fence(struct rb_js_request *request)
+{
+    struct rb_js_request *newest = NULL;
+    uint32_t count = 0;
+    if (rb_js_other_homes(request->account) == 0) {
+        return false;
+    }
+    RB_LIST_EACH (struct rb_js_request, other, &request->account->requests.fenced, barrier.link) {
+        newest = other->shard == request->shard ? other : newest;
+        count++;
+    }
+    if (count >= FENCES_MAX && newest != NULL) {
+        rb_list_append(&newest->behind, &request->barrier.link);
+    } else {
+        send_fence(request);
+    }
+    return true;
 }
 
 /* ---- a server that is alone ---- */

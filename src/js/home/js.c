@@ -384,7 +384,7 @@ bool rb_js_turn(struct rb_js *js)
     rb_assert(!reserve_open);
     rb_msgstore_home_flush(js->store_home);
     if (!home->shutdown.log_closed && home->shutdown.stage != RB_JS_CLOSE_LOG) {
-        (rb_list_empty(&js->barriers->waiting) ? rb_wal_flush_awaited : rb_wal_flush)(js->log);
+        (rb_list_empty(&js->barriers->queues) ? rb_wal_flush_awaited : rb_wal_flush)(js->log);
     }
     return home->worked;
 }

@@ -10,7 +10,10 @@
 #include "proto/subject.h"
 #include "ringbus/budget.h"
 
-#define LARGE_REQUEST_BYTES 4096u /* of payload; the count alone bounds smaller requests */
+/* While memory is short, an account may still have FEW_REQUESTS with a shorter payload. */
+#define LARGE_REQUEST_BYTES 4096u
+#define FEW_REQUESTS 256u
+#define LIST_SLOTS 4 /* a list makes a call or note of each info */
 
 /* Wildcards in requests ("CONSUMER.CREATE.S.C.>") are ordinary words. */
 const struct rb_js_endpoint *rb_js_endpoint_find(const struct rb_js *js, struct rb_slice path,
@@ -38,6 +41,7 @@ static void dispatch(struct rb_js_barrier *barrier)
     struct rb_js *js = request->js;
     const struct rb_js_endpoint *endpoint = request->endpoint;
     bool clustered = rb_js_in_cluster(js);
+    request->since_ns += barrier->held_ns; /* its time limits begin when it has its slots */
     if (clustered && (endpoint->flags & RB_JS_OF_META) != 0 && !rb_js_meta_leads(js) &&
         (request->account->enabled || (endpoint->flags & RB_JS_LATE) != 0)) {
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* it has just lost the lead */
@@ -91,14 +95,16 @@ static bool is_allowed(const struct rb_js_account *account, const struct rb_js_e
 static bool has_memory_for_request(const struct rb_js_account *account,
                                    const struct rb_js_request_parts *parts)
 {
-    return parts->payload.len < LARGE_REQUEST_BYTES ||
-           rb_account_admit_request(account->account, account->requests.large_bytes,
+    return (parts->payload.len < LARGE_REQUEST_BYTES && account->requests.count < FEW_REQUESTS) ||
+           rb_account_admit_request(account->account, account->requests.bytes,
                                     "requests to JetStream");
 }
 
-static uint64_t large_bytes_of(const struct rb_js_request *request)
+static uint8_t slot_count_of(const struct rb_js_endpoint *endpoint)
 {
-    return request->bytes < sizeof(*request) + LARGE_REQUEST_BYTES ? 0 : request->bytes;
+    return (endpoint->flags & RB_JS_GATHERS) != 0
+               ? LIST_SLOTS
+               : (endpoint->flags & (RB_JS_MAKES | RB_JS_FREES)) != 0;
 }
 
 struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
@@ -136,13 +142,15 @@ struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
     request->barrier = (struct rb_js_barrier){ .account = account,
                                                .stream = request->name,
                                                .changes = (endpoint->flags & RB_JS_QUERY) == 0,
+                                               .slot_count = slot_count_of(endpoint),
                                                .run = dispatch };
     rb_list_init(&request->barrier.link);
+    rb_list_init(&request->behind);
     rb_list_init(&request->read.link);
     rb_timer_init(&request->timed.timer, RB_JS_TIMER_API);
     rb_list_append(&account->requests.all, &request->link);
     account->requests.count++;
-    account->requests.large_bytes += large_bytes_of(request);
+    account->requests.bytes += request->bytes;
     account->requests.query_count += (endpoint->flags & RB_JS_QUERY) != 0;
     return request;
 }
@@ -227,8 +235,9 @@ static void detach(struct rb_js_request *request)
         request->js->api.end_ticket(request->account, request->ticket);
     }
     if (request->account != NULL) {
+        rb_js_barrier_release(&request->barrier);
         request->account->requests.count--;
-        request->account->requests.large_bytes -= large_bytes_of(request);
+        request->account->requests.bytes -= request->bytes;
         request->account->requests.query_count -= (request->endpoint->flags & RB_JS_QUERY) != 0;
         request->account = NULL;
     }
@@ -241,6 +250,7 @@ void rb_js_request_free(struct rb_js_request *request)
     }
     rb_msgstore_forget(&request->wait.wait);
     rb_list_remove(&request->barrier.link);
+    rb_list_remove(&request->behind);
     rb_list_remove(&request->read.link);
     detach(request);
     rb_wheel_disarm(&request->js->wheel, &request->timed.timer);
@@ -297,9 +307,8 @@ struct rb_js_change *rb_js_request_change(struct rb_js_request *request, rb_js_f
 void rb_js_request_in_slices(struct rb_js_request *request, const char *what,
                              bool (*go_on)(struct rb_chore *chore, uint32_t steps))
 {
-    struct rb_chores *chores = &request->js->core->chores;
     rb_chore_init(&request->chore, what, go_on);
-    if (go_on(&request->chore, chores->slice_steps)) {
-        rb_chores_add(chores, &request->chore);
+    if (go_on(&request->chore, request->js->core->chores.slice_steps)) {
+        rb_js_account_add_chore(request->account, &request->chore);
     }
 }

@@ -70,6 +70,7 @@ struct rb_js_request {
     uint64_t ticket;            /* control/admit.c; 0: none */
     uint64_t fence;             /* control/handoff.c, with the homes that have yet to pass it */
     uint32_t fence_count;
+    struct rb_list behind; /* by barrier.link: the requests that share its fence, or the next one */
     struct rb_arena *arena; /* of documents; made when needed */
     struct rb_js_barrier barrier;
     void (*after_pause)(
@@ -120,6 +121,7 @@ enum rb_js_endpoint_flags {
     RB_JS_OF_REPLICA = 2048,   /* a replica answers if its stream has no leader */
     RB_JS_MAKES = 4096,        /* a stream */
     RB_JS_FREES = 8192,        /* may free subjects or room for other streams */
+    RB_JS_GATHERS = 16384,     /* asks homes and servers for a page of infos */
 };
 /** js->api.endpoints is a table of these; its last one has no `run`. */
 struct rb_js_endpoint {

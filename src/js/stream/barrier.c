@@ -1,6 +1,6 @@
 /* barrier.c - delays requests until earlier commands are applied (barrier.h).
  *
- * js->barriers->waiting is in order of arrival. A request that changes something proposes a command when it
+ * An account's queue is in order of arrival. A request that changes something proposes a command when it
  * runs, and later requests wait for that command as well; account->asked_ns is the time of the
  * proposal.
  */
@@ -8,7 +8,10 @@
 
 #include <string.h>
 
+#include "base/number.h"
+
 #define WAIT_MAX_NS UINT64_C(2000000000)
+#define HOME_SLOTS 2 /* that a home may take, whatever the others have taken */
 #define RUN_MAX 128u /* requests of one turn, fewer if they take long; the rest runs in the next */
 
 /* A copy of a message that a subscription of a stream received. */
@@ -23,13 +26,98 @@ struct deferred {
 
 void rb_js_barriers_init(struct rb_js_barriers *barriers)
 {
-    rb_list_init(&barriers->waiting);
+    rb_list_init(&barriers->queues);
 }
+
+static bool is_empty(const struct rb_js_barrier_queue *queue)
+{
+    return rb_list_empty(&queue->waiting) && rb_list_empty(&queue->held);
+}
+
+static const struct rb_js_barrier *first_of(const struct rb_list *list)
+{
+    return RB_CONTAINER(list->next, const struct rb_js_barrier, link);
+}
+
+/* ---- the window ---- */
+
+/* When the window lets the first held request pass. A home that has to wait has slots whose end wakes it. */
+static uint64_t window_due(const struct rb_js_barrier_queue *queue)
+{
+    const struct rb_js_barrier *const first = first_of(&queue->held);
+    const struct rb_js_account *const account = first->account;
+    const int32_t count_max =
+        account->js->shared->has_neighbours ? RB_JS_WINDOW_SLOTS : RB_JS_WINDOW_SLOTS_ALONE;
+    const bool is_full =
+        queue->slot_count >= HOME_SLOTS && account->ledger->slot_count >= count_max;
+    return first->slot_count > 0 && is_full ? queue->moved_ns + RB_JS_WINDOW_NS : 0;
+}
+
+static void count_slots(struct rb_js_account *account, int32_t count)
+{
+    account->queue.slot_count += count;
+    account->ledger->slot_count += count;
+}
+
+static void pass_window(struct rb_js_account *account)
+{
+    struct rb_js_barrier_queue *const queue = &account->queue;
+    const uint64_t now_ns = account->js->now_ns;
+    for (uint64_t due_ns; !rb_list_empty(&queue->held) && (due_ns = window_due(queue)) <= now_ns;) {
+        struct rb_js_barrier *const barrier =
+            RB_CONTAINER(rb_list_pop(&queue->held), struct rb_js_barrier, link);
+        rb_list_append(&queue->waiting, &barrier->link);
+        if (barrier->slot_count == 0) {
+            continue;
+        }
+        if (due_ns != 0 || queue->epoch == 0) { /* rule 7 */
+            count_slots(account, -queue->slot_count);
+            queue->epoch++;
+        }
+        count_slots(account, barrier->slot_count);
+        barrier->epoch = queue->epoch;
+        barrier->held_ns = now_ns - barrier->added_ns;
+        queue->moved_ns = now_ns;
+    }
+}
+
+void rb_js_barrier_release(const struct rb_js_barrier *barrier)
+{
+    if (barrier->epoch != 0 && barrier->epoch == barrier->account->queue.epoch) {
+        count_slots(barrier->account, -barrier->slot_count);
+    }
+}
+
+/* ---- the queues ---- */
 
 void rb_js_barrier_add(struct rb_js_barrier *barrier)
 {
-    barrier->since_ns = 0;
-    rb_list_append(&barrier->account->js->barriers->waiting, &barrier->link);
+    struct rb_js *const js = barrier->account->js;
+    struct rb_js_barrier_queue *const queue = &barrier->account->queue;
+    barrier->since_ns = barrier->held_ns = 0;
+    barrier->added_ns = js->now_ns;
+    /* One that runs again keeps its slot. */
+    rb_list_append(barrier->epoch != 0 ? &queue->waiting : &queue->held, &barrier->link);
+    pass_window(barrier->account);
+    if (rb_list_empty(&queue->link)) {
+        rb_list_append(&js->barriers->queues, &queue->link);
+    }
+}
+
+static bool names_stream(const struct rb_list *list, struct rb_slice name)
+{
+    RB_LIST_EACH (const struct rb_js_barrier, barrier, list, link) {
+        if (rb_slice_equal(barrier->stream, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool rb_js_barrier_has(const struct rb_js_stream *stream)
+{
+    const struct rb_js_barrier_queue *const queue = &stream->account->queue;
+    return names_stream(&queue->waiting, stream->name) || names_stream(&queue->held, stream->name);
 }
 
 /* When the oldest operation under way for `stream` began; UINT64_MAX: none is. */
@@ -81,49 +169,85 @@ static bool waits(const struct rb_js_barrier *barrier, struct oldest *oldest, ui
 
 uint64_t rb_js_barriers_due(const struct rb_js *js)
 {
-    if (rb_list_empty(&js->barriers->waiting)) {
-        return UINT64_MAX;
+    uint64_t due = js->barriers->more ? 0 : UINT64_MAX;
+    RB_LIST_EACH (const struct rb_js_barrier_queue, queue, &js->barriers->queues, link) {
+        if (!rb_list_empty(&queue->held)) {
+            due = rb_min(due, window_due(queue));
+        }
+        if (!rb_list_empty(&queue->waiting)) {
+            const struct rb_js_barrier *const last =
+                RB_CONTAINER(queue->waiting.prev, const struct rb_js_barrier, link);
+            due = rb_min(
+                due, last->since_ns == 0 ? 0 : first_of(&queue->waiting)->since_ns + WAIT_MAX_NS);
+        }
     }
-    const struct rb_js_barrier *first =
-        RB_CONTAINER(js->barriers->waiting.next, const struct rb_js_barrier, link);
-    const struct rb_js_barrier *last =
-        RB_CONTAINER(js->barriers->waiting.prev, const struct rb_js_barrier, link);
-    return js->barriers->more || last->since_ns == 0 ? 0 : first->since_ns + WAIT_MAX_NS;
+    return due;
 }
 
-bool rb_js_barriers_turn(struct rb_js *js, bool worked)
+/* What all accounts have run in this turn. */
+struct run {
+    uint32_t count;
+    uint64_t end_ns;
+    bool is_over;
+};
+
+/* True: the turn was over before the end of the queue. */
+static bool run_queue(struct rb_js_account *account, struct run *run)
 {
+    struct rb_js *const js = account->js;
+    struct rb_list *const waiting = &account->queue.waiting;
     struct rb_list all;
     struct oldest oldest = { NULL, 0 };
-    uint32_t count = 0;
-    uint64_t end_ns = 0;
-    if (rb_list_empty(&js->barriers->waiting) || (!worked && rb_js_barriers_due(js) > js->now_ns)) {
-        return false;
-    }
+    pass_window(account);
     rb_list_init(&all);
-    rb_list_splice(&all, &js->barriers->waiting);
-    for (bool more = true; more && !js->core->mail_tight && !rb_list_empty(&all);) {
+    rb_list_splice(&all, waiting);
+    while (!run->is_over && !rb_list_empty(&all)) {
         struct rb_js_barrier *barrier = RB_CONTAINER(rb_list_pop(&all), struct rb_js_barrier, link);
-        struct rb_js_account *account = barrier->account;
         bool changes = barrier->changes;
         uint64_t now_ns = rb_env_now(js->env);
         barrier->since_ns = barrier->since_ns == 0 ? now_ns : barrier->since_ns;
         if (waits(barrier, &oldest, now_ns)) {
-            rb_list_append(&js->barriers->waiting, &barrier->link);
+            rb_list_append(waiting, &barrier->link);
             continue;
         }
         barrier->run(barrier); /* frees it */
-        count++;
-        end_ns = count == 1 ? now_ns + RB_PASS_NS : end_ns;
-        more = count < RUN_MAX && rb_env_now(js->env) < end_ns;
+        run->end_ns = run->count++ == 0 ? now_ns + RB_PASS_NS : run->end_ns;
+        now_ns = rb_env_now(js->env);
+        run->is_over = run->count == RUN_MAX || now_ns >= run->end_ns || js->core->mail_tight;
         if (changes) {
-            account->asked_ns = rb_env_now(js->env);
+            account->asked_ns = now_ns;
             oldest.account = NULL;
         }
     }
-    js->barriers->more = !rb_list_empty(&all);
-    rb_list_splice(&js->barriers->waiting, &all);
-    return count > 0;
+    const bool more = !rb_list_empty(&all);
+    rb_list_splice(waiting, &all);
+    return more;
+}
+
+bool rb_js_barriers_turn(struct rb_js *js, bool worked)
+{
+    struct rb_js_barriers *const barriers = js->barriers;
+    struct run run = { .is_over = js->core->mail_tight };
+    struct rb_list queues;
+    if (!worked && rb_js_barriers_due(js) > js->now_ns) {
+        return false;
+    }
+    barriers->more = false;
+    rb_list_init(&queues);
+    rb_list_splice(&queues, &barriers->queues);
+    while (!run.is_over && !rb_list_empty(&queues)) {
+        struct rb_js_barrier_queue *const queue =
+            RB_CONTAINER(queues.next, struct rb_js_barrier_queue, link);
+        barriers->more = run_queue(RB_CONTAINER(queue, struct rb_js_account, queue), &run);
+        rb_list_remove(&queue->link);
+        if (!is_empty(queue)) {
+            rb_list_append(&barriers->queues, &queue->link);
+        }
+    }
+    barriers->more |= !rb_list_empty(&queues);
+    rb_list_splice(&queues, &barriers->queues); /* those that had no turn come first */
+    rb_list_splice(&barriers->queues, &queues);
+    return run.count > 0;
 }
 
 /* ---- messages ---- */
@@ -132,7 +256,7 @@ static void free_deferred(struct deferred *deferred)
 {
     struct rb_js *js = deferred->barrier.account->js;
     rb_list_remove(&deferred->barrier.link);
-    js->barriers->deferred_count--;
+    deferred->barrier.account->queue.deferred_count--;
     rb_free(js->budget, deferred, deferred->bytes);
 }
 
@@ -149,7 +273,7 @@ static void run_deferred(struct rb_js_barrier *barrier)
 static bool is_behind(const struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
-    return rb_js_group_busy(&stream->group) || !rb_list_empty(&js->barriers->waiting) ||
+    return rb_js_group_busy(&stream->group) || !is_empty(&stream->account->queue) ||
            (stream->config->retention != RB_JS_LIMITS && !rb_list_empty(&js->ready));
 }
 
@@ -157,7 +281,7 @@ struct rb_js_barrier *rb_js_deferred_create(struct rb_js_stream *stream, struct 
                                             const struct rb_msg *msg, rb_js_deferred_take take)
 {
     struct rb_js *js = stream->account->js;
-    if (js->barriers->deferred_count >= RB_JS_DEFERRED_MAX) {
+    if (stream->account->queue.deferred_count >= RB_JS_DEFERRED_MAX) {
         return NULL;
     }
     size_t len = stream->name.len + name.len + msg->subject.len + msg->reply.len + msg->payload.len;
@@ -176,7 +300,7 @@ struct rb_js_barrier *rb_js_deferred_create(struct rb_js_stream *stream, struct 
     deferred->msg.reply = rb_js_copy_into(&out, msg->reply);
     deferred->msg.payload = rb_js_copy_into(&out, msg->payload);
     deferred->msg.header_len = msg->header_len;
-    js->barriers->deferred_count++;
+    stream->account->queue.deferred_count++;
     return &deferred->barrier;
 }
 
@@ -198,11 +322,17 @@ void rb_js_deferred_refuse(struct rb_js_barrier *barrier, struct rb_slice line)
     free_deferred(deferred);
 }
 
-void rb_js_deferred_end(struct rb_js_account *account)
+static void refuse_deferred(struct rb_list *list)
 {
-    RB_LIST_EACH_SAFE (struct rb_js_barrier, barrier, &account->js->barriers->waiting, link) {
-        if (barrier->account == account && barrier->run == run_deferred) {
+    RB_LIST_EACH_SAFE (struct rb_js_barrier, barrier, list, link) {
+        if (barrier->run == run_deferred) {
             rb_js_deferred_refuse(barrier, RB_S("503"));
         }
     }
+}
+
+void rb_js_deferred_end(struct rb_js_account *account)
+{
+    refuse_deferred(&account->queue.waiting);
+    refuse_deferred(&account->queue.held);
 }

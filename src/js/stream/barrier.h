@@ -12,31 +12,43 @@
  * 3. A waiting request has names of stream and consumer, not pointers, and looks them up when it
  *    runs, since they may be deleted meanwhile.
  * 4. If the disk writes nothing for 2 s, the request is answered from the commands applied so far.
+ * 5. Each account has a queue of its own, and the accounts take turns.
+ * 6. Work that outlasts the turn of its request meets other accounts in shared queues: those of the disk, the
+ *    meta group, other homes and servers. Such a request needs slots in its account's window until it is freed.
+ *    While it waits for them, the account's later requests are held behind it.
+ * 7. A window that stays full for RB_JS_WINDOW_NS begins a new epoch, in which all slots are free. So requests that wait
+ *    for a server that is offline do not block their account.
  */
 #pragma once
 
 #include "js/stream/stream.h"
 
 /**
- * Limit for deferred messages of one home; further requests are answered at once from the applied
+ * Limit for deferred messages of one account in a home; further requests are answered at once from the applied
  * state.
  */
 #define RB_JS_DEFERRED_MAX 10000
+/** Of an account, in all homes of a server; the same while no other account has sent the server a request. */
+#define RB_JS_WINDOW_SLOTS 32
+#define RB_JS_WINDOW_SLOTS_ALONE 512
+#define RB_JS_WINDOW_NS UINT64_C(250000000)
 
 /** Embedded in the request that waits. */
 struct rb_js_barrier {
-    struct rb_list link; /* js->barriers->waiting */
+    struct rb_list link; /* in account->queue */
     struct rb_js_account *account;
     struct rb_slice stream; /* borrowed; empty: every stream of the account */
     uint64_t since_ns;      /* arrival, env's clock; 0: the turn of the arrival is not over */
     bool changes;           /* the request proposes a command, for which later requests wait, too */
+    uint8_t slot_count;     /* that it needs (rule 6) */
+    uint64_t epoch;         /* of its slot; 0: it has got none */
+    uint64_t added_ns, held_ns; /* when it was queued; how long it has waited for its slot since */
     void (*run)(struct rb_js_barrier *barrier);
 };
 
 struct rb_js_barriers {
-    struct rb_list waiting;  /* struct rb_js_barrier.link */
-    uint32_t deferred_count; /* messages kept */
-    bool more;               /* more requests could run than one turn takes */
+    struct rb_list queues; /* struct rb_js_barrier_queue.link, in the order of their turns */
+    bool more;             /* more requests could run than one turn takes */
 };
 void rb_js_barriers_init(struct rb_js_barriers *barriers);
 
@@ -45,6 +57,10 @@ void rb_js_barriers_init(struct rb_js_barriers *barriers);
  * The caller has set the other members.
  */
 void rb_js_barrier_add(struct rb_js_barrier *barrier);
+/** Frees the slots of a request that ends. */
+void rb_js_barrier_release(const struct rb_js_barrier *barrier);
+/** True while a request or a deferred message about the stream is queued. */
+bool rb_js_barrier_has(const struct rb_js_stream *stream);
 /**
  * Runs requests that need not wait any longer. `worked`: commands may have been applied since the
  * last call. True: some ran.

@@ -47,6 +47,17 @@ TEST(large_requests_are_dropped_and_small_ones_answered)
     js_rig_expect(rig, "$JS.API.STREAM.PURGE.S", NULL, body, "\"success\":true");
 }
 
+TEST(a_flood_of_small_requests_leaves_memory_to_other_accounts)
+{
+    struct js_rig *rig = *state;
+    for (uint32_t i = 0; i < 10 * REQUESTS; i++) {
+        js_rig_publish(rig, "$JS.API.STREAM.INFO.S", "in.small", NULL, "");
+    }
+    assert_true(rb_budget_left(&rig->budget) > LEFT_BYTES / 2);
+    js_rig_settle(rig);
+    assert_in_range(js_rig_heard(rig, "in.small"), 100, REQUESTS);
+}
+
 TEST(a_request_that_cannot_be_copied_gets_an_error)
 {
     struct js_rig *rig = *state;

@@ -158,7 +158,7 @@ TEST(streams_may_go_meanwhile)
                                                                : 0;
     }
     assert_int_equal(found, 15);
-    assert_int_equal(rig->js->barriers->deferred_count, 0);
+    assert_int_equal(js_rig_js_account(rig)->queue.deferred_count, 0);
 }
 
 /* A disk that writes nothing does not keep anybody from looking. */
@@ -188,9 +188,86 @@ TEST(waiting_is_bounded)
     for (uint32_t i = 0; i < RB_JS_DEFERRED_MAX + 3; i++) {
         js_rig_publish(rig, "$JS.API.DIRECT.GET.S.s", "in", NULL, "");
     }
-    assert_int_equal(rig->js->barriers->deferred_count, RB_JS_DEFERRED_MAX);
+    assert_int_equal(js_rig_js_account(rig)->queue.deferred_count, RB_JS_DEFERRED_MAX);
     assert_int_equal(js_rig_heard(rig, "in"), 3);
     js_rig_close(rig);
+}
+
+TEST(another_account_has_a_bound_of_its_own)
+{
+    struct js_rig *rig = *state;
+    struct rb_account *const first = rig->account;
+    rig->account = rb_account_get(&rig->core, 0);
+    js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"s\"],\"allow_direct\":true}");
+    js_rig_publish(rig, "s", NULL, NULL, "new");
+    for (uint32_t i = 0; i < RB_JS_DEFERRED_MAX; i++) {
+        js_rig_publish(rig, "$JS.API.DIRECT.GET.S.s", "nobody", NULL, "");
+    }
+    rig->account = first;
+    behind_a_publish(rig, "DIRECT.GET.S", "{\"seq\":1}", "new");
+}
+
+static void create_streams(struct js_rig *rig, uint32_t count)
+{
+    char subject[64], json[64];
+    for (uint32_t i = 0; i < count; i++) {
+        (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.CREATE.T%u", i);
+        (void)snprintf(json, sizeof(json), "{\"name\":\"T%u\"}", i);
+        js_rig_publish(rig, subject, "made", NULL, json);
+    }
+}
+
+TEST(a_window_that_stays_full_opens)
+{
+    struct js_rig *rig = *state;
+    rig->shared.has_neighbours = true;
+    rb_sim_disk_hold(rig->disk, true);
+    create_streams(rig, RB_JS_WINDOW_SLOTS + 1);
+    js_rig_publish(rig, "$JS.API.STREAM.INFO.S", "in", NULL, "");
+    js_rig_advance(rig, RB_JS_WINDOW_NS / 2);
+    assert_int_equal(js_rig_heard(rig, "in"), 0);
+    js_rig_advance(rig, RB_JS_WINDOW_NS);
+    assert_int_equal(js_rig_heard(rig, "in"), 1);
+    rb_sim_disk_hold(rig->disk, false);
+    js_rig_settle(rig);
+    assert_int_equal(js_rig_js_account(rig)->ledger->slot_count, 0);
+}
+
+TEST(the_window_is_wide_until_another_account_asks)
+{
+    struct js_rig *rig = *state;
+    rb_sim_disk_hold(rig->disk, true);
+    create_streams(rig, RB_JS_WINDOW_SLOTS_ALONE + 1);
+    js_rig_advance(rig, RB_JS_WINDOW_NS / 2);
+    assert_int_equal(js_rig_js_account(rig)->stream_count, 1 + RB_JS_WINDOW_SLOTS_ALONE);
+    struct rb_account *const first = rig->account;
+    rig->account = rb_account_get(&rig->core, 0);
+    create_streams(rig, RB_JS_WINDOW_SLOTS + 1);
+    js_rig_advance(rig, RB_JS_WINDOW_NS / 2);
+    assert_int_equal(js_rig_js_account(rig)->stream_count, RB_JS_WINDOW_SLOTS);
+    rig->account = first;
+    rb_sim_disk_hold(rig->disk, false);
+    js_rig_settle(rig);
+}
+
+/* The disk works on names one at a time, so other accounts' new streams would wait for all of them. */
+TEST(deleted_streams_remove_their_files_a_few_at_a_time)
+{
+    struct js_rig *rig = *state;
+    char subject[64];
+    create_streams(rig, 100);
+    js_rig_settle(rig);
+    for (uint32_t i = 0; i < 100; i++) {
+        (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.DELETE.T%u", i);
+        js_rig_publish(rig, subject, "in", NULL, "");
+    }
+    for (uint32_t i = 0;
+         js_rig_heard(rig, "in") < 100 || !rb_list_empty(&rig->js->streams->dropped); i++) {
+        assert_true(i < 100000);
+        (void)js_rig_turn(rig);
+        assert_in_range(rb_sim_disk_in_flight(rig->disk), 0, 10);
+        rig->now_ns += 100000;
+    }
 }
 
 static void create_consumer(struct js_rig *rig, const char *config)
