@@ -310,6 +310,19 @@ void rb_js_account_lacks_memory(struct rb_js *js, const struct rb_account *accou
                RB_S_ARG(account->name));
 }
 
+static void note_neighbours(const struct rb_js_account *own)
+{
+    struct rb_js_shared *const shared = own->js->shared;
+    if (own->enabled && !shared->has_neighbours) {
+        const uint64_t hash = rb_slice_hash(own->ledger->name);
+        uint64_t first = 0;
+        if (!atomic_compare_exchange_strong(&shared->first_account, &first, hash) &&
+            first != hash) {
+            shared->has_neighbours = true;
+        }
+    }
+}
+
 /* The home of an account without JetStream answers API requests with an error, unless the account imports the API.
  * Other homes know only the accounts that they have needed. */
 void rb_js_account_review(struct rb_js *js, struct rb_account *account)
@@ -336,6 +349,7 @@ void rb_js_account_review(struct rb_js *js, struct rb_account *account)
         own->returns |= on && !own->enabled;
         own->enabled = on && set_limits(own, limits);
         own->answers = answers;
+        note_neighbours(own);
         list_reviewed(own);
     }
     if (own == NULL || own->enabled != on) {

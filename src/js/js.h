@@ -117,9 +117,9 @@ struct rb_js_shared {
     _Atomic uint64_t lead_moves[RB_JS_LEAD_REASONS], lead_moved_ns; /* given away; the last */
     struct rb_js_meta_lead meta_lead;
     struct rb_js_resources resources;
-    _Atomic uint64_t first_asker; /* hash of the first account that has sent a request */
-    _Atomic bool has_neighbours;  /* another one has, too */
-    _Atomic bool replicates;      /* a stream of a client has had other replicas since the start */
+    _Atomic uint64_t first_account; /* hash of the first name that has had JetStream here */
+    _Atomic bool has_neighbours;    /* another one has, too */
+    _Atomic bool replicates; /* a stream of a client has had other replicas since the start */
     _Atomic uint64_t clock_error_ns; /* this server's clock less the cluster's time, modulo 2^64 */
 };
 

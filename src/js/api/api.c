@@ -137,18 +137,6 @@ static void show_to_system(const struct rb_js_request *request, const struct rb_
     }
 }
 
-static void note_asker(const struct rb_js_account *account)
-{
-    struct rb_js_shared *const shared = account->js->shared;
-    if (!shared->has_neighbours && account->enabled) {
-        const uint64_t own = rb_slice_hash(account->ledger->name);
-        uint64_t first = 0;
-        if (!atomic_compare_exchange_strong(&shared->first_asker, &first, own) && first != own) {
-            shared->has_neighbours = true;
-        }
-    }
-}
-
 static bool on_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_api *api = ctx;
@@ -175,7 +163,6 @@ static bool on_request(struct rb_account *account, void *ctx, const struct rb_ms
     }
     request->of_system = (msg->flags & RB_MSG_OF_SYSTEM) != 0;
     if (!system) {
-        note_asker(api->account);
         show_to_system(request, msg);
     }
     const bool is_diverted =

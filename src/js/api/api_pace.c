@@ -12,7 +12,7 @@
 #include "js/api/api_inside.h"
 
 #define REQUEST_NS UINT64_C(20000)
-#define REQUEST_ALONE_NS UINT64_C(4000) /* while no other account has sent the server a request */
+#define REQUEST_ALONE_NS UINT64_C(4000) /* while no other account has JetStream */
 #define BURST_NS UINT64_C(4000000)
 #define AHEAD_NS_MAX UINT64_C(100000000)
 

@@ -28,7 +28,7 @@
  * state.
  */
 #define RB_JS_DEFERRED_MAX 10000
-/** Of an account, in all homes of a server; the same while no other account has sent the server a request. */
+/** Of an account, in all homes of a server; the same while no other account has JetStream. */
 #define RB_JS_WINDOW_SLOTS 32
 #define RB_JS_WINDOW_SLOTS_ALONE 512
 #define RB_JS_WINDOW_NS UINT64_C(250000000)

@@ -220,7 +220,6 @@ static void create_streams(struct js_rig *rig, uint32_t count)
 TEST(a_window_that_stays_full_opens)
 {
     struct js_rig *rig = *state;
-    rig->shared.has_neighbours = true;
     rb_sim_disk_hold(rig->disk, true);
     create_streams(rig, RB_JS_WINDOW_SLOTS + 1);
     js_rig_publish(rig, "$JS.API.STREAM.INFO.S", "in", NULL, "");
@@ -233,13 +232,16 @@ TEST(a_window_that_stays_full_opens)
     assert_int_equal(js_rig_js_account(rig)->ledger->slot_count, 0);
 }
 
-TEST(the_window_is_wide_until_another_account_asks)
+TEST(the_window_is_wide_without_another_account)
 {
     struct js_rig *rig = *state;
+    assert_true(rig->shared.has_neighbours); /* the rig gives two accounts JetStream */
+    rig->shared.has_neighbours = false;
     rb_sim_disk_hold(rig->disk, true);
     create_streams(rig, RB_JS_WINDOW_SLOTS_ALONE + 1);
     js_rig_advance(rig, RB_JS_WINDOW_NS / 2);
     assert_int_equal(js_rig_js_account(rig)->stream_count, 1 + RB_JS_WINDOW_SLOTS_ALONE);
+    rig->shared.has_neighbours = true;
     struct rb_account *const first = rig->account;
     rig->account = rb_account_get(&rig->core, 0);
     create_streams(rig, RB_JS_WINDOW_SLOTS + 1);
