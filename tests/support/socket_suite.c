@@ -227,6 +227,48 @@ TEST_IN(peers, sends_work_after_the_peers_orderly_end)
     shut_raw(&raw);
 }
 
+/* The flooders' sockets always have more than the driver's buffers take. */
+static void hear_beside_flooders(uint32_t flooder_count, bool bulk)
+{
+    static const char flood[1 << 20];
+    struct raw raw;
+    int fds[8];
+    open_raw_v4(&raw, 4);
+    for (uint32_t i = 0; i <= flooder_count; i++) {
+        fds[i] = dial_raw(&raw);
+        assert_int_equal(write(fds[i], "x", 1), 1);
+        POLL_UNTIL(&raw, raw.received_bytes == i + 1);
+        rb_transport_bulk(raw.member.t, raw.last, bulk);
+    }
+    for (uint32_t turn = 0, asked = 0; turn < 100; turn++) {
+        for (uint32_t i = 0; i < flooder_count; i++) {
+            (void)send(fds[i], flood, sizeof(flood), MSG_DONTWAIT);
+        }
+        if (turn > 10 && asked == 0) {
+            assert_int_equal(write(fds[flooder_count], "?", 1), 1);
+            asked = turn;
+        }
+        struct rb_event *events;
+        const uint32_t count = rb_transport_poll(raw.member.t, MS, &events);
+        for (uint32_t i = 0; i < count; i++) {
+            asked = events[i].conn.slot == raw.last.slot ? 0 : asked;
+        }
+        assert_true(asked == 0 || turn - asked <= 4);
+    }
+    for (uint32_t i = 0; i <= flooder_count; i++) {
+        close(fds[i]);
+    }
+    POLL_UNTIL(&raw, raw.closed_count == flooder_count + 1);
+    shut_raw(&raw);
+}
+
+TEST_IN(sockets, flooders_starve_nobody)
+{
+    hear_beside_flooders(1, false);
+    hear_beside_flooders(7, false);
+    hear_beside_flooders(2, true);
+}
+
 /* A peer that has written and closed answers a send with a reset. Its bytes still come before FAILED. */
 TEST_IN(sockets, a_failed_send_loses_no_input)
 {

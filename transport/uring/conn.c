@@ -13,7 +13,8 @@
  * 3. A receive that ends is armed again while there is credit and the stream is whole. One that
  *    ended for want of a buffer waits in `starved`; as many are armed per turn as buffers came
  *    back. New connections wait in a list of their own, so that the others need not wait behind
- *    thousands of logins.
+ *    thousands of logins. A multishot receive can take all buffers. So while several connections
+ *    starve, each takes one buffer, and then waits behind the others.
  * 4. close(2) with unread bytes resets the stream and may destroy what the peer has not read yet.
  *    So an orderly end shuts our direction down and discards input until the peer ends too, for
  *    as long as drain.h says. Nothing is kept back when a send is cut or the stream broke.
@@ -131,13 +132,14 @@ void rb_uring_deliver_due(struct uring_transport *t)
 /* A fresh connection rarely has bytes yet (the server speaks first): wait before trying to read. */
 static void arm_recv(struct uring_transport *t, struct uring_conn *conn, bool poll_first)
 {
+    const bool once = conn->reads_once || conn->takes_turns;
     struct io_uring_sqe *sqe = rb_uring_sqe(t, URING_OP_RECV, what_of(conn));
     sqe->opcode = IORING_OP_RECV;
     sqe->fd = conn->fd;
     sqe->flags = IOSQE_BUFFER_SELECT;
     sqe->buf_group = conn->bulk ? URING_BULK_GROUP : URING_BUF_GROUP;
-    sqe->ioprio = (conn->reads_once ? 0 : IORING_RECV_MULTISHOT) |
-                  (poll_first ? IORING_RECVSEND_POLL_FIRST : 0);
+    sqe->ioprio =
+        (once ? 0 : IORING_RECV_MULTISHOT) | (poll_first ? IORING_RECVSEND_POLL_FIRST : 0);
     conn->recv_armed = true;
     conn->recv_bulk = conn->bulk;
 }
@@ -156,15 +158,46 @@ void rb_uring_conn_start(struct uring_transport *t, struct uring_conn *conn)
     }
 }
 
-void rb_uring_feed_starved(struct uring_transport *t, struct rb_list *starved, uint32_t count)
+/* Invariant 3. `waits`: also if no other connection does. */
+static void receive_again(struct uring_transport *t, struct uring_conn *conn, bool waits)
+{
+    struct rb_list *const starved = conn->bulk    ? &t->starved_bulk
+                                    : conn->heard ? &t->starved
+                                                  : &t->starved_new;
+    if (may_receive(conn) && (waits || !rb_list_empty(starved))) {
+        rb_list_append(starved, &conn->starved_link);
+    } else if (may_receive(conn)) {
+        arm_recv(t, conn, false);
+    }
+}
+
+static void feed(struct uring_transport *t, struct rb_list *starved, uint32_t count, bool in_turn)
 {
     for (; count > 0 && !rb_list_empty(starved); count--) {
         struct uring_conn *conn =
             RB_CONTAINER(rb_list_pop(starved), struct uring_conn, starved_link);
+        conn->takes_turns = in_turn;
         if (may_receive(conn)) {
             arm_recv(t, conn, false);
         }
     }
+}
+
+static bool has_several(const struct rb_list *list)
+{
+    return list->next != list->prev;
+}
+
+bool rb_uring_feed_starved(struct uring_transport *t)
+{
+    const bool in_turn =
+        t->lacked_buffers && (has_several(&t->starved) || !rb_list_empty(&t->starved_new));
+    feed(t, &t->starved_new, t->bufs.count / 4 + 1, false);
+    feed(t, &t->starved, t->bufs.count, in_turn);
+    feed(t, &t->starved_bulk, URING_BULK_BUFFERS, t->lacked_bulk && has_several(&t->starved_bulk));
+    t->lacked_buffers = !rb_list_empty(&t->starved) || !rb_list_empty(&t->starved_new);
+    t->lacked_bulk = !rb_list_empty(&t->starved_bulk);
+    return t->lacked_buffers || t->lacked_bulk;
 }
 
 static void on_bytes(struct uring_transport *t, struct uring_conn *conn, struct rb_slice bytes,
@@ -217,18 +250,11 @@ void rb_uring_on_recv(struct uring_transport *t, uint64_t what, int32_t res, uin
         conn->peer_done = !conn->failed;
         on_stream_end(t, conn, RB_OK);
     } else if (res == -ENOBUFS) {
-        if (may_receive(conn)) {
-            rb_list_append(conn->bulk    ? &t->starved_bulk
-                           : conn->heard ? &t->starved
-                                         : &t->starved_new,
-                           &conn->starved_link);
-        }
+        *(conn->recv_bulk ? &t->lacked_bulk : &t->lacked_buffers) = true;
     } else if (res != -ECANCELED && res != -EINTR && res != -EAGAIN) {
         on_stream_end(t, conn, rb_socket_err(-res));
     }
-    if (may_receive(conn)) {
-        arm_recv(t, conn, false); /* invariant 3 */
-    }
+    receive_again(t, conn, res == -ENOBUFS || conn->takes_turns || conn->reads_once);
     end_if_idle(t, conn);
     check_conn(conn);
 }
@@ -244,8 +270,8 @@ void rb_uring_credit(struct rb_transport *base, struct rb_conn_id id, bool recei
     if (!receive) {
         rb_list_remove(&conn->starved_link);
         cancel_recv(t, conn);
-    } else if (may_receive(conn)) {
-        arm_recv(t, conn, false);
+    } else {
+        receive_again(t, conn, false);
     }
     check_conn(conn);
 }

@@ -56,6 +56,7 @@ struct uring_conn {
     bool receive;     /* the owner gives credit, or we drain */
     bool recv_armed;  /* a receive is in the kernel */
     bool reads_once;  /* RB_SOCKET_READ: its receives are not multishot */
+    bool takes_turns; /* nor are they while several connections starve */
     bool recv_cancel; /* it has been asked to end */
     bool bulk;        /* the owner wants the large buffers */
     bool recv_bulk;   /* the receive in the kernel takes them */
@@ -126,6 +127,7 @@ struct uring_transport {
     struct rb_list due;                   /* conns that owe events */
     struct rb_list starved, starved_bulk; /* conns whose receive ended for want of a buffer */
     struct rb_list starved_new;           /* the same, before their first bytes */
+    bool lacked_buffers, lacked_bulk;     /* some receive has got none in the last poll */
     struct rb_drains drains;
     struct __kernel_timespec linger_tick;
     bool linger_armed;
@@ -227,8 +229,8 @@ void rb_uring_on_recv(struct uring_transport *t, uint64_t what, int32_t res, uin
 void rb_uring_on_send(struct uring_transport *t, uint64_t what, int32_t res);
 void rb_uring_on_connect(struct uring_transport *t, uint64_t what, int32_t res);
 void rb_uring_on_linger(struct uring_transport *t);
-/* Arms again at most `count` receives of `starved`, which ended for want of a buffer. */
-void rb_uring_feed_starved(struct uring_transport *t, struct rb_list *starved, uint32_t count);
+/* Arms as many starved receives again as there are buffers. True: others still wait. */
+bool rb_uring_feed_starved(struct uring_transport *t);
 /* Delivers owed events while there is room. */
 void rb_uring_deliver_due(struct uring_transport *t);
 /* Tells the kernel to end everything of this connection; no events (destroy). */

@@ -184,13 +184,10 @@ static uint32_t uring_poll(struct rb_transport *base, int64_t timeout_ns,
     struct uring_transport *t = (struct uring_transport *)base;
     t->event_count = 0;
     rb_uring_bufs_give_back(&t->bufs);
-    rb_uring_feed_starved(t, &t->starved_new, t->bufs.count / 4 + 1);
-    rb_uring_feed_starved(t, &t->starved, t->bufs.count);
     rb_uring_bulk_give_back(&t->bulk);
-    rb_uring_feed_starved(t, &t->starved_bulk, URING_BULK_BUFFERS);
+    const bool starves = rb_uring_feed_starved(t);
     rb_uring_deliver_due(t);
-    if (t->event_count > 0 || t->woken || !rb_list_empty(&t->starved) ||
-        !rb_list_empty(&t->starved_new) || !rb_list_empty(&t->starved_bulk)) {
+    if (t->event_count > 0 || t->woken || starves) {
         timeout_ns = 0;
     }
     t->woken = false;
