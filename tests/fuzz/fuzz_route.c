@@ -37,6 +37,10 @@ static void see_op(struct seen *seen, const struct rb_route_op *op)
     seen->ops++;
     mix(&seen->hash, op->kind);
     mix(&seen->hash, (uint64_t)op->weight << 32 | op->header_len);
+    if (op->kind == RB_ROUTE_FROM || op->kind == RB_ROUTE_HOLD) {
+        rb_assert(op->hold <= RB_HOLD_STOP);
+        mix(&seen->hash, (uint64_t)op->feeder << 32 | op->hold);
+    }
     for (size_t i = 0; i < sizeof(slices) / sizeof(slices[0]); i++) {
         mix_text(seen, slices[i]);
     }
