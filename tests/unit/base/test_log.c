@@ -141,6 +141,14 @@ TEST(quiet_levels_print_nothing)
     assert_true(next_line(f) > 0);
 }
 
+/* time() lags behind the log's clock by up to a tick. */
+static time_t wall_seconds(void)
+{
+    struct timespec now;
+    assert_int_equal(clock_gettime(CLOCK_REALTIME, &now), 0);
+    return now.tv_sec;
+}
+
 /* A zone 14 hours east shows the difference between local time and UTC at any moment. */
 TEST(time_is_local_or_utc)
 {
@@ -151,11 +159,11 @@ TEST(time_is_local_or_utc)
     for (int utc = 0; utc <= 1; utc++) {
         f->log.utc = utc != 0;
         struct tm tm;
-        time_t now = time(NULL);
+        time_t now = wall_seconds();
         strftime(before, sizeof(before), "[4711] %Y/%m/%d %H:%M:%S.",
                  utc != 0 ? gmtime_r(&now, &tm) : localtime_r(&now, &tm));
         rb_log_inf(&f->log, "x");
-        now = time(NULL);
+        now = wall_seconds();
         strftime(after, sizeof(after), "[4711] %Y/%m/%d %H:%M:%S.",
                  utc != 0 ? gmtime_r(&now, &tm) : localtime_r(&now, &tm));
         assert_true(next_line(f) > 0);
