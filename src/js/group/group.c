@@ -11,6 +11,7 @@
  */
 #include "js/group/group.h"
 
+#include "base/number.h"
 #include "js/group/engine.h"
 
 #define PENDING_MAX 100000u
@@ -548,6 +549,15 @@ bool rb_js_group_waits(const struct rb_js_group *group, uint32_t part)
     uint64_t moment = rb_js_pace_moment(options->pace), half = options->pending_bytes_max / 2;
     return group->pending_count > options->pending_max / 2 / part ||
            group->pending_bytes > (moment < half ? moment : half) / part;
+}
+
+bool rb_js_group_overflows(const struct rb_js_group *group)
+{
+    const struct rb_js_group_options *const options = &group->options;
+    return options->pace != NULL &&
+           (group->pending_count > options->pending_max / 2 ||
+            group->pending_bytes >
+                rb_min(2 * rb_js_pace_moment(options->pace), options->pending_bytes_max / 2));
 }
 
 uint64_t rb_js_group_oldest(const struct rb_js_group *group)

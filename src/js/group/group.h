@@ -192,6 +192,8 @@ void rb_js_group_discard(struct rb_js_group *group, struct rb_list *prepared);
  * `part` 2, more than half of that. Always false for a group without a pace.
  */
 bool rb_js_group_waits(const struct rb_js_group *group, uint32_t part);
+/** As rb_js_group_waits() with `part` 1, but with twice the bytes that the log writes in a moment. */
+bool rb_js_group_overflows(const struct rb_js_group *group);
 /**
  * Index that the newest proposal will have. If the log refuses an earlier one, that one and all
  * later ones end with an error.

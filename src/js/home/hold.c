@@ -68,7 +68,10 @@ static void keep_message(struct rb_js_hold *hold, const struct rb_internal_sub *
     rb_list_append(&hold->messages, &held->link);
     hold->bytes += held->bytes;
     rb_budget_adopt(js->budget, held->bytes);
-    if (hold->bytes > GATE_BYTES) { /* rule 3 */
+    if (hold->bytes > GATE_BYTES / 8) { /* rule 3 */
+        rb_js_brake_hold_feeder(js, &hold->brake, msg);
+    }
+    if (hold->bytes > GATE_BYTES) {
         rb_js_brake_hold(js, &hold->brake, msg);
     }
 }

@@ -3,7 +3,8 @@
  * 1. The former home listens in the stream's place until the new one has listened for a while. So both may get a message.
  * 2. The new home makes a cut when it listens (core/cut.h). Of a message that was matched before the cut, the former
  *    home's copy counts; of any other, the new home's.
- * 3. A home that holds much stops reading from the publishers. */
+ * 3. A home that holds much stops reading from the publishers. It asks other servers to hold theirs much earlier,
+ *    so that it need not stop a link. */
 #pragma once
 
 #include "js/leader/brake.h"

@@ -9,12 +9,24 @@
 #define STILL_NS (5 * UINT64_C(1000000000))
 #define UNHASHED_BYTES_MAX (4u << 20)
 
-/* As rb_js_group_waits(). A put must not outrun its verification either, or its metadata would time out. */
+/* A put must not outrun its verification either, or its metadata would time out. */
+static bool is_behind_beside_log(const struct rb_js_stream *stream, uint32_t part)
+{
+    return stream->leader->unhashed_bytes > UNHASHED_BYTES_MAX / part ||
+           (stream->heir != NULL && rb_js_heir_is_behind(stream));
+}
+
 static bool is_behind(const struct rb_js_stream *stream, uint32_t part)
 {
-    return rb_js_group_waits(&stream->group, part) ||
-           stream->leader->unhashed_bytes > UNHASHED_BYTES_MAX / part ||
-           (stream->heir != NULL && rb_js_heir_is_behind(stream));
+    return rb_js_group_waits(&stream->group, part) || is_behind_beside_log(stream, part);
+}
+
+/* A link whose peer holds the feeder may still bring what is under way, so that its other messages go on. */
+static bool must_stop_sender(const struct rb_js_stream *stream, const struct rb_msg *msg)
+{
+    return msg->origin.feeder == 0
+               ? is_behind(stream, 1)
+               : rb_js_group_overflows(&stream->group) || is_behind_beside_log(stream, 1);
 }
 
 /* Number of commands that no longer wait. */
@@ -53,7 +65,7 @@ static bool close_brake(struct rb_js *js, struct rb_js_brake *brake, const struc
     return brake->ticket != 0;
 }
 
-static void hold_behind_link(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg)
+void rb_js_brake_hold_feeder(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg)
 {
     if (msg->origin.feeder != 0 && close_brake(js, brake, msg)) {
         struct rb_gate gate = { .ticket = brake->ticket };
@@ -77,8 +89,8 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
     if (!is_behind(stream, msg->origin.feeder != 0 ? 2 : 1) || brake->still) {
         return;
     }
-    hold_behind_link(js, brake, msg);
-    if (is_behind(stream, 1)) {
+    rb_js_brake_hold_feeder(js, brake, msg);
+    if (must_stop_sender(stream, msg)) {
         rb_js_brake_hold(js, brake, msg);
     }
     if (brake->ticket != 0 && rb_list_empty(&brake->link)) {

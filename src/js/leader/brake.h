@@ -11,7 +11,7 @@
  * error.
  *
  * A publisher behind a link is held from half the limit on (core/conn/feeders.h), which leaves room for what it has under
- * way. At the limit the link is held like a client, with all else that it carries.
+ * way. At twice the limit the link is held like a client, with all else that it carries.
  */
 #pragma once
 
@@ -47,4 +47,6 @@ uint64_t rb_js_brakes_due(const struct rb_js *js);
 
 /** Closes the gate of any brake, and holds the sender of `msg` back until rb_js_brake_open(). */
 void rb_js_brake_hold(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg);
+/** The same for the feeder of a `msg` that came over a link. The link's other messages go on. */
+void rb_js_brake_hold_feeder(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg);
 void rb_js_brake_open(struct rb_js *js, struct rb_js_brake *brake);
