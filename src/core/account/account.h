@@ -42,6 +42,9 @@ struct rb_imports {
     uint32_t stream_count, service_count;
 };
 
+/** The messages that rate limits do not count (exempt.h). */
+enum rb_exempt_kind { RB_EXEMPT_ACK, RB_EXEMPT_FLOW, RB_EXEMPT_PULL, RB_EXEMPT_NONE };
+
 struct rb_account {
     struct rb_core *core;
     uint32_t id;          /* RB_ACCOUNT_NONE: the part is free */
@@ -82,6 +85,7 @@ struct rb_account {
     struct rb_map shadows;        /* of this account's subscriptions, by their address */
     struct rb_map old_shadows;    /* the same, of the imports that `settling` replaces */
     struct rb_list importers;     /* struct rb_importer */
+    struct rb_marker *markers[RB_EXEMPT_NONE]; /* NULL: no lookalike of that kind (exempt.h) */
     struct rb_account_record *record;
     struct rb_account *next_part; /* the same account on another shard; set before it is seen */
     uint32_t counted_id;          /* whose counters these are */

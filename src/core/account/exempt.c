@@ -10,9 +10,6 @@
 #define EXEMPT_ACCOUNTS_MAX 4 /* on a message's way */
 #define EXEMPT_SUBJECT_MAX RB_INTEREST_ASK_MAX
 
-enum exempt_kind { EXEMPT_ACK, EXEMPT_FLOW, EXEMPT_PULL, EXEMPT_NONE };
-_Static_assert(EXEMPT_NONE == RB_EXEMPT_KINDS, "the record has a count for each kind");
-
 /* True if a token from `position` on is no wildcard. */
 static bool has_name_from(struct rb_slice pattern, uint32_t position)
 {
@@ -27,22 +24,22 @@ static bool has_name_from(struct rb_slice pattern, uint32_t position)
 }
 
 /* For a subject, and for the patterns with which JetStream listens: they name a stream, or have the whole API. */
-static enum exempt_kind exempt_kind_of(struct rb_slice pattern)
+static enum rb_exempt_kind exempt_kind_of(struct rb_slice pattern)
 {
     const bool acks = rb_slice_starts(pattern, RB_S("$JS.ACK."));
     if (acks || rb_slice_starts(pattern, RB_S("$JS.FC."))) {
-        return !has_name_from(pattern, 3) ? EXEMPT_NONE : acks ? EXEMPT_ACK : EXEMPT_FLOW;
+        return !has_name_from(pattern, 3) ? RB_EXEMPT_NONE : acks ? RB_EXEMPT_ACK : RB_EXEMPT_FLOW;
     }
     if (!rb_reserved_js_api(pattern)) {
-        return EXEMPT_NONE;
+        return RB_EXEMPT_NONE;
     }
     const bool has_domain = !rb_slice_starts(pattern, RB_S("$JS.API."));
     const struct rb_slice pulls = has_domain ? RB_S("$JS.*.API.CONSUMER.MSG.NEXT.*.*")
                                              : RB_S("$JS.API.CONSUMER.MSG.NEXT.*.*");
     return rb_token_is_tail(rb_subject_token(pattern, 3 + has_domain)) ||
                    (rb_subject_subset(pattern, pulls) && has_name_from(pattern, 6 + has_domain))
-               ? EXEMPT_PULL
-               : EXEMPT_NONE;
+               ? RB_EXEMPT_PULL
+               : RB_EXEMPT_NONE;
 }
 
 /* NULL: the subscription is a connection's, or a shadow. */
@@ -53,20 +50,30 @@ static const struct rb_internal_sub *internal_of(const struct rb_sub *sub)
                : RB_CONTAINER(sub, const struct rb_internal_sub, sub);
 }
 
-void rb_exempt_count_sub(const struct rb_account *account, struct rb_slice subject,
-                         const struct rb_sub *sub, bool added)
+enum rb_exempt_kind rb_exempt_lookalike_kind(struct rb_slice subject, const struct rb_sub *sub)
 {
-    const enum exempt_kind kind = subject.ptr[0] == '$' ? exempt_kind_of(subject) : EXEMPT_NONE;
-    /* Of the server's own subscriptions, those with `imports` are the subjects of streams. */
-    if (kind != EXEMPT_NONE && (internal_of(sub) == NULL || internal_of(sub)->imports)) {
-        atomic_fetch_add(&account->record->lookalikes[kind], added ? 1 : -1);
+    /* A leaf node announces its own markers, but a stream import need not cover them. */
+    if (subject.ptr[0] != '$' || (sub->flags & (RB_SUB_LEAF | RB_SUB_SHADOW)) == RB_SUB_LEAF) {
+        return RB_EXEMPT_NONE;
     }
+    /* Of the server's own subscriptions, those with `imports` are the subjects of streams. */
+    return internal_of(sub) == NULL || internal_of(sub)->imports ? exempt_kind_of(subject)
+                                                                 : RB_EXEMPT_NONE;
+}
+
+/* They stand among the acks, which the permissions of a link to JetStream let pass, also between domains. */
+struct rb_slice rb_exempt_marker_subject(enum rb_exempt_kind kind)
+{
+    static const char *const subjects[] = { [RB_EXEMPT_ACK] = "$JS.ACK._rb_lookalike_.ack",
+                                            [RB_EXEMPT_FLOW] = "$JS.ACK._rb_lookalike_.flow",
+                                            [RB_EXEMPT_PULL] = "$JS.ACK._rb_lookalike_.pull" };
+    return rb_slice_text(subjects[kind]);
 }
 
 /* The receivers of a message in one account. */
 struct receivers {
     const struct rb_core *core;
-    enum exempt_kind kind; /* of its subject */
+    enum rb_exempt_kind kind; /* of its subject */
     const struct rb_service_import *import;
     bool has_others;
 };
@@ -75,7 +82,7 @@ static void see_pattern(void *ctx, struct rb_slice pattern)
 {
     struct receivers *const receivers = ctx;
     receivers->has_others |=
-        receivers->kind == EXEMPT_NONE || exempt_kind_of(pattern) != receivers->kind;
+        receivers->kind == RB_EXEMPT_NONE || exempt_kind_of(pattern) != receivers->kind;
 }
 
 static void see_sub(struct receivers *receivers, const struct rb_sub_ref *ref)
@@ -110,12 +117,35 @@ static void see_match(struct receivers *receivers, const struct rb_match *match,
     }
 }
 
+struct marker_search {
+    struct rb_slice subject;
+    bool found;
+};
+
+static void see_marker(void *ctx, struct rb_slice pattern)
+{
+    struct marker_search *const search = ctx;
+    search->found |= rb_slice_equal(pattern, search->subject);
+}
+
+/* Invariant 2. */
+static bool has_lookalike(struct rb_account *account, enum rb_exempt_kind kind)
+{
+    struct marker_search search = { .subject = rb_exempt_marker_subject(kind),
+                                    .found = account->markers[kind] != NULL };
+    uint32_t of_leafs = 0;
+    (void)rb_leaf_interest_entries(account, search.subject, RB_S(""), &of_leafs);
+    rb_interest_each_match(&account->core->interest, &account->record->interest, search.subject,
+                           see_marker, &search);
+    return search.found || of_leafs > 0;
+}
+
 static struct receivers find_receivers(struct rb_account *account, struct rb_slice subject)
 {
     struct receivers found = { .core = account->core, .kind = exempt_kind_of(subject) };
-    found.has_others = found.kind != EXEMPT_NONE && account->record->lookalikes[found.kind] > 0;
+    found.has_others = found.kind != RB_EXEMPT_NONE && has_lookalike(account, found.kind);
     see_match(&found, rb_account_match(account, subject, NULL), see_sub);
-    if (!found.has_others && (found.kind != EXEMPT_NONE || found.import != NULL)) {
+    if (!found.has_others && (found.kind != RB_EXEMPT_NONE || found.import != NULL)) {
         see_match(&found, rb_leaf_interest_match(account, subject), see_leaf);
         rb_interest_each_match(&account->core->interest, &account->record->interest, subject,
                                see_pattern, &found);
@@ -161,7 +191,7 @@ bool rb_is_exempt(struct rb_account *account, struct rb_slice subject, size_t pa
         }
         const struct receivers found = find_receivers(account, subject);
         if (found.has_others || found.import == NULL) {
-            return !found.has_others && found.kind != EXEMPT_NONE;
+            return !found.has_others && found.kind != RB_EXEMPT_NONE;
         }
         subject = exported_subject(found.import, subject, texts[i][1]);
         account = rb_account_get(account->core, found.import->to);

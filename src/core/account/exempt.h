@@ -4,8 +4,9 @@
  * exempt only if it is small, and if nobody but JetStream gets it in each account on its way:
  *
  * 1. Each interest that matches has the form of JetStream's own, or is a service import.
- * 2. The interest table does not say who has subscribed. So the account's record counts this server's
- *    other subscriptions of such a form, and while there is one, no message of that kind is exempt.
+ * 2. Interest does not say who has subscribed. So while a shard has a lookalike, which is another
+ *    subscription of such a form, it also subscribes to the marker subject of that kind. That interest
+ *    reaches all shards and servers ahead of the lookalike's, and no message of the kind is exempt there.
  */
 #pragma once
 
@@ -13,8 +14,8 @@
 
 #define RB_EXEMPT_BYTES_MAX 512 /* of headers and payload */
 
-/** Invariant 2: call for each subscription that enters or leaves the account's sublist. */
-void rb_exempt_count_sub(const struct rb_account *account, struct rb_slice subject,
-                         const struct rb_sub *sub, bool added);
+/** Returns the kind of which `sub` is a lookalike; RB_EXEMPT_NONE: it is none. */
+enum rb_exempt_kind rb_exempt_lookalike_kind(struct rb_slice subject, const struct rb_sub *sub);
+struct rb_slice rb_exempt_marker_subject(enum rb_exempt_kind kind);
 /** `subject` is as the publisher has sent it. Ends the validity of earlier matches. */
 bool rb_is_exempt(struct rb_account *account, struct rb_slice subject, size_t payload_bytes);

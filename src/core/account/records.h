@@ -20,7 +20,6 @@
 #define RB_ACCOUNTS_MAX 65536 /* at one time; beyond it a configuration is refused */
 #define RB_ACCOUNT_BLOCK 256
 #define RB_ACCOUNT_NONE UINT32_MAX
-#define RB_EXEMPT_KINDS 3
 
 struct rb_account_record {
     _Atomic uint64_t state; /* the id, and in the lower half the count */
@@ -31,7 +30,6 @@ struct rb_account_record {
     /** Not 0 once a shard looks for expired MQTT sessions; the last reload that one has seen to. */
     _Atomic uint64_t mqtt_sweep_ns, mqtt_round;
     _Atomic bool changed; /* shard 0 was asked to tell other servers of `conns` */
-    _Atomic int32_t lookalikes[RB_EXEMPT_KINDS]; /* invariant 2 of exempt.h */
     /** Parts of the shards; they belong to the slot, so the list only grows (rb_account_sum). */
     _Atomic(struct rb_account *) parts;
     struct rb_interest_table interest; /* empty without a count */

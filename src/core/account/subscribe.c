@@ -76,13 +76,10 @@ static enum rb_err share(struct rb_account *account, struct rb_slice subject, st
                : rb_account_share(account, &key, account->core->options.shard_index, weight);
 }
 
-static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
-                           struct rb_slice queue, struct rb_sub *sub)
+static enum rb_err enter_sublist(struct rb_account *account, struct rb_slice subject,
+                                 struct rb_slice queue, struct rb_sub *sub)
 {
     struct rb_interest_change change;
-    if ((sub->flags & RB_SUB_LEAF) != 0) {
-        return rb_leaf_interest_add(account, subject, queue, sub);
-    }
     enum rb_err err = rb_account_need_sublist(account, RB_OF_CLUSTER, &account->sublist);
     if (err == RB_OK) {
         err = rb_sublist_add(account->sublist, subject, queue, &sub->ref, &change);
@@ -95,23 +92,17 @@ static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
         rb_sublist_remove(account->sublist, &sub->ref, &change);
         return err;
     }
-    rb_exempt_count_sub(account, subject, sub, true);
     if (change.tell) {
         tell_here(account, subject, queue, true);
     }
     return RB_OK;
 }
 
-static void remove_sub(struct rb_account *account, struct rb_sub *sub)
+static void leave_sublist(struct rb_account *account, struct rb_sub *sub)
 {
     struct rb_interest_change change;
-    if ((sub->flags & RB_SUB_LEAF) != 0) {
-        rb_leaf_interest_weigh(account, sub, 0);
-        return;
-    }
     struct rb_slice subject = rb_sublist_subject(&sub->ref);
     struct rb_slice queue = rb_sublist_queue(&sub->ref);
-    rb_exempt_count_sub(account, subject, sub, false);
     rb_sublist_remove(account->sublist, &sub->ref, &change);
     if (!change.tell) {
         return;
@@ -124,6 +115,95 @@ static void remove_sub(struct rb_account *account, struct rb_sub *sub)
                             (sub->flags & (RB_SUB_INTERNAL | RB_SUB_SHADOW)) == 0);
     }
     tell_here(account, subject, queue, false);
+}
+
+static bool stands_for(const struct rb_sub *sub, const struct rb_internal_sub *internal)
+{
+    return sub == &internal->sub ||
+           (sub != NULL && (sub->flags & RB_SUB_SHADOW) != 0 &&
+            RB_CONTAINER(sub, const struct rb_shadow, sub)->of == &internal->sub);
+}
+
+/* Removes `internal` from deliveries under way: its owner may then free it. */
+static void forget(struct rb_core *core, const struct rb_internal_sub *internal)
+{
+    for (const struct rb_internal_calls *calls = core->internal_calls; calls != NULL;
+         calls = calls->outer) {
+        for (uint32_t i = 0; i < calls->count; i++) {
+            calls->internals[i] =
+                stands_for(calls->internals[i], internal) ? NULL : calls->internals[i];
+        }
+    }
+}
+
+/* Invariant 2 of exempt.h. */
+struct rb_marker {
+    struct rb_internal_sub internal;
+    uint32_t lookalike_count;
+};
+
+static bool take_nothing(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    return false;
+}
+
+static enum rb_err hold_marker(struct rb_account *account, enum rb_exempt_kind kind)
+{
+    if (account->markers[kind] == NULL) {
+        struct rb_marker *const marker = rb_alloc(account->core->budget, sizeof(*marker));
+        if (marker == NULL) {
+            return RB_ERR_MEMORY;
+        }
+        marker->internal =
+            (struct rb_internal_sub){ .sub.flags = RB_SUB_INTERNAL, .take = take_nothing };
+        const enum rb_err err =
+            enter_sublist(account, rb_exempt_marker_subject(kind), RB_S(""), &marker->internal.sub);
+        if (err != RB_OK) {
+            rb_free(account->core->budget, marker, sizeof(*marker));
+            return err;
+        }
+        account->markers[kind] = marker;
+    }
+    account->markers[kind]->lookalike_count++;
+    return RB_OK;
+}
+
+static void release_marker(struct rb_account *account, enum rb_exempt_kind kind)
+{
+    struct rb_marker *const marker = kind == RB_EXEMPT_NONE ? NULL : account->markers[kind];
+    if (marker != NULL && --marker->lookalike_count == 0) {
+        account->markers[kind] = NULL;
+        forget(account->core, &marker->internal);
+        leave_sublist(account, &marker->internal.sub);
+        rb_free(account->core->budget, marker, sizeof(*marker));
+    }
+}
+
+static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
+                           struct rb_slice queue, struct rb_sub *sub)
+{
+    const enum rb_exempt_kind kind = rb_exempt_lookalike_kind(subject, sub);
+    if (kind != RB_EXEMPT_NONE && hold_marker(account, kind) != RB_OK) {
+        return RB_ERR_MEMORY;
+    }
+    const enum rb_err err = (sub->flags & RB_SUB_LEAF) != 0
+                                ? rb_leaf_interest_add(account, subject, queue, sub)
+                                : enter_sublist(account, subject, queue, sub);
+    if (err != RB_OK) {
+        release_marker(account, kind);
+    }
+    return err;
+}
+
+static void remove_sub(struct rb_account *account, struct rb_sub *sub)
+{
+    const enum rb_exempt_kind kind = rb_exempt_lookalike_kind(rb_sublist_subject(&sub->ref), sub);
+    if ((sub->flags & RB_SUB_LEAF) != 0) {
+        rb_leaf_interest_weigh(account, sub, 0);
+    } else {
+        leave_sublist(account, sub);
+    }
+    release_marker(account, kind);
 }
 
 /* Shadows */
@@ -370,25 +450,6 @@ enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subjec
         rb_counter_add(&account->sub_count, 1);
     }
     return RB_OK;
-}
-
-static bool stands_for(const struct rb_sub *sub, const struct rb_internal_sub *internal)
-{
-    return sub == &internal->sub ||
-           (sub != NULL && (sub->flags & RB_SUB_SHADOW) != 0 &&
-            RB_CONTAINER(sub, const struct rb_shadow, sub)->of == &internal->sub);
-}
-
-/* Removes `internal` from deliveries under way: its owner may then free it. */
-static void forget(struct rb_core *core, const struct rb_internal_sub *internal)
-{
-    for (const struct rb_internal_calls *calls = core->internal_calls; calls != NULL;
-         calls = calls->outer) {
-        for (uint32_t i = 0; i < calls->count; i++) {
-            calls->internals[i] =
-                stands_for(calls->internals[i], internal) ? NULL : calls->internals[i];
-        }
-    }
 }
 
 void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal)

@@ -13,12 +13,13 @@ import pytest
 from harness import ROOT, mqtt_wire, natsclient, prom, timing, wsclient
 from harness.callout import Service, config
 from harness.clusters import Cluster, joined
-from harness.configs import tls_block
-from harness.leaves import block, raw_leaf, remote, wait_leafs, wait_wanted
+from harness.configs import cluster_block, tls_block
+from harness.leaves import RawLeaf, block, raw_leaf, remote, wait_leafs, wait_wanted
 from harness.marks import each
 from harness.operators import OperatorSite, comes_to_reach
 from harness.server import try_config
 from harness.sites import Site
+from harness.superclusters import start_gateway
 from harness.tokens import Key
 
 pytestmark = pytest.mark.waits
@@ -371,18 +372,69 @@ def test_acks_and_pulls_of_a_replicated_stream_pass(binary):
             work(node, cluster.client(node, "u"), PULL)
 
 
-def test_acks_and_lookalikes_in_a_cluster(binary):
-    with joined([binary] * 2, accounts(TINY)) as cluster:
-        one, two = cluster.nodes
-        reader = cluster.client(two)
-        reader.sub("1", "$JS.ACK.S.>")  # as the leader of a stream
-        reader.sub("2", "$JS.FC.>")
-        reader.flush()
-        sender = cluster.client(one)
-        assert timing.until(lambda: sender.pub("$JS.FC.S.C.abcd") or reader.wait(lambda _: reader.bodies("2"), 0.05))
-        run_into_debt(sender)
-        assert not is_held(one, sender, ACK)
-        assert is_held(one, sender, "$JS.FC.S.C.abcd")
+def two_by_route(site, binary, text):
+    return [site.node(binary, "n%d" % at, cluster_block(site.ports[at], site.ports[:2], name="C"), text) for at in range(2)]
+
+
+def two_by_gateway(site, binary, text):
+    return [start_gateway(site, binary, name, text=text) for name in site.gateway_ports]
+
+
+def two_by_leaf(site, binary, text):
+    return [site.node(binary, "hub", block(site.ports[0]), text), site.node(binary, "edge", block(remotes=[remote(site.ports[0])]), text)]
+
+
+def two_by_two_hops(site, binary, text):
+    near = site.node(binary, "near", cluster_block(site.ports[0], site.ports[:2], name="C"), text)
+    site.node(binary, "hub", cluster_block(site.ports[1], site.ports[:2], name="C") + block(site.ports[2]), text)
+    return [near, site.node(binary, "edge", block(remotes=[remote(site.ports[2])]), text)]
+
+
+@each("shards", SHARDS)
+@each("join", {"route": two_by_route, "gateway": two_by_gateway, "leaf": two_by_leaf, "two hops": two_by_two_hops})
+def test_lookalikes_on_another_server_count(binary, shards, join):
+    with Site(3, shards, A=1, B=1) as site:
+        near, far = join(site, binary, accounts(user=TINY))
+        reader, free = site.client(far), site.client(near)
+        run_into_debt(site.client(near, "u"))
+        for subject, pattern in {ACK: "$JS.ACK.S.>", PULL: "$JS.API.>", "$JS.FC.S.C.abcd": "$JS.FC.>"}.items():
+            reader.sub(pattern, pattern)
+            reader.flush()
+            if subject != PULL or far.name != "edge":  # a leaf node link does not carry "$JS.API"
+                assert timing.until(lambda subject=subject, pattern=pattern: free.pub(subject) or reader.wait(lambda _: reader.bodies(pattern), 0.05))
+                assert all(is_held(near, site.client(near, "u"), subject) for _ in range(shards)), "%s gets messages for free" % pattern
+            reader.unsub(pattern)
+            reader.flush()
+            assert timing.until(lambda subject=subject: not is_held(near, site.client(near, "u"), subject))
+
+
+def test_a_lookalike_behind_an_import_and_a_leaf_node_counts(binary):
+    text = accounts(user=TINY, more='exports: [{ stream: "$JS.ACK.S.>" }]', other='imports: [{ stream: { account: A, subject: "$JS.ACK.S.>" } }]')
+    with Site() as site:
+        hub = site.node(binary, "hub", block(site.ports[0]), text)
+        run_into_debt(site.client(hub, "u"))
+        with RawLeaf(site.ports[0], name="edge", **{"user": "b", "pass": "b"}) as leaf:
+            leaf.send(b"LS+ $JS.ACK.S.>\r\n")
+            leaf.lines()
+            assert is_held(hub, site.client(hub, "u"), ACK)
+        assert timing.until(lambda: not is_held(hub, site.client(hub, "u"), ACK))
+
+
+@each("role", {"stream on the hub": 0, "stream on the leaf node": 1})
+def test_acks_and_pulls_pass_to_another_domain(binary, role):
+    with Site() as site:
+        nodes = [site.node(binary, name, 'jetstream { store_dir: "%s", domain: %s }\n%s' % (site.store(name), name, text),
+                           accounts(user=TINY, more="jetstream: enabled"))
+                 for name, text in {"hub": block(site.ports[0]), "edge": block(remotes=[remote(site.ports[0])])}.items()]
+        far, near = nodes[role], nodes[1 - role]
+        owner, pull = site.client(far), "$JS.%s.API.CONSUMER.MSG.NEXT.S.C" % far.name
+        consumer(owner)
+        comes_to_reach(site.client(near), owner, "x")
+        run_into_debt(site.client(near, "u"))
+        work(near, site.client(near, "u"), pull)
+        owner.subscribe("$JS.API.>")
+        comes_to_reach(site.client(near), owner, "y")
+        assert is_held(near, site.client(near, "u"), pull, reply="in"), "the domain's mapping leads to a subscriber"
 
 
 # Where limits come from
