@@ -14,7 +14,7 @@ extern const struct rb_doc_type rb_js_paged_type;
 
 struct rb_js_api_pace {
     struct rb_js_api_timed timed;
-    struct rb_js_brake brake;
+    struct rb_gate gate;
     uint64_t until_ns; /* when the requests so far are paid for */
 };
 

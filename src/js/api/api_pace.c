@@ -24,7 +24,7 @@ static void open_when_due(struct rb_js_api_timed *timed)
     if (js->now_ns < due_ns) {
         rb_wheel_arm(&js->wheel, &timed->timer, due_ns);
     } else {
-        rb_js_brake_open(js, &pace->brake);
+        rb_feeders_release(js->core, &pace->gate);
     }
 }
 
@@ -45,7 +45,7 @@ void rb_js_api_pace_sender(struct rb_js_api *api, const struct rb_msg *msg)
     pace->until_ns =
         rb_min(rb_max(pace->until_ns, js->now_ns) + cost_ns, js->now_ns + AHEAD_NS_MAX);
     if (pace->until_ns > js->now_ns + BURST_NS) {
-        rb_js_brake_hold(js, &pace->brake, msg);
+        rb_js_brake_hold(js, &pace->gate, msg);
         if (!rb_timer_armed(&pace->timed.timer)) {
             open_when_due(&pace->timed);
         }
@@ -55,5 +55,5 @@ void rb_js_api_pace_sender(struct rb_js_api *api, const struct rb_msg *msg)
 void rb_js_api_pace_end(struct rb_js_api *api)
 {
     rb_wheel_disarm(&api->account->js->wheel, &api->pace.timed.timer);
-    rb_js_brake_open(api->account->js, &api->pace.brake);
+    rb_feeders_release(api->account->js->core, &api->pace.gate);
 }

@@ -540,24 +540,25 @@ void rb_js_group_yield(struct rb_js_group *group, enum rb_err err)
 
 /* ---------------------------------------------------------------- questions */
 
+/* True if more waits than a part of what the log writes in so many moments, or of half of what may wait. */
+static bool waits_beyond(const struct rb_js_group *group, uint32_t moment_count, uint32_t part)
+{
+    const struct rb_js_group_options *const options = &group->options;
+    return options->pace != NULL &&
+           (group->pending_count > options->pending_max / 2 / part ||
+            group->pending_bytes > rb_min(moment_count * rb_js_pace_moment(options->pace),
+                                          options->pending_bytes_max / 2) /
+                                       part);
+}
+
 bool rb_js_group_waits(const struct rb_js_group *group, uint32_t part)
 {
-    const struct rb_js_group_options *options = &group->options;
-    if (options->pace == NULL) {
-        return false;
-    }
-    uint64_t moment = rb_js_pace_moment(options->pace), half = options->pending_bytes_max / 2;
-    return group->pending_count > options->pending_max / 2 / part ||
-           group->pending_bytes > (moment < half ? moment : half) / part;
+    return waits_beyond(group, 1, part);
 }
 
 bool rb_js_group_overflows(const struct rb_js_group *group)
 {
-    const struct rb_js_group_options *const options = &group->options;
-    return options->pace != NULL &&
-           (group->pending_count > options->pending_max / 2 ||
-            group->pending_bytes >
-                rb_min(2 * rb_js_pace_moment(options->pace), options->pending_bytes_max / 2));
+    return waits_beyond(group, 2, 1);
 }
 
 uint64_t rb_js_group_oldest(const struct rb_js_group *group)

@@ -69,10 +69,10 @@ static void keep_message(struct rb_js_hold *hold, const struct rb_internal_sub *
     hold->bytes += held->bytes;
     rb_budget_adopt(js->budget, held->bytes);
     if (hold->bytes > GATE_BYTES / 8) { /* rule 3 */
-        rb_js_brake_hold_feeder(js, &hold->brake, msg);
+        rb_js_brake_hold_feeder(js, &hold->gate, msg);
     }
     if (hold->bytes > GATE_BYTES) {
-        rb_js_brake_hold(js, &hold->brake, msg);
+        rb_js_brake_hold(js, &hold->gate, msg);
     }
 }
 
@@ -191,7 +191,7 @@ void rb_js_hold_end(struct rb_js_hold *hold)
 {
     if (hold->account != NULL) {
         end_stand_ins(hold);
-        rb_js_brake_open(hold->account->js, &hold->brake);
+        rb_feeders_release(hold->account->js->core, &hold->gate);
         rb_budget_give(hold->account->js->budget, hold->bytes);
         rb_js_account_release(hold->account);
         hold->account = NULL;

@@ -16,7 +16,7 @@ struct rb_js_hold {
     struct rb_slice stream;        /* borrowed */
     struct rb_list messages;
     uint64_t bytes; /* of those, in the home's budget */
-    struct rb_js_brake brake;
+    struct rb_gate gate;
     struct rb_sub_set stand_ins;
     struct rb_list carried; /* the same, for the other home to read */
 };

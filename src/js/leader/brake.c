@@ -41,44 +41,30 @@ bool rb_js_brake_refuses(const struct rb_js_stream *stream, const struct rb_msg 
            !rb_msg_is_remote(msg) && rb_js_group_waits(&stream->group, 1);
 }
 
-void rb_js_brake_open(struct rb_js *js, struct rb_js_brake *brake)
-{
-    if (brake->ticket == 0) {
-        return;
-    }
-    rb_gates_open(js->core->gates, brake->ticket);
-    for (uint64_t rest = brake->shards; rest != 0; rest &= rest - 1) {
-        rb_transport_wake(js->core->transport, (uint32_t)__builtin_ctzll(rest));
-    }
-    brake->ticket = brake->shards = 0;
-}
-
 /* False: the sender of `msg` cannot be held, or no gate is left, and the next message tries again. */
-static bool close_brake(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg)
+static bool close_brake(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg)
 {
     if (js->core->gates == NULL || msg->origin.kind == RB_ORIGIN_SERVER) {
         return false;
     }
-    if (brake->ticket == 0) {
-        brake->ticket = rb_gates_close(js->core->gates, js->core->options.shard_index);
+    if (gate->ticket == 0) {
+        gate->ticket = rb_gates_close(js->core->gates, js->core->options.shard_index);
     }
-    return brake->ticket != 0;
+    return gate->ticket != 0;
 }
 
-void rb_js_brake_hold_feeder(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg)
+void rb_js_brake_hold_feeder(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg)
 {
-    if (msg->origin.feeder != 0 && close_brake(js, brake, msg)) {
-        struct rb_gate gate = { .ticket = brake->ticket };
-        (void)rb_feeders_hold(js->core, &gate, RB_HOLD_STOP, &msg->origin);
-        brake->shards |= gate.shards;
+    if (msg->origin.feeder != 0 && close_brake(js, gate, msg)) {
+        (void)rb_feeders_hold(js->core, gate, RB_HOLD_STOP, &msg->origin);
     }
 }
 
-void rb_js_brake_hold(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg)
+void rb_js_brake_hold(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg)
 {
-    if (close_brake(js, brake, msg)) {
-        rb_gates_name(js->core->gates, brake->ticket, msg->origin.shard, msg->origin.cid);
-        brake->shards |= (uint64_t)(msg->from == NULL) << msg->origin.shard;
+    if (close_brake(js, gate, msg)) {
+        rb_gates_name(js->core->gates, gate->ticket, msg->origin.shard, msg->origin.cid);
+        gate->shards |= UINT64_C(1) << msg->origin.shard;
     }
 }
 
@@ -89,11 +75,11 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
     if (!is_behind(stream, msg->origin.feeder != 0 ? 2 : 1) || brake->still) {
         return;
     }
-    rb_js_brake_hold_feeder(js, brake, msg);
+    rb_js_brake_hold_feeder(js, &brake->gate, msg);
     if (must_stop_sender(stream, msg)) {
-        rb_js_brake_hold(js, brake, msg);
+        rb_js_brake_hold(js, &brake->gate, msg);
     }
-    if (brake->ticket != 0 && rb_list_empty(&brake->link)) {
+    if (brake->gate.ticket != 0 && rb_list_empty(&brake->link)) {
         brake->moved_ns = js->now_ns;
         brake->written = written(stream);
         rb_list_append(&js->leaders->braking, &brake->link);
@@ -103,7 +89,7 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
 void rb_js_brake_release(struct rb_js_stream *stream)
 {
     struct rb_js_brake *brake = &stream->leader->brake;
-    rb_js_brake_open(stream->account->js, brake);
+    rb_feeders_release(stream->account->js->core, &brake->gate);
     brake->still = false;
     rb_list_remove(&brake->link);
 }
@@ -112,7 +98,7 @@ static void stand_still(struct rb_js *js, struct rb_js_stream *stream)
 {
     uint64_t skipped;
     stream->leader->brake.still = true;
-    rb_js_brake_open(js, &stream->leader->brake);
+    rb_feeders_release(js->core, &stream->leader->brake.gate);
     if (rb_log_limit_pass(&js->still_limit, js->now_ns, &skipped)) {
         rb_log_wrn(js->text_log,
                    "JetStream's disk has written nothing for %u s: publishes to stream \"%.*s\" of "

@@ -19,6 +19,7 @@
 #include <stdint.h>
 
 #include "base/list.h"
+#include "core/conn/feeders.h"
 
 struct rb_js;
 struct rb_js_stream;
@@ -27,10 +28,9 @@ struct rb_msg;
 /** The brake of a stream. Zeroed at first, except the link. */
 struct rb_js_brake {
     struct rb_list link; /* in js->leaders->braking, unless it is OPEN */
-    uint64_t ticket;     /* of the gate; 0: no client is held back */
-    uint64_t shards;     /* shards with clients named at the gate */
-    uint64_t moved_ns;   /* when something was last written */
-    uint64_t written;    /* commands written by then */
+    struct rb_gate gate;
+    uint64_t moved_ns; /* when something was last written */
+    uint64_t written;  /* commands written by then */
     bool still;
 };
 
@@ -45,8 +45,7 @@ void rb_js_brakes_turn(struct rb_js *js);
 /** When the disk will have stood still for too long; UINT64_MAX: no client is held back. */
 uint64_t rb_js_brakes_due(const struct rb_js *js);
 
-/** Closes the gate of any brake, and holds the sender of `msg` back until rb_js_brake_open(). */
-void rb_js_brake_hold(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg);
+/** Closes `gate`, and holds the sender of `msg` back until rb_feeders_release(). */
+void rb_js_brake_hold(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg);
 /** The same for the feeder of a `msg` that came over a link. The link's other messages go on. */
-void rb_js_brake_hold_feeder(struct rb_js *js, struct rb_js_brake *brake, const struct rb_msg *msg);
-void rb_js_brake_open(struct rb_js *js, struct rb_js_brake *brake);
+void rb_js_brake_hold_feeder(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg);
