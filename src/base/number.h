@@ -5,6 +5,8 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "ringbus/slice.h"
+
 static inline uint64_t rb_min(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
@@ -19,6 +21,27 @@ static inline uint64_t rb_max(uint64_t a, uint64_t b)
 static inline uint64_t rb_or_default(uint64_t value, uint64_t fallback)
 {
     return value != 0 ? value : fallback;
+}
+
+/**
+ * Reads the unit with which `text` begins, in either case: "k" is 1000, "kb", "ki" and "kib" are 1024, and so on up
+ * to "e". Returns its length; 0: there is none, and the factor is 1.
+ */
+static inline size_t rb_read_size_unit(struct rb_slice text, int64_t *ret_factor)
+{
+    static const char letters[] = "kmgtpe";
+    const char *const letter = text.len > 0 ? strchr(letters, text.ptr[0] | 0x20) : NULL;
+    *ret_factor = 1;
+    if (letter == NULL) {
+        return 0;
+    }
+    const int second = text.len > 1 ? text.ptr[1] | 0x20 : 0;
+    const int third = text.len > 2 ? text.ptr[2] | 0x20 : 0;
+    const bool binary = second == 'b' || second == 'i';
+    for (const char *at = letters; at <= letter; at++) {
+        *ret_factor *= binary ? 1024 : 1000;
+    }
+    return 1u + binary + (second == 'i' && third == 'b');
 }
 
 /** Spreads each bit over all. Stored checksums depend on it. Source: Steele, SplitMix64. */

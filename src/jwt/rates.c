@@ -2,29 +2,10 @@
 #include "jwt/jwt_inside.h"
 
 #include "base/ascii.h"
+#include "base/number.h"
 
 #define TAG_PREFIX "ringbus."
 #define TAG_SHOWN_MAX 96
-
-/* As in a configuration file: "k" is 1000, "kb", "ki" and "kib" are 1024, and so on. 0: no unit. */
-static uint64_t unit_factor(struct rb_slice unit)
-{
-    if (unit.len == 0) {
-        return 1;
-    }
-    const struct rb_slice rest = rb_slice_of(unit.ptr + 1, unit.len - 1);
-    const bool binary = rb_slice_equal_fold(rest, RB_S("b")) ||
-                        rb_slice_equal_fold(rest, RB_S("i")) ||
-                        rb_slice_equal_fold(rest, RB_S("ib"));
-    uint64_t factor = 1;
-    for (const char *letter = "kmgtpe"; *letter != '\0' && (binary || rest.len == 0); letter++) {
-        factor *= binary ? 1024 : 1000;
-        if (rb_slice_equal_fold(rb_slice_of(unit.ptr, 1), rb_slice_of(letter, 1))) {
-            return factor;
-        }
-    }
-    return 0;
-}
 
 static bool read_rate(struct rb_slice text, uint64_t *ret_rate)
 {
@@ -36,9 +17,11 @@ static bool read_rate(struct rb_slice text, uint64_t *ret_rate)
     while (digits < text.len && rb_is_digit(text.ptr[digits])) {
         digits++;
     }
-    const uint64_t factor = unit_factor(rb_slice_of(text.ptr + digits, text.len - digits));
+    const struct rb_slice unit = rb_slice_of(text.ptr + digits, text.len - digits);
+    int64_t factor;
     uint64_t number;
-    return rb_slice_decimal(rb_slice_of(text.ptr, digits), 18, &number) &&
+    return rb_read_size_unit(unit, &factor) == unit.len &&
+           rb_slice_decimal(rb_slice_of(text.ptr, digits), 18, &number) &&
            !__builtin_mul_overflow(number, factor, ret_rate) && *ret_rate > 0 &&
            *ret_rate <= INT64_MAX;
 }

@@ -1,10 +1,10 @@
 /* conf_number.c - numbers with their units, IP addresses and dates. */
 #include "server/grammar/conf_inside.h"
 
-#include <ctype.h>
 #include <math.h>
 #include <stdlib.h>
 
+#include "base/number.h"
 #include "base/time_text.h"
 #include "server/grammar/conf.h"
 #include "server/grammar/conf_chars.h"
@@ -16,32 +16,9 @@ static void skip_digits(struct rb_conf_parser *p)
     }
 }
 
-/** Returns 0 when `byte` begins no suffix, else the power of 1000 (or 1024). */
-static uint32_t suffix_power(int byte)
-{
-    static const char letters[] = "kmgtpe";
-    const char *found = byte > 0 ? strchr(letters, byte | 0x20) : NULL;
-    return found != NULL && isalpha(byte) ? (uint32_t)(found - letters) + 1 : 0;
-}
-
-/** Returns the bytes of a size suffix at `at`, and its factor; 0 when there is none. */
 static size_t scan_suffix(const struct rb_conf_parser *p, int64_t *ret_factor)
 {
-    uint32_t power = suffix_power(rb_conf_peek(p));
-    if (power == 0) {
-        return 0;
-    }
-    size_t len = 1;
-    int second = p->at + 1 < p->len ? p->text[p->at + 1] | 0x20 : RB_CONF_AT_END;
-    int third = p->at + 2 < p->len ? p->text[p->at + 2] | 0x20 : RB_CONF_AT_END;
-    bool binary = second == 'b' || second == 'i';
-    len += binary;
-    len += second == 'i' && third == 'b';
-    *ret_factor = 1;
-    for (uint32_t i = 0; i < power; i++) {
-        *ret_factor *= binary ? 1024 : 1000;
-    }
-    return len;
+    return rb_read_size_unit(rb_slice_of(p->text + p->at, p->len - p->at), ret_factor);
 }
 
 static const struct rb_conf_value *new_integer(struct rb_conf_parser *p, struct rb_slice digits,
