@@ -33,11 +33,10 @@ enum rb_origin_kind {
     RB_ORIGIN_GATEWAY
 };
 
-/* A feeder behind a link, or a consumer's window (conn/feeders.h). The link's FROM has the same bits. */
-#define RB_FEEDER_ID 0x3fffffffu /* never 0 */
-#define RB_FEEDER_WINDOW                                                                           \
-    0x40000000u /* it has its messages in store, and can wait for the receiver */
-#define RB_FEEDER_SLOWED 0x80000000u /* it was held back already when it published the message */
+/* Bits of rb_origin.feeder, and of the tag in a link's FROM (conn/feeders.h). */
+#define RB_FEEDER_ID 0x3fffffffu     /* never 0 */
+#define RB_FEEDER_WINDOW 0x40000000u /* the feeder is a consumer or a batched get, which can wait */
+#define RB_FEEDER_SLOWED 0x80000000u /* the feeder was slowed before it published the message */
 
 /**
  * Where a message entered this server. It travels with the message to every shard, and has no

@@ -33,9 +33,9 @@ struct rb_js_requests {
 /** An account's requests at the barrier (stream/barrier.h). */
 struct rb_js_barrier_queue {
     struct rb_list link;          /* js->barriers->queues */
-    struct rb_list waiting, held; /* struct rb_js_barrier.link: for commands; for the window */
+    struct rb_list waiting, held; /* struct rb_js_barrier.link: for commands; for slots */
     uint32_t deferred_count;      /* messages kept */
-    int32_t slot_count;           /* that this home has taken in this epoch of the window */
+    int32_t slot_count;           /* that this home has taken in this epoch */
     uint64_t epoch;
     uint64_t moved_ns; /* when a slot was last taken */
 };

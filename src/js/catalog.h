@@ -38,7 +38,7 @@ struct rb_js_ledger {
     _Atomic int64_t streams, consumers, led_consumers[RB_JS_TIERS];
     _Atomic int64_t direct_consumers; /* of mirrors and sources, which the others leave out */
     _Atomic uint64_t api_total, api_errors;
-    _Atomic int32_t slot_count;    /* taken of its window (stream/barrier.h) */
+    _Atomic int32_t slot_count;    /* that its requests have taken (stream/barrier.h) */
     _Atomic uint64_t source_homes; /* that have had a mirror or a source, as bits */
     /* the rest is the catalog's */
     struct rb_js_catalog *catalog;

@@ -8,11 +8,11 @@
  *
  * 1. A message names its feeder by origin.cid and origin.feeder (msg.h). Ids are salted hashes, so no peer can choose
  *    the id of another's feeder.
- * 2. A feeder's shard keeps an entry while a gate that named the feeder is closed. Nothing is counted, so a lost notice
- *    holds nobody.
- * 3. Of several gates the entry keeps the one whose receiver has been behind for longest. Whenever a gate of the node has
- *    opened, receivers name their feeders again.
- * 4. The peer ends a hold that is not repeated.
+ * 2. The feeder's shard holds it back while the receiver's gate is closed. It reads the gate itself and counts no
+ *    notices, so a lost notice cannot hold a feeder for ever.
+ * 3. If several receivers hold one feeder, its shard watches the gate of the one that has been behind for longest.
+ *    Whenever any gate of the node opens, the other receivers name the feeder again.
+ * 4. A peer lets a feeder go on unless this server repeats the HOLD.
  */
 #pragma once
 
@@ -31,7 +31,7 @@ struct rb_gate {
     uint64_t since_ns; /* for invariant 3; may stay 0 */
 };
 
-/** What a consumer or a batched get has towards one receiver. */
+/** Bounds the messages that a consumer or a batched get has under way to one receiver. */
 struct rb_window {
     struct rb_list link; /* not empty while it is full */
     void (*opened)(void *ctx);
@@ -87,7 +87,7 @@ static inline void rb_window_cancel(struct rb_window *window)
 }
 /** The slow part of rb_window_is_full(). */
 bool rb_window_wait(struct rb_core *core, struct rb_window *window);
-/** True if the receiver has enough; `opened` is called when that ends. */
+/** True if the consumer must wait for the receiver. The core calls `opened` when it may go on. */
 static inline bool rb_window_is_full(struct rb_core *core, struct rb_window *window)
 {
     return core->feeders.held.count > 0 && rb_window_wait(core, window);

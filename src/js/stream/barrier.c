@@ -39,18 +39,17 @@ static const struct rb_js_barrier *first_of(const struct rb_list *list)
     return RB_CONTAINER(list->next, const struct rb_js_barrier, link);
 }
 
-/* ---- the window ---- */
+/* ---- the slots ---- */
 
-/* When the window lets the first held request pass. A home that has to wait has slots whose end wakes it. */
-static uint64_t window_due(const struct rb_js_barrier_queue *queue)
+/* When the first held request gets its slots. A home that has to wait has slots whose end wakes it. */
+static uint64_t slots_due(const struct rb_js_barrier_queue *queue)
 {
     const struct rb_js_barrier *const first = first_of(&queue->held);
     const struct rb_js_account *const account = first->account;
-    const int32_t count_max =
-        account->js->shared->has_neighbours ? RB_JS_WINDOW_SLOTS : RB_JS_WINDOW_SLOTS_ALONE;
+    const int32_t count_max = account->js->shared->has_neighbours ? RB_JS_SLOTS : RB_JS_SLOTS_ALONE;
     const bool is_full =
         queue->slot_count >= HOME_SLOTS && account->ledger->slot_count >= count_max;
-    return first->slot_count > 0 && is_full ? queue->moved_ns + RB_JS_WINDOW_NS : 0;
+    return first->slot_count > 0 && is_full ? queue->moved_ns + RB_JS_SLOTS_FULL_NS : 0;
 }
 
 static void count_slots(struct rb_js_account *account, int32_t count)
@@ -59,11 +58,11 @@ static void count_slots(struct rb_js_account *account, int32_t count)
     account->ledger->slot_count += count;
 }
 
-static void pass_window(struct rb_js_account *account)
+static void give_slots(struct rb_js_account *account)
 {
     struct rb_js_barrier_queue *const queue = &account->queue;
     const uint64_t now_ns = account->js->now_ns;
-    for (uint64_t due_ns; !rb_list_empty(&queue->held) && (due_ns = window_due(queue)) <= now_ns;) {
+    for (uint64_t due_ns; !rb_list_empty(&queue->held) && (due_ns = slots_due(queue)) <= now_ns;) {
         struct rb_js_barrier *const barrier =
             RB_CONTAINER(rb_list_pop(&queue->held), struct rb_js_barrier, link);
         rb_list_append(&queue->waiting, &barrier->link);
@@ -98,7 +97,7 @@ void rb_js_barrier_add(struct rb_js_barrier *barrier)
     barrier->added_ns = js->now_ns;
     /* One that runs again keeps its slot. */
     rb_list_append(barrier->epoch != 0 ? &queue->waiting : &queue->held, &barrier->link);
-    pass_window(barrier->account);
+    give_slots(barrier->account);
     if (rb_list_empty(&queue->link)) {
         rb_list_append(&js->barriers->queues, &queue->link);
     }
@@ -172,7 +171,7 @@ uint64_t rb_js_barriers_due(const struct rb_js *js)
     uint64_t due = js->barriers->more ? 0 : UINT64_MAX;
     RB_LIST_EACH (const struct rb_js_barrier_queue, queue, &js->barriers->queues, link) {
         if (!rb_list_empty(&queue->held)) {
-            due = rb_min(due, window_due(queue));
+            due = rb_min(due, slots_due(queue));
         }
         if (!rb_list_empty(&queue->waiting)) {
             const struct rb_js_barrier *const last =
@@ -198,7 +197,7 @@ static bool run_queue(struct rb_js_account *account, struct run *run)
     struct rb_list *const waiting = &account->queue.waiting;
     struct rb_list all;
     struct oldest oldest = { NULL, 0 };
-    pass_window(account);
+    give_slots(account);
     rb_list_init(&all);
     rb_list_splice(&all, waiting);
     while (!run->is_over && !rb_list_empty(&all)) {

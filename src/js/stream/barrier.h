@@ -14,9 +14,9 @@
  * 4. If the disk writes nothing for 2 s, the request is answered from the commands applied so far.
  * 5. Each account has a queue of its own, and the accounts take turns.
  * 6. Work that outlasts the turn of its request meets other accounts in shared queues: those of the disk, the
- *    meta group, other homes and servers. Such a request needs slots in its account's window until it is freed.
+ *    meta group, other homes and servers. Such a request needs some of its account's slots until it is freed.
  *    While it waits for them, the account's later requests are held behind it.
- * 7. A window that stays full for RB_JS_WINDOW_NS begins a new epoch, in which all slots are free. So requests that wait
+ * 7. When no slot has been free for RB_JS_SLOTS_FULL_NS, a new epoch begins, in which all are. So requests that wait
  *    for a server that is offline do not block their account.
  */
 #pragma once
@@ -29,9 +29,9 @@
  */
 #define RB_JS_DEFERRED_MAX 10000
 /** Of an account, in all homes of a server; the same while no other account has JetStream. */
-#define RB_JS_WINDOW_SLOTS 32
-#define RB_JS_WINDOW_SLOTS_ALONE 512
-#define RB_JS_WINDOW_NS UINT64_C(250000000)
+#define RB_JS_SLOTS 32
+#define RB_JS_SLOTS_ALONE 512
+#define RB_JS_SLOTS_FULL_NS UINT64_C(250000000)
 
 /** Embedded in the request that waits. */
 struct rb_js_barrier {

@@ -217,36 +217,36 @@ static void create_streams(struct js_rig *rig, uint32_t count)
     }
 }
 
-TEST(a_window_that_stays_full_opens)
+TEST(slots_that_stay_taken_are_freed)
 {
     struct js_rig *rig = *state;
     rb_sim_disk_hold(rig->disk, true);
-    create_streams(rig, RB_JS_WINDOW_SLOTS + 1);
+    create_streams(rig, RB_JS_SLOTS + 1);
     js_rig_publish(rig, "$JS.API.STREAM.INFO.S", "in", NULL, "");
-    js_rig_advance(rig, RB_JS_WINDOW_NS / 2);
+    js_rig_advance(rig, RB_JS_SLOTS_FULL_NS / 2);
     assert_int_equal(js_rig_heard(rig, "in"), 0);
-    js_rig_advance(rig, RB_JS_WINDOW_NS);
+    js_rig_advance(rig, RB_JS_SLOTS_FULL_NS);
     assert_int_equal(js_rig_heard(rig, "in"), 1);
     rb_sim_disk_hold(rig->disk, false);
     js_rig_settle(rig);
     assert_int_equal(js_rig_js_account(rig)->ledger->slot_count, 0);
 }
 
-TEST(the_window_is_wide_without_another_account)
+TEST(an_account_without_neighbours_has_more_slots)
 {
     struct js_rig *rig = *state;
     assert_true(rig->shared.has_neighbours); /* the rig gives two accounts JetStream */
     rig->shared.has_neighbours = false;
     rb_sim_disk_hold(rig->disk, true);
-    create_streams(rig, RB_JS_WINDOW_SLOTS_ALONE + 1);
-    js_rig_advance(rig, RB_JS_WINDOW_NS / 2);
-    assert_int_equal(js_rig_js_account(rig)->stream_count, 1 + RB_JS_WINDOW_SLOTS_ALONE);
+    create_streams(rig, RB_JS_SLOTS_ALONE + 1);
+    js_rig_advance(rig, RB_JS_SLOTS_FULL_NS / 2);
+    assert_int_equal(js_rig_js_account(rig)->stream_count, 1 + RB_JS_SLOTS_ALONE);
     rig->shared.has_neighbours = true;
     struct rb_account *const first = rig->account;
     rig->account = rb_account_get(&rig->core, 0);
-    create_streams(rig, RB_JS_WINDOW_SLOTS + 1);
-    js_rig_advance(rig, RB_JS_WINDOW_NS / 2);
-    assert_int_equal(js_rig_js_account(rig)->stream_count, RB_JS_WINDOW_SLOTS);
+    create_streams(rig, RB_JS_SLOTS + 1);
+    js_rig_advance(rig, RB_JS_SLOTS_FULL_NS / 2);
+    assert_int_equal(js_rig_js_account(rig)->stream_count, RB_JS_SLOTS);
     rig->account = first;
     rb_sim_disk_hold(rig->disk, false);
     js_rig_settle(rig);
