@@ -30,8 +30,8 @@
 
 #define MS_NS UINT64_C(1000000)
 #define LOOKS_MAX 64u /* per turn */
-#define CAMPAIGNS_MAX 8u
-#define CAMPAIGN_NS (50 * MS_NS)
+#define STREAM_CAMPAIGNS_MAX 10u
+#define CAMPAIGN_NS (2 * MS_NS) /* until the first repeat; it doubles with each */
 #define LEADER_NS (100 * MS_NS)
 #define UNDECIDED_NS (50 * MS_NS) /* a record wakes the duty at once; a refusal does not */
 
@@ -340,13 +340,15 @@ static uint64_t follow(struct rb_js_duty *duty, struct rb_js_stream *stream)
     const struct rb_js_meta_record *doc = duty->assignment->doc;
     struct rb_js_group_status status = rb_js_group_status(&stream->group);
     struct rb_slice preferred = doc->preferred.len > 0 ? doc->preferred : doc->members.items[0];
-    if (status.leader.node == 0 && status.commit_index == 0 && duty->attempts < CAMPAIGNS_MAX &&
+    if (status.leader.node == 0 && status.commit_index == 0 &&
+        duty->attempts < STREAM_CAMPAIGNS_MAX &&
         rb_slice_equal(preferred, duty->js->settings->server_name)) {
         if (!rb_js_replica_log(&stream->group).runs && !rb_js_group_stopped(&stream->group)) {
             return MS_NS; /* its first vote is being written */
         }
         rb_js_replica_campaign(&stream->group);
-        return ++duty->attempts * CAMPAIGN_NS; /* a slow disk needs more time to vote */
+        /* A member that has not made its replica yet drops the request. */
+        return CAMPAIGN_NS << duty->attempts++;
     }
     return duty->js->now_ns < duty->answer_until_ns ? duty->answer_until_ns - duty->js->now_ns
                                                     : RB_JS_DUTY_DONE;

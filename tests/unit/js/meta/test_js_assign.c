@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "js/lifecycle/lifecycle.h"
-#include "js/meta/assign.h"
+#include "js/meta/assign_inside.h"
 #include "js/meta/place.h"
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
@@ -244,6 +244,18 @@ TEST(first_of_three)
     run(w, 100);
     assert_null(js_rig_stream(&w->rig, "S"));
     assert_int_equal(w->settled, 0);
+}
+
+/* On a busy server the other members make their replicas some milliseconds later, and drop the first request. */
+TEST(first_member_soon_asks_for_votes_again)
+{
+    struct world *w = *state;
+    const struct rb_js_assignment *assignment =
+        apply(w, &(struct record){ THREE, SELF " b c", .first = SELF " b c" });
+    run(w, 30);
+    assert_in_range(assignment->duty->attempts, 3, 5);
+    run(w, 500);
+    assert_in_range(assignment->duty->attempts, 6, 9);
 }
 
 /* The stream has changed before this first member heard of it: entries of the log are from before that. */
