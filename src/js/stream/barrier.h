@@ -29,7 +29,7 @@
  */
 #define RB_JS_DEFERRED_MAX 10000
 /** Of an account, in all homes of a server; the same while no other account has JetStream. */
-#define RB_JS_SLOTS 32
+#define RB_JS_SLOTS 8
 #define RB_JS_SLOTS_ALONE 512
 #define RB_JS_SLOTS_FULL_NS UINT64_C(250000000)
 
