@@ -15,7 +15,8 @@ import urllib.parse
 
 import pytest
 
-from harness import browser, timing
+from harness import browser, natsclient, timing
+from harness.sites import Site
 from harness.watched import Names, Watched, monitor_of
 
 pytestmark = pytest.mark.part("clients")
@@ -153,6 +154,25 @@ def test_one_server(binary):
         assert timing.until(lambda: watched.js.store(MARKUP.subject, "more") and tab.value(stored)), "the stream shows no rate"
         node.stop()
         expect_text(tab, "#state.bad", "no answer")
+
+
+@pytest.mark.timed
+def test_who_is_held_back(binary):
+    chromium = browser.find()
+    accounts = 'accounts { "%s" { users: [{ user: "%s", password: a, limits { max_publish_rate: 1 } }] } }\n' % (MARKUP.account, MARKUP.user)
+    with Site() as site, browser.Browser(chromium) as tab:
+        node = site.node(binary, "one", "", accounts)
+        client = site.enter_context(natsclient.Client(node.address))
+        client.connect(**{"user": MARKUP.user, "pass": "a", "name": MARKUP.client})
+        client.send(b"PUB x 0\r\n\r\n" * 1000)
+        for width in (DESKTOP, PHONE):
+            show(tab, node, width)
+            row = expect_row(tab, "throttled", {"Account": MARKUP.account, "User": MARKUP.user, "Limit": "max_publish_rate 1 of the user"})
+            assert re.match(r"[\d.]+ .?s$", row["For"]), row
+            look(tab, "held", width)
+            click(tab, "#throttled", "1 of 1")
+            expect_row(tab, "rows", {"Account": MARKUP.account})
+            look(tab, "held-connections", width)
 
 
 @pytest.mark.timed
