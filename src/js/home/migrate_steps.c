@@ -100,6 +100,15 @@ static enum rb_err admit_stream(struct rb_js *js, struct rb_js_migration *m)
     return account->enabled ? RB_OK : RB_ERR_DENIED;
 }
 
+/* A follower is busy with a record for seconds, and a pause would delay the account's requests in vain. */
+static enum rb_err await_record(struct rb_js *js, struct rb_js_migration *m)
+{
+    const struct rb_js_stream *const stream = leaving_stream(js, m);
+    return stream == NULL                  ? RB_ERR_CANCELED
+           : rb_js_rehome_is_ready(stream) ? RB_OK
+                                           : wait_in_time(js, m);
+}
+
 /* A marked group counts only with its directory, which a stream without a checkpoint has not made durable. */
 static enum rb_err sync_source(struct rb_js *js, struct rb_js_migration *m)
 {
@@ -458,6 +467,7 @@ static bool in_any_case(const struct rb_js_migration *m)
 }
 
 const struct rb_js_migration_step rb_js_migration_steps[] = {
+    { RB_JS_AT_SOURCE, await_record },
     { RB_JS_AT_TARGET, admit_stream },
     { RB_JS_AT_SOURCE, sync_source, moves_files },
     { RB_JS_AT_SOURCE, shorten_log, moves_files },

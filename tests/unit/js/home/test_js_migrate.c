@@ -425,6 +425,23 @@ TEST(a_stream_does_not_pause_while_a_third_shard_hangs)
     end(w);
 }
 
+/* A follower keeps a record for some seconds, in case it is elected and has to answer. */
+TEST(a_follower_that_has_just_changed_moves_later_and_delays_no_list)
+{
+    struct world *const w = begin(3, "file");
+    struct node *const follower = &w->nodes[rb_js_stream_leads(stream_of(w->nodes))];
+    ask(w, "$JS.API.STREAM.UPDATE.S",
+        "{\"name\":\"S\",\"subjects\":[\"s\",\"t\"],\"num_replicas\":3}", "\"created\"");
+    const uint32_t target = begin_move(follower);
+    run(w, 100 * MS);
+    const uint64_t asked_ns = w->now_ns;
+    ask(w, "$JS.API.STREAM.LIST", "", "\"total\":1");
+    assert_in_range(w->now_ns - asked_ns, 0, 20 * MS);
+    RUN_UNTIL(w, !node_streams_move(follower));
+    assert_int_equal(home_of(follower), target);
+    end(w);
+}
+
 TEST(after_a_rename_in_doubt_the_next_start_finds_the_stream)
 {
     struct world *const w = begin(1, "file");
