@@ -8,6 +8,8 @@
  *    is answered.
  * 4. When the owner wakes a follower, the follower wakes its leader. A quiet leader sends no
  *    heartbeats, so two followers would otherwise time out and replace a healthy leader.
+ * 5. A learner that knows no leader asks the voters, since a group goes quiet without it. Only a
+ *    leader wakes for that.
  * Source: Ongaro's thesis, 3.4, 3.6, 3.10, 4.2.3 and 9.6. */
 #include "raft/raft_inside.h"
 
@@ -58,6 +60,10 @@ void rb_raft_campaign(struct step *step, bool transfer)
     struct rb_raft *raft = step->raft;
     rb_raft_wait_election(step);
     if (!rb_raft_is_voter(raft, raft->self)) {
+        if (raft->leader.node == 0 && raft->term > 0 && !step->event->passive &&
+            rb_raft_slot(raft, raft->self) != NULL) {
+            ask_voters(step, RB_RAFT_PRE_VOTE, raft->term); /* invariant 5; nobody grants it */
+        }
         return;
     }
     if (step->event->passive) {
@@ -197,8 +203,10 @@ void rb_raft_on_vote_message(struct step *step, const struct rb_raft_message *me
         return;
     }
     if (raft->quiet) {
-        if (!rb_raft_is_voter(raft, message->from)) {
-            return; /* removed, and has not heard of it: a quiet member has the last list */
+        /* A sender that was removed has not heard of it: a quiet member has the last list. */
+        if (raft->role == RB_RAFT_LEADER ? rb_raft_slot(raft, message->from) == NULL
+                                         : !rb_raft_is_voter(raft, message->from)) {
+            return;
         }
         raft->heard_ns = step->now_ns;
         rb_raft_wake(step);

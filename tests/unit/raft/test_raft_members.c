@@ -65,6 +65,21 @@ TEST(learner_becomes_voter)
     assert_int_equal(voters_of(rig, 4), 4);
 }
 
+/* Only the learner has noticed that the connection ended, and it has all entries. */
+TEST(learner_finds_its_quiet_leader_again)
+{
+    struct rig *rig = *state;
+    assert_int_equal(change(rig, 1, 4, 1, false), RB_OK);
+    rig_wait(rig, 200);
+    const struct rb_raft_status before = rig_status(rig, 1);
+    assert_true(before.quiet);
+    assert_int_equal(rig_step(rig, 4, (struct rb_raft_event){ .kind = RB_RAFT_GONE }), RB_OK);
+    rig_wait(rig, 500);
+    assert_int_equal(rig_status(rig, 4).leader.node, 1);
+    assert_true(rig_status(rig, 1).quiet && rig_status(rig, 4).quiet);
+    assert_int_equal(rig_status(rig, 1).term, before.term);
+}
+
 /* Its answer to the entries was lost. The leader has nothing left to send, and so gets no other such answer. */
 TEST(learner_that_confirms_by_heartbeat_becomes_voter)
 {
