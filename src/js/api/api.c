@@ -112,7 +112,8 @@ static struct rb_js_request *receive(struct rb_js_account *account,
                                        .reply = msg->reply,
                                        .payload = msg->payload,
                                        .client = client_of(msg, info, sizeof(info)),
-                                       .header_len = msg->header_len });
+                                       .header_len = msg->header_len,
+                                       .of_system = (msg->flags & RB_MSG_OF_SYSTEM) != 0 });
 }
 
 /* Subscribers in the system account see the requests of all accounts, without a way to answer. The server that has
@@ -161,7 +162,6 @@ static bool on_request(struct rb_account *account, void *ctx, const struct rb_ms
     if (request == NULL) {
         return true;
     }
-    request->of_system = (msg->flags & RB_MSG_OF_SYSTEM) != 0;
     if (!system) {
         show_to_system(request, msg);
     }

@@ -23,14 +23,14 @@ void rb_js_request_pack(const struct rb_js_request *request, struct rb_slice alt
                    rb_slice_of(request->headers.ptr, request->headers.len + request->body.len));
     rb_js_put_text(out, alternates);
     const uint64_t numbers[] = { request->headers.len, request->since_ns, request->elected,
-                                 request->of_system };
+                                 request->of_system, request->lacks_memory };
     rb_out_put(out, rb_slice_of(numbers, sizeof(numbers)));
 }
 
 struct rb_js_request *rb_js_request_unpack(struct rb_js_account *account, struct rb_slice packed)
 {
     struct rb_reader in = rb_reader_over(packed);
-    uint64_t numbers[4];
+    uint64_t numbers[5];
     struct rb_js_request_parts parts = { .path = rb_js_get_text(&in) };
     parts.reply = rb_js_get_text(&in);
     parts.client = rb_js_get_text(&in);
@@ -38,13 +38,14 @@ struct rb_js_request *rb_js_request_unpack(struct rb_js_account *account, struct
     parts.alternates = rb_js_get_text(&in);
     memcpy(numbers, in.at, sizeof(numbers));
     parts.header_len = (uint32_t)numbers[0];
+    parts.of_system = numbers[3] != 0;
+    parts.lacks_memory = numbers[4] != 0;
     const struct rb_js_endpoint *endpoint = rb_js_endpoint_find(account->js, parts.path, false);
     struct rb_js_request *request = rb_js_request_receive(account, endpoint, &parts);
     if (request != NULL) {
         uint64_t now_ns = account->js->now_ns; /* may be a turn behind the other shard's */
         request->since_ns = numbers[1] < now_ns ? numbers[1] : now_ns;
         request->elected = numbers[2] != 0;
-        request->of_system = numbers[3] != 0;
     }
     return request;
 }

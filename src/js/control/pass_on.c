@@ -4,6 +4,7 @@
  * 2. Then it passes those that wait to its heir, and for a moment all new ones: the heir may have left them to it.
  * 3. The heir takes requests from the transfer on. Of the copies of one, it takes the first.
  * 4. A passed copy can overtake its client's subscription to the answer, so it waits for that.
+ * 5. A copy that has lost its payload is dropped: its error would be wrong if the heir carried out another one.
  *
  * A client that does not wait for its answers may have these requests carried out in another order.
  */
@@ -131,6 +132,9 @@ enum rb_js_passing rb_js_pass_on(struct rb_js_request *request, bool is_elected)
     struct rb_js *const js = request->js;
     if (request->of_system || request->handed) {
         return RB_JS_PASSING_NONE;
+    }
+    if (request->lacks_memory && (gives_lead(js) || was_given_within(js, PAIR_NS))) {
+        return RB_JS_PASSING_DONE; /* rule 5 */
     }
     if (awaits_subscription(request)) {
         return RB_JS_PASSING_WAITS;

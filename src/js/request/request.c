@@ -42,8 +42,10 @@ static void dispatch(struct rb_js_barrier *barrier)
     const struct rb_js_endpoint *endpoint = request->endpoint;
     bool clustered = rb_js_in_cluster(js);
     request->since_ns += barrier->held_ns; /* its time limits begin when it has its slots */
-    if (clustered && (endpoint->flags & RB_JS_OF_META) != 0 && !rb_js_meta_leads(js) &&
-        (request->account->enabled || (endpoint->flags & RB_JS_LATE) != 0)) {
+    if (request->lacks_memory) {
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
+    } else if (clustered && (endpoint->flags & RB_JS_OF_META) != 0 && !rb_js_meta_leads(js) &&
+               (request->account->enabled || (endpoint->flags & RB_JS_LATE) != 0)) {
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* it has just lost the lead */
     } else if (endpoint->run == NULL) {
         rb_js_answer_code(request, RB_JS_E_NOT_ENABLED, NULL);
@@ -135,6 +137,8 @@ struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
     request->client = rb_js_copy_into(&out, parts->client);
     request->alternates = rb_js_copy_into(&out, parts->alternates);
     request->shard = js->core->mail_from;
+    request->of_system = parts->of_system;
+    request->lacks_memory = parts->lacks_memory;
     for (uint32_t i = 0; i < RB_JS_REQUEST_LISTS; i++) {
         rb_out_init(&request->lists[i], js->budget);
     }
@@ -187,20 +191,27 @@ struct rb_js_request *rb_js_request_receive(struct rb_js_account *account,
                                             const struct rb_js_endpoint *endpoint,
                                             const struct rb_js_request_parts *parts)
 {
-    if (!is_allowed(account, endpoint) || !has_memory_for_request(account, parts)) {
+    if (!is_allowed(account, endpoint)) {
         rb_js_request_dropped(account);
         return NULL;
     }
-    struct rb_js_request *const request = rb_js_request_create(account, endpoint, parts);
+    struct rb_js_request *const request = has_memory_for_request(account, parts)
+                                              ? rb_js_request_create(account, endpoint, parts)
+                                              : NULL;
     if (request != NULL) {
         return request;
     }
-    const struct rb_js_request_parts bare = { .path = parts->path, .reply = parts->reply };
+    const struct rb_js_request_parts bare = { .path = parts->path,
+                                              .reply = parts->reply,
+                                              .of_system = parts->of_system,
+                                              .lacks_memory = true };
     struct rb_js_request *const refused = rb_js_request_create(account, endpoint, &bare);
-    if (refused != NULL) {
-        rb_js_request_give_up(refused);
-    } else {
+    if (refused == NULL) {
         rb_js_request_dropped(account);
+    } else if (rb_js_in_cluster(account->js) && account->requests.count <= FEW_REQUESTS) {
+        return refused;
+    } else {
+        rb_js_request_give_up(refused);
     }
     return NULL;
 }

@@ -88,6 +88,7 @@ struct rb_js_request {
     bool leaderless;     /* about a stream without a leader: this replica answers */
     bool denies_letters; /* its sender may not name the stream for dead letters that it names */
     bool of_system;      /* the system account asked, and gets the answer */
+    bool lacks_memory;   /* its payload is gone; the server that is to answer it refuses it */
     /* control/pass_on.c */
     bool passed;     /* the former meta leader has sent this copy */
     bool paired;     /* it was compared with the other copies */
@@ -140,12 +141,13 @@ struct rb_js_request_parts {
     struct rb_slice path; /* subject behind "$JS.API." */
     struct rb_slice reply, payload, client, alternates;
     uint32_t header_len;
+    bool of_system, lacks_memory;
 };
 /** Its handler runs once request->barrier is added and reached. NULL: memory refused. */
 struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
                                            const struct rb_js_endpoint *endpoint,
                                            const struct rb_js_request_parts *parts);
-/** The same for a client's request. NULL also if the account has too many of its kind; then it is dropped. */
+/** The same for a client's request, within its account's limits. NULL: it is refused or dropped. */
 struct rb_js_request *rb_js_request_receive(struct rb_js_account *account,
                                             const struct rb_js_endpoint *endpoint,
                                             const struct rb_js_request_parts *parts);

@@ -1,6 +1,7 @@
 """Few sessions and streams, which grow after the server has admitted them."""
 
 import contextlib
+import json
 
 import pytest
 
@@ -80,3 +81,24 @@ def test_configurations(binary, field, count):
         js = site.enter_context(Js(site.start()[0]))
         for name in names:
             js_servers.ask(js, "STREAM.INFO." + name)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_requests_that_find_no_memory_are_answered(binary, count):
+    """Each of them once. A purge that has lost its filter would take all messages."""
+    with servers(binary, count) as site:
+        js, names = site.enter_context(Js(site.start()[0])), ["S%d" % at for at in range(60)]
+        for name in ("W", *names):
+            js_servers.ask(js, "STREAM.CREATE." + name, {"name": name, "num_replicas": count})
+        js.request("W", "kept")
+        for name in names:
+            js.raw("STREAM.UPDATE." + name, {"name": name, "num_replicas": count, "metadata": LISTS["metadata"](name)})
+        requests = [("STREAM.UPDATE.S0", {"name": "S0", "num_replicas": count}), ("STREAM.PURGE.W", {"filter": "other"})] * 50
+        inboxes = [js.inbox() for _ in requests]
+        for (path, body), inbox in zip(requests, inboxes, strict=True):
+            js.publish("$JS.API." + path, json.dumps(body).ljust(100_000), reply=inbox)
+        answers = [js.answer(inbox) for inbox in inboxes]
+        assert None not in answers
+        assert {json.loads(one.body).get("error", {}).get("err_code") for one in answers} <= {None, 10023}
+        assert any("requests to JetStream" in server.log() for server in site.nodes)
+        assert js_servers.ask(js, "STREAM.INFO.W")["state"]["messages"] == 1 and not js.got

@@ -32,7 +32,16 @@ static int teardown(void **state)
 
 TEST_FIXTURE(setup, teardown);
 
-TEST(large_requests_are_dropped_and_small_ones_answered)
+static uint32_t count_refusals(struct js_rig *rig, const char *inbox)
+{
+    uint32_t count = 0;
+    for (const struct js_rig_message *at = rig->first; at != NULL; at = at->next) {
+        count += strcmp(at->to, inbox) == 0 && strstr(at->body, "\"err_code\":10023") != NULL;
+    }
+    return count;
+}
+
+TEST(large_requests_are_refused_and_small_ones_carried_out)
 {
     struct js_rig *rig = *state;
     static char body[20000];
@@ -42,8 +51,10 @@ TEST(large_requests_are_dropped_and_small_ones_answered)
         js_rig_publish(rig, "$JS.API.STREAM.PURGE.S", "in.small", NULL, "");
     }
     js_rig_settle(rig);
-    assert_in_range(js_rig_heard(rig, "in.large"), 1, 5);
+    assert_int_equal(js_rig_heard(rig, "in.large"), 100);
+    assert_in_range(count_refusals(rig, "in.large"), 95, 99);
     assert_int_equal(js_rig_heard(rig, "in.small"), 100);
+    assert_int_equal(count_refusals(rig, "in.small"), 0);
     js_rig_expect(rig, "$JS.API.STREAM.PURGE.S", NULL, body, "\"success\":true");
 }
 
@@ -55,7 +66,8 @@ TEST(a_flood_of_small_requests_leaves_memory_to_other_accounts)
     }
     assert_true(rb_budget_left(&rig->budget) > LEFT_BYTES / 2);
     js_rig_settle(rig);
-    assert_in_range(js_rig_heard(rig, "in.small"), 100, REQUESTS);
+    assert_int_equal(js_rig_heard(rig, "in.small"), 10 * REQUESTS);
+    assert_in_range(10 * REQUESTS - count_refusals(rig, "in.small"), 100, REQUESTS);
 }
 
 TEST(a_request_that_cannot_be_copied_gets_an_error)
