@@ -3,6 +3,7 @@
 
 #include "base/duration.h"
 #include "cluster/link/interest.h"
+#include "core/account/exempt.h"
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
 #include "core/account/replies.h"
@@ -77,6 +78,9 @@ static bool check_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
     if (for_loops && rb_slice_equal(op->subject, rb_leaf_loop_subject(leaf))) {
         rb_leaf_refuse_loop(leaf, conn->account);
         return false;
+    }
+    if (rb_exempt_passes_permissions(op->subject, leaf->protocol)) {
+        return op->queue.len == 0; /* also beyond max_subs: it is not sent again */
     }
     enum rb_leaf_permit permit = for_loops ? RB_LEAF_PERMITTED
                                  : !rb_subject_has_wildcard(op->subject)

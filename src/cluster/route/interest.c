@@ -81,12 +81,11 @@ void rb_routes_send_interest(void *ctx, struct rb_account *account,
         return;
     }
     const uint32_t weight = weight_to_tell(routes, account, key);
-    if (weight > 0 && !rb_routes_may_import(routes, key->subject)) {
-        return; /* an end is told: before a reload the subject may have been permitted */
-    }
     for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
+        /* An end is always told: before a reload the subject may have been permitted. */
         if (rb_route_is_registered(route) && rb_conn_open(&route->link.conn) &&
-            rb_routes_interest_slot(routes, route->id.ref.peer, account) == route->id.slot) {
+            rb_routes_interest_slot(routes, route->id.ref.peer, account) == route->id.slot &&
+            (weight == 0 || rb_route_may_import(route, key->subject))) {
             write_interest(route, account, key, weight);
         }
     }
@@ -101,13 +100,13 @@ static void replay_one(void *ctx, const struct rb_interest_key *key, struct rb_d
     const bool revises = route->revises;
     rb_steps_take(SUBJECT_STEPS);
     if (dests.shards != 0 && (key->flags & RB_LEAF_SPOKE) == 0) {
-        if (rb_routes_may_import(route->routes, key->subject)) {
+        if (rb_route_may_import(route, key->subject)) {
             write_interest(route, account, key, weight_to_tell(route->routes, account, key));
         } else if (revises) {
             write_interest(route, account, key, 0);
         }
     }
-    if (revises && dests.peers != 0 && !rb_routes_may_export(route->routes, key->subject) &&
+    if (revises && dests.peers != 0 && !rb_route_may_export(route, key->subject) &&
         rb_routes_forget(account, key, dests, route->id.ref.peer)) {
         rb_conn_count_change(&route->link.conn);
     }
@@ -182,7 +181,7 @@ void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *o
     if (!knows_queue(route, op->queue)) {
         return; /* a client of that server has chosen the name */
     }
-    if (!rb_routes_may_export(route->routes, op->subject)) {
+    if (!rb_route_may_export(route, op->subject)) {
         return;
     }
     const bool leafs = op->origin.len > 0;

@@ -8,6 +8,7 @@
  */
 #include "cluster/route/route_inside.h"
 
+#include "core/account/exempt.h"
 #include "core/account/perms.h"
 
 #define HASH_FACTOR UINT64_C(0x9e3779b97f4a7c15)
@@ -66,15 +67,19 @@ void rb_routes_drop_permissions(struct rb_routes *routes)
     routes->perms_of = NULL;
 }
 
-bool rb_routes_may_import(struct rb_routes *routes, struct rb_slice subject)
+bool rb_route_may_import(const struct rb_route *route, struct rb_slice subject)
 {
+    struct rb_routes *const routes = route->routes;
     return !rb_routes_options(routes)->has_import ||
+           rb_exempt_passes_permissions(subject, route->peer.protocol) ||
            (perms_of(routes) != NULL && rb_perms_publish(routes->perms, subject));
 }
 
-bool rb_routes_may_export(struct rb_routes *routes, struct rb_slice subject)
+bool rb_route_may_export(const struct rb_route *route, struct rb_slice subject)
 {
+    struct rb_routes *const routes = route->routes;
     return !rb_routes_options(routes)->has_export ||
+           rb_exempt_passes_permissions(subject, route->peer.protocol) ||
            (perms_of(routes) != NULL &&
             rb_perms_subscribe(routes->perms, subject, RB_S("")) != RB_SUB_DENIED);
 }

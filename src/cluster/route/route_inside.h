@@ -241,10 +241,10 @@ uint64_t rb_routes_listeners(void *ctx, const struct rb_account *account);
 void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *op);
 
 /* permissions.c */
-/** True if peers may be sent this node's interest in `subject`. */
-bool rb_routes_may_import(struct rb_routes *routes, struct rb_slice subject);
-/** True if a peer's interest in `subject` is accepted. */
-bool rb_routes_may_export(struct rb_routes *routes, struct rb_slice subject);
+/** True if the peer may be sent this node's interest in `subject`. */
+bool rb_route_may_import(const struct rb_route *route, struct rb_slice subject);
+/** True if the peer's interest in `subject` is accepted. */
+bool rb_route_may_export(const struct rb_route *route, struct rb_slice subject);
 /** True if no deny of the exports, of which there are some, forbids the message. */
 bool rb_routes_may_send(struct rb_routes *routes, struct rb_slice subject);
 /** Frees the lists; they are made anew when they are needed. */

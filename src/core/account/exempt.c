@@ -1,8 +1,10 @@
 /* exempt.c - see exempt.h. */
 #include "core/account/exempt.h"
 
+#include "base/ascii.h"
 #include "core/account/leaf_interest.h"
 #include "core/account/mapping.h"
+#include "proto/protocol.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
@@ -61,13 +63,35 @@ enum rb_exempt_kind rb_exempt_lookalike_kind(struct rb_slice subject, const stru
                                                                  : RB_EXEMPT_NONE;
 }
 
-/* They stand among the acks, which the permissions of a link to JetStream let pass, also between domains. */
 struct rb_slice rb_exempt_marker_subject(enum rb_exempt_kind kind)
 {
-    static const char *const subjects[] = { [RB_EXEMPT_ACK] = "$JS.ACK._rb_lookalike_.ack",
-                                            [RB_EXEMPT_FLOW] = "$JS.ACK._rb_lookalike_.flow",
-                                            [RB_EXEMPT_PULL] = "$JS.ACK._rb_lookalike_.pull" };
+    static const char *const subjects[] = { [RB_EXEMPT_ACK] = RB_MARKER_PREFIX "ack",
+                                            [RB_EXEMPT_FLOW] = RB_MARKER_PREFIX "flow",
+                                            [RB_EXEMPT_PULL] = RB_MARKER_PREFIX "pull" };
     return rb_slice_text(subjects[kind]);
+}
+
+bool rb_exempt_passes_permissions(struct rb_slice subject, uint32_t protocol)
+{
+    enum rb_exempt_kind kind = 0;
+    while (kind != RB_EXEMPT_NONE && !rb_slice_equal(subject, rb_exempt_marker_subject(kind))) {
+        kind++;
+    }
+    return kind != RB_EXEMPT_NONE && rb_protocol_has(protocol, RB_FEATURE_LOOKALIKE_MARKERS);
+}
+
+static bool is_body_of(enum rb_exempt_kind kind, struct rb_slice body)
+{
+    static const char *const verbs[] = { "+ACK", "+OK", "+WPI", "-NAK", "+TERM", "+NXT" };
+    if (body.len == 0) {
+        return kind != RB_EXEMPT_NONE;
+    }
+    for (size_t i = 0; kind == RB_EXEMPT_ACK && i < sizeof(verbs) / sizeof(verbs[0]); i++) {
+        if (rb_slice_starts(body, rb_slice_text(verbs[i]))) {
+            return true;
+        }
+    }
+    return kind == RB_EXEMPT_PULL && (body.ptr[0] == '{' || rb_is_digit(body.ptr[0]));
 }
 
 /* The receivers of a message in one account. */
@@ -175,9 +199,10 @@ static struct rb_slice exported_subject(const struct rb_service_import *import,
                                                                         out, EXEMPT_SUBJECT_MAX));
 }
 
-bool rb_is_exempt(struct rb_account *account, struct rb_slice subject, size_t payload_bytes)
+bool rb_is_exempt(struct rb_account *account, struct rb_slice subject, struct rb_slice payload,
+                  uint32_t header_len)
 {
-    if (payload_bytes > RB_EXEMPT_BYTES_MAX ||
+    if (payload.len > RB_EXEMPT_BYTES_MAX ||
         (!rb_slice_starts(subject, RB_S("$JS.")) && account->mappings == NULL &&
          account->imports.service_count == 0)) {
         return false;
@@ -191,7 +216,9 @@ bool rb_is_exempt(struct rb_account *account, struct rb_slice subject, size_t pa
         }
         const struct receivers found = find_receivers(account, subject);
         if (found.has_others || found.import == NULL) {
-            return !found.has_others && found.kind != RB_EXEMPT_NONE;
+            return !found.has_others &&
+                   is_body_of(found.kind,
+                              rb_slice_of(payload.ptr + header_len, payload.len - header_len));
         }
         subject = exported_subject(found.import, subject, texts[i][1]);
         account = rb_account_get(account->core, found.import->to);

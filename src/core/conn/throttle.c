@@ -144,7 +144,7 @@ bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject, struct rb
                         uint32_t header_len)
 {
     /* The report of a trace goes to any subject that the publisher names. */
-    return (rb_is_exempt(conn->account, subject, payload.len) &&
+    return (rb_is_exempt(conn->account, subject, payload, header_len) &&
             (header_len < RB_TRACE_HEADER_MIN ||
              !rb_trace_mentioned(rb_slice_of(payload.ptr, header_len)))) ||
            rb_throttle_pay(conn, (uint32_t)payload.len);

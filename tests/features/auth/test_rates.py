@@ -14,7 +14,7 @@ from harness import ROOT, mqtt_wire, natsclient, prom, timing, wsclient
 from harness.callout import Service, config
 from harness.clusters import Cluster, joined
 from harness.configs import cluster_block, tls_block
-from harness.leaves import RawLeaf, block, raw_leaf, remote, wait_leafs, wait_wanted
+from harness.leaves import RawLeaf, block, raw_leaf, remote, url, wait_leafs, wait_wanted
 from harness.marks import each
 from harness.operators import OperatorSite, comes_to_reach
 from harness.server import try_config
@@ -53,10 +53,10 @@ def run_into_debt(client):
     client.flush()
 
 
-def is_held(node, client, subject="x", body="x", **more):
-    """In a bucket that is in debt: whether the message waits. If not, the server has carried it out."""
+def is_held(node, client, subject="x", body="", **more):
+    """In a bucket that is in debt: whether the message waits. If not, the server has carried it out. The header makes it cost some bytes."""
     client.marks.discard("pong")
-    client.pub(subject, body, **more)
+    client.pub(subject, body, **{"headers": {"a": "b"}} | more)
     client.send(b"PING\r\n")
     assert timing.until(lambda: client.wait(lambda _: "pong" in client.marks, 0.01) or throttle_of(node, client).get("held"))
     return "pong" not in client.marks
@@ -157,7 +157,7 @@ def test_no_connect(binary):
     with Site() as site:
         node = site.node(binary, "one", "no_auth_user: u\n", accounts(user=TINY))
         run_into_debt(site.client(node, "u"))
-        assert is_held(node, site.enter_context(natsclient.Client(node.address)))
+        assert is_held(node, site.enter_context(natsclient.Client(node.address)), body="x", headers=None)
 
 
 # Protocols
@@ -353,7 +353,9 @@ def test_lookalikes_count(binary, shards):
                 reader.unsub("1")
                 reader.flush()
                 assert timing.until(lambda subject=subject: not is_held(node, site.client(node, "u"), subject))
-        assert counts(ACK, LARGE[:513]) and not counts(ACK, LARGE[:512])
+        assert counts(ACK, "+TERM".ljust(513), headers=None) and not counts(ACK, "+TERM".ljust(512), headers=None)
+        assert not any(counts(ACK, body) for body in ("+OK", "+WPI", '-NAK {"delay":1}', "+NXT 5")) and not counts(PULL, "5")
+        assert counts(ACK, "x") and counts(ACK, "{}") and counts(PULL, "+ACK") and counts("$JS.FC.S.C.abcd", "+ACK")
         assert counts(ACK, headers={"Nats-Trace-Dest": "x"})
         assert counts("$JS.FC.M.C.abcd")
         assert "error" not in reader.ask("$JS.API.STREAM.CREATE.T", {"name": "T", "subjects": ["$JS.ACK.S.>"], "no_ack": True})
@@ -406,6 +408,55 @@ def test_lookalikes_on_another_server_count(binary, shards, join):
             reader.unsub(pattern)
             reader.flush()
             assert timing.until(lambda subject=subject: not is_held(near, site.client(near, "u"), subject))
+
+
+MARKER = "$JS.ACK._rb_lookalike_.ack"
+LISTS = {"allow": '{ allow: ["$JS.ACK.S.>", "x", "y"] }', "deny": '{ deny: ["$JS.ACK.*.ack"] }'}
+
+
+def two_by_guarded_route(site, binary, lists):
+    return [site.node(binary, "n%d" % at, cluster_block(site.ports[at], site.ports[:2], name="C", more="permissions { %s: %s }" % (way, lists)), accounts(user=TINY))
+            for at, way in enumerate(("export", "import"))]
+
+
+def two_by_guarded_leaf(site, binary, lists):
+    text = accounts(user=TINY).replace("users: [", "users: [{ user: l, password: l, permissions { publish: %s, subscribe: %s } }, " % (lists, lists), 1)
+    return [site.node(binary, "hub", block(site.ports[0]), text), site.node(binary, "edge", block(remotes=[remote(url(site.ports[0], "l:l"))]), text)]
+
+
+@each("lists", LISTS)
+@each("join", {"route": two_by_guarded_route, "from a hub": two_by_guarded_leaf, "to a hub": lambda *given: two_by_guarded_leaf(*given)[::-1]})
+def test_permissions_of_a_link_hide_no_lookalike(binary, join, lists):
+    """And the marker opens no way past them."""
+    with Site(2) as site:
+        near, far = join(site, binary, lists)
+        reader, free = site.client(far), site.client(near)
+        run_into_debt(site.client(near, "u"))
+        reader.sub("marker", MARKER)
+        comes_to_reach(free, reader, "x")
+        free.pub(MARKER)
+        reader.sub("acks", "$JS.ACK.S.>")
+        assert timing.until(lambda: free.pub(ACK) or reader.wait(lambda _: reader.bodies("acks"), 0.05))
+        assert not reader.bodies("marker")
+        reader.unsub("marker")
+        comes_to_reach(free, reader, "y")
+        assert is_held(near, site.client(near, "u"), ACK)
+        assert not any("Violation" in node.log() for node in (near, far))
+
+
+def test_only_acks_pass_to_a_server_without_markers(binary):
+    """It gets no marker against its permissions: a nats-server would end the connection."""
+    text = accounts(user=TINY).replace("users: [", "users: [{ user: l, password: l, permissions { publish: %s } }, " % LISTS["allow"], 1)
+    with Site() as site:
+        hub = site.node(binary, "hub", block(site.ports[0]), text)
+        run_into_debt(site.client(hub, "u"))
+        with RawLeaf(site.ports[0], name="edge", **{"user": "l", "pass": "l"}) as leaf:
+            leaf.send(b"LS+ $JS.ACK.S.>\r\n")
+            leaf.lines()
+            assert is_held(hub, site.client(hub, "u"), ACK, "text") and not is_held(hub, site.client(hub, "u"), ACK, "+ACK")
+            site.client(hub).subscribe("$JS.ACK.S.>")
+            told = str(leaf.lines())
+            assert "LS+ $JS.ACK.S.>" in told and MARKER not in told
 
 
 def test_a_lookalike_behind_an_import_and_a_leaf_node_counts(binary):
