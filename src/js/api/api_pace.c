@@ -45,7 +45,7 @@ void rb_js_api_pace_sender(struct rb_js_api *api, const struct rb_msg *msg)
     pace->until_ns =
         rb_min(rb_max(pace->until_ns, js->now_ns) + cost_ns, js->now_ns + AHEAD_NS_MAX);
     if (pace->until_ns > js->now_ns + BURST_NS) {
-        rb_js_brake_hold(js, &pace->gate, msg);
+        rb_js_gate_hold_sender(js, &pace->gate, msg);
         if (!rb_timer_armed(&pace->timed.timer)) {
             open_when_due(&pace->timed);
         }

@@ -540,7 +540,8 @@ void rb_js_group_yield(struct rb_js_group *group, enum rb_err err)
 
 /* ---------------------------------------------------------------- questions */
 
-/* True if more waits than a part of what the log writes in so many moments, or of half of what may wait. */
+/* The backlog's limit is what the log writes in `moment_count` moments, and at most half of what the group may hold.
+ * True if the backlog exceeds that limit divided by `part`. */
 static bool waits_beyond(const struct rb_js_group *group, uint32_t moment_count, uint32_t part)
 {
     const struct rb_js_group_options *const options = &group->options;

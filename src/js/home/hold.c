@@ -69,10 +69,10 @@ static void keep_message(struct rb_js_hold *hold, const struct rb_internal_sub *
     hold->bytes += held->bytes;
     rb_budget_adopt(js->budget, held->bytes);
     if (hold->bytes > GATE_BYTES / 8) { /* rule 3 */
-        rb_js_brake_hold_feeder(js, &hold->gate, msg);
+        rb_js_gate_hold_feeder(js, &hold->gate, msg);
     }
     if (hold->bytes > GATE_BYTES) {
-        rb_js_brake_hold(js, &hold->gate, msg);
+        rb_js_gate_hold_sender(js, &hold->gate, msg);
     }
 }
 

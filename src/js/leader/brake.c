@@ -42,7 +42,7 @@ bool rb_js_brake_refuses(const struct rb_js_stream *stream, const struct rb_msg 
 }
 
 /* False: the sender of `msg` cannot be held, or no gate is left, and the next message tries again. */
-static bool close_brake(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg)
+static bool close_gate(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg)
 {
     if (js->core->gates == NULL || msg->origin.kind == RB_ORIGIN_SERVER) {
         return false;
@@ -53,16 +53,16 @@ static bool close_brake(struct rb_js *js, struct rb_gate *gate, const struct rb_
     return gate->ticket != 0;
 }
 
-void rb_js_brake_hold_feeder(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg)
+void rb_js_gate_hold_feeder(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg)
 {
-    if (msg->origin.feeder != 0 && close_brake(js, gate, msg)) {
+    if (msg->origin.feeder != 0 && close_gate(js, gate, msg)) {
         (void)rb_feeders_hold(js->core, gate, RB_HOLD_STOP, &msg->origin);
     }
 }
 
-void rb_js_brake_hold(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg)
+void rb_js_gate_hold_sender(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg)
 {
-    if (close_brake(js, gate, msg)) {
+    if (close_gate(js, gate, msg)) {
         rb_gates_name(js->core->gates, gate->ticket, msg->origin.shard, msg->origin.cid);
         gate->shards |= UINT64_C(1) << msg->origin.shard;
     }
@@ -75,9 +75,9 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
     if (!is_behind(stream, msg->origin.feeder != 0 ? 2 : 1) || brake->still) {
         return;
     }
-    rb_js_brake_hold_feeder(js, &brake->gate, msg);
+    rb_js_gate_hold_feeder(js, &brake->gate, msg);
     if (must_stop_sender(stream, msg)) {
-        rb_js_brake_hold(js, &brake->gate, msg);
+        rb_js_gate_hold_sender(js, &brake->gate, msg);
     }
     if (brake->gate.ticket != 0 && rb_list_empty(&brake->link)) {
         brake->moved_ns = js->now_ns;

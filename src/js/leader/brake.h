@@ -46,6 +46,6 @@ void rb_js_brakes_turn(struct rb_js *js);
 uint64_t rb_js_brakes_due(const struct rb_js *js);
 
 /** Closes `gate`, and holds the sender of `msg` back until rb_feeders_release(). */
-void rb_js_brake_hold(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg);
+void rb_js_gate_hold_sender(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg);
 /** The same for the feeder of a `msg` that came over a link. The link's other messages go on. */
-void rb_js_brake_hold_feeder(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg);
+void rb_js_gate_hold_feeder(struct rb_js *js, struct rb_gate *gate, const struct rb_msg *msg);

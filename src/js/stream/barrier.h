@@ -16,8 +16,8 @@
  * 6. Work that outlasts the turn of its request meets other accounts in shared queues: those of the disk, the
  *    meta group, other homes and servers. Such a request needs some of its account's slots until it is freed.
  *    While it waits for them, the account's later requests are held behind it.
- * 7. When no slot has been free for RB_JS_SLOTS_FULL_NS, a new epoch begins, in which all are. So requests that wait
- *    for a server that is offline do not block their account.
+ * 7. If requests keep all slots for RB_JS_SLOTS_FULL_NS, they lose them: the queue begins a new epoch, and counts only
+ *    the slots taken in it. So requests that wait for an offline server do not block their account.
  */
 #pragma once
 
