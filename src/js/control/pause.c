@@ -31,7 +31,8 @@ void rb_js_pause_admit(struct rb_js_request *request,
                        void (*dispatch)(struct rb_js_request *request))
 {
     struct rb_list *const paused = &request->account->requests.paused;
-    if (rb_list_empty(paused) && pause_of(request->account, request->name) == NULL) {
+    if (request->lacks_memory ||
+        (rb_list_empty(paused) && pause_of(request->account, request->name) == NULL)) {
         dispatch(request);
     } else {
         request->after_pause = dispatch;

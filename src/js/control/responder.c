@@ -24,6 +24,7 @@
  * 9. A replica tells its own state only if no leader is to be expected, and it has applied all that it heard from the last one.
  *    One that is new, or has heard no leader since its start, may have nothing of a full stream.
  * 10. A planned change avoids the errors of rules 2 and 6: leader/succession.h for a stream, pass_on.c for the meta group.
+ * 11. A request that has found no memory waits for nothing. The leader refuses it at once; without one it gets no answer.
  */
 #include <string.h>
 
@@ -294,9 +295,26 @@ static bool follows_meta_lead(struct rb_js_request *request)
     return passing != RB_JS_PASSING_NONE;
 }
 
+/* Rule 11. */
+static void refuse_for_memory(struct rb_js_request *request)
+{
+    const enum responder_choice verdict = verdict_of(request);
+    if (verdict == OURS) {
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
+    } else if (verdict == THEIRS) {
+        rb_js_request_free(request);
+    } else {
+        rb_js_request_give_up(request);
+    }
+}
+
 static void poll_responder(struct rb_js_request *request)
 {
     if (follows_meta_lead(request) || hand_off(request)) {
+        return;
+    }
+    if (request->lacks_memory) {
+        refuse_for_memory(request);
         return;
     }
     bool waited = request->js->now_ns > request->since_ns, enough = waited_enough(request);

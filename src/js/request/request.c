@@ -208,7 +208,7 @@ struct rb_js_request *rb_js_request_receive(struct rb_js_account *account,
     struct rb_js_request *const refused = rb_js_request_create(account, endpoint, &bare);
     if (refused == NULL) {
         rb_js_request_dropped(account);
-    } else if (rb_js_in_cluster(account->js) && account->requests.count <= FEW_REQUESTS) {
+    } else if (rb_js_in_cluster(account->js)) {
         return refused;
     } else {
         rb_js_request_give_up(refused);

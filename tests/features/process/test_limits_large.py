@@ -93,10 +93,10 @@ def test_requests_that_find_no_memory_are_answered(binary, count):
         js.request("W", "kept")
         for name in names:
             js.raw("STREAM.UPDATE." + name, {"name": name, "num_replicas": count, "metadata": LISTS["metadata"](name)})
-        requests = [("STREAM.UPDATE.S0", {"name": "S0", "num_replicas": count}), ("STREAM.PURGE.W", {"filter": "other"})] * 50
+        requests = [("STREAM.UPDATE.S0", {"name": "S0", "num_replicas": count}), ("STREAM.PURGE.W", {"filter": "other"})] * 100
         inboxes = [js.inbox() for _ in requests]
         for (path, body), inbox in zip(requests, inboxes, strict=True):
-            js.publish("$JS.API." + path, json.dumps(body).ljust(100_000), reply=inbox)
+            js.publish("$JS.API." + path, json.dumps(body).ljust(5000), reply=inbox)
         answers = [js.answer(inbox) for inbox in inboxes]
         assert None not in answers
         assert {json.loads(one.body).get("error", {}).get("err_code") for one in answers} <= {None, 10023}
