@@ -6,8 +6,8 @@
  *    that one, and asks again.
  * 2. A fetch only saves waiting. If it fails, or its bytes are not the page's present ones, the page
  *    is read as for any other call (store_index.c), which also deals with damage.
- * 3. Fetches begin only while all of them would fit below the home's limit. At the limit a page
- *    could leave again before the get that waited has used it.
+ * 3. Fetches begin only while all of them would fit below the home's limit, and if the home
+ *    caches pages at all. Otherwise a page could leave again before the get that waited has used it.
  */
 #include "storage/store/store_opening.h"
 
@@ -20,7 +20,7 @@ struct store_fetch *rb_store_fetch(struct rb_msgstore *store, uint64_t seq, bool
 {
     struct rb_msgstore_home *home = store->home;
     uint32_t page;
-    if (!rb_index_needs_page(store->index, seq, &page) ||
+    if (!rb_index_needs_page(store->index, seq, &page) || home->index.cache_pages == 0 ||
         home->index.bytes + (uint64_t)STORE_FETCHES * RB_PAGE_BYTES > home->index.limit_bytes) {
         return NULL;
     }
