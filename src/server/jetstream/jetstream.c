@@ -718,11 +718,16 @@ uint64_t rb_jetstream_part_progress_ns(const struct rb_jetstream_part *part)
     return latest_ns;
 }
 
+void rb_jetstream_part_forget_disk_ops(struct rb_jetstream_part *part)
+{
+    rb_keying_forget(part->keying);
+}
+
 void rb_jetstream_part_destroy_homes(struct rb_jetstream_part *part)
 {
     take_no_frames(part);
     rb_chore_cancel(&part->tell); /* a simulated crash comes here without a close */
-    rb_keying_forget(part->keying);
+    rb_jetstream_part_forget_disk_ops(part);
     for (uint32_t i = 0; i < part->count; i++) {
         if (part->homes[i].js != NULL) {
             destroy_home(&part->homes[i]);

@@ -187,6 +187,8 @@ RB_MUST_CHECK enum rb_err rb_jetstream_part_create(struct rb_jetstream *jetstrea
 void rb_jetstream_part_destroy(struct rb_jetstream_part *part);
 /** The first half of that, for a simulated crash: the disks that the homes have used stay. */
 void rb_jetstream_part_destroy_homes(struct rb_jetstream_part *part);
+/** A simulated crash calls it for all parts first: the first home that ends frees the stream moves of all. */
+void rb_jetstream_part_forget_disk_ops(struct rb_jetstream_part *part);
 /** Begins a turn of the shard, at `now_ns` of the core's clock. */
 void rb_jetstream_part_begin(struct rb_jetstream_part *part, uint64_t now_ns);
 /** Handles completions, then runs a turn of each home. True if there was work. */

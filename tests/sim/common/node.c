@@ -375,6 +375,9 @@ void node_crash(struct node *node, bool lost_power)
         (lost_power ? rb_sim_disk_cut : rb_sim_disk_kill)(node->disks[i]);
     }
     for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {
+        rb_jetstream_part_forget_disk_ops(node->parts[i]);
+    }
+    for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {
         struct rb_js *js;
         for (uint32_t k = 0; (js = rb_jetstream_part_js(node->parts[i], k)) != NULL; k++) {
             stores[count++] = js->store_home;
