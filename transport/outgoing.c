@@ -23,10 +23,11 @@ bool rb_gather_pools_trim(struct rb_gather_pools *pools, uint32_t steps)
     return rb_pool_trim(&pools->small, steps) || rb_pool_trim(&pools->large, steps);
 }
 
+/* Also beyond the budget: when output has used the memory up, only a send frees some. */
 static struct rb_gather *acquire_gather(struct rb_gather_pools *pools, uint32_t count)
 {
     bool is_small = count <= RB_GATHER_SMALL;
-    struct rb_gather *gather = rb_pool_acquire(is_small ? &pools->small : &pools->large);
+    struct rb_gather *gather = rb_pool_acquire_forced(is_small ? &pools->small : &pools->large);
     if (gather != NULL) {
         gather->cap = is_small ? RB_GATHER_SMALL : RB_SEND_SLICES_MAX;
     }

@@ -164,6 +164,8 @@ void rb_pool_deinit(struct rb_pool *pool);
 bool rb_pool_trim(struct rb_pool *pool, uint32_t steps);
 /** Adds a slab; for rb_pool_acquire only. */
 bool rb_pool_grow(struct rb_pool *pool);
+/** As rb_pool_acquire, by rb_budget_force. NULL only when the system refuses. */
+void *rb_pool_acquire_forced(struct rb_pool *pool);
 
 /** Not zeroed. NULL when the budget is spent. */
 static inline void *rb_pool_acquire(struct rb_pool *pool)

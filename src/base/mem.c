@@ -322,9 +322,8 @@ void rb_pool_deinit(struct rb_pool *pool)
     pool->total_count = 0;
 }
 
-bool rb_pool_grow(struct rb_pool *pool)
+static bool add_slab(struct rb_pool *pool, struct rb_slab *slab)
 {
-    struct rb_slab *slab = rb_alloc(pool->budget, slab_bytes(pool));
     if (slab == NULL) {
         return false;
     }
@@ -339,6 +338,18 @@ bool rb_pool_grow(struct rb_pool *pool)
     }
     pool->total_count += pool->slab_objects;
     return true;
+}
+
+bool rb_pool_grow(struct rb_pool *pool)
+{
+    return add_slab(pool, rb_alloc(pool->budget, slab_bytes(pool)));
+}
+
+void *rb_pool_acquire_forced(struct rb_pool *pool)
+{
+    return pool->free != NULL || add_slab(pool, rb_alloc_forced(pool->budget, slab_bytes(pool)))
+               ? rb_pool_acquire(pool)
+               : NULL;
 }
 
 bool rb_pool_trim(struct rb_pool *pool, uint32_t steps)

@@ -20,7 +20,7 @@ unit_files = {
   'cluster': ['dedicated', 'dialer', 'discovery', 'members', 'renewal', 'replication', 'replication_frame', 'replication_login'],
   'core': ['accounts', 'buckets', 'churn', 'deliver', 'gates', 'interest', 'kinds', 'large', 'link', 'loads', 'mapping', 'memory', 'perms',
     'settle', 'stall', 'sublist', 'sublist_cache', 'sublist_memory', 'sublist_walk', 'throttle', 'trace', 'visit', 'watermark'],
-  'transport': ['dpdk_sender', 'mux', 'pipe_mux', 'pipe_threads', 'sim_net', 'transport_epoll', 'transport_pipe', 'transport_sim',
+  'transport': ['dpdk_sender', 'mux', 'outgoing', 'pipe_mux', 'pipe_threads', 'sim_net', 'transport_epoll', 'transport_pipe', 'transport_sim',
     'transport_uring', 'uring_bulk', 'uring_refused'],
   'js/doc': ['js_config', 'js_doc', 'js_errors'],
   'js/archive': ['js_archive', 's2'],
