@@ -13,9 +13,9 @@
 #define RB_RECV_BULK_BYTES 262144    /* the same for a connection that brings large payloads */
 #define RB_MAIL_BLOCK_BYTES 65536    /* one block of mail between two shards */
 #define RB_MAIL_BLOCKS_MAX 64        /* blocks in flight between two shards */
-#define RB_MAIL_LARGE_BYTES_MAX (4u << 20) /* of large payloads that go with these blocks */
-#define RB_MAIL_QUEUES_MAX 4096            /* queue groups that one record names */
-#define RB_MAIL_RECORDS_MAX 32768          /* records that wait for a shard before senders pause */
+#define RB_MAIL_BYTES_MAX (4u << 20) /* in these blocks, and of the payloads attached to them */
+#define RB_MAIL_QUEUES_MAX 4096      /* queue groups that one record names */
+#define RB_MAIL_RECORDS_MAX 32768    /* records that wait for a shard before senders pause */
 
 /** Before CONNECT: payload and pending output of one connection (docs/decisions/0005). */
 #define RB_UNKNOWN_PAYLOAD_MAX 4096

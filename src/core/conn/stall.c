@@ -9,7 +9,7 @@
 /* nats-server's floor: one read of 64 KiB, then 10 ms of waiting. */
 #define FLOOR_BYTES (64u << 10)
 #define FLOOR_NS UINT64_C(10000000)
-#define MAIL_BYTES ((uint64_t)RB_MAIL_BLOCKS_MAX * RB_MAIL_BLOCK_BYTES + RB_MAIL_LARGE_BYTES_MAX)
+#define MAIL_BYTES (UINT64_C(2) * RB_MAIL_BYTES_MAX) /* what a turn takes, and what follows it */
 #define ROUTE_BEHIND_BYTES (8u << 20)
 #define LINK_ALLOWANCE_BYTES (64u << 20) /* output, socket buffers and mail of a few servers */
 #define WINDOW_BYTES (1u << 20)

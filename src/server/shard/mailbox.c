@@ -23,6 +23,9 @@ enum rb_err rb_mail_init(struct rb_mail *mail, uint32_t shard_count)
         return RB_ERR_MEMORY;
     }
     memset(mail->boxes, 0, shard_count * sizeof(*mail->boxes));
+    for (uint32_t i = 0; i < shard_count; i++) {
+        mail->boxes[i].bytes_max = RB_MAIL_BYTES_MAX;
+    }
     return RB_OK;
 }
 
@@ -82,7 +85,7 @@ static void collect(const struct rb_mail *mail, struct rb_mail_box *box)
         rb_assert(pair->out_count > 0);
         pair->out_count--;
         pair->record_count -= block->record_count;
-        pair->attached_bytes -= block->attached_bytes;
+        pair->bytes -= block->len + block->attached_bytes;
         if (block->cap == RB_MAIL_BLOCK_BYTES && box->spare_count < SPARES + mail->count - 1) {
             block->next = box->spares;
             box->spares = block;
@@ -102,11 +105,11 @@ void rb_mail_trim(struct rb_mail *mail, uint32_t self)
     box->spare_count = 0;
 }
 
-static inline bool has_room(struct rb_mail *mail, const struct rb_mail_pair *pair, uint32_t to,
+static inline bool has_room(struct rb_mail *mail, const struct rb_mail_box *box, uint32_t to,
                             uint32_t blocks)
 {
-    return pair->out_count + blocks <= RB_MAIL_BLOCKS_MAX &&
-           pair->attached_bytes < RB_MAIL_LARGE_BYTES_MAX &&
+    const struct rb_mail_pair *const pair = &box->pairs[to];
+    return pair->out_count + blocks <= RB_MAIL_BLOCKS_MAX && pair->bytes < box->bytes_max &&
            (pair->record_count < mail->record_share ||
             atomic_load(&mail->boxes[to].record_count) < RB_MAIL_RECORDS_MAX);
 }
@@ -114,11 +117,11 @@ static inline bool has_room(struct rb_mail *mail, const struct rb_mail_pair *pai
 bool rb_mail_room(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t blocks)
 {
     struct rb_mail_box *box = &mail->boxes[from];
-    if (has_room(mail, &box->pairs[to], to, blocks)) {
+    if (has_room(mail, box, to, blocks)) {
         return true;
     }
     collect(mail, box);
-    return has_room(mail, &box->pairs[to], to, blocks);
+    return has_room(mail, box, to, blocks);
 }
 
 static void hand_over(struct rb_mail_pair *pair, struct rb_mail_box *consumer)
@@ -172,6 +175,7 @@ uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32
     uint8_t *out = block->data + block->len;
     block->len += len;
     block->record_count++;
+    pair->bytes += len;
     pair->record_count++;
     return out;
 }
@@ -188,7 +192,7 @@ void rb_mail_attach(struct rb_mail *mail, uint32_t from, uint32_t to, struct rb_
     }
     block->attached_tail = buf;
     block->attached_bytes += buf->cap;
-    pair->attached_bytes += buf->cap;
+    pair->bytes += buf->cap;
 }
 
 /* True when the shard slept; for all other producers it is awake from here on. */

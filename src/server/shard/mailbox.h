@@ -9,7 +9,7 @@
  * 2. A record never spans blocks; one larger than a block gets a block of its own size.
  * 3. Blocks belong to the producer; the consumer only reads and returns.
  * 4. Large payloads are not copied into blocks: an exported rb_buf is attached and changes its
- *    owner. RB_MAIL_LARGE_BYTES_MAX of them leave the producer no room either.
+ *    owner. A producer also has no room while records and attached payloads of its `bytes_max` are out.
  * 5. A consumer takes all its mail in one turn, and a block holds thousands of small records. So a
  *    producer also has no room while RB_MAIL_RECORDS_MAX records wait for the consumer and at least
  *    `record_share` of its own are out. The consumer wakes it when it returns those blocks.
@@ -44,8 +44,8 @@ struct rb_mail_block {
 /** What a producer has sent to one consumer. */
 struct rb_mail_pair {
     struct rb_mail_block *current;
-    uint64_t attached_bytes; /* of the blocks that are out, and of `current` */
-    uint32_t record_count;   /* likewise */
+    uint64_t bytes;        /* in and attached to the blocks that are out, and `current` */
+    uint32_t record_count; /* likewise */
     uint32_t out_count;
 };
 
@@ -59,6 +59,7 @@ struct rb_mail_box {
     /* The shard's own: */
     _Alignas(64) uint64_t unpublished; /* consumers that have got records since the last publish */
     uint64_t phase;                    /* for new blocks */
+    uint64_t bytes_max;                /* to each consumer; RB_MAIL_BYTES_MAX at first */
     struct rb_mail_block *spares;
     uint32_t spare_count;
     struct rb_mail_pair pairs[RB_SHARDS_MAX];

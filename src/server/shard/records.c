@@ -14,9 +14,10 @@
  */
 #include <time.h>
 
+#include "base/number.h"
 #include "base/steps.h"
 #include "core/account/share.h"
-#include "core/conn/conn.h"
+#include "core/conn/buffers.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/trace.h"
 #include "core/deliver/way.h"
@@ -29,6 +30,7 @@
 #define QUEUES_FEW 256
 #define WAIT_NS 100000
 #define FORWARD_BYTES offsetof(struct rb_forward, mark)
+#define MAIL_PARTS 8u      /* of free memory */
 #define ATTACH_BYTES 16384 /* payloads from here on are attached */
 
 enum mail_record_type {
@@ -629,8 +631,20 @@ static bool fits_all_mailboxes(struct rb_shard *shard, uint32_t blocks)
     return true;
 }
 
+/* A receiver takes all the mail that is under way before its gate can stop a publisher. So the mail of all shards must fit
+ * into free memory, or the receiver would be closed, also if it is a route. */
+static uint64_t mail_bytes_max(const struct rb_shard *shard)
+{
+    if (rb_buffers_are_ample(&shard->core)) {
+        return RB_MAIL_BYTES_MAX;
+    }
+    const uint64_t share = shard->core.budget->spare_bytes / MAIL_PARTS / shard->count;
+    return rb_min(rb_max(share, RB_MAIL_BLOCK_BYTES), RB_MAIL_BYTES_MAX);
+}
+
 bool rb_shard_look_for_room(struct rb_shard *shard)
 {
+    shard->options.shared->mail->boxes[shard->index].bytes_max = mail_bytes_max(shard);
     if (shard->core.mail_tight && fits_all_mailboxes(shard, TIGHT_BLOCKS)) {
         shard->core.mail_tight = false;
     }

@@ -129,6 +129,16 @@ static void take_all(struct rb_mail *mail, uint32_t from)
     }
 }
 
+TEST(room_ends_at_the_bytes_that_the_producer_allows)
+{
+    struct fixture *f = *state;
+    f->mail.boxes[1].bytes_max = UINT64_C(100) * SMALL_BYTES;
+    for (int round = 0; round < 2; round++) {
+        assert_int_equal(flood(&f->mail, 1), 100);
+        take_all(&f->mail, 1);
+    }
+}
+
 /* What all other shards send to one that is late fits into one turn; a lone sender gets the whole limit. */
 TEST_WITH(small_records_fit_into_a_turn, NULL, NULL)
 {
