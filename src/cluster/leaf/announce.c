@@ -241,16 +241,30 @@ static bool run_pass(struct rb_chore *chore, uint32_t steps)
     return pass_on(RB_CONTAINER(chore, struct rb_leaf_audience, chore), steps);
 }
 
-/* Ends the connections of the views: they would not know of the change. */
-static void lose_change(struct rb_leaf_audience *audience, uint32_t views)
+/* Ends all connections: they would not know of a change. */
+static void lose_change(struct rb_leaf_audience *audience)
 {
     (void)pass_on(audience, UINT32_MAX);
     for (uint32_t view = 0; view < VIEWS; view++) {
-        struct rb_list *conns = &audience->conns[view];
-        for (struct rb_list *item = conns->next; (views >> view & 1) != 0 && item != conns;
-             item = item->next) {
-            rb_conn_want_end(&RB_CONTAINER(item, struct rb_leaf, in_audience)->link.conn,
-                             RB_CLOSE_MEMORY, true);
+        RB_LIST_EACH (struct rb_leaf, leaf, &audience->conns[view], in_audience) {
+            rb_conn_want_end(&leaf->link.conn, RB_CLOSE_MEMORY, true);
+        }
+    }
+}
+
+/* For a change that the log has no memory for. */
+static void tell_at_once(struct rb_leaf_audience *audience, uint32_t views,
+                         const struct rb_interest_news *news)
+{
+    (void)pass_on(audience, UINT32_MAX);
+    for (uint32_t view = 0; view < VIEWS; view++) {
+        RB_LIST_EACH (struct rb_leaf, leaf, &audience->conns[view], in_audience) {
+            if ((views >> view & 1) != 0 &&
+                (news->entry == NULL || news->entry->origin != leaf->end.origin)) {
+                send(leaf, news->subject, news->queue,
+                     news->queue.len == 0 ? news->added
+                                          : weight_for(leaf, news->subject, news->queue));
+            }
         }
     }
 }
@@ -267,7 +281,7 @@ static void log_change(struct rb_leaf_audience *audience, uint32_t views,
     struct interest_update *change =
         room ? rb_alloc(core->budget, sizeof(*change) + news->subject.len + news->queue.len) : NULL;
     if (change == NULL) {
-        lose_change(audience, views);
+        tell_at_once(audience, views, news);
         return;
     }
     *change = (struct interest_update){ .but = news->entry == NULL ? NULL : news->entry->origin,
@@ -566,7 +580,7 @@ void rb_leaf_announce_mappings(struct rb_leaf *leaf)
     if (audience->settled_count != audience->account->settled_count) {
         audience->settled_count = audience->account->settled_count;
         if (!set_extras(audience)) {
-            lose_change(audience, (1u << VIEWS) - 1);
+            lose_change(audience);
         }
     }
 }
