@@ -38,6 +38,8 @@ struct rb_buf {
 
 struct rb_bufpool {
     struct rb_budget *budget;
+    /** This pool makes only the blocks that `first` refuses. May be NULL. */
+    struct rb_bufpool *first;
     struct rb_buf *free[RB_BUF_CLASSES];
     uint32_t free_count[RB_BUF_CLASSES];
     uint32_t free_count_max[RB_BUF_CLASSES]; /* above it a released block goes to the allocator */

@@ -141,6 +141,8 @@ struct rb_buf *rb_buf_acquire(struct rb_bufpool *pool, uint32_t cap_min)
     struct rb_buf *buf;
     if (class_index < RB_BUF_CLASSES && pool->free[class_index] != NULL) {
         buf = pop_free(pool, class_index);
+    } else if (pool->first != NULL && (buf = rb_buf_acquire(pool->first, cap_min)) != NULL) {
+        return buf;
     } else {
         class_index =
             wastes_short_memory(pool->budget, class_index, cap_min) ? RB_BUF_CLASSES : class_index;

@@ -146,6 +146,8 @@ struct rb_buffers {
     uint64_t waiting_bytes;       /* of this pass: input that waits only for the shard */
     uint64_t waiting_bytes_max;   /* of this pass: so much of that weighs nothing */
     uint64_t closing_weight;      /* of this pass; UINT64_MAX: it closes none */
+    struct rb_bufpool link_bufs;  /* of vital links: `bufs`, and beyond those `link_budget` */
+    struct rb_budget link_budget;
 };
 
 /** The feeders of a shard that receivers hold back by notices (conn/feeders.h). */

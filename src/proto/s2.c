@@ -183,10 +183,16 @@ void rb_s2_reader_init(struct rb_s2_reader *reader, struct rb_budget *budget)
     *reader = (struct rb_s2_reader){ .budget = budget, .block_max = RB_S2_BLOCK_MAX };
 }
 
+static struct rb_budget *budget_of(const struct rb_s2_reader *reader)
+{
+    return reader->fell_back ? reader->fallback : reader->budget;
+}
+
 static void free_buffers(struct rb_s2_reader *reader)
 {
-    rb_free(reader->budget, reader->in, reader->in_cap);
-    rb_free(reader->budget, reader->out, reader->out_cap);
+    rb_free(budget_of(reader), reader->in, reader->in_cap);
+    rb_free(budget_of(reader), reader->out, reader->out_cap);
+    reader->fell_back = false;
     reader->in = reader->out = NULL;
     reader->in_len = reader->in_cap = reader->in_at = reader->out_cap = 0;
 }
@@ -208,7 +214,7 @@ bool rb_s2_at_boundary(const struct rb_s2_reader *reader)
 }
 
 /* Room for `bytes` in a buffer that grows by doubling. */
-static bool reserve(struct rb_budget *budget, uint8_t **buffer, size_t *cap, size_t bytes)
+static bool reserve(struct rb_s2_reader *reader, uint8_t **buffer, size_t *cap, size_t bytes)
 {
     size_t grown = *cap < 4096 ? 4096 : *cap;
     while (grown < bytes) {
@@ -217,7 +223,14 @@ static bool reserve(struct rb_budget *budget, uint8_t **buffer, size_t *cap, siz
     if (grown == *cap) {
         return true;
     }
-    uint8_t *bigger = rb_realloc(budget, *buffer, *cap, grown);
+    uint8_t *bigger = rb_realloc(budget_of(reader), *buffer, *cap, grown);
+    const size_t held = reader->in_cap + reader->out_cap;
+    if (bigger == NULL && reader->fallback != NULL && !reader->fell_back &&
+        rb_budget_take(reader->fallback, held)) {
+        rb_budget_give(reader->budget, held);
+        reader->fell_back = true;
+        bigger = rb_realloc(reader->fallback, *buffer, *cap, grown);
+    }
     if (bigger == NULL) {
         return false;
     }
@@ -233,7 +246,7 @@ enum rb_err rb_s2_keep(struct rb_s2_reader *reader, struct rb_slice piece)
         memmove(reader->in, reader->in + reader->in_at, reader->in_len);
         reader->in_at = 0;
     }
-    if (!reserve(reader->budget, &reader->in, &reader->in_cap, reader->in_len + piece.len)) {
+    if (!reserve(reader, &reader->in, &reader->in_cap, reader->in_len + piece.len)) {
         return RB_ERR_MEMORY;
     }
     if (piece.len > 0) {
@@ -274,7 +287,7 @@ static enum rb_s2_next data_chunk(struct rb_s2_reader *reader, uint8_t type, str
             return bad_s2(reader, "block is too long");
         }
         bool fits = scratch != NULL && len <= scratch_bytes;
-        if (!fits && !reserve(reader->budget, &reader->out, &reader->out_cap, len)) {
+        if (!fits && !reserve(reader, &reader->out, &reader->out_cap, len)) {
             return bad_s2(reader, "not enough memory");
         }
         uint8_t *out = fits ? scratch : reader->out;

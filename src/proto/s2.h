@@ -27,6 +27,9 @@ bool rb_s2_decoded_len(struct rb_slice block, uint64_t *ret_len);
 /** Reads a stream that comes in pieces of any size. */
 struct rb_s2_reader {
     struct rb_budget *budget;
+    /** Counts the buffers when `budget` refuses them. NULL, unless the owner sets it. */
+    struct rb_budget *fallback;
+    bool fell_back;
     uint8_t *in, *out;
     size_t in_len, in_cap, in_at, out_cap;
     size_t block_max; /* RB_S2_BLOCK_MAX, unless the owner lowers it */

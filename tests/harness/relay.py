@@ -20,6 +20,7 @@ class Relay:
         self.accepted_count, self.returned_bytes = 0, 0  # the bytes have come from `to`
         self.flowing, self.stall_at = threading.Event(), None  # it stalls once, before it passes on the bytes `stall_at`
         self.delay_at = None  # once, the connection with these bytes alone waits for 0.3 s
+        self.pause_seconds = 0  # before each 64 KiB, or less
         self.flowing.set()
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -87,6 +88,8 @@ class Relay:
                     if self.delay_at and self.delay_at in data:
                         self.delay_at = None
                         timing.pause(0.3)
+                    if self.pause_seconds:
+                        timing.pause(self.pause_seconds)
                     self.flowing.wait()
                     self.returned_bytes += len(data) if source is far else 0
                     if self.mode == "swallows":

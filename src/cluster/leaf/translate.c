@@ -11,6 +11,7 @@
 #include "cluster/leaf/leaf_inside.h"
 
 #include "core/account/replies.h"
+#include "core/conn/buffers.h"
 #include "core/deliver/extension.h"
 #include "core/deliver/request_info.h"
 #include "core/deliver/trace.h"
@@ -154,7 +155,7 @@ static bool set_body(const struct crossing *c, const json_t *root)
     struct rb_msg *const msg = &c->to->msg;
     const size_t len = json_dumpb(root, NULL, 0, JSON_COMPACT);
     struct rb_buf *const buf =
-        rb_buf_acquire(&c->leaf->link.conn.core->bufs, (uint32_t)(msg->header_len + len));
+        rb_buf_acquire(rb_buffers_pool(&c->leaf->link.conn), (uint32_t)(msg->header_len + len));
     if (buf != NULL) {
         char *const body = mempcpy(buf->data, msg->payload.ptr, msg->header_len);
         buf->len = (uint32_t)(msg->header_len + json_dumpb(root, body, len, JSON_COMPACT));

@@ -4,6 +4,7 @@
 #include "cluster/link/dialer.h"
 #include "cluster/link/opening.h"
 #include "core/client/client.h"
+#include "core/conn/buffers.h"
 #include "core/conn/codec.h"
 #include "proto/encode.h"
 #include "ringbus/budget.h"
@@ -315,6 +316,7 @@ static struct rb_link *make_link(struct rb_link_port *port, struct rb_conn_id id
     port->use_count++;
     rb_conn_init(&link->conn, core, &conn_kind, id, peer);
     link->conn.type = port->type;
+    link->conn.vital = dialer != NULL || (port->type & RB_TYPE_LEAF) == 0;
     link->conn.account = rb_account_get(core, core->settings->policy->accounts[0].id);
     link->port = port;
     link->kind = dialer != NULL       ? dialer->kind->link
@@ -324,7 +326,7 @@ static struct rb_link *make_link(struct rb_link_port *port, struct rb_conn_id id
     link->dialer = dialer;
     link->dialled = dialer != NULL;
     link->compression = RB_COMPRESSION_ACCEPT;
-    rb_route_parser_init(&link->parser, &core->bufs);
+    rb_route_parser_init(&link->parser, rb_buffers_pool(&link->conn));
     link->parser.require_connect = link->kind == &rb_link_anonymous;
     link->parser.max_line = core->options.max_control_line * RB_ROUTE_LINE_FACTOR;
     rb_transport_set_user(core->transport, id, &link->conn);

@@ -7,6 +7,8 @@
 #include "core/conn/stall.h"
 #include "core/deliver/delivery.h"
 
+#define SPENT_PARTS 1024u /* with less of the budget left, it counts as spent */
+
 __attribute__((always_inline)) static inline bool write_msg(struct rb_conn *conn,
                                                             const struct rb_link_line *line,
                                                             const struct rb_msg *msg,
@@ -23,7 +25,9 @@ __attribute__((always_inline)) static inline bool write_msg(struct rb_conn *conn
         payload = rb_slice_of(payload.ptr + header_len, payload.len - header_len);
         header_len = 0;
     }
-    bool large = payload.len >= RB_REFERENCE_BYTES && msg->buf != NULL;
+    /* A block of another shard is counted beyond the budget, so only a copy keeps a vital link within its reserve. */
+    bool large = payload.len >= RB_REFERENCE_BYTES && msg->buf != NULL &&
+                 !(conn->vital && rb_budget_is_short(conn->core->budget, SPENT_PARTS));
     bytes += large ? 0 : payload.len + 2;
     uint8_t *out = rb_conn_reserve(conn, (uint32_t)bytes);
     if (out == NULL) {
@@ -63,7 +67,7 @@ write_delivery(struct rb_conn *conn, const struct rb_link_line *line, const stru
 {
     struct rb_budget *budget = conn->core->budget;
     size_t len = msg->reply.len + 1 + msg->shown.len;
-    uint8_t *reply = rb_alloc(budget, len);
+    uint8_t *reply = rb_alloc_forced(budget, len);
     if (reply == NULL) {
         return false;
     }

@@ -2,6 +2,7 @@
 #include "cluster/replication/replicator_inside.h"
 
 #include "base/duration.h"
+#include "core/conn/buffers.h"
 
 /** The channel of votes never has much to send: a broken link is noticed soon. */
 #define VOTES_PING_NS (2 * RB_SECOND_NS)
@@ -34,7 +35,7 @@ void rb_replication_link_init(struct rb_link *link, struct rb_replicator *home,
     struct rb_replication_link *self = rb_replication_link_of(link);
     self->home = home;
     self->source = source;
-    rb_frame_reader_init(&self->reader, &home->core->bufs);
+    rb_frame_reader_init(&self->reader, rb_buffers_pool(&self->link.conn));
     rb_list_append(&home->links, &link->conn.link_all);
 }
 

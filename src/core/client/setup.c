@@ -196,4 +196,5 @@ void rb_core_deinit(struct rb_core *core)
     rb_pool_deinit(&core->seg_pool);
     rb_pool_deinit(&core->leaf_entry_pool);
     rb_bufpool_deinit(&core->bufs);
+    rb_bufpool_deinit(&core->buffers.link_bufs);
 }

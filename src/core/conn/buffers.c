@@ -5,6 +5,7 @@
 #include "base/steps.h"
 #include "core/conn/codec.h"
 #include "core/conn/sockets.h"
+#include "core/conn/stall.h"
 
 #define MILLISECOND_NS UINT64_C(1000000)
 #define REST_NS (1000 * MILLISECOND_NS)
@@ -17,6 +18,8 @@
 #define GROWTH_FACTOR 4u  /* of an unfinished message, at one time */
 #define LARGE_INPUT_BYTES (32u << 10)
 #define UNDER_WAY_BYTES (4u << 20)
+#define LINK_RESERVE_PARTS 8u /* of the budget: so much input fits into the floors of all shards */
+#define LINK_RESERVE_BYTES_MIN (4u << 20)
 #define VISIT_STEPS 4u
 
 static const struct {
@@ -38,8 +41,8 @@ static void tell_buffers(const struct rb_core *core)
 {
     struct rb_budget_pool *const pool = core->budget->pool;
     const uint64_t told = budget_part(core)->buffer_bytes;
-    const uint64_t bytes =
-        rb_buffers_are_watched(core) ? core->bufs.used_bytes + core->buffers.other_bytes : 0;
+    const uint64_t blocks = core->bufs.used_bytes + core->buffers.link_bufs.used_bytes;
+    const uint64_t bytes = rb_buffers_are_watched(core) ? blocks + core->buffers.other_bytes : 0;
     if (rb_max(told, bytes) - rb_min(told, bytes) >= pool->chunk_bytes ||
         (told == 0) != (bytes == 0)) {
         budget_part(core)->buffer_bytes = bytes;
@@ -157,7 +160,8 @@ static struct backlog output_backlog(const struct rb_conn *conn)
     const uint64_t pending = rb_conn_pending(conn);
     const uint64_t age_ns = conn->core->now_ns - conn->send_started_ns;
     return (struct backlog){ .bytes = pending + conn->buffers.send_bytes,
-                             .still_ns = conn->sending  ? age_ns
+                             .still_ns = rb_stall_spares(conn) ? 0
+                                         : conn->sending       ? age_ns
                                          : pending == 0 ? age_ns - rb_min(age_ns, DELAYED_ACK_NS)
                                                         : 0 };
 }
@@ -298,6 +302,10 @@ void rb_buffers_init(struct rb_core *core)
     const struct rb_budget_pool *const pool = core->budget == NULL ? NULL : core->budget->pool;
     *buffers = (struct rb_buffers){ .grain_bytes = UINT32_MAX,
                                     .ample_bytes = pool == NULL ? 0 : pool->lendable_bytes / 2 };
+    buffers->link_budget.limit_bytes = rb_max(
+        pool == NULL ? 0 : pool->options.total_bytes / LINK_RESERVE_PARTS, LINK_RESERVE_BYTES_MIN);
+    buffers->link_bufs =
+        (struct rb_bufpool){ .budget = &buffers->link_budget, .first = &core->bufs };
     rb_list_init(&buffers->watched);
     rb_list_init(&buffers->due);
     rb_timer_init(&buffers->timer, RB_TIMER_BUFFERS);

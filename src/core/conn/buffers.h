@@ -11,6 +11,8 @@
  *    shard closes such clients only while many of them wait, on all shards together.
  * 5. While buffers are a small part of the budget, others have used it up. A message may then take
  *    as long to arrive as under RB_PRESSURE_CLOSES, since closing its client would free little.
+ * 6. A vital link carries the messages of strangers, so a flood must not close it (rb_stall_spares). When the budget
+ *    refuses it a block, it gets one from a reserve beside the budget, since a debt would take the reserve for applying.
  */
 #pragma once
 
@@ -33,6 +35,12 @@ enum rb_pressure rb_buffers_pressure(struct rb_core *core);
 bool rb_buffers_hold_input(struct rb_conn *conn);
 /** Schedules the next pass. Call at the end of a turn in which rb_buffers_are_watched(). */
 void rb_buffers_end_turn(struct rb_core *core);
+
+/** The pool for the connection's input and output. */
+static inline struct rb_bufpool *rb_buffers_pool(const struct rb_conn *conn)
+{
+    return conn->vital ? &conn->core->buffers.link_bufs : &conn->core->bufs;
+}
 
 static inline bool rb_buffers_are_watched(const struct rb_core *core)
 {

@@ -15,6 +15,7 @@
 
 #include <stdlib.h>
 
+#include "core/conn/buffers.h"
 #include "core/conn/codec_inside.h"
 #include "proto/http.h"
 #include "proto/proxy.h"
@@ -88,7 +89,7 @@ static bool grow_kept(struct rb_conn *conn, size_t bytes)
     if (cap > KEPT_SMALL && conn->core->large_bytes + cap > RB_UNKNOWN_LARGE_MAX) {
         return false;
     }
-    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, (uint32_t)cap);
+    struct rb_buf *buf = rb_buf_acquire(rb_buffers_pool(conn), (uint32_t)cap);
     if (buf == NULL) {
         return false;
     }
@@ -426,7 +427,7 @@ void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes)
         take_peer_bytes(conn, bytes);
         return;
     }
-    struct rb_buf *out = rb_buf_acquire(&conn->core->bufs, RB_CORE_SCRATCH);
+    struct rb_buf *out = rb_buf_acquire(rb_buffers_pool(conn), RB_CORE_SCRATCH);
     if (out == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;
@@ -542,7 +543,7 @@ void rb_codec_count(struct rb_conn *conn, bool counts)
                         sizeof(*codec) + codec->tls_bytes + cookies->jwt.len + cookies->user.len +
                             cookies->pass.len + cookies->token.len);
     conn->core->tls_bytes += counts ? codec->tls_bytes : -(uint64_t)codec->tls_bytes;
-    codec->reader.options.pool = &conn->core->bufs;
+    codec->reader.options.pool = rb_buffers_pool(conn);
 }
 
 void rb_codec_free(struct rb_conn *conn)

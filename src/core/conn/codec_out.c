@@ -8,6 +8,7 @@
 #include "core/conn/codec_inside.h"
 
 #include "base/number.h"
+#include "core/conn/buffers.h"
 #include "core/conn/segs.h"
 #include "ringbus/check.h"
 
@@ -21,7 +22,7 @@
 static struct rb_seg *append_codec_seg(struct rb_conn *conn, struct rb_buf *buf, bool own)
 {
     struct rb_codec *codec = conn->codec;
-    struct rb_seg *seg = rb_pool_acquire(&conn->core->seg_pool);
+    struct rb_seg *seg = rb_segs_acquire(conn);
     if (seg == NULL) {
         return NULL;
     }
@@ -37,7 +38,7 @@ static bool append_wire(struct rb_conn *conn, struct rb_slice bytes)
         struct rb_seg *tail = codec->wire_tail;
         if (tail == NULL || !tail->own || tail->buf->len == tail->buf->cap) {
             uint32_t cap = bytes.len < 1024 && tail == NULL ? 1024 : WIRE_BLOCK;
-            struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, cap);
+            struct rb_buf *buf = rb_buf_acquire(rb_buffers_pool(conn), cap);
             tail = buf == NULL ? NULL : append_codec_seg(conn, buf, true);
             if (tail == NULL) {
                 if (buf != NULL) {
@@ -228,8 +229,8 @@ static bool put_chunk(struct rb_conn *conn, const struct rb_slice *slices, uint3
                       size_t bytes)
 {
     struct rb_codec_s2 *s2 = conn->codec->s2;
-    struct rb_buf *buf =
-        rb_buf_acquire(&conn->core->bufs, (uint32_t)bytes + RB_S2_HEAD_BYTES + RB_S2_WRITE_EXTRA);
+    struct rb_buf *buf = rb_buf_acquire(rb_buffers_pool(conn),
+                                        (uint32_t)bytes + RB_S2_HEAD_BYTES + RB_S2_WRITE_EXTRA);
     if (buf == NULL) {
         return false;
     }
@@ -327,7 +328,8 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
     if (core->deflater == NULL && rb_ws_deflater_create(&core->deflater) != RB_OK) {
         return false;
     }
-    struct rb_buf *packed = rb_ws_deflate(core->deflater, &core->bufs, front.slices, front.count);
+    struct rb_buf *packed =
+        rb_ws_deflate(core->deflater, rb_buffers_pool(conn), front.slices, front.count);
     if (packed == NULL) {
         return false;
     }

@@ -7,6 +7,7 @@
  */
 #include "core/conn/codec_inside.h"
 
+#include "core/conn/buffers.h"
 #include "core/gates.h"
 #include "ringbus/check.h"
 
@@ -27,6 +28,7 @@ bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level)
         return false;
     }
     rb_s2_reader_init(&codec->s2->reader, core->budget);
+    codec->s2->reader.fallback = conn->vital ? &core->buffers.link_budget : NULL;
     codec->s2->level = level;
     return true;
 }
@@ -61,7 +63,7 @@ static void pass_block(struct rb_conn *conn, struct rb_slice block)
 void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
 {
     struct rb_s2_reader *reader = &conn->codec->s2->reader;
-    struct rb_buf *scratch = rb_buf_acquire(&conn->core->bufs, SCRATCH_BYTES);
+    struct rb_buf *scratch = rb_buf_acquire(rb_buffers_pool(conn), SCRATCH_BYTES);
     if (scratch == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;

@@ -5,6 +5,7 @@
  * events are stepped, further ones of the batch may point to the client.
  */
 #include "core/conn/codec_inside.h"
+#include "core/conn/buffers.h"
 #include "proto/http.h"
 #include "ringbus/check.h"
 
@@ -31,7 +32,7 @@ static void begin_frames(struct rb_conn *conn, const struct rb_ws_accept *accept
     struct rb_codec *codec = conn->codec;
     uint64_t message_max = 8 * (uint64_t)conn->core->options.max_payload;
     struct rb_ws_read_options options = {
-        .pool = &conn->core->bufs,
+        .pool = rb_buffers_pool(conn),
         .masked = masked,
         .deflate = accept->deflate,
         .binary = accept->mqtt,

@@ -91,6 +91,8 @@ struct rb_stall {
     uint64_t excused_bytes;           /* of its output, which do not count against its limit */
     uint64_t count;                   /* times that it held a publisher back */
     uint64_t free_ns; /* as a publisher: when the floor has caught up with its input */
+    uint32_t
+        unheld_bytes; /* of messages whose feeder it cannot hold, less what it has sent since */
 };
 
 /** A connection's part in buffers.h and sockets.h. */
@@ -221,6 +223,7 @@ struct rb_conn {
     bool implies_connect; /* it sent none, and waits for a callout as no_auth_user */
     bool told_ldm;        /* an INFO has said that the server is in lame duck mode */
     bool quiet;           /* a repeated attempt to connect: the log has the first one */
+    bool vital;           /* a route, a gateway or a link to a hub (buffers.h) */
     int8_t protocol;      /* of CONNECT; -1: neither 0 nor 1 */
     uint8_t pings_out;
     uint8_t

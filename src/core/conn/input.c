@@ -43,8 +43,7 @@ static bool reads_ahead(const struct rb_conn *conn)
 /* Invariant 2: keeps `input` for later and stops the transport. */
 static void hold_input(struct rb_conn *conn, struct rb_slice input)
 {
-    struct rb_core *core = conn->core;
-    struct rb_buf *buf = rb_buf_acquire(&core->bufs, (uint32_t)input.len);
+    struct rb_buf *buf = rb_buf_acquire(rb_buffers_pool(conn), (uint32_t)input.len);
     if (buf == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;

@@ -16,6 +16,7 @@
 #include "core/conn/codec.h"
 #include "core/conn/segs.h"
 #include "core/conn/sockets.h"
+#include "core/conn/stall.h"
 #include "ringbus/check.h"
 
 #define BLOCK_SMALL_BYTES 1024
@@ -24,7 +25,7 @@
 
 static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool own)
 {
-    struct rb_seg *seg = rb_pool_acquire(&conn->core->seg_pool);
+    struct rb_seg *seg = rb_segs_acquire(conn);
     if (seg == NULL) {
         return NULL;
     }
@@ -47,7 +48,7 @@ uint8_t *rb_conn_reserve(struct rb_conn *conn, uint32_t bytes)
                   ? BLOCK_LARGE_BYTES
                   : (uint32_t)rb_min(conn->pending_bytes / 8, BLOCK_LARGE_BYTES);
     }
-    struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, bytes > cap ? bytes : cap);
+    struct rb_buf *buf = rb_buf_acquire(rb_buffers_pool(conn), bytes > cap ? bytes : cap);
     if (buf == NULL) {
         return NULL;
     }
@@ -134,7 +135,8 @@ __attribute__((noinline)) static bool end_slow(struct rb_conn *conn)
     bool exceeds = pending > max + conn->stall.excused_bytes + conn->stall.window_bytes &&
                    !rb_conn_is_moving(conn);
     bool takes_rest = rb_budget_is_short(budget, 16) && pending > rb_budget_left(budget) &&
-                      pending > conn->core->options.max_payload + (uint64_t)RB_CONN_SEND_BYTES;
+                      pending > conn->core->options.max_payload + (uint64_t)RB_CONN_SEND_BYTES &&
+                      !rb_stall_spares(conn);
     if (rb_list_empty(&conn->buffers.link) && pending > RB_UNKNOWN_PENDING_MAX) {
         rb_buffers_watch(conn);
     }

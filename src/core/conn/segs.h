@@ -4,6 +4,13 @@
 
 #include "core/conn/conn.h"
 
+/** Not zeroed; NULL: no memory. A vital link always gets one, since it is small beside its block. */
+static inline struct rb_seg *rb_segs_acquire(const struct rb_conn *conn)
+{
+    struct rb_seg *const seg = rb_pool_acquire(&conn->core->seg_pool);
+    return seg == NULL && conn->vital ? rb_pool_acquire_forced(&conn->core->seg_pool) : seg;
+}
+
 static inline void rb_segs_append(struct rb_seg **head, struct rb_seg **tail, struct rb_seg *seg)
 {
     *(*tail == NULL ? head : &(*tail)->next) = seg;

@@ -88,6 +88,7 @@ void rb_stall_hold_window(struct rb_conn *receiver, const struct rb_msg *msg)
 void rb_stall_sent(struct rb_conn *receiver, uint64_t bytes)
 {
     struct rb_stall *const stall = &receiver->stall;
+    stall->unheld_bytes -= (uint32_t)rb_min(stall->unheld_bytes, bytes);
     if (stall->window_end > 0) {
         stall->window_end = (uint32_t)rb_min(stall->window_end - rb_min(bytes, stall->window_end),
                                              rb_conn_pending(receiver));
@@ -178,6 +179,11 @@ static void excuse(struct rb_conn *receiver, const struct rb_msg *msg, uint64_t 
     }
 }
 
+static size_t message_bytes(const struct rb_msg *msg)
+{
+    return msg->subject.len + msg->shown.len + msg->reply.len + msg->payload.len + LINE_BYTES;
+}
+
 void rb_stall_feeder(struct rb_conn *receiver, const struct rb_msg *msg, const struct rb_sub *sub)
 {
     const struct rb_core *const core = receiver->core;
@@ -186,9 +192,13 @@ void rb_stall_feeder(struct rb_conn *receiver, const struct rb_msg *msg, const s
         return; /* a peer that has not logged in holds nobody */
     }
     if (rb_msg_has_window(msg) && (sub == NULL || !only_watches(sub))) {
-        rb_stall_count_window(receiver, msg->subject.len + msg->shown.len + msg->reply.len +
-                                            msg->payload.len + LINE_BYTES);
+        rb_stall_count_window(receiver, message_bytes(msg));
         rb_stall_hold_window(receiver, msg);
+    }
+    const bool has_feeder = msg->origin.kind == RB_ORIGIN_CLIENT || msg->origin.feeder != 0;
+    if (!rb_msg_has_window(msg) && (!has_feeder || core->options.no_fast_producer_stall)) {
+        receiver->stall.unheld_bytes =
+            (uint32_t)rb_min(receiver->stall.unheld_bytes + message_bytes(msg), UINT32_MAX);
     }
     const uint64_t pending = rb_conn_pending(receiver);
     const enum rb_hold hold = hold_for(receiver, pending);
@@ -199,13 +209,18 @@ void rb_stall_feeder(struct rb_conn *receiver, const struct rb_msg *msg, const s
         pending > core->options.max_pending) {
         hold_link(receiver, hold, msg);
     }
-    if (!rb_msg_has_window(msg) &&
-        (msg->origin.kind == RB_ORIGIN_CLIENT || msg->origin.feeder != 0)) {
+    if (!rb_msg_has_window(msg) && has_feeder) {
         name_publisher(receiver, hold, &msg->origin);
         if (!rb_feeders_were_slowed(core, msg)) {
             excuse(receiver, msg, pending);
         }
     }
+}
+
+bool rb_stall_spares(const struct rb_conn *receiver)
+{
+    return receiver->vital && !stands_still(receiver) &&
+           receiver->stall.unheld_bytes <= RB_CONN_SEND_BYTES;
 }
 
 bool rb_stall_paces(struct rb_conn *publisher, size_t bytes)

@@ -34,6 +34,8 @@ void rb_stall_count_window(struct rb_conn *receiver, size_t bytes);
 void rb_stall_hold_window(struct rb_conn *receiver, const struct rb_msg *msg);
 /** Counts a send of `bytes` that has ended. */
 void rb_stall_sent(struct rb_conn *receiver, uint64_t bytes);
+/** True for a vital link whose sends end, and that can stop those who fill it. It is not closed to free memory. */
+bool rb_stall_spares(const struct rb_conn *receiver);
 /** Opens the gates of a receiver that has caught up, stands still, or ends. */
 void rb_stall_review(struct rb_conn *receiver);
 /**

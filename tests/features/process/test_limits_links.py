@@ -1,14 +1,17 @@
-"""A server with little memory, whose links bring more than fits."""
+"""A server with little memory, whose links bring or get more than fits."""
 
 import contextlib
+import os
+import re
 
 import pytest
 
-from harness import confined
+from harness import confined, js_servers
 from harness.checks import until
 from harness.configs import cluster_block
 from harness.jetstream import Js
-from harness.memory_loads import Loads
+from harness.memory_loads import MB, Loads, publish
+from harness.relay import Relay
 from harness.server import connect
 from harness.sites import Site
 
@@ -24,6 +27,10 @@ def route(ports, at, more=""):
 
 def gateway(ports, at):
     return 'gateway { name: G%d, listen: "127.0.0.1:%d", gateways: [{name: G%d, url: "nats://127.0.0.1:%d"}] }' % (at, ports[at], 1 - at, ports[1 - at])
+
+
+def leaf(ports, at):
+    return ('leafnodes { remotes: [{url: "nats://127.0.0.1:%d"}] }' if at == 0 else 'leafnodes { listen: "127.0.0.1:%d" }') % ports[1]
 
 
 def hub(site, binary):
@@ -122,3 +129,58 @@ def test_many_leaf_nodes(binary):
             check_logins(small)
             assert '"seq":1' in js.store("s")
         until("a leaf node gets in", lambda: join(site, 0) == b"PONG\r\n")
+
+
+class FullServer:
+    """A stream has taken the memory of `small`, but for some MiB. A subscriber on the linked server has room for all of "feed"."""
+
+    def __init__(self, site, binary, small_text, large_text, publisher_count):
+        own = 'jetstream { store_dir: "%s", max_mem: %s }\n'
+        large = site.node(binary, "large", own % (site.store("large"), "0") + 'max_pending: 512MB, write_deadline: "50s"\n' + large_text, "")
+        self.small = site.node(binary, "small", own % (site.store("small"), "1G") + "memory_budget: 156MB\n" + small_text, "")
+        near, self.far = site.enter_context(Loads(self.small.port)), site.enter_context(Loads(large.port))
+        self.publishers = [near.peer("in.%d" % at) for at in range(publisher_count)]
+        self.far.peer("feed")
+        self.writer, self.reader = site.enter_context(Js(self.small)), site.enter_context(Js(large))
+        self.reader.subscribe("stranger")
+        self.check_link()
+        js_servers.ask(self.writer, "STREAM.CREATE.S", {"name": "S", "storage": "memory", "max_bytes": 500 * MB})
+        assert near.fill(160) > 0
+
+    def check_link(self):
+        until("a message arrives", lambda: arrives(self.writer, self.reader, "stranger"))
+
+    def flood(self, size, megabytes):
+        """Ends when the server has taken all, or closed the publisher."""
+        self.far.send_together(self.publishers, publish("feed", os.urandom(size)) * (megabytes * MB // size))
+        for peer in self.publishers:
+            with contextlib.suppress(ConnectionError):
+                peer.flush()
+
+    def closed_links(self):
+        return re.findall(r"(?:connection|frames) closed: (Slow|Memory)", self.small.log())
+
+
+@pytest.mark.parametrize(("shards", "size"), [(1, 5000), (4, 5000), (4, 100_000), (4, MB)])
+@pytest.mark.parametrize("link", [route, gateway, leaf])
+def test_flood_at_a_full_server_closes_no_link(binary, link, shards, size):
+    with Site(2, shards) as site:
+        full = FullServer(site, binary, link(site.ports, 0), link(site.ports, 1), 100)
+        full.flood(size, 2)
+        full.check_link()
+        assert full.closed_links() == []
+        assert js_servers.ask(full.writer, "STREAM.PURGE.S")["purged"] > 0
+
+
+@pytest.mark.parametrize("fault", ["none", "stands still", "holds nobody"])
+def test_slow_link_of_a_full_server_stays_while_it_can_stop_its_publishers(binary, fault):
+    with Site(2) as site, Relay(site.ports[1]) as relay:
+        option = "no_fast_producer_stall: %s\n" % ("true" if fault == "holds nobody" else "false")
+        full = FullServer(site, binary, option + leaf([0, relay.port], 0), leaf(site.ports, 1), 1)
+        relay.pause_seconds = 0.004
+        if fault == "stands still":
+            relay.stall()
+        full.flood(5000, 40)
+        assert full.closed_links()[:1] == ([] if fault == "none" else ["Slow"])
+        assert not full.publishers[0].is_closed()
+        relay.mend()

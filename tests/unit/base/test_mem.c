@@ -288,6 +288,21 @@ TEST(buf_lives_until_its_last_count)
     rb_bufpool_deinit(&pool);
 }
 
+TEST(a_second_pool_makes_only_the_bufs_that_the_first_refuses)
+{
+    struct rb_budget budget = { .limit_bytes = 2000 }, reserve = { .limit_bytes = 2000 };
+    struct rb_bufpool first, second = { .budget = &reserve, .first = &first };
+    rb_bufpool_init(&first, &budget);
+    struct rb_buf *one = rb_buf_acquire(&second, 10), *two = rb_buf_acquire(&second, 10);
+    assert_ptr_equal(one->pool, &first);
+    assert_ptr_equal(two->pool, &second);
+    assert_null(rb_buf_acquire(&second, 10));
+    rb_buf_release(one);
+    rb_buf_release(two);
+    assert_int_equal(reserve.used_bytes, 0);
+    rb_bufpool_deinit(&first);
+}
+
 TEST(bufs_beyond_the_cache_are_freed)
 {
     struct rb_budget budget = { .limit_bytes = 0 };

@@ -248,6 +248,22 @@ TEST(blocks_of_four_mib_are_read)
     free(chunk);
 }
 
+TEST(a_reader_falls_back_when_its_budget_is_spent)
+{
+    static const uint8_t data[5000];
+    struct fixture *f = *state;
+    static struct rb_budget fallback = { .limit_bytes = 1 << 20 };
+    const uint64_t used = f->budget.used_bytes - f->reader.in_cap;
+    f->budget.limit_bytes = f->budget.used_bytes;
+    assert_int_equal(rb_s2_keep(&f->reader, rb_slice_of(data, sizeof(data))), RB_ERR_MEMORY);
+    f->reader.fallback = &fallback;
+    assert_int_equal(rb_s2_keep(&f->reader, rb_slice_of(data, sizeof(data))), RB_OK);
+    assert_int_equal(f->budget.used_bytes, used);
+    assert_int_equal(fallback.used_bytes, f->reader.in_cap);
+    rb_s2_reader_deinit(&f->reader);
+    assert_int_equal(fallback.used_bytes, 0);
+}
+
 TEST(an_idle_reader_holds_no_memory)
 {
     static uint8_t data[5000], chunk[sizeof(data) + RB_S2_WRITE_EXTRA], scratch[100];
