@@ -6,6 +6,7 @@
  * 2. Each replica of a mirror answers for an origin that is missing or offline.
  * 3. A mirror of an external stream never takes the name of a local one.
  * 4. Where only a leader answers, one that has given its lead away goes on until the next listens, by read after write.
+ *    The heir of an object store begins in the same way before it leads.
  */
 #include <stdio.h>
 #include <string.h>
@@ -66,6 +67,13 @@ static bool answers(const struct rb_js_stream *stream)
     return stream->config->allow_direct && (rb_js_stream_leads(stream) || !leader_only);
 }
 
+/* Rule 4. */
+static bool listens(const struct rb_js_stream *stream)
+{
+    return answers(stream) ||
+           (stream->config->allow_direct && stream->traits.objects && stream->heir != NULL);
+}
+
 static void take_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
                           struct rb_slice key, const struct rb_msg *msg)
 {
@@ -88,9 +96,9 @@ static bool on_direct_get(struct rb_account *account, void *ctx, const struct rb
         return true;
     }
     rb_js_stream_works(stream, 0, msg->from);
-    const bool has_led =
+    const bool is_deputy =
         stream->config->allow_direct && !answers(stream) && direct->key.len == stream->name.len;
-    if ((stream->read_after_write || has_led) && stream->group.replica != NULL) {
+    if ((stream->read_after_write || is_deputy) && stream->group.replica != NULL) {
         rb_js_confirm_get(&direct->confirm, stream, direct->key, msg, take_deferred);
     } else if (!rb_js_defer(stream, direct->key, msg, take_deferred)) {
         rb_js_direct_request(stream, subject_behind(direct, msg->subject), msg);
@@ -314,7 +322,7 @@ enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
     }
     stream->reads = true;
     rb_js_direct_stand_in(stream);
-    if (!answers(stream)) {
+    if (!listens(stream)) {
         close_for(api, stream, false);
         return RB_OK;
     }
@@ -323,7 +331,7 @@ enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
 
 void rb_js_direct_follow(struct rb_js_stream *stream)
 {
-    if (stream->reads && !answers(stream) && !rb_js_handover_waits(stream) &&
+    if (stream->reads && !listens(stream) && !rb_js_handover_waits(stream) &&
         !rb_js_direct_withdraw(stream)) {
         close_for(stream->account->api, stream, false);
     }
@@ -333,7 +341,7 @@ enum rb_err rb_js_directs_reopen(struct rb_js_account *account)
 {
     enum rb_err err = RB_OK;
     RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
-        if (err == RB_OK && stream->reads && answers(stream)) {
+        if (err == RB_OK && stream->reads && listens(stream)) {
             err = open_direct(account->api, stream, false);
         }
         stand_in(stream);

@@ -3,6 +3,7 @@
  *   JOINS --a fence--> HOLDS --STATE--> FLUSHES --a fence--> AWAITS --leads--> OPENS --consumers are open--> SERVES
  *
  * The second fence is for the copies of pulls and requests that the giver has taken: a leader would take them again.
+ * It also tells all servers that the heir answers direct gets, before the giver may stop and withdraw from them.
  */
 #include <stdio.h>
 #include <string.h>
@@ -187,6 +188,14 @@ static bool take_diverted(struct rb_account *account, void *ctx, const struct rb
 
 /* ---------------------------------------------------------------- the giver's state */
 
+static void open_reads(struct rb_js_stream *stream)
+{
+    const struct rb_js_group_status status = rb_js_group_status(&stream->group);
+    if (stream->config->allow_direct && status.voter && status.caught_up && !status.damaged) {
+        (void)stream->account->js->api.direct_open(stream); /* or when it leads */
+    }
+}
+
 /* Pieces may come in any order. */
 void rb_js_heir_take_state(struct rb_js_stream *stream, const struct rb_js_succession_note *note)
 {
@@ -209,6 +218,7 @@ void rb_js_heir_take_state(struct rb_js_stream *stream, const struct rb_js_succe
         heir->sealed_index = note->numbers[0];
         heir->has_pulls = note->numbers[1] != 0;
         heir->given_ns = js->now_ns;
+        open_reads(stream);
         advance(heir, FLUSHES);
     }
 }

@@ -14,6 +14,7 @@ import pytest
 
 from harness import js_servers, timing
 from harness.checks import until
+from harness.relay import Relay
 
 MINUTE = 60 * 10**9
 WINDOW = 200
@@ -68,12 +69,17 @@ def publish(js):
     assert seqs == sorted(seqs)
 
 
+def expect_first(js, inboxes):
+    answers = [js.answer(inbox, js_servers.LOST) for inbox in inboxes]
+    assert {one and (one.status or one.body) for one in answers} == {b"first"}
+
+
 def get(js):
     inboxes = [js.inbox() for _ in range(WINDOW)]
     for inbox in inboxes:
         js.publish("b", "x")
         js.publish("$JS.API.DIRECT.GET.S", '{"seq":1}', reply=inbox)
-    assert {js.answer(inbox, js_servers.LOST).body for inbox in inboxes} == {b"first"}
+    expect_first(js, inboxes)
 
 
 def ask(js):
@@ -110,6 +116,34 @@ def test_object_lookups(cluster):
     cluster.add("OBJ_B", subjects=["$O.B.>"], allow_direct=True, max_msgs_per_subject=1)
     cluster.wait_met(accounts=["app"])
     during(cluster, cluster.names, [put_and_look_up], lambda: [step_down(cluster, "OBJ_B") for _ in range(24)])
+
+
+@pytest.mark.timed
+def test_direct_gets_outlast_a_leader_that_stops(binary):
+    """No follower answers for an object store, and the heir's subscription reaches the third server late."""
+    def look_up(js):
+        inboxes = [js.inbox() for _ in range(WINDOW)]
+        for inbox in inboxes:  # an answer that is delayed must not hide the gap
+            js.publish("$JS.API.DIRECT.GET.OBJ_B.$O.B.M.x", b"", reply=inbox)
+            timing.pause(0.005)
+        expect_first(js, inboxes)
+
+    with js_servers.prepared(binary, 3) as cluster, Relay(cluster.ports[1]) as route:
+        cluster["n2"].configure(routes=[0]).start()
+        cluster["n3"].configure(routes=[0, "127.0.0.1:%d" % route.port]).start()
+        cluster.wait_met(cluster.nodes[1:], ["app", "other", "sys"])  # before n1 tells them their own addresses
+        cluster.start("n1").wait_whole()
+        cluster.add("OBJ_B", subjects=["$O.B.>"], allow_direct=True)
+        if cluster.settled("OBJ_B", 3)[0] != "n1":
+            cluster.done("STREAM.LEADER.STEPDOWN.OBJ_B", {"placement": {"preferred": "n1"}})
+        until("the lead of n1", lambda: cluster.settled("OBJ_B", 3)[0] == "n1")
+        with cluster.connect(name="n1") as js:
+            js.store("$O.B.M.x", "first")
+        until("the end of a former leader's gets", lambda: "GET.OBJ_B" not in str(cluster["n1"].page("/routez?subs=1")))
+        cluster.wait_met(accounts=["app"])
+        route.delay_at = b"DIRECT.GET.OBJ_B.> "
+        during(cluster, ["n2", "n3"], [look_up], cluster["n1"].stop)
+        assert route.delay_at is None, "no subscription was late"
 
 
 @pytest.mark.timed
