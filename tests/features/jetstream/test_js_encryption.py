@@ -143,8 +143,12 @@ def test_a_changed_page_is_never_served(binary):
             assert "is corrected" in server.log() and "fails authentication" in server.log(), server.log()
 
 
-def is_ready(server):
-    return not server.ailment()
+def expect_progress(server):
+    """Pages wait for a start of up to two seconds, and a fast disk converts in less."""
+    server.process.send_signal(signal.SIGSTOP)
+    timing.pause(2)
+    server.process.send_signal(signal.SIGCONT)
+    assert "encrypting: 0 of" in server.ailment(), "/healthz does not report the conversion"
 
 
 @pytest.mark.timed
@@ -159,7 +163,8 @@ def test_a_conversion_may_end_at_any_time(binary):
         for turn, keys in enumerate([ONE, ONE, AFTER_ONE, ONE, ONE, AFTER_ONE, ONE]):
             server = server_of(binary, store, keys).spawn()
             assert server.wait_line(lambda line: "crypting: 0 of" in line or servers.READY in line), server.log()
-            assert turn > 0 or not is_ready(server), "the server is healthy while it converts its store"
+            if turn == 0:
+                expect_progress(server)
             timing.pause(draw.random() * 0.1 * turn)
             server.stop(signal.SIGKILL if turn % 2 else signal.SIGTERM)
             assert turn > 0 or servers.READY not in server.log(), "SIGTERM has not ended the conversion"
