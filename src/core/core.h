@@ -158,6 +158,7 @@ struct rb_feeders {
     struct rb_timer timer;
     uint64_t salt;     /* 0: not drawn yet */
     uint32_t openings; /* of gates, when `all` was looked at */
+    bool watches;      /* all gates, for a window that has come from another shard */
 };
 
 struct rb_core {

@@ -14,6 +14,7 @@
 struct rb_gates {
     uint32_t shard_count, free_bytes;
     _Atomic uint32_t openings;
+    _Atomic uint64_t watchers; /* a bit for each shard */
     /* [shard][ALL_OF_SHARD] number of closings and openings; odd: closed. */
     _Atomic uint32_t *turns;
     _Atomic uint64_t *tickets; /* [shard][TICKETS] gate << 32 | turn */
@@ -92,6 +93,21 @@ void rb_gates_open(struct rb_gates *gates, uint64_t ticket)
     rb_assert(rb_gates_is_closed(gates, ticket));
     atomic_store_explicit(&gates->turns[ticket >> 32], (uint32_t)ticket + 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&gates->openings, 1, memory_order_release); /* invariant 3 */
+}
+
+void rb_gates_watch(struct rb_gates *gates, uint32_t shard, bool watches)
+{
+    if (watches) {
+        atomic_fetch_or(&gates->watchers, UINT64_C(1) << shard);
+    } else {
+        atomic_fetch_and(&gates->watchers, ~(UINT64_C(1) << shard));
+    }
+}
+
+uint64_t rb_gates_watchers(struct rb_gates *gates)
+{
+    /* A write, so that a shard which begins to watch later sees the opening. */
+    return atomic_fetch_or(&gates->watchers, 0);
 }
 
 static _Atomic uint64_t *entry_of(const struct rb_gates *gates, uint32_t shard, uint64_t cid)

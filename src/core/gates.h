@@ -51,6 +51,10 @@ bool rb_gates_is_closed(const struct rb_gates *gates, uint64_t ticket);
  * named.
  */
 void rb_gates_open(struct rb_gates *gates, uint64_t ticket);
+/** A shard that waits for a gate which has not named it watches all gates. It checks the gate after this call. */
+void rb_gates_watch(struct rb_gates *gates, uint32_t shard, bool watches);
+/** Returns the shards that watch, as bits. Call after rb_gates_open(), and wake them, too. */
+uint64_t rb_gates_watchers(struct rb_gates *gates);
 /** Makes `cid`, a client of `shard`, wait for `ticket`, unless it waits for another closed gate. */
 void rb_gates_name(struct rb_gates *gates, uint64_t ticket, uint32_t shard, uint64_t cid);
 /** Returns the ticket that `cid` of `shard` waits for; 0: none that is closed. */

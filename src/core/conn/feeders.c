@@ -78,7 +78,8 @@ void rb_feeders_release(struct rb_core *core, struct rb_gate *gate)
         return;
     }
     rb_gates_open(core->gates, gate->ticket);
-    const uint64_t others = gate->shards & ~(UINT64_C(1) << core->options.shard_index);
+    const uint64_t others = (gate->shards | rb_gates_watchers(core->gates)) &
+                            ~(UINT64_C(1) << core->options.shard_index);
     for (uint64_t rest = others; rest != 0; rest &= rest - 1) {
         rb_transport_wake(core->transport, (uint32_t)__builtin_ctzll(rest));
     }
@@ -252,6 +253,10 @@ void rb_feeders_review(struct rb_core *core)
 {
     struct rb_feeders *const feeders = &core->feeders;
     if (feeders->held.count == 0) {
+        if (feeders->watches) {
+            feeders->watches = false;
+            rb_gates_watch(core->gates, core->options.shard_index, false);
+        }
         return;
     }
     const uint32_t openings = rb_gates_openings(core->gates); /* before the gates are checked */
@@ -302,8 +307,39 @@ void rb_window_init(struct rb_window *window, struct rb_account *account,
 {
     const uint32_t id = request == NULL ? 0 : rb_feeders_id(account->core, request);
     rb_list_init(&window->link);
+    window->ticket = 0;
     window->feeder = RB_FEEDER_WINDOW |
                      (id != 0 ? id : salted_id(account->core, rb_slice_hash(subject), account->id));
+}
+
+static struct held_feeder *find_held_window(const struct rb_core *core,
+                                            const struct rb_window *window)
+{
+    return find_held(core, (struct feeder_key){ .id = window->feeder & RB_FEEDER_ID });
+}
+
+void rb_window_leave(struct rb_core *core, struct rb_window *window)
+{
+    const struct held_feeder *const held = find_held_window(core, window);
+    if (held != NULL) {
+        window->ticket = rb_gates_is_closed(core->gates, held->stop.ticket) ? held->stop.ticket
+                                                                            : held->pace.ticket;
+    }
+    rb_window_cancel(window);
+}
+
+void rb_window_arrive(struct rb_core *core, struct rb_window *window)
+{
+    if (window->ticket == 0) {
+        return;
+    }
+    const struct rb_feeder_notice notice = { .ticket = window->ticket,
+                                             .since_ns = core->now_ns,
+                                             .id = window->feeder & RB_FEEDER_ID };
+    window->ticket = 0;
+    core->feeders.watches = true;
+    rb_gates_watch(core->gates, core->options.shard_index, true);
+    rb_feeders_notice(core, &notice);
 }
 
 bool rb_window_wait(struct rb_core *core, struct rb_window *window)
@@ -311,8 +347,7 @@ bool rb_window_wait(struct rb_core *core, struct rb_window *window)
     if (rb_window_waits(window)) {
         return true;
     }
-    struct held_feeder *const held =
-        find_held(core, (struct feeder_key){ .id = window->feeder & RB_FEEDER_ID });
+    struct held_feeder *const held = find_held_window(core, window);
     if (held != NULL) {
         rb_list_append(&held->windows, &window->link);
     }

@@ -13,6 +13,7 @@
  * 3. If several receivers hold one feeder, its shard watches the gate of the one that has been behind for longest.
  *    Whenever any gate of the node opens, the other receivers name the feeder again.
  * 4. A peer lets a feeder go on unless this server repeats the HOLD.
+ * 5. A full window that moves to another shard goes on waiting for its gate.
  */
 #pragma once
 
@@ -36,6 +37,7 @@ struct rb_window {
     struct rb_list link; /* not empty while it is full */
     void (*opened)(void *ctx);
     void *ctx;
+    uint64_t ticket; /* of the gate that holds it, while it moves; else 0 */
     uint32_t feeder; /* for the origin of its messages */
 };
 
@@ -85,6 +87,10 @@ static inline void rb_window_cancel(struct rb_window *window)
 {
     rb_list_remove(&window->link);
 }
+/** Invariant 5: takes the window out of its shard. */
+void rb_window_leave(struct rb_core *core, struct rb_window *window);
+/** Invariant 5: call on the new shard, before rb_window_is_full(). Does nothing for a window that has not left. */
+void rb_window_arrive(struct rb_core *core, struct rb_window *window);
 /** The slow part of rb_window_is_full(). */
 bool rb_window_wait(struct rb_core *core, struct rb_window *window);
 /** True if the consumer must wait for the receiver. The core calls `opened` when it may go on. */

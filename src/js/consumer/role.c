@@ -100,7 +100,7 @@ void rb_js_consumers_leave(struct rb_js_stream *stream, struct rb_list *timers)
         struct rb_js_consumer_leader *const leader = consumer->leader;
         leader->look |= leader->watch != NULL; /* its next run watches again */
         rb_js_consumer_unwatch(consumer);
-        rb_js_consumer_cancel_windows(consumer);
+        rb_js_consumer_move_windows(consumer, rb_window_leave);
         rb_msgstore_forget(&leader->wait);
         rb_list_remove(&consumer->link);
         rb_wheel_park(&stream->account->js->wheel, &leader->alarm.timer, timers);
@@ -111,6 +111,7 @@ void rb_js_consumers_resume(struct rb_js_stream *stream)
 {
     RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
         if (consumer->opened) {
+            rb_js_consumer_move_windows(consumer, rb_window_arrive);
             rb_js_consumer_ready(consumer);
         }
     }

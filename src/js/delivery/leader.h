@@ -119,8 +119,9 @@ bool rb_js_group_name_valid(struct rb_slice name);
 /** True if a client listens to the deliver subject of such a consumer. */
 bool rb_js_consumer_heard(const struct rb_js_stream *stream,
                           const struct rb_js_consumer_config *config);
-/** Ends the waits for windows, which belong to the shard. */
-void rb_js_consumer_cancel_windows(struct rb_js_consumer *consumer);
+/** For a move: calls rb_window_leave() or rb_window_arrive() for each of the consumer's windows. */
+void rb_js_consumer_move_windows(struct rb_js_consumer *consumer,
+                                 void (*step)(struct rb_core *core, struct rb_window *window));
 /** Stops watching interest in the deliver subject. */
 void rb_js_consumer_unwatch(struct rb_js_consumer *consumer);
 /** Watches interest in the deliver subject, and checks who listens now. */

@@ -91,10 +91,12 @@ void rb_js_consumer_init_window(struct rb_js_consumer *consumer, struct rb_windo
     rb_window_init(window, consumer->stream->account->account, request, subject);
 }
 
-void rb_js_consumer_cancel_windows(struct rb_js_consumer *consumer)
+void rb_js_consumer_move_windows(struct rb_js_consumer *consumer,
+                                 void (*step)(struct rb_core *core, struct rb_window *window))
 {
-    rb_window_cancel(&consumer->leader->window);
+    struct rb_core *const core = rb_js_consumer_js(consumer)->core;
+    step(core, &consumer->leader->window);
     RB_LIST_EACH (struct rb_js_pull, pull, &consumer->leader->pulls, link) {
-        rb_window_cancel(&pull->window);
+        step(core, &pull->window);
     }
 }

@@ -209,10 +209,7 @@ static void stopped_worker_holds_no_other(struct world *w)
     EXPECT(held > 0 && held <= UNDER_WAY_COUNT);
     pull_all(other, "");
     AWAIT(other->count >= COUNT - UNDER_WAY_COUNT, 1000);
-    if (!seed_moves_clients(
-            w->seed.number)) {              /* each move lets a few messages into a full window */
-        AWAIT(other->count == COUNT, 3000); /* after their ack wait */
-    }
+    AWAIT(other->count == COUNT, 3000); /* after their ack wait */
     EXPECT(w->totals->closed_receivers == 0);
 }
 
