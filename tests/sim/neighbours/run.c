@@ -224,6 +224,11 @@ static void stopped_watcher_holds_no_consumer(struct world *w)
     watcher->bytes_per_ms = 0;
     pull_all(receiver, "");
     AWAIT(receiver->count == COUNT, 2000);
+    if (seed_moves_clients(w->seed.number)) {
+        /* max_pending does not count what gathers during a move, so write_deadline may have to close it. */
+        w->strangers_talk = false;
+        AWAIT(w->totals->closed_receivers > 0, 31000);
+    }
     EXPECT(w->totals->closed_receivers == 1);
 }
 
