@@ -171,7 +171,8 @@ static void log_in(struct rb_gateway *gateway, const struct rb_info *info)
                                                    .takes_origin = info->ringbus_version.len > 0 &&
                                                                    info->leaf_origin,
                                                    .traces = info->proto >= PROTO_TRACES };
-    rb_holds_begin(&link->holds, link->conn.core, rb_info_protocol(info));
+    link->protocol = rb_info_protocol(info);
+    rb_holds_begin(&link->holds, link->conn.core, link->protocol);
     memcpy(gateway->about.server_id, link->peer_id, sizeof(link->peer_id));
     memcpy(gateway->about.server_name, link->peer_name, sizeof(link->peer_name));
     rb_link_send_connect(link, &connect, true);

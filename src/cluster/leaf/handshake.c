@@ -302,7 +302,7 @@ static void start(struct rb_leaf *leaf)
     uint64_t first_ns = FIRST_PING_NS + rb_env_below(core->env, FIRST_PING_NS / 5);
     uint64_t interval_ns = rb_leafs_options(leaf->leafs)->ping_interval_ns;
     drop_doc(leaf);
-    rb_holds_begin(&leaf->link.holds, core, leaf->protocol);
+    rb_holds_begin(&leaf->link.holds, core, leaf->link.protocol);
     conn->quiet = false;
     rb_conn_make_label(conn);
     rb_conn_log(conn, RB_LOG_INF, "Leafnode connection created for account: %.*s - Remote: %s",
@@ -378,7 +378,7 @@ static void join_dialled(struct rb_leaf *leaf)
     } else if (join(leaf, account, rb_leaf_domain_of(info), info->remote_account)) {
         rb_remote_discover(leaf, info);
         leaf->translates = rb_account_is_system(account);
-        leaf->protocol = rb_info_protocol(info);
+        leaf->link.protocol = rb_info_protocol(info);
         leaf->remote_is_system = info->acc_is_sys;
         rb_remote_bind(leaf, rb_leaf_binding(leaf, info));
         rb_remote_connected(leaf);
@@ -569,7 +569,7 @@ static void join_accepted(struct rb_leaf *leaf, struct rb_account *account)
         leaf->translates = rb_account_is_system(account) &&
                            !(rb_protocol_has(connect->ringbus_protocol, RB_FEATURE_BINDINGS) &&
                              connect->ringbus_system);
-        leaf->protocol = connect->ringbus_protocol;
+        leaf->link.protocol = connect->ringbus_protocol;
         rb_leaf_tell_binding(leaf);
         answer_connect(leaf, account);
         start(leaf);

@@ -61,7 +61,6 @@ struct rb_leaf {
     struct rb_leaf_end end;
     struct rb_leaf_seat seat;
     struct rb_watermark mark; /* counts if this is a spoke */
-    uint32_t protocol;        /* the peer's */
     /* announce.c */
     struct rb_leaf_audience *audience;
     struct rb_list in_audience, in_origin;

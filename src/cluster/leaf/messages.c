@@ -79,7 +79,7 @@ static bool check_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
         rb_leaf_refuse_loop(leaf, conn->account);
         return false;
     }
-    if (rb_exempt_passes_permissions(op->subject, leaf->protocol)) {
+    if (rb_exempt_passes_permissions(op->subject, leaf->link.protocol)) {
         return op->queue.len == 0; /* also beyond max_subs: it is not sent again */
     }
     enum rb_leaf_permit permit = for_loops ? RB_LEAF_PERMITTED

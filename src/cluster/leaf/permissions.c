@@ -221,7 +221,7 @@ bool rb_leaf_may_announce(struct rb_leaf *leaf, struct rb_slice subject)
 {
     if (rb_slice_starts(subject, RB_S(RB_LEAF_LOOP_PREFIX)) ||
         rb_slice_starts(subject, RB_S("_GR_.")) ||
-        rb_exempt_passes_permissions(subject, leaf->protocol)) {
+        rb_exempt_passes_permissions(subject, leaf->link.protocol)) {
         return true;
     }
     if ((leaf->keeps & RB_LEAF_TAKES_API) != 0 && rb_slice_starts(subject, RB_S("$JS.API.")) &&

@@ -111,6 +111,7 @@ struct rb_link {
     /* What the peer says of itself, in CONNECT or INFO. */
     char peer_id[RB_LINK_TEXT_MAX], peer_name[RB_LINK_TEXT_MAX], peer_cluster[RB_LINK_TEXT_MAX];
     bool peer_cluster_dynamic;
+    uint32_t protocol; /* proto/protocol.h; of a route, gateway or leaf node connection */
     struct rb_lane_hello hello;
     struct rb_route_parser parser;
 };

@@ -183,10 +183,10 @@ static void start(struct rb_route *route, const struct rb_info *info)
     link->conn.headers = info->headers;
     route->peer.traces = info->headers && info->proto >= PROTO_TRACES;
     route->peer.ringbus = info->ringbus_version.len > 0;
-    route->peer.protocol = rb_info_protocol(info);
-    rb_holds_begin(&link->holds, link->conn.core, route->peer.protocol);
-    route->mark.diverts = rb_protocol_has(route->peer.protocol, RB_FEATURE_SUCCESSION);
-    if (!rb_protocol_has(route->peer.protocol, RB_FEATURE_MARKED_REPEATS)) {
+    link->protocol = rb_info_protocol(info);
+    rb_holds_begin(&link->holds, link->conn.core, link->protocol);
+    route->mark.diverts = rb_protocol_has(link->protocol, RB_FEATURE_SUCCESSION);
+    if (!rb_protocol_has(link->protocol, RB_FEATURE_MARKED_REPEATS)) {
         atomic_store(&link->conn.core->account_table->unmarked_repeats, true);
     }
     if (info->jetstream && !route->peer.ringbus && route->id.slot == 0 &&

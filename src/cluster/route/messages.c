@@ -76,7 +76,7 @@ __attribute__((noinline)) static bool send_flagged(struct rb_route *route,
     if ((msg->flags & RB_MSG_REFUSED) != 0) {
         queues[count++] = RB_REFUSING_QUEUE;
     } else if ((msg->flags & RB_MSG_HANDOVER) == 0) {
-        if (rb_protocol_has(route->peer.protocol, RB_FEATURE_ONLY_QUEUE)) {
+        if (rb_protocol_has(route->link.protocol, RB_FEATURE_ONLY_QUEUE)) {
             queues[count++] = RB_ONLY_QUEUE;
         }
     } else if (!to_leader || (msg->flags & RB_MSG_CONTESTED) != 0) {
@@ -104,7 +104,7 @@ static bool send_msg(struct rb_route *route, struct rb_account *account, const s
         return false;
     }
     return (msg->flags & (RB_MSG_HANDOVER | RB_MSG_QUEUES_ONLY)) != 0 &&
-                   rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES)
+                   rb_protocol_has(route->link.protocol, RB_FEATURE_HANDOVER_QUEUES)
                ? send_flagged(route, account, msg, line)
                : rb_link_send_msg(&route->link, account, &line, msg);
 }
@@ -256,17 +256,17 @@ void rb_route_deliver(struct rb_route *route, const struct rb_route_op *op)
                           .hint = &route->link.conn.hint };
     rb_link_read_msg(&route->link, account, op, &msg);
     msg.origin.peer = (uint8_t)route->id.ref.peer;
-    if (!rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES)) {
+    if (!rb_protocol_has(route->link.protocol, RB_FEATURE_HANDOVER_QUEUES)) {
         msg.flags |= RB_MSG_UNCHECKED;
     }
     for (uint32_t i = 0;
-         rb_protocol_has(route->peer.protocol, RB_FEATURE_HANDOVER_QUEUES) && i < op->queue_count;
+         rb_protocol_has(route->link.protocol, RB_FEATURE_HANDOVER_QUEUES) && i < op->queue_count;
          i++) {
         msg.flags |= rb_slice_equal(op->queues[i], RB_REFUSING_QUEUE)  ? RB_MSG_REFUSED
                      : rb_slice_equal(op->queues[i], RB_LEADING_QUEUE) ? RB_MSG_CONTESTED
                                                                        : 0;
     }
-    if (op->queue_count > 1 && rb_protocol_has(route->peer.protocol, RB_FEATURE_ONLY_QUEUE) &&
+    if (op->queue_count > 1 && rb_protocol_has(route->link.protocol, RB_FEATURE_ONLY_QUEUE) &&
         rb_slice_equal(op->queues[op->queue_count - 1], RB_ONLY_QUEUE)) {
         msg.flags |= RB_MSG_QUEUES_ONLY;
         way.queue_count--;

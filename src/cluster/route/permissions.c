@@ -71,7 +71,7 @@ bool rb_route_may_import(const struct rb_route *route, struct rb_slice subject)
 {
     struct rb_routes *const routes = route->routes;
     return !rb_routes_options(routes)->has_import ||
-           rb_exempt_passes_permissions(subject, route->peer.protocol) ||
+           rb_exempt_passes_permissions(subject, route->link.protocol) ||
            (perms_of(routes) != NULL && rb_perms_publish(routes->perms, subject));
 }
 
@@ -79,7 +79,7 @@ bool rb_route_may_export(const struct rb_route *route, struct rb_slice subject)
 {
     struct rb_routes *const routes = route->routes;
     return !rb_routes_options(routes)->has_export ||
-           rb_exempt_passes_permissions(subject, route->peer.protocol) ||
+           rb_exempt_passes_permissions(subject, route->link.protocol) ||
            (perms_of(routes) != NULL &&
             rb_perms_subscribe(routes->perms, subject, RB_S("")) != RB_SUB_DENIED);
 }

@@ -60,8 +60,7 @@ struct rb_route {
     uint64_t account_bit;       /* its bit (dedicated.h) */
     struct {
         bool ringbus;
-        bool traces; /* it traces messages itself */
-        uint32_t protocol;
+        bool traces;  /* it traces messages itself */
         bool is_back; /* it has left and has other routes, as of `changes` of the members */
         uint64_t changes;
         uint64_t export;                          /* hash of its permissions */
