@@ -48,7 +48,7 @@ bool rb_gates_is_paced(uint64_t ticket);
 bool rb_gates_is_closed(const struct rb_gates *gates, uint64_t ticket);
 /**
  * Opens a gate, on the thread that closed it. The caller then wakes the shards with clients that it
- * named.
+ * named, and those of rb_gates_watchers().
  */
 void rb_gates_open(struct rb_gates *gates, uint64_t ticket);
 /** A shard that waits for a gate which has not named it watches all gates. It checks the gate after this call. */

@@ -5,8 +5,8 @@
  *    its readers the latest value.
  * 2. Each replica of a mirror answers for an origin that is missing or offline.
  * 3. A mirror of an external stream never takes the name of a local one.
- * 4. Where only a leader answers, one that has given its lead away goes on until the next listens, by read after write.
- *    The heir of an object store begins in the same way before it leads.
+ * 4. Where only the leader answers, a planned change leaves no gap: the former leader answers until the next one
+ *    listens, and the heir of an object store answers before it leads. Both confirm each answer by read after write.
  */
 #include <stdio.h>
 #include <string.h>

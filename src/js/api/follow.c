@@ -74,7 +74,7 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
         has_all(follower, stream, &status) && stream->config->allow_direct && !status.damaged;
     if (reads && !stream->reads) {
         (void)!rb_js_direct_open(stream); /* without memory the others answer */
-    } else if (stream->reads && (!status.voter || status.damaged || !status.caught_up)) {
+    } else if (stream->reads && !rb_js_group_may_serve_reads(&status)) {
         stream->reads = false;
         rb_js_direct_close(stream);
     }

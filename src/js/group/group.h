@@ -274,6 +274,11 @@ struct rb_js_group_status {
     bool changing; /* the last change of members is not committed: another leader may not have it */
 };
 struct rb_js_group_status rb_js_group_status(const struct rb_js_group *group);
+
+static inline bool rb_js_group_may_serve_reads(const struct rb_js_group_status *status)
+{
+    return status->voter && status->caught_up && !status->damaged;
+}
 /**
  * The `i`th member; false: there are fewer. Only the leader knows what they have confirmed. A group with
  * local commit has no list of members.

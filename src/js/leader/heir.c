@@ -191,7 +191,7 @@ static bool take_diverted(struct rb_account *account, void *ctx, const struct rb
 static void open_reads(struct rb_js_stream *stream)
 {
     const struct rb_js_group_status status = rb_js_group_status(&stream->group);
-    if (stream->config->allow_direct && status.voter && status.caught_up && !status.damaged) {
+    if (stream->config->allow_direct && rb_js_group_may_serve_reads(&status)) {
         (void)stream->account->js->api.direct_open(stream); /* or when it leads */
     }
 }
