@@ -27,6 +27,18 @@ struct rb_payment rb_bucket_pay(struct rb_bucket *bucket, uint64_t now_ns, uint6
     }
 }
 
+bool rb_bucket_try_pay(struct rb_bucket *bucket, uint64_t now_ns, uint64_t cost_ns)
+{
+    uint64_t full_ns = atomic_load(&bucket->full_ns);
+    while (rb_max(full_ns, now_ns) + cost_ns <= now_ns + RB_BUCKET_BURST_NS) {
+        if (atomic_compare_exchange_weak(&bucket->full_ns, &full_ns,
+                                         rb_max(full_ns, now_ns) + cost_ns)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void rb_bucket_refund(struct rb_bucket *bucket, uint64_t unused_ns)
 {
     uint64_t full_ns = atomic_load(&bucket->full_ns);
@@ -147,8 +159,8 @@ static void sweep_idle(struct rb_bucket_table *table, uint64_t now_ns)
     for (uint32_t i = 0; i < SWEPT_PER_RELEASE && table->idle_count > 0; i++) {
         struct rb_buckets *const buckets = first_idle(table);
         if (table->idle_count > RB_BUCKETS_IDLE_MAX ||
-            rb_max(buckets->of[RB_RATE_MSGS].full_ns, buckets->of[RB_RATE_BYTES].full_ns) <=
-                now_ns) {
+            (buckets->of[RB_RATE_MSGS].full_ns <= now_ns &&
+             buckets->of[RB_RATE_BYTES].full_ns <= now_ns && buckets->unearned.full_ns <= now_ns)) {
             free_idle(table, buckets);
         } else {
             rb_list_remove(&buckets->idle_link);

@@ -43,6 +43,8 @@ static inline uint64_t rb_bucket_cost_ns(uint64_t rate, uint32_t amount)
  */
 struct rb_payment rb_bucket_pay(struct rb_bucket *bucket, uint64_t now_ns, uint64_t cost_ns,
                                 uint64_t turn_ns);
+/** Pays `cost_ns` only if the payer need not wait, and returns whether it has. */
+bool rb_bucket_try_pay(struct rb_bucket *bucket, uint64_t now_ns, uint64_t cost_ns);
 void rb_bucket_refund(struct rb_bucket *bucket, uint64_t unused_ns);
 /** A higher rate than the last one shortens the debt in proportion, and does not refill the bucket. */
 void rb_bucket_set_rate(struct rb_bucket *bucket, uint64_t now_ns, uint64_t rate);
@@ -57,6 +59,7 @@ struct rb_bucket_owner {
 /** The buckets of one owner. */
 struct rb_buckets {
     struct rb_bucket of[RB_RATE_UNITS];
+    struct rb_bucket unearned; /* invariant 6 of conn/throttle.h */
     /* The table's, under its lock: */
     struct rb_bucket_owner owner;
     struct rb_list idle_link;

@@ -303,6 +303,7 @@ static void start(struct rb_leaf *leaf)
     uint64_t interval_ns = rb_leafs_options(leaf->leafs)->ping_interval_ns;
     drop_doc(leaf);
     rb_holds_begin(&leaf->link.holds, core, leaf->link.protocol);
+    leaf->end.has_markers = rb_protocol_has(leaf->link.protocol, RB_FEATURE_LOOKALIKE_MARKERS);
     conn->quiet = false;
     rb_conn_make_label(conn);
     rb_conn_log(conn, RB_LOG_INF, "Leafnode connection created for account: %.*s - Remote: %s",

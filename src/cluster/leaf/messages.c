@@ -8,6 +8,7 @@
 #include "core/account/perms.h"
 #include "core/account/replies.h"
 #include "core/client/identity.h"
+#include "core/conn/throttle.h"
 #include "core/deliver/letter_guard.h"
 #include "core/deliver/request_info.h"
 #include "core/deliver/service.h"
@@ -161,6 +162,9 @@ static bool write_msg(struct rb_conn *conn, const struct rb_msg *msg, const stru
         const struct rb_slice reply = rb_reply_plain(msg->reply);
         if (conn->perms != NULL && !rb_perms_publish(conn->perms, reply)) {
             rb_conn_allow_response(conn, reply);
+        }
+        if (conn->throttle != NULL) {
+            rb_throttle_earn(conn, reply);
         }
     }
     return rb_link_send_msg(&leaf->link, conn->account, &line, msg);

@@ -2,6 +2,7 @@
 #include "cluster/link/link.h"
 
 #include "cluster/link/dialer.h"
+#include "cluster/link/interest.h"
 #include "cluster/link/opening.h"
 #include "core/client/client.h"
 #include "core/conn/buffers.h"
@@ -250,6 +251,7 @@ static void end(struct rb_link *link)
     }
     link->kind->end(link);
     rb_holds_end(&link->holds, link->conn.core);
+    rb_link_end_interest(link);
     rb_route_parser_deinit(&link->parser);
     if (link->dialer != NULL) {
         rb_dialer_lose(link->dialer);

@@ -11,6 +11,7 @@
 #include "core/account/account_inside.h"
 
 #include "core/account/bindings.h"
+#include "core/account/exempt.h"
 #include "core/account/leaf_interest.h"
 #include "base/steps.h"
 #include "core/account/mapping.h"
@@ -299,7 +300,7 @@ static bool try_free(struct rb_account *account)
     return true;
 }
 
-/* Looks at each unlisted part; again after a pause while one is still in use. */
+/* Looks at each part; again after a pause while an unlisted one is still in use. */
 static bool sweep_some(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_core *core = RB_CONTAINER(chore, struct rb_core, sweep);
@@ -309,6 +310,9 @@ static bool sweep_some(struct rb_chore *chore, uint32_t steps)
             return true;
         }
         rb_steps_take(1);
+        if (account != NULL && core->unmarked_link_count == 0) {
+            rb_account_unmark_unknown(account);
+        }
         if (account != NULL && account->id != RB_ACCOUNT_NONE && account->policy == NULL &&
             !try_free(account)) {
             rb_wheel_arm(&core->wheel, &core->sweep_timer, core->now_ns + SWEEP_NS);
@@ -352,6 +356,7 @@ void rb_accounts_deinit(struct rb_core *core)
             core->hooks.account_down(core->hooks.ctx, account);
         }
         drop_responses(account);
+        rb_account_unmark_unknown(account);
         uint32_t steps = UINT32_MAX;
         while (!rb_imports_drop(account, &account->imports, &steps)) {
             steps = UINT32_MAX;

@@ -12,25 +12,15 @@
 #define EXEMPT_ACCOUNTS_MAX 4 /* on a message's way */
 #define EXEMPT_SUBJECT_MAX RB_INTEREST_ASK_MAX
 
-/* True if a token from `position` on is no wildcard. */
-static bool has_name_from(struct rb_slice pattern, uint32_t position)
-{
-    struct rb_tokens tokens = rb_tokens_over(pattern);
-    struct rb_slice token;
-    for (uint32_t at = 1; rb_tokens_next(&tokens, &token); at++) {
-        if (at >= position && !rb_token_is_star(token) && !rb_token_is_tail(token)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* For a subject, and for the patterns with which JetStream listens: they name a stream, or have the whole API. */
+/* For a subject, and for the patterns with which JetStream and its imports listen. */
 static enum rb_exempt_kind exempt_kind_of(struct rb_slice pattern)
 {
-    const bool acks = rb_slice_starts(pattern, RB_S("$JS.ACK."));
-    if (acks || rb_slice_starts(pattern, RB_S("$JS.FC."))) {
-        return !has_name_from(pattern, 3) ? RB_EXEMPT_NONE : acks ? RB_EXEMPT_ACK : RB_EXEMPT_FLOW;
+    if (rb_slice_starts(pattern, RB_S("$JS.ACK."))) {
+        /* Two servers would keep each other's markers alive through a nats-server. */
+        return rb_slice_starts(pattern, RB_S(RB_MARKER_PREFIX)) ? RB_EXEMPT_NONE : RB_EXEMPT_ACK;
+    }
+    if (rb_slice_starts(pattern, RB_S("$JS.FC."))) {
+        return RB_EXEMPT_FLOW;
     }
     if (!rb_reserved_js_api(pattern)) {
         return RB_EXEMPT_NONE;
@@ -38,10 +28,12 @@ static enum rb_exempt_kind exempt_kind_of(struct rb_slice pattern)
     const bool has_domain = !rb_slice_starts(pattern, RB_S("$JS.API."));
     const struct rb_slice pulls = has_domain ? RB_S("$JS.*.API.CONSUMER.MSG.NEXT.*.*")
                                              : RB_S("$JS.API.CONSUMER.MSG.NEXT.*.*");
-    return rb_token_is_tail(rb_subject_token(pattern, 3 + has_domain)) ||
-                   (rb_subject_subset(pattern, pulls) && has_name_from(pattern, 6 + has_domain))
-               ? RB_EXEMPT_PULL
-               : RB_EXEMPT_NONE;
+    return rb_subject_overlap(pattern, pulls) ? RB_EXEMPT_PULL : RB_EXEMPT_NONE;
+}
+
+bool rb_exempt_is_js_pattern(struct rb_slice pattern)
+{
+    return exempt_kind_of(pattern) != RB_EXEMPT_NONE;
 }
 
 /* NULL: the subscription is a connection's, or a shadow. */
@@ -52,22 +44,31 @@ static const struct rb_internal_sub *internal_of(const struct rb_sub *sub)
                : RB_CONTAINER(sub, const struct rb_internal_sub, sub);
 }
 
-enum rb_exempt_kind rb_exempt_lookalike_kind(struct rb_slice subject, const struct rb_sub *sub)
+enum rb_exempt_kind rb_exempt_marker_for(const struct rb_core *core, struct rb_slice subject,
+                                         const struct rb_sub *sub)
 {
+    const enum rb_exempt_kind kind =
+        subject.ptr[0] == '$' ? exempt_kind_of(subject) : RB_EXEMPT_NONE;
+    if (kind == RB_EXEMPT_NONE) {
+        return kind;
+    }
     /* A leaf node announces its own markers, but a stream import need not cover them. */
-    if (subject.ptr[0] != '$' || (sub->flags & (RB_SUB_LEAF | RB_SUB_SHADOW)) == RB_SUB_LEAF) {
-        return RB_EXEMPT_NONE;
+    if ((sub->flags & (RB_SUB_LEAF | RB_SUB_SHADOW)) == RB_SUB_LEAF) {
+        return sub->end->has_markers ? RB_EXEMPT_NONE : RB_EXEMPT_UNKNOWN;
     }
     /* Of the server's own subscriptions, those with `imports` are the subjects of streams. */
-    return internal_of(sub) == NULL || internal_of(sub)->imports ? exempt_kind_of(subject)
-                                                                 : RB_EXEMPT_NONE;
+    const struct rb_internal_sub *const internal = internal_of(sub);
+    return internal == NULL || internal->imports  ? kind
+           : internal->take == core->take_request ? RB_EXEMPT_UNKNOWN
+                                                  : RB_EXEMPT_NONE;
 }
 
 struct rb_slice rb_exempt_marker_subject(enum rb_exempt_kind kind)
 {
     static const char *const subjects[] = { [RB_EXEMPT_ACK] = RB_MARKER_PREFIX "ack",
                                             [RB_EXEMPT_FLOW] = RB_MARKER_PREFIX "flow",
-                                            [RB_EXEMPT_PULL] = RB_MARKER_PREFIX "pull" };
+                                            [RB_EXEMPT_PULL] = RB_MARKER_PREFIX "pull",
+                                            [RB_EXEMPT_UNKNOWN] = RB_MARKER_PREFIX "unknown" };
     return rb_slice_text(subjects[kind]);
 }
 
@@ -152,8 +153,7 @@ static void see_marker(void *ctx, struct rb_slice pattern)
     search->found |= rb_slice_equal(pattern, search->subject);
 }
 
-/* Invariant 2. */
-static bool has_lookalike(struct rb_account *account, enum rb_exempt_kind kind)
+static bool has_marker(struct rb_account *account, enum rb_exempt_kind kind)
 {
     struct marker_search search = { .subject = rb_exempt_marker_subject(kind),
                                     .found = account->markers[kind] != NULL };
@@ -167,7 +167,7 @@ static bool has_lookalike(struct rb_account *account, enum rb_exempt_kind kind)
 static struct receivers find_receivers(struct rb_account *account, struct rb_slice subject)
 {
     struct receivers found = { .core = account->core, .kind = exempt_kind_of(subject) };
-    found.has_others = found.kind != RB_EXEMPT_NONE && has_lookalike(account, found.kind);
+    found.has_others = found.kind != RB_EXEMPT_NONE && has_marker(account, found.kind);
     see_match(&found, rb_account_match(account, subject, NULL), see_sub);
     if (!found.has_others && (found.kind != RB_EXEMPT_NONE || found.import != NULL)) {
         see_match(&found, rb_leaf_interest_match(account, subject), see_leaf);
@@ -175,6 +175,13 @@ static struct receivers find_receivers(struct rb_account *account, struct rb_sli
                                see_pattern, &found);
     }
     return found;
+}
+
+/* Invariant 4. Each server of a cluster has its own routes, so the marker of a peer says nothing about them. */
+static bool may_reach_unknown(struct rb_account *account, struct rb_slice subject)
+{
+    return atomic_load(&account->record->unmarked_link_shards) > 0 ||
+           (rb_account_wanted_beyond(account, subject) && has_marker(account, RB_EXEMPT_UNKNOWN));
 }
 
 /* A mapping with weights draws anew for the delivery. Each target is still as likely here as there, so
@@ -199,29 +206,36 @@ static struct rb_slice exported_subject(const struct rb_service_import *import,
                                                                         out, EXEMPT_SUBJECT_MAX));
 }
 
-bool rb_is_exempt(struct rb_account *account, struct rb_slice subject, struct rb_slice payload,
-                  uint32_t header_len)
+enum rb_exemption rb_exemption_of(struct rb_account *account, struct rb_slice subject,
+                                  struct rb_slice payload, uint32_t header_len)
 {
     if (payload.len > RB_EXEMPT_BYTES_MAX ||
         (!rb_slice_starts(subject, RB_S("$JS.")) && account->mappings == NULL &&
          account->imports.service_count == 0)) {
-        return false;
+        return RB_COUNTS;
     }
     uint8_t texts[EXEMPT_ACCOUNTS_MAX][2][EXEMPT_SUBJECT_MAX];
+    enum rb_exemption best = RB_IS_FREE;
     for (uint32_t i = 0; i < EXEMPT_ACCOUNTS_MAX && account != NULL; i++) {
         subject = mapped_subject(account, subject, texts[i][0]);
         if (subject.len == 0 || subject.len > EXEMPT_SUBJECT_MAX ||
             !rb_subject_valid_literal(subject)) {
-            return false;
+            return RB_COUNTS;
         }
         const struct receivers found = find_receivers(account, subject);
-        if (found.has_others || found.import == NULL) {
-            return !found.has_others &&
-                   is_body_of(found.kind,
-                              rb_slice_of(payload.ptr + header_len, payload.len - header_len));
+        if (found.has_others) {
+            return RB_COUNTS;
+        }
+        if (may_reach_unknown(account, subject)) {
+            best = RB_IS_FREE_IF_EARNED;
+        }
+        if (found.import == NULL) {
+            const struct rb_slice body =
+                rb_slice_of(payload.ptr + header_len, payload.len - header_len);
+            return is_body_of(found.kind, body) ? best : RB_COUNTS;
         }
         subject = exported_subject(found.import, subject, texts[i][1]);
         account = rb_account_get(account->core, found.import->to);
     }
-    return false;
+    return RB_COUNTS;
 }

@@ -9,6 +9,9 @@
  *    subscription of such a form, it also subscribes to the marker subject of that kind. That interest
  *    reaches all shards and servers ahead of the lookalike's, and no message of the kind is exempt there.
  * 3. A link passes the interest in a marker whatever its permissions are. No route carries a message to one.
+ * 4. Some interest of that form has unknown receivers: that of a server without markers, and that of a
+ *    service import or mapping as leaf nodes see it. The marker of RB_EXEMPT_UNKNOWN stands for it. A message
+ *    that may go there is exempt only as far as deliveries have earned it (conn/throttle.h).
  */
 #pragma once
 
@@ -18,11 +21,25 @@
 /* Leaf node links carry the subjects of acks also between domains. */
 #define RB_MARKER_PREFIX "$JS.ACK._rb_lookalike_."
 
-/** Returns the kind of which `sub` is a lookalike; RB_EXEMPT_NONE: it is none. */
-enum rb_exempt_kind rb_exempt_lookalike_kind(struct rb_slice subject, const struct rb_sub *sub);
+enum rb_exemption { RB_COUNTS, RB_IS_FREE_IF_EARNED, RB_IS_FREE };
+
+/** True if JetStream listens for acks, pulls or answers to flow control with patterns of that form. */
+bool rb_exempt_is_js_pattern(struct rb_slice pattern);
+/** Returns the kind of marker that `sub` needs; RB_EXEMPT_NONE: it needs none. */
+enum rb_exempt_kind rb_exempt_marker_for(const struct rb_core *core, struct rb_slice subject,
+                                         const struct rb_sub *sub);
 struct rb_slice rb_exempt_marker_subject(enum rb_exempt_kind kind);
 /** Invariant 3. `protocol`: of the server at the other end of the link. */
 bool rb_exempt_passes_permissions(struct rb_slice subject, uint32_t protocol);
 /** `subject` is as the publisher has sent it. Ends the validity of earlier matches. */
-bool rb_is_exempt(struct rb_account *account, struct rb_slice subject, struct rb_slice payload,
-                  uint32_t header_len);
+enum rb_exemption rb_exemption_of(struct rb_account *account, struct rb_slice subject,
+                                  struct rb_slice payload, uint32_t header_len);
+
+/* subscribe.c */
+
+/**
+ * Invariant 4, for a route or gateway that core->unmarked_link_count counts. The account keeps the
+ * marker until that count is 0, and rb_accounts_sweep() has run. RB_ERR_MEMORY.
+ */
+RB_MUST_CHECK enum rb_err rb_account_mark_unknown(struct rb_account *account);
+void rb_account_unmark_unknown(struct rb_account *account);

@@ -136,10 +136,10 @@ static void forget(struct rb_core *core, const struct rb_internal_sub *internal)
     }
 }
 
-/* Invariant 2 of exempt.h. */
+/* Invariants 2 and 4 of exempt.h. */
 struct rb_marker {
     struct rb_internal_sub internal;
-    uint32_t lookalike_count;
+    uint32_t hold_count;
 };
 
 static bool take_nothing(struct rb_account *account, void *ctx, const struct rb_msg *msg)
@@ -164,14 +164,14 @@ static enum rb_err hold_marker(struct rb_account *account, enum rb_exempt_kind k
         }
         account->markers[kind] = marker;
     }
-    account->markers[kind]->lookalike_count++;
+    account->markers[kind]->hold_count++;
     return RB_OK;
 }
 
 static void release_marker(struct rb_account *account, enum rb_exempt_kind kind)
 {
     struct rb_marker *const marker = kind == RB_EXEMPT_NONE ? NULL : account->markers[kind];
-    if (marker != NULL && --marker->lookalike_count == 0) {
+    if (marker != NULL && --marker->hold_count == 0) {
         account->markers[kind] = NULL;
         forget(account->core, &marker->internal);
         leave_sublist(account, &marker->internal.sub);
@@ -179,10 +179,28 @@ static void release_marker(struct rb_account *account, enum rb_exempt_kind kind)
     }
 }
 
+enum rb_err rb_account_mark_unknown(struct rb_account *account)
+{
+    if (!account->has_unmarked_link && hold_marker(account, RB_EXEMPT_UNKNOWN) == RB_OK) {
+        account->has_unmarked_link = true;
+        atomic_fetch_add(&account->record->unmarked_link_shards, 1);
+    }
+    return account->has_unmarked_link ? RB_OK : RB_ERR_MEMORY;
+}
+
+void rb_account_unmark_unknown(struct rb_account *account)
+{
+    if (account->has_unmarked_link) {
+        account->has_unmarked_link = false;
+        atomic_fetch_sub(&account->record->unmarked_link_shards, 1);
+        release_marker(account, RB_EXEMPT_UNKNOWN);
+    }
+}
+
 static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
                            struct rb_slice queue, struct rb_sub *sub)
 {
-    const enum rb_exempt_kind kind = rb_exempt_lookalike_kind(subject, sub);
+    const enum rb_exempt_kind kind = rb_exempt_marker_for(account->core, subject, sub);
     if (kind != RB_EXEMPT_NONE && hold_marker(account, kind) != RB_OK) {
         return RB_ERR_MEMORY;
     }
@@ -197,7 +215,8 @@ static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
 
 static void remove_sub(struct rb_account *account, struct rb_sub *sub)
 {
-    const enum rb_exempt_kind kind = rb_exempt_lookalike_kind(rb_sublist_subject(&sub->ref), sub);
+    const enum rb_exempt_kind kind =
+        rb_exempt_marker_for(account->core, rb_sublist_subject(&sub->ref), sub);
     if ((sub->flags & RB_SUB_LEAF) != 0) {
         rb_leaf_interest_weigh(account, sub, 0);
     } else {

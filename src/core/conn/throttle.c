@@ -2,10 +2,12 @@
 #include "core/conn/throttle.h"
 
 #include "core/account/exempt.h"
+#include "core/account/replies.h"
 #include "core/buckets.h"
 #include "proto/trace_header.h"
 
 #define ROUND_NS UINT64_C(10000000) /* invariant 3 */
+#define EARNED_PER_DELIVERY 2u      /* invariant 6 */
 
 /* A connection's part in one limit. */
 struct rate_share {
@@ -19,8 +21,9 @@ struct rb_throttle {
     struct rate_share shares[RB_RATE_LIMITS];
     struct rb_buckets *of_user, *of_account; /* hold counts; NULL: that one has no limit */
     struct rb_timer timer;
-    struct rb_conn *conn; /* while the timer is armed */
-    uint64_t ready_ns;    /* 0: it does not wait */
+    struct rb_conn *conn;  /* while the timer is armed */
+    uint64_t ready_ns;     /* 0: it does not wait */
+    uint64_t earned_count; /* invariant 6 */
     /* For the monitor: */
     enum rb_rate_limit limit;
     uint64_t limit_rate; /* 0: it has never waited */
@@ -140,14 +143,39 @@ bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes)
     return true;
 }
 
+void rb_throttle_earn(struct rb_conn *conn, struct rb_slice reply)
+{
+    if (rb_slice_starts(rb_reply_plain(reply), RB_S("$JS.ACK."))) {
+        conn->throttle->earned_count += EARNED_PER_DELIVERY;
+    }
+}
+
+/* Invariant 6. */
+static bool spend_earned(struct rb_conn *conn)
+{
+    struct rb_throttle *const throttle = conn->throttle;
+    if (throttle->earned_count > 0) {
+        throttle->earned_count--;
+        return true;
+    }
+    struct rb_buckets *const buckets =
+        throttle->of_account != NULL ? throttle->of_account : throttle->of_user;
+    return buckets != NULL && /* it ends for lack of memory */
+           rb_bucket_try_pay(&buckets->unearned, conn->core->now_ns,
+                             rb_bucket_cost_ns(RB_UNEARNED_RATE, 1));
+}
+
 bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject, struct rb_slice payload,
                         uint32_t header_len)
 {
+    const enum rb_exemption exemption =
+        rb_exemption_of(conn->account, subject, payload, header_len);
     /* The report of a trace goes to any subject that the publisher names. */
-    return (rb_is_exempt(conn->account, subject, payload, header_len) &&
-            (header_len < RB_TRACE_HEADER_MIN ||
-             !rb_trace_mentioned(rb_slice_of(payload.ptr, header_len)))) ||
-           rb_throttle_pay(conn, (uint32_t)payload.len);
+    const bool counts = exemption == RB_COUNTS ||
+                        (header_len >= RB_TRACE_HEADER_MIN &&
+                         rb_trace_mentioned(rb_slice_of(payload.ptr, header_len))) ||
+                        (exemption == RB_IS_FREE_IF_EARNED && !spend_earned(conn));
+    return !counts || rb_throttle_pay(conn, (uint32_t)payload.len);
 }
 
 static void leave_turns(struct rate_share *share)

@@ -24,6 +24,7 @@
 
 #include "core/account/leaf_interest.h"
 #include "core/conn/stall.h"
+#include "core/conn/throttle.h"
 #include "core/deliver/latency_remote.h"
 #include "core/account/perms.h"
 #include "core/deliver/service.h"
@@ -131,8 +132,13 @@ static bool deliver_to(struct rb_delivery *d, struct rb_sub *sub)
     }
     rb_conn_written_msg(conn, msg, sub);
     count_delivery(d, conn, sub);
-    if (conn->perms != NULL && msg->reply.len > 0 && !rb_perms_publish(conn->perms, msg->reply)) {
-        rb_conn_allow_response(conn, msg->reply);
+    if (msg->reply.len > 0) {
+        if (conn->perms != NULL && !rb_perms_publish(conn->perms, msg->reply)) {
+            rb_conn_allow_response(conn, msg->reply);
+        }
+        if (conn->throttle != NULL) {
+            rb_throttle_earn(conn, msg->reply);
+        }
     }
     return true;
 }

@@ -17,6 +17,7 @@ from harness.configs import cluster_block, tls_block
 from harness.leaves import RawLeaf, block, raw_leaf, remote, url, wait_leafs, wait_wanted
 from harness.marks import each
 from harness.operators import OperatorSite, comes_to_reach
+from harness.route_rules import peer_connect
 from harness.server import try_config
 from harness.sites import Site
 from harness.superclusters import start_gateway
@@ -36,6 +37,11 @@ def accounts(account="", user="", more="", other=""):
     return """accounts {
       A { limits { %s }, users: [{ user: a, password: a }, { user: u, password: u, limits { %s } }]\n%s }
       B { users: [{ user: b, password: b }]\n%s } }\n""" % (account, user, more, other)
+
+
+def unlimited(**parts):
+    """For nats-server, whose users have no limits."""
+    return accounts(**parts).replace(", limits {  }", "")
 
 
 def throttle_of(node, client):
@@ -374,40 +380,101 @@ def test_acks_and_pulls_of_a_replicated_stream_pass(binary):
             work(node, cluster.client(node, "u"), PULL)
 
 
-def two_by_route(site, binary, text):
-    return [site.node(binary, "n%d" % at, cluster_block(site.ports[at], site.ports[:2], name="C"), text) for at in range(2)]
+# Each of the two ends is a program and its accounts.
+
+def two_by_route(site, *ends):
+    return [site.node(binary, "n%d" % at, cluster_block(site.ports[at], site.ports[:2], name="C"), text) for at, (binary, text) in enumerate(ends)]
 
 
-def two_by_gateway(site, binary, text):
-    return [start_gateway(site, binary, name, text=text) for name in site.gateway_ports]
+def two_by_gateway(site, *ends):
+    return [start_gateway(site, binary, name, text=text) for name, (binary, text) in zip(site.gateway_ports, ends, strict=True)]
 
 
-def two_by_leaf(site, binary, text):
-    return [site.node(binary, "hub", block(site.ports[0]), text), site.node(binary, "edge", block(remotes=[remote(site.ports[0])]), text)]
+def edge_of(site, port, end, name="edge"):
+    return site.node(end[0], name, block(remotes=[remote(port)]), end[1])
 
 
-def two_by_two_hops(site, binary, text):
-    near = site.node(binary, "near", cluster_block(site.ports[0], site.ports[:2], name="C"), text)
-    site.node(binary, "hub", cluster_block(site.ports[1], site.ports[:2], name="C") + block(site.ports[2]), text)
-    return [near, site.node(binary, "edge", block(remotes=[remote(site.ports[2])]), text)]
+def two_by_leaf(site, near, far):
+    return [site.node(near[0], "hub", block(site.ports[0]), near[1]), edge_of(site, site.ports[0], far)]
+
+
+def two_by_two_hops(site, near, far):
+    first = site.node(near[0], "near", cluster_block(site.ports[0], site.ports[:2], name="C"), near[1])
+    site.node(near[0], "hub", cluster_block(site.ports[1], site.ports[:2], name="C") + block(site.ports[2]), near[1])
+    return [first, edge_of(site, site.ports[2], far)]
+
+
+def two_by_leaf_and_route(site, near, far):
+    site.node(near[0], "hub", cluster_block(site.ports[1], site.ports[:2], name="C") + block(site.ports[2]), near[1])
+    return [edge_of(site, site.ports[2], near), site.node(far[0], "far", cluster_block(site.ports[0], site.ports[:2], name="C"), far[1])]
+
+
+JOINS = {"route": two_by_route, "gateway": two_by_gateway, "leaf": two_by_leaf, "two hops": two_by_two_hops, "leaf and route": two_by_leaf_and_route}
 
 
 @each("shards", SHARDS)
-@each("join", {"route": two_by_route, "gateway": two_by_gateway, "leaf": two_by_leaf, "two hops": two_by_two_hops})
+@each("join", JOINS)
 def test_lookalikes_on_another_server_count(binary, shards, join):
     with Site(3, shards, A=1, B=1) as site:
-        near, far = join(site, binary, accounts(user=TINY))
+        near, far = join(site, *[(binary, accounts(user=TINY))] * 2)
         reader, free = site.client(far), site.client(near)
         run_into_debt(site.client(near, "u"))
         for subject, pattern in {ACK: "$JS.ACK.S.>", PULL: "$JS.API.>", "$JS.FC.S.C.abcd": "$JS.FC.>"}.items():
             reader.sub(pattern, pattern)
             reader.flush()
-            if subject != PULL or far.name != "edge":  # a leaf node link does not carry "$JS.API"
+            if subject != PULL or "edge" not in (near.name, far.name):  # a leaf node link does not carry "$JS.API"
                 assert timing.until(lambda subject=subject, pattern=pattern: free.pub(subject) or reader.wait(lambda _: reader.bodies(pattern), 0.05))
                 assert all(is_held(near, site.client(near, "u"), subject) for _ in range(shards)), "%s gets messages for free" % pattern
             reader.unsub(pattern)
             reader.flush()
             assert timing.until(lambda subject=subject: not is_held(near, site.client(near, "u"), subject))
+
+
+FLOOD, UNEARNED = 2000, 10
+
+
+def free_of_flood(node, client, subject=ACK, body=b"+ACK"):
+    """In a bucket that is in debt: how many of FLOOD messages pass, beyond those that the time since has added to UNEARNED."""
+    def taken():
+        return node.page("/connz?cid=%d" % client.info["client_id"])["connections"][0]["in_msgs"]
+    before, start = taken(), time.monotonic()
+    client.send(b"PUB %s %d\r\n%s\r\n" % (subject.encode(), len(body), body) * FLOOD)
+    assert timing.until(lambda: throttle_of(node, client).get("held") or taken() == before + FLOOD)
+    count = taken() - before
+    return count if count == FLOOD else count - UNEARNED * (time.monotonic() - start)
+
+
+@each("shards", SHARDS)
+@each("join", JOINS)
+@pytest.mark.live
+def test_lookalikes_on_a_nats_server_count(binary, nats, shards, join):
+    with Site(3, shards, A=1, B=1) as site:
+        near, far = join(site, (binary, accounts(user=TINY)), (nats, unlimited()))
+        reader, flooder = site.client(far), site.client(near, "u")
+        run_into_debt(site.client(near, "u"))
+        comes_to_reach(site.client(near), reader, ACK, "$JS.ACK.S.C.*.*.*.*.*")
+        comes_to_reach(reader, flooder, "in")
+        for reply in (ACK, "$JS.FC.S.C.abcd", "x") * 100:
+            reader.pub("in", reply=reply)
+        comes_to_reach(reader, flooder, "forged")
+        assert free_of_flood(near, flooder) <= UNEARNED
+        far.stop()
+        assert timing.until(lambda: free_of_flood(near, site.client(near, "u")) == FLOOD), "acks count after the nats-server has gone"
+
+
+@each("join", {"leaf": two_by_leaf, "two hops": two_by_two_hops, "to a hub": lambda site, near, far: two_by_leaf(site, far, near)[::-1]})
+@pytest.mark.live
+def test_acks_and_pulls_pass_to_a_nats_server(binary, nats, join):
+    """Each delivery needs both of the messages that it earns."""
+    with Site(3) as site:
+        stream = 'jetstream { store_dir: "%s", domain: far }\n' % site.store("far") + unlimited(more="jetstream: enabled")
+        near, far = join(site, (binary, accounts(user=TINY)), (nats, stream))
+        owner = site.client(far)
+        consumer(owner, 200)
+        comes_to_reach(site.client(near), owner, "x")
+        run_into_debt(site.client(near, "u"))
+        work(near, site.client(near, "u"), "$JS.far.API.CONSUMER.MSG.NEXT.S.C", 200)
+        assert timing.until(lambda: owner.ask("$JS.API.CONSUMER.INFO.S.C")["ack_floor"]["stream_seq"] == 200)
 
 
 MARKER = "$JS.ACK._rb_lookalike_.ack"
@@ -454,9 +521,61 @@ def test_only_acks_pass_to_a_server_without_markers(binary):
             leaf.send(b"LS+ $JS.ACK.S.>\r\n")
             leaf.lines()
             assert is_held(hub, site.client(hub, "u"), ACK, "text") and not is_held(hub, site.client(hub, "u"), ACK, "+ACK")
+            assert free_of_flood(hub, site.client(hub, "u")) <= UNEARNED
+            assert free_of_flood(hub, site.client(hub, "u"), "$JS.ACK.T.C.1.1.1.1.0") == FLOOD, "an ack that stays here counts"
             site.client(hub).subscribe("$JS.ACK.S.>")
             told = str(leaf.lines())
-            assert "LS+ $JS.ACK.S.>" in told and MARKER not in told
+            assert "LS+ $JS.ACK.S.>" in told and "_rb_lookalike_" not in told
+
+
+@each("shards", SHARDS)
+def test_acks_for_a_route_without_markers_must_be_earned(binary, shards):
+    with Site(shards=shards) as site:
+        near = site.node(binary, "near", cluster_block(site.ports[0], [], name="C"), accounts(user=TINY))
+        info = {"server_id": "PEER", "server_name": "peer", "cluster": "C", "host": "127.0.0.1", "port": 1, "headers": True, "proto": 1}
+        run_into_debt(site.client(near, "u"))
+        with natsclient.Client(("127.0.0.1", site.ports[0])) as peer:
+            peer.send(peer_connect() + b"INFO %s\r\nRS+ A $JS.ACK.S.>\r\nPING\r\n" % json.dumps(info).encode())
+            peer.receive_until(lambda stream: stream.count(b"PONG") == 2)
+            assert all(free_of_flood(near, site.client(near, "u")) <= UNEARNED for _ in range(shards))
+        assert timing.until(lambda: free_of_flood(near, site.client(near, "u")) == FLOOD), "acks count after the route has ended"
+
+
+@each("more", {"import": 'imports: [{ service: { account: B, subject: "plain.>" }, to: "$JS.ACK.S.>" }]', "mapping": 'mappings { "$JS.ACK.S.>": "plain.>" }'})
+def test_a_hub_that_renames_acks_opens_no_way(binary, more):
+    with Site() as site:
+        hub, edge = two_by_leaf(site, (binary, accounts(more=more, other='exports: [{ service: "plain.>" }]')), (binary, accounts(user=TINY)))
+        comes_to_reach(site.client(edge), site.client(hub, "b" if "import" in more else "a"), ACK, "plain.>")
+        run_into_debt(site.client(edge, "u"))
+        assert free_of_flood(edge, site.client(edge, "u")) <= UNEARNED
+
+
+def test_acks_and_pulls_pass_through_a_leaf_node_and_an_import(binary):
+    imports = 'imports: [{ service: { account: B, subject: "$JS.API.>" }, to: "$JS.b.API.>" }, { service: { account: B, subject: "$JS.ACK.>" } }]'
+    exports = 'jetstream: enabled, exports: [{ service: "$JS.API.>", response_type: stream }, { service: "$JS.ACK.>" }]'
+    with Site() as site:
+        text = 'jetstream { store_dir: "%s" }\n' % site.store("hub") + accounts(more=imports, other=exports)
+        hub, edge = two_by_leaf(site, (binary, text), (binary, accounts(user=TINY)))
+        owner = site.client(hub, "b")
+        consumer(owner, 200)
+        comes_to_reach(site.client(edge), site.client(hub), "x")
+        run_into_debt(site.client(edge, "u"))
+        work(edge, site.client(edge, "u"), "$JS.b.API.CONSUMER.MSG.NEXT.S.C", 200)
+        assert timing.until(lambda: owner.ask("$JS.API.CONSUMER.INFO.S.C")["ack_floor"]["stream_seq"] == 200)
+
+
+@pytest.mark.live
+def test_a_limited_leaf_node_earns_its_acks_and_pulls(binary, nats):
+    with Site() as site:
+        stream = 'jetstream { store_dir: "%s", domain: far }\n' % site.store("far") + unlimited(more="jetstream: enabled")
+        hub, far = two_by_leaf(site, (binary, accounts(user=TINY)), (nats, stream))
+        edge = site.node(binary, "near", block(remotes=[remote(url(site.ports[0], "u:u"))]), accounts())
+        owner, worker = site.client(far), site.client(edge)
+        consumer(owner, 200)
+        comes_to_reach(worker, owner, "x")
+        run_into_debt(site.client(hub, "u"))
+        work(edge, worker, "$JS.far.API.CONSUMER.MSG.NEXT.S.C", 200)
+        assert timing.until(lambda: owner.ask("$JS.API.CONSUMER.INFO.S.C")["ack_floor"]["stream_seq"] == 200)
 
 
 def test_a_lookalike_behind_an_import_and_a_leaf_node_counts(binary):
@@ -483,6 +602,7 @@ def test_acks_and_pulls_pass_to_another_domain(binary, role):
         comes_to_reach(site.client(near), owner, "x")
         run_into_debt(site.client(near, "u"))
         work(near, site.client(near, "u"), pull)
+        assert free_of_flood(near, site.client(near, "u")) == FLOOD, "acks must be earned among servers with markers"
         owner.subscribe("$JS.API.>")
         comes_to_reach(site.client(near), owner, "y")
         assert is_held(near, site.client(near, "u"), pull, reply="in"), "the domain's mapping leads to a subscriber"

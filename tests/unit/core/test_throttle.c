@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/account/exempt.h"
 #include "core/conn/throttle.h"
 #include "node.h"
 #include "test.h"
@@ -243,6 +244,38 @@ TEST(a_held_client_moves_between_shards)
         assert_int_equal(conn_of(client)->core->options.shard_index, to);
     }
     ASSERT_NEAR(taken(client), 400, 1);
+    end();
+}
+
+static uint64_t free_of_flood(uint32_t client)
+{
+    const uint64_t before = taken(client);
+    for (uint32_t i = 0; i < 100; i++) {
+        SAY(client, "PUB $JS.ACK.S.C.1.1.1.1.0 4\r\n+ACK\r\n");
+    }
+    pass_ms(10);
+    return taken(client) - before;
+}
+
+TEST(acks_for_unknown_receivers_must_be_earned)
+{
+    begin("max_publish_bytes_rate: 1", "max_publish_rate: 1000");
+    const uint32_t debtor = join("a"), first = join("a"), other_user = join("u"),
+                   worker = join("a");
+    publish(debtor, 10000, 1);
+    struct rb_conn *const conn = conn_of(debtor);
+    conn->core->unmarked_link_count = 1;
+    assert_int_equal(rb_account_mark_unknown(conn->account), RB_OK);
+    pass_ms(10);
+    assert_int_equal(free_of_flood(first), RB_UNEARNED_RATE);
+    assert_int_equal(free_of_flood(other_user), 0);
+    for (uint32_t i = 0; i < 20; i++) {
+        rb_throttle_earn(conn_of(worker), RB_S("$JS.ACK.S.C.1.1.1.1.0"));
+        rb_throttle_earn(conn_of(worker), RB_S("inbox"));
+    }
+    assert_int_equal(free_of_flood(worker), 40);
+    pass_ms(500);
+    assert_int_equal(free_of_flood(join("a")), RB_UNEARNED_RATE / 2);
     end();
 }
 
