@@ -6,7 +6,7 @@ libraries += {'src/core': {
     '.': ['buckets.c', 'core.c', 'gates.c', 'loads.c', 'survey.c', 'top.c'],
     'account': ['account.c', 'bindings.c', 'copy.c', 'domain.c', 'exempt.c', 'imports.c', 'leaf_interest.c', 'mapping.c', 'perms.c',
       'records.c', 'replies.c', 'share.c', 'subscribe.c'],
-    'conn': ['admit.c', 'buffers.c', 'client_info.c', 'codec.c', 'codec_out.c', 'codec_s2.c', 'codec_tls.c', 'codec_ws.c', 'conn.c',
+    'conn': ['ack_quota.c', 'admit.c', 'buffers.c', 'client_info.c', 'codec.c', 'codec_out.c', 'codec_s2.c', 'codec_tls.c', 'codec_ws.c', 'conn.c',
       'errors.c', 'feeders.c', 'input.c', 'output.c', 'refusals.c', 'responses.c', 'sockets.c', 'stall.c', 'subs.c', 'throttle.c',
       'verdict.c', 'visit.c', 'watermark.c', 'wire_log.c'],
     'deliver': ['deliver.c', 'delivery.c', 'extension.c', 'handover.c', 'internal.c', 'latency.c', 'latency_remote.c', 'leafs.c',

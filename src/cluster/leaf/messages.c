@@ -8,7 +8,7 @@
 #include "core/account/perms.h"
 #include "core/account/replies.h"
 #include "core/client/identity.h"
-#include "core/conn/throttle.h"
+#include "core/conn/ack_quota.h"
 #include "core/deliver/letter_guard.h"
 #include "core/deliver/request_info.h"
 #include "core/deliver/service.h"
@@ -164,7 +164,7 @@ static bool write_msg(struct rb_conn *conn, const struct rb_msg *msg, const stru
             rb_conn_allow_response(conn, reply);
         }
         if (conn->throttle != NULL) {
-            rb_throttle_earn(conn, reply);
+            rb_ack_quota_earn(conn, reply);
         }
     }
     return rb_link_send_msg(&leaf->link, conn->account, &line, msg);

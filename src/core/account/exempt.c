@@ -36,6 +36,31 @@ bool rb_exempt_is_js_pattern(struct rb_slice pattern)
     return exempt_kind_of(pattern) != RB_EXEMPT_NONE;
 }
 
+/* Returns where the stream's name is in a subject of `count` tokens, from 1; 0: nowhere. The longer forms
+ * of acks and of flow control have a domain and an account before it. */
+static uint32_t stream_position(enum rb_exempt_kind kind, uint32_t count)
+{
+    if (kind == RB_EXEMPT_ACK) {
+        return count == 9 ? 3 : count >= 11 ? 5 : 0;
+    }
+    if (kind == RB_EXEMPT_FLOW) {
+        return count == 5 ? 3 : count >= 7 ? 5 : 0;
+    }
+    return kind == RB_EXEMPT_PULL ? count - 1 : 0;
+}
+
+uint64_t rb_exempt_consumer_of(struct rb_slice subject)
+{
+    const uint32_t position =
+        stream_position(exempt_kind_of(subject), rb_subject_token_count(subject));
+    if (position == 0) {
+        return 0;
+    }
+    const struct rb_slice stream = rb_subject_token(subject, position),
+                          consumer = rb_subject_token(subject, position + 1);
+    return rb_slice_hash(rb_slice_of(stream.ptr, stream.len + 1 + consumer.len));
+}
+
 /* NULL: the subscription is a connection's, or a shadow. */
 static const struct rb_internal_sub *internal_of(const struct rb_sub *sub)
 {
@@ -207,7 +232,8 @@ static struct rb_slice exported_subject(const struct rb_service_import *import,
 }
 
 enum rb_exemption rb_exemption_of(struct rb_account *account, struct rb_slice subject,
-                                  struct rb_slice payload, uint32_t header_len)
+                                  struct rb_slice payload, uint32_t header_len,
+                                  uint64_t *ret_consumer)
 {
     if (payload.len > RB_EXEMPT_BYTES_MAX ||
         (!rb_slice_starts(subject, RB_S("$JS.")) && account->mappings == NULL &&
@@ -232,6 +258,7 @@ enum rb_exemption rb_exemption_of(struct rb_account *account, struct rb_slice su
         if (found.import == NULL) {
             const struct rb_slice body =
                 rb_slice_of(payload.ptr + header_len, payload.len - header_len);
+            *ret_consumer = best == RB_IS_FREE_IF_EARNED ? rb_exempt_consumer_of(subject) : 0;
             return is_body_of(found.kind, body) ? best : RB_COUNTS;
         }
         subject = exported_subject(found.import, subject, texts[i][1]);

@@ -11,7 +11,7 @@
  * 3. A link passes the interest in a marker whatever its permissions are. No route carries a message to one.
  * 4. Some interest of that form has unknown receivers: that of a server without markers, and that of a
  *    service import or mapping as leaf nodes see it. The marker of RB_EXEMPT_UNKNOWN stands for it. A message
- *    that may go there is exempt only as far as deliveries have earned it (conn/throttle.h).
+ *    that may go there is exempt only as far as deliveries have earned it (conn/ack_quota.h).
  */
 #pragma once
 
@@ -31,9 +31,15 @@ enum rb_exempt_kind rb_exempt_marker_for(const struct rb_core *core, struct rb_s
 struct rb_slice rb_exempt_marker_subject(enum rb_exempt_kind kind);
 /** Invariant 3. `protocol`: of the server at the other end of the link. */
 bool rb_exempt_passes_permissions(struct rb_slice subject, uint32_t protocol);
-/** `subject` is as the publisher has sent it. Ends the validity of earlier matches. */
+/** Returns a hash of the stream and consumer that an ack, pull or answer to flow control names; 0: none. */
+uint64_t rb_exempt_consumer_of(struct rb_slice subject);
+/**
+ * `subject` is as the publisher has sent it. Sets *ret_consumer with RB_IS_FREE_IF_EARNED. Ends the
+ * validity of earlier matches.
+ */
 enum rb_exemption rb_exemption_of(struct rb_account *account, struct rb_slice subject,
-                                  struct rb_slice payload, uint32_t header_len);
+                                  struct rb_slice payload, uint32_t header_len,
+                                  uint64_t *ret_consumer);
 
 /* subscribe.c */
 

@@ -2,12 +2,11 @@
 #include "core/conn/throttle.h"
 
 #include "core/account/exempt.h"
-#include "core/account/replies.h"
 #include "core/buckets.h"
+#include "core/conn/ack_quota.h"
 #include "proto/trace_header.h"
 
 #define ROUND_NS UINT64_C(10000000) /* invariant 3 */
-#define EARNED_PER_DELIVERY 2u      /* invariant 6 */
 
 /* A connection's part in one limit. */
 struct rate_share {
@@ -21,9 +20,8 @@ struct rb_throttle {
     struct rate_share shares[RB_RATE_LIMITS];
     struct rb_buckets *of_user, *of_account; /* hold counts; NULL: that one has no limit */
     struct rb_timer timer;
-    struct rb_conn *conn;  /* while the timer is armed */
-    uint64_t ready_ns;     /* 0: it does not wait */
-    uint64_t earned_count; /* invariant 6 */
+    struct rb_conn *conn; /* while the timer is armed */
+    uint64_t ready_ns;    /* 0: it does not wait */
     /* For the monitor: */
     enum rb_rate_limit limit;
     uint64_t limit_rate; /* 0: it has never waited */
@@ -143,21 +141,13 @@ bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes)
     return true;
 }
 
-void rb_throttle_earn(struct rb_conn *conn, struct rb_slice reply)
-{
-    if (rb_slice_starts(rb_reply_plain(reply), RB_S("$JS.ACK."))) {
-        conn->throttle->earned_count += EARNED_PER_DELIVERY;
-    }
-}
-
 /* Invariant 6. */
-static bool spend_earned(struct rb_conn *conn)
+static bool spend_earned(struct rb_conn *conn, uint64_t consumer)
 {
-    struct rb_throttle *const throttle = conn->throttle;
-    if (throttle->earned_count > 0) {
-        throttle->earned_count--;
+    if (rb_ack_quota_use(conn, consumer)) {
         return true;
     }
+    const struct rb_throttle *const throttle = conn->throttle;
     struct rb_buckets *const buckets =
         throttle->of_account != NULL ? throttle->of_account : throttle->of_user;
     return buckets != NULL && /* it ends for lack of memory */
@@ -168,13 +158,14 @@ static bool spend_earned(struct rb_conn *conn)
 bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject, struct rb_slice payload,
                         uint32_t header_len)
 {
+    uint64_t consumer = 0;
     const enum rb_exemption exemption =
-        rb_exemption_of(conn->account, subject, payload, header_len);
+        rb_exemption_of(conn->account, subject, payload, header_len, &consumer);
     /* The report of a trace goes to any subject that the publisher names. */
     const bool counts = exemption == RB_COUNTS ||
                         (header_len >= RB_TRACE_HEADER_MIN &&
                          rb_trace_mentioned(rb_slice_of(payload.ptr, header_len))) ||
-                        (exemption == RB_IS_FREE_IF_EARNED && !spend_earned(conn));
+                        (exemption == RB_IS_FREE_IF_EARNED && !spend_earned(conn, consumer));
     return !counts || rb_throttle_pay(conn, (uint32_t)payload.len);
 }
 
@@ -288,6 +279,7 @@ void rb_throttle_drop(struct rb_conn *conn)
         try_again(conn);
     }
     rb_throttle_rest(conn);
+    rb_ack_quotas_drop(conn);
     rb_buckets_release(&core->account_table->buckets, throttle->of_user, core->now_ns);
     rb_buckets_release(&core->account_table->buckets, throttle->of_account, core->now_ns);
     rb_free(core->budget, throttle, sizeof(*throttle));

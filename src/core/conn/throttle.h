@@ -12,10 +12,9 @@
  *    messages. The turns of all connections that wait for a bucket are equal, and 10 ms together.
  * 4. It has credit only while it has held input, and gives the rest back.
  * 5. Its backlog stays in its socket, which the budget can limit (sockets.h). Held input would use memory up.
- * 6. Acks and pulls for unknown receivers (account/exempt.h) must be earned. Each delivery of JetStream earns its
- *    connection two: the ack and the next pull. No client can forge one, since its reply subject is reserved.
- *    For first and idle pulls, the connections of the account share RB_UNEARNED_RATE, or those of the user
- *    if only the user has a limit.
+ * 6. Acks and pulls for unknown receivers are free within the quota that deliveries earn (ack_quota.h). For
+ *    first and idle pulls, the connections of the account share RB_UNEARNED_RATE, or those of the user if
+ *    only the user has a limit.
  */
 #pragma once
 
@@ -42,8 +41,6 @@ RB_MUST_CHECK bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes)
 /** The same, but acks and pulls pass for free (account/exempt.h). */
 RB_MUST_CHECK bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject,
                                       struct rb_slice payload, uint32_t header_len);
-/** Call for each message with a reply subject that a connection with a throttle gets (invariant 6). */
-void rb_throttle_earn(struct rb_conn *conn, struct rb_slice reply);
 /** True if the connection's time has not come. A timer then puts it into core->stalled. */
 bool rb_throttle_waits(struct rb_conn *conn);
 /** Call when no input is held any more. */

@@ -23,8 +23,8 @@
 #include "core/deliver/deliver_inside.h"
 
 #include "core/account/leaf_interest.h"
+#include "core/conn/ack_quota.h"
 #include "core/conn/stall.h"
-#include "core/conn/throttle.h"
 #include "core/deliver/latency_remote.h"
 #include "core/account/perms.h"
 #include "core/deliver/service.h"
@@ -137,7 +137,7 @@ static bool deliver_to(struct rb_delivery *d, struct rb_sub *sub)
             rb_conn_allow_response(conn, msg->reply);
         }
         if (conn->throttle != NULL) {
-            rb_throttle_earn(conn, msg->reply);
+            rb_ack_quota_earn(conn, msg->reply);
         }
     }
     return true;

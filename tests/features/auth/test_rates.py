@@ -44,8 +44,12 @@ def unlimited(**parts):
     return accounts(**parts).replace(", limits {  }", "")
 
 
+def connection_of(node, client):
+    return node.page("/connz?cid=%d" % client.info["client_id"])["connections"][0]
+
+
 def throttle_of(node, client):
-    return node.page("/connz?cid=%d" % client.info["client_id"])["connections"][0].get("throttle", {})
+    return connection_of(node, client).get("throttle", {})
 
 
 def wait_held(node, client):
@@ -433,12 +437,12 @@ def test_lookalikes_on_another_server_count(binary, shards, join):
 FLOOD, UNEARNED = 2000, 10
 
 
-def free_of_flood(node, client, subject=ACK, body=b"+ACK"):
+def free_of_flood(node, client, subject=ACK, body="+ACK"):
     """In a bucket that is in debt: how many of FLOOD messages pass, beyond those that the time since has added to UNEARNED."""
     def taken():
-        return node.page("/connz?cid=%d" % client.info["client_id"])["connections"][0]["in_msgs"]
+        return connection_of(node, client)["in_msgs"]
     before, start = taken(), time.monotonic()
-    client.send(b"PUB %s %d\r\n%s\r\n" % (subject.encode(), len(body), body) * FLOOD)
+    client.send(("HPUB %s 12 %d\r\nNATS/1.0\r\n\r\n%s\r\n" % (subject, 12 + len(body), body)).encode() * FLOOD)
     assert timing.until(lambda: throttle_of(node, client).get("held") or taken() == before + FLOOD)
     count = taken() - before
     return count if count == FLOOD else count - UNEARNED * (time.monotonic() - start)
@@ -526,6 +530,25 @@ def test_only_acks_pass_to_a_server_without_markers(binary):
             site.client(hub).subscribe("$JS.ACK.S.>")
             told = str(leaf.lines())
             assert "LS+ $JS.ACK.S.>" in told and "_rb_lookalike_" not in told
+
+
+@each("subject", {"ack": "$JS.ACK.T.C.1.1.1.1.0", "flow": "$JS.FC.S.D.abcd", "pull": "$JS.far.API.CONSUMER.MSG.NEXT.S.D"})
+def test_deliveries_free_only_the_acks_of_their_consumer(binary, subject):
+    with Site(shards=3) as site:
+        hub = site.node(binary, "hub", 'jetstream { store_dir: "%s" }\n' % site.store("hub") + block(site.ports[0]), accounts(user=TINY, more="jetstream: enabled"))
+        consumer(site.client(hub), 500)
+        run_into_debt(site.client(hub, "u"))
+        with RawLeaf(site.ports[0], name="edge", **{"user": "a", "pass": "a"}) as leaf:
+            leaf.send(b"LS+ %s\r\nLS+ $JS.ACK.S.>\r\n" % subject.encode())
+            leaf.lines()
+            workers = [site.client(hub, "u") for _ in range(2)]
+            for worker, inbox in zip(workers, "xy"):
+                worker.sub("in", inbox)
+                worker.pub(PULL, "250", reply=inbox)
+                assert worker.wait(lambda worker: len(worker.bodies("in")) == 250)
+            assert free_of_flood(hub, workers[0], subject, "") <= UNEARNED
+            assert free_of_flood(hub, workers[1]) <= 500 + UNEARNED
+            assert connection_of(hub, workers[1])["in_msgs"] > 500, "the acks of real deliveries count"
 
 
 @each("shards", SHARDS)
