@@ -88,10 +88,13 @@ def test_cluster(binary, limit, shards, streams):
         cluster.start().wait_whole()
         first, second, third = cluster.nodes
         js = crowd.enter_context(Js(first, user="app"))
-        confined.create_streams(js, streams, num_replicas=3)
-        for size in (*[10] * 4, 70_000):
-            confined.publish_to_all(js, streams, size)
+        with contextlib.ExitStack() as idle:  # how many links the shards want depends on where the streams are placed
+            assert all("PONG" in idle.enter_context(Js(first, user="other")).said for _ in range(limit // 8))
+            confined.create_streams(js, streams, num_replicas=3)
+            for size in (*[10] * 4, 70_000):
+                confined.publish_to_all(js, streams, size)
         assert any("replicates over the routes" in node.log() for node in cluster.nodes)
+        until("the idle clients have gone", lambda: first.page("/varz")["connections"] == 1)
         third.stop()
         assert min(fill(first, crowd), fill(second, crowd)) >= limit // 8
         third.start()
