@@ -18,7 +18,8 @@
  *    elected answers by itself, and the others wait a little longer than that member, in case they are elected.
  *    A member that has lost its store cannot speak: when a group has had no leader for long, each replica answers.
  * 6. The others may have left a request to a leader that has lost the lead meanwhile. That one answers with
- *    E10008, late enough for an answer of the next leader to come first, or when it ends.
+ *    E10008, late enough for an answer of the next leader to come first, or when it ends. It waits as long if
+ *    it leads again: the request may be the one that has moved the lead back.
  * 7. The home that has the replica decides for its server. It may have a record before or after the account's home.
  * 8. While a server takes over a store of nats-server, the meta leader lets requests wait: it does not know all streams yet.
  * 9. A replica tells its own state only if no leader is to be expected, and it has applied all that it heard from the last one.
@@ -321,9 +322,14 @@ static void poll_responder(struct rb_js_request *request)
     bool changes = (request->endpoint->flags & RB_JS_QUERY) == 0;
     enum responder_choice verdict = verdict_of(request);
     bool late = waited && !request->elected && !request->unbegun;
+    const bool is_early =
+        request->left_here && request->js->now_ns < request->since_ns + STREAM_WAIT_NS; /* rule 6 */
     request->elected = verdict == SOON && !late;
     switch (verdict) {
     case OURS:
+        if (late && changes && is_early) {
+            break;
+        }
         if (late && changes) {
             rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* rule 2 */
         } else {
@@ -331,7 +337,7 @@ static void poll_responder(struct rb_js_request *request)
         }
         return;
     case THEIRS:
-        if (request->left_here && request->js->now_ns < request->since_ns + STREAM_WAIT_NS) {
+        if (is_early) {
             break;
         }
         if (request->left_here) {

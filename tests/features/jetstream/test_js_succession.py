@@ -9,6 +9,7 @@ import json
 import os
 import signal
 import threading
+import time
 
 import pytest
 
@@ -161,6 +162,20 @@ def test_requests_to_meta_leader(cluster):
             cluster.done("META.LEADER.STEPDOWN", user="sys")
             cluster.meta_leader()
     during(cluster, cluster.names, [manage], change)
+
+
+@pytest.mark.timed
+def test_a_meta_leader_that_returns_lets_the_other_answer_first(cluster):
+    """It keeps the requests that came just after it had lost the lead. Its error for those is due after half a second."""
+    pair = [name for name in cluster.names if name != cluster.meta_leader()]
+    with cluster.connect("sys") as js:
+        start = time.monotonic()
+        for name in pair * 2:
+            assert js.raw("META.LEADER.STEPDOWN", {"placement": {"preferred": name}}).get("success")
+            until("the lead of " + name, lambda name=name: cluster.meta_leader() == name)
+        js.flush()
+        errors = [one.record() for one in js.got if not isinstance(one, bytes) and b"err_code" in one.body]
+        assert not errors or time.monotonic() >= start + 0.5
 
 
 @pytest.mark.timed
