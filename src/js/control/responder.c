@@ -18,8 +18,8 @@
  *    elected answers by itself, and the others wait a little longer than that member, in case they are elected.
  *    A member that has lost its store cannot speak: when a group has had no leader for long, each replica answers.
  * 6. The others may have left a request to a leader that has lost the lead meanwhile. That one answers with
- *    E10008, late enough for an answer of the next leader to come first, or when it ends. It waits as long if
- *    it leads again: the request may be the one that has moved the lead back.
+ *    E10008, late enough for an answer of the next leader to come first, or when it ends. It also waits if it
+ *    has got the lead back, since the next leader may have passed it back because of that very request.
  * 7. The home that has the replica decides for its server. It may have a record before or after the account's home.
  * 8. While a server takes over a store of nats-server, the meta leader lets requests wait: it does not know all streams yet.
  * 9. A replica tells its own state only if no leader is to be expected, and it has applied all that it heard from the last one.
@@ -327,14 +327,14 @@ static void poll_responder(struct rb_js_request *request)
     request->elected = verdict == SOON && !late;
     switch (verdict) {
     case OURS:
-        if (late && changes && is_early) {
+        if (!late || !changes) {
+            confirm(request);
+            return;
+        }
+        if (is_early) {
             break;
         }
-        if (late && changes) {
-            rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* rule 2 */
-        } else {
-            confirm(request);
-        }
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* rule 2 */
         return;
     case THEIRS:
         if (is_early) {
