@@ -142,6 +142,15 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
     }
 }
 
+static bool throttle_admits(struct rb_link *link, const struct rb_route_op *op)
+{
+    const struct rb_published msg = { .subject = rb_reply_plain(op->subject),
+                                      .reply = op->reply,
+                                      .payload = op->payload,
+                                      .header_len = op->header_len };
+    return rb_throttle_admits(&link->conn, &msg);
+}
+
 static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
 {
     struct rb_route_op op;
@@ -150,8 +159,7 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
     }
     for (struct rb_slice before = input; rb_link_read(link, &input, &op); before = input) {
         if (link->conn.throttle != NULL && op.kind == RB_ROUTE_MSG && !link->dialled &&
-            !rb_throttle_admits(&link->conn, rb_reply_plain(op.subject), op.payload,
-                                op.header_len)) {
+            !throttle_admits(link, &op)) {
             if (link->conn.timer.due_ns > link->conn.core->now_ns + HELD_PING_NS) {
                 rb_link_arm(link, HELD_PING_NS); /* invariant 4 */
             }

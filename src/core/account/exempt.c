@@ -1,65 +1,16 @@
 /* exempt.c - see exempt.h. */
 #include "core/account/exempt.h"
 
-#include "base/ascii.h"
 #include "core/account/leaf_interest.h"
 #include "core/account/mapping.h"
+#include "core/account/replies.h"
+#include "core/account/share.h"
 #include "proto/protocol.h"
-#include "proto/reserved.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 
 #define EXEMPT_ACCOUNTS_MAX 4 /* on a message's way */
 #define EXEMPT_SUBJECT_MAX RB_INTEREST_ASK_MAX
-
-/* For a subject, and for the patterns with which JetStream and its imports listen. */
-static enum rb_exempt_kind exempt_kind_of(struct rb_slice pattern)
-{
-    if (rb_slice_starts(pattern, RB_S("$JS.ACK."))) {
-        /* Two servers would keep each other's markers alive through a nats-server. */
-        return rb_slice_starts(pattern, RB_S(RB_MARKER_PREFIX)) ? RB_EXEMPT_NONE : RB_EXEMPT_ACK;
-    }
-    if (rb_slice_starts(pattern, RB_S("$JS.FC."))) {
-        return RB_EXEMPT_FLOW;
-    }
-    if (!rb_reserved_js_api(pattern)) {
-        return RB_EXEMPT_NONE;
-    }
-    const bool has_domain = !rb_slice_starts(pattern, RB_S("$JS.API."));
-    const struct rb_slice pulls = has_domain ? RB_S("$JS.*.API.CONSUMER.MSG.NEXT.*.*")
-                                             : RB_S("$JS.API.CONSUMER.MSG.NEXT.*.*");
-    return rb_subject_overlap(pattern, pulls) ? RB_EXEMPT_PULL : RB_EXEMPT_NONE;
-}
-
-bool rb_exempt_is_js_pattern(struct rb_slice pattern)
-{
-    return exempt_kind_of(pattern) != RB_EXEMPT_NONE;
-}
-
-/* Returns where the stream's name is in a subject of `count` tokens, from 1; 0: nowhere. The longer forms
- * of acks and of flow control have a domain and an account before it. */
-static uint32_t stream_position(enum rb_exempt_kind kind, uint32_t count)
-{
-    if (kind == RB_EXEMPT_ACK) {
-        return count == 9 ? 3 : count >= 11 ? 5 : 0;
-    }
-    if (kind == RB_EXEMPT_FLOW) {
-        return count == 5 ? 3 : count >= 7 ? 5 : 0;
-    }
-    return kind == RB_EXEMPT_PULL ? count - 1 : 0;
-}
-
-uint64_t rb_exempt_consumer_of(struct rb_slice subject)
-{
-    const uint32_t position =
-        stream_position(exempt_kind_of(subject), rb_subject_token_count(subject));
-    if (position == 0) {
-        return 0;
-    }
-    const struct rb_slice stream = rb_subject_token(subject, position),
-                          consumer = rb_subject_token(subject, position + 1);
-    return rb_slice_hash(rb_slice_of(stream.ptr, stream.len + 1 + consumer.len));
-}
 
 /* NULL: the subscription is a connection's, or a shadow. */
 static const struct rb_internal_sub *internal_of(const struct rb_sub *sub)
@@ -73,7 +24,7 @@ enum rb_exempt_kind rb_exempt_marker_for(const struct rb_core *core, struct rb_s
                                          const struct rb_sub *sub)
 {
     const enum rb_exempt_kind kind =
-        subject.ptr[0] == '$' ? exempt_kind_of(subject) : RB_EXEMPT_NONE;
+        subject.ptr[0] == '$' ? rb_exempt_kind_of(subject) : RB_EXEMPT_NONE;
     if (kind == RB_EXEMPT_NONE) {
         return kind;
     }
@@ -106,20 +57,6 @@ bool rb_exempt_passes_permissions(struct rb_slice subject, uint32_t protocol)
     return kind != RB_EXEMPT_NONE && rb_protocol_has(protocol, RB_FEATURE_LOOKALIKE_MARKERS);
 }
 
-static bool is_body_of(enum rb_exempt_kind kind, struct rb_slice body)
-{
-    static const char *const verbs[] = { "+ACK", "+OK", "+WPI", "-NAK", "+TERM", "+NXT" };
-    if (body.len == 0) {
-        return kind != RB_EXEMPT_NONE;
-    }
-    for (size_t i = 0; kind == RB_EXEMPT_ACK && i < sizeof(verbs) / sizeof(verbs[0]); i++) {
-        if (rb_slice_starts(body, rb_slice_text(verbs[i]))) {
-            return true;
-        }
-    }
-    return kind == RB_EXEMPT_PULL && (body.ptr[0] == '{' || rb_is_digit(body.ptr[0]));
-}
-
 /* The receivers of a message in one account. */
 struct receivers {
     const struct rb_core *core;
@@ -132,7 +69,7 @@ static void see_pattern(void *ctx, struct rb_slice pattern)
 {
     struct receivers *const receivers = ctx;
     receivers->has_others |=
-        receivers->kind == RB_EXEMPT_NONE || exempt_kind_of(pattern) != receivers->kind;
+        receivers->kind == RB_EXEMPT_NONE || rb_exempt_kind_of(pattern) != receivers->kind;
 }
 
 static void see_sub(struct receivers *receivers, const struct rb_sub_ref *ref)
@@ -191,7 +128,7 @@ static bool has_marker(struct rb_account *account, enum rb_exempt_kind kind)
 
 static struct receivers find_receivers(struct rb_account *account, struct rb_slice subject)
 {
-    struct receivers found = { .core = account->core, .kind = exempt_kind_of(subject) };
+    struct receivers found = { .core = account->core, .kind = rb_exempt_kind_of(subject) };
     found.has_others = found.kind != RB_EXEMPT_NONE && has_marker(account, found.kind);
     see_match(&found, rb_account_match(account, subject, NULL), see_sub);
     if (!found.has_others && (found.kind != RB_EXEMPT_NONE || found.import != NULL)) {
@@ -231,19 +168,58 @@ static struct rb_slice exported_subject(const struct rb_service_import *import,
                                                                         out, EXEMPT_SUBJECT_MAX));
 }
 
-enum rb_exemption rb_exemption_of(struct rb_account *account, struct rb_slice subject,
-                                  struct rb_slice payload, uint32_t header_len,
-                                  uint64_t *ret_consumer)
+static bool has_remote_or_group(const struct rb_match *match)
 {
-    if (payload.len > RB_EXEMPT_BYTES_MAX ||
-        (!rb_slice_starts(subject, RB_S("$JS.")) && account->mappings == NULL &&
-         account->imports.service_count == 0)) {
-        return RB_COUNTS;
+    return match != NULL && (match->group_count > 0 || rb_dests_any(match->remote));
+}
+
+/* Invariant 5, for what is not in this cluster. */
+static bool others_beyond_get(const struct rb_exempt_sender *sender, struct rb_slice reply)
+{
+    struct rb_account *const account = sender->account;
+    struct rb_match_hint hint = { 0 };
+    const struct rb_match *const gateways = rb_account_match_gateways(account, reply, &hint);
+    if (has_remote_or_group(gateways) || rb_replies_find(account, reply).len > 0) {
+        return true;
     }
-    uint8_t texts[EXEMPT_ACCOUNTS_MAX][2][EXEMPT_SUBJECT_MAX];
+    const struct rb_match *const leafs = rb_leaf_interest_match(account, reply);
+    for (uint32_t i = 0; leafs != NULL && i < leafs->plain_count; i++) {
+        if (sender->leaf == NULL ||
+            !rb_slice_equal(rb_leaf_seen(account, leafs->plain[i], false).origin,
+                            rb_leaf_origin_name(sender->leaf->origin))) {
+            return true;
+        }
+    }
+    return has_remote_or_group(leafs);
+}
+
+/* Invariant 5. */
+static bool others_get_answer(const struct rb_exempt_sender *sender, struct rb_slice reply)
+{
+    if (reply.len == 0) {
+        return false;
+    }
+    /* No inbox begins with '$', and a link between domains hides the interest in "$KV.>" and "$OBJ.>". */
+    if (reply.ptr[0] == '$' || rb_reply_is_mapped(reply) || !rb_subject_valid_literal(reply)) {
+        return true;
+    }
+    const struct rb_match *const match = rb_account_match(sender->account, reply, NULL);
+    for (uint32_t i = 0; match != NULL && i < match->plain_count; i++) {
+        const struct rb_sub *const sub = RB_CONTAINER(match->plain[i], const struct rb_sub, ref);
+        if ((sub->flags & (RB_SUB_INTERNAL | RB_SUB_SHADOW)) != 0 || sub->conn != sender->conn) {
+            return true;
+        }
+    }
+    return has_remote_or_group(match) || others_beyond_get(sender, reply);
+}
+
+/* Invariants 1 to 4. Sets msg->subject to the last on its way, which may lie in `texts`. */
+static enum rb_exemption follow(struct rb_account *account, struct rb_published *msg,
+                                uint8_t texts[EXEMPT_ACCOUNTS_MAX][2][EXEMPT_SUBJECT_MAX])
+{
     enum rb_exemption best = RB_IS_FREE;
     for (uint32_t i = 0; i < EXEMPT_ACCOUNTS_MAX && account != NULL; i++) {
-        subject = mapped_subject(account, subject, texts[i][0]);
+        const struct rb_slice subject = mapped_subject(account, msg->subject, texts[i][0]);
         if (subject.len == 0 || subject.len > EXEMPT_SUBJECT_MAX ||
             !rb_subject_valid_literal(subject)) {
             return RB_COUNTS;
@@ -256,13 +232,30 @@ enum rb_exemption rb_exemption_of(struct rb_account *account, struct rb_slice su
             best = RB_IS_FREE_IF_EARNED;
         }
         if (found.import == NULL) {
-            const struct rb_slice body =
-                rb_slice_of(payload.ptr + header_len, payload.len - header_len);
-            *ret_consumer = best == RB_IS_FREE_IF_EARNED ? rb_exempt_consumer_of(subject) : 0;
-            return is_body_of(found.kind, body) ? best : RB_COUNTS;
+            msg->subject = subject;
+            return rb_exempt_has_form(msg) ? best : RB_COUNTS;
         }
-        subject = exported_subject(found.import, subject, texts[i][1]);
+        msg->subject = exported_subject(found.import, subject, texts[i][1]);
         account = rb_account_get(account->core, found.import->to);
     }
     return RB_COUNTS;
+}
+
+enum rb_exemption rb_exemption_of(const struct rb_exempt_sender *sender, struct rb_published msg,
+                                  uint64_t *ret_consumer)
+{
+    struct rb_account *const account = sender->account;
+    if (msg.payload.len > RB_EXEMPT_BYTES_MAX ||
+        (!rb_slice_starts(msg.subject, RB_S("$JS.")) && account->mappings == NULL &&
+         account->imports.service_count == 0)) {
+        return RB_COUNTS;
+    }
+    uint8_t texts[EXEMPT_ACCOUNTS_MAX][2][EXEMPT_SUBJECT_MAX];
+    const enum rb_exemption exemption = follow(account, &msg, texts);
+    if (exemption == RB_COUNTS ||
+        (exemption == RB_IS_FREE && !others_get_answer(sender, msg.reply))) {
+        return exemption;
+    }
+    *ret_consumer = rb_exempt_consumer_of(msg.subject);
+    return rb_exempt_is_bare(&msg) ? RB_IS_FREE_IF_EARNED : RB_COUNTS;
 }

@@ -11,34 +11,32 @@
  * 3. A link passes the interest in a marker whatever its permissions are. No route carries a message to one.
  * 4. Some interest of that form has unknown receivers: that of a server without markers, and that of a
  *    service import or mapping as leaf nodes see it. The marker of RB_EXEMPT_UNKNOWN stands for it. A message
- *    that may go there is exempt only as far as deliveries have earned it (conn/ack_quota.h).
+ *    that may go there is exempt only if it is bare (exempt_form.h), and as far as deliveries have earned
+ *    it (conn/ack_quota.h).
+ * 5. JetStream answers on any reply subject. So the same holds if somebody but the sender gets that answer.
  */
 #pragma once
 
-#include "core/account/account.h"
+#include "core/account/exempt_form.h"
 
 #define RB_EXEMPT_BYTES_MAX 512 /* of headers and payload */
-/* Leaf node links carry the subjects of acks also between domains. */
-#define RB_MARKER_PREFIX "$JS.ACK._rb_lookalike_."
 
 enum rb_exemption { RB_COUNTS, RB_IS_FREE_IF_EARNED, RB_IS_FREE };
 
-/** True if JetStream listens for acks, pulls or answers to flow control with patterns of that form. */
-bool rb_exempt_is_js_pattern(struct rb_slice pattern);
+struct rb_exempt_sender {
+    struct rb_account *account;
+    const struct rb_conn *conn;
+    const struct rb_leaf_end *leaf; /* NULL: it is a client */
+};
+
 /** Returns the kind of marker that `sub` needs; RB_EXEMPT_NONE: it needs none. */
 enum rb_exempt_kind rb_exempt_marker_for(const struct rb_core *core, struct rb_slice subject,
                                          const struct rb_sub *sub);
 struct rb_slice rb_exempt_marker_subject(enum rb_exempt_kind kind);
 /** Invariant 3. `protocol`: of the server at the other end of the link. */
 bool rb_exempt_passes_permissions(struct rb_slice subject, uint32_t protocol);
-/** Returns a hash of the stream and consumer that an ack, pull or answer to flow control names; 0: none. */
-uint64_t rb_exempt_consumer_of(struct rb_slice subject);
-/**
- * `subject` is as the publisher has sent it. Sets *ret_consumer with RB_IS_FREE_IF_EARNED. Ends the
- * validity of earlier matches.
- */
-enum rb_exemption rb_exemption_of(struct rb_account *account, struct rb_slice subject,
-                                  struct rb_slice payload, uint32_t header_len,
+/** Sets *ret_consumer with RB_IS_FREE_IF_EARNED. Ends the validity of earlier matches. */
+enum rb_exemption rb_exemption_of(const struct rb_exempt_sender *sender, struct rb_published msg,
                                   uint64_t *ret_consumer);
 
 /* subscribe.c */

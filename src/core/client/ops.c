@@ -405,7 +405,11 @@ __attribute__((noinline)) static void do_other(struct rb_conn *conn, struct rb_o
 __attribute__((noinline)) static bool holds_publish(struct rb_conn *conn, const struct rb_op *op,
                                                     struct rb_slice *input)
 {
-    if (rb_throttle_admits(conn, op->subject, op->payload, op->header_len)) {
+    const struct rb_published msg = { .subject = op->subject,
+                                      .reply = op->reply,
+                                      .payload = op->payload,
+                                      .header_len = op->header_len };
+    if (rb_throttle_admits(conn, &msg)) {
         return false;
     }
     rb_parser_put_back(&conn->parser, op, input);

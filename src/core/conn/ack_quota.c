@@ -2,7 +2,7 @@
 #include "core/conn/ack_quota.h"
 
 #include "base/number.h"
-#include "core/account/exempt.h"
+#include "core/account/exempt_form.h"
 #include "core/account/replies.h"
 #include "ringbus/check.h"
 

@@ -1,5 +1,5 @@
-/* ack_quota.h - how many acks and pulls a connection with a rate limit may send to unknown receivers
- * (account/exempt.h) for free.
+/* ack_quota.h - how many acks and pulls are free for a connection with a rate limit, if a stranger
+ * may get them or their answers (account/exempt.h, invariants 4 and 5).
  *
  * 1. Each delivery of a consumer adds two to the connection's quota for that consumer: the ack and the next
  *    pull. No client can forge a delivery, since its reply subject is reserved.

@@ -155,18 +155,17 @@ static bool spend_earned(struct rb_conn *conn, uint64_t consumer)
                              rb_bucket_cost_ns(RB_UNEARNED_RATE, 1));
 }
 
-bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject, struct rb_slice payload,
-                        uint32_t header_len)
+bool rb_throttle_admits(struct rb_conn *conn, const struct rb_published *msg)
 {
+    const struct rb_exempt_sender sender = { conn->account, conn, conn->leaf };
     uint64_t consumer = 0;
-    const enum rb_exemption exemption =
-        rb_exemption_of(conn->account, subject, payload, header_len, &consumer);
+    const enum rb_exemption exemption = rb_exemption_of(&sender, *msg, &consumer);
     /* The report of a trace goes to any subject that the publisher names. */
     const bool counts = exemption == RB_COUNTS ||
-                        (header_len >= RB_TRACE_HEADER_MIN &&
-                         rb_trace_mentioned(rb_slice_of(payload.ptr, header_len))) ||
+                        (msg->header_len >= RB_TRACE_HEADER_MIN &&
+                         rb_trace_mentioned(rb_slice_of(msg->payload.ptr, msg->header_len))) ||
                         (exemption == RB_IS_FREE_IF_EARNED && !spend_earned(conn, consumer));
-    return !counts || rb_throttle_pay(conn, (uint32_t)payload.len);
+    return !counts || rb_throttle_pay(conn, (uint32_t)msg->payload.len);
 }
 
 static void leave_turns(struct rate_share *share)

@@ -12,12 +12,13 @@
  *    messages. The turns of all connections that wait for a bucket are equal, and 10 ms together.
  * 4. It has credit only while it has held input, and gives the rest back.
  * 5. Its backlog stays in its socket, which the budget can limit (sockets.h). Held input would use memory up.
- * 6. Acks and pulls for unknown receivers are free within the quota that deliveries earn (ack_quota.h). For
+ * 6. Acks and pulls that must be earned (account/exempt.h) are free within their quota (ack_quota.h). For
  *    first and idle pulls, the connections of the account share RB_UNEARNED_RATE, or those of the user if
  *    only the user has a limit.
  */
 #pragma once
 
+#include "core/account/exempt_form.h"
 #include "core/conn/conn.h"
 
 #define RB_UNEARNED_RATE 10u /* a second; invariant 6 */
@@ -39,8 +40,7 @@ void rb_throttle_count(const struct rb_conn *conn, bool counts);
 /** Pays for a message of a connection with a throttle. False: put it back into the input. */
 RB_MUST_CHECK bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes);
 /** The same, but acks and pulls pass for free (account/exempt.h). */
-RB_MUST_CHECK bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject,
-                                      struct rb_slice payload, uint32_t header_len);
+RB_MUST_CHECK bool rb_throttle_admits(struct rb_conn *conn, const struct rb_published *msg);
 /** True if the connection's time has not come. A timer then puts it into core->stalled. */
 bool rb_throttle_waits(struct rb_conn *conn);
 /** Call when no input is held any more. */

@@ -64,9 +64,9 @@ def run_into_debt(client):
 
 
 def is_held(node, client, subject="x", body="", **more):
-    """In a bucket that is in debt: whether the message waits. If not, the server has carried it out. The header makes it cost some bytes."""
+    """In a bucket that is in debt: whether the message waits. If not, the server has carried it out. The empty headers make it cost some bytes."""
     client.marks.discard("pong")
-    client.pub(subject, body, **{"headers": {"a": "b"}} | more)
+    client.pub(subject, body, **{"headers": {}} | more)
     client.send(b"PING\r\n")
     assert timing.until(lambda: client.wait(lambda _: "pong" in client.marks, 0.01) or throttle_of(node, client).get("held"))
     return "pong" not in client.marks
@@ -366,7 +366,7 @@ def test_lookalikes_count(binary, shards):
         assert counts(ACK, "+TERM".ljust(513), headers=None) and not counts(ACK, "+TERM".ljust(512), headers=None)
         assert not any(counts(ACK, body) for body in ("+OK", "+WPI", '-NAK {"delay":1}', "+NXT 5")) and not counts(PULL, "5")
         assert counts(ACK, "x") and counts(ACK, "{}") and counts(PULL, "+ACK") and counts("$JS.FC.S.C.abcd", "+ACK")
-        assert counts(ACK, headers={"Nats-Trace-Dest": "x"})
+        assert counts(ACK, headers={"Nats-Trace-Dest": "x"}) and not counts(ACK, headers={"a": "b"})
         assert counts("$JS.FC.M.C.abcd")
         assert "error" not in reader.ask("$JS.API.STREAM.CREATE.T", {"name": "T", "subjects": ["$JS.ACK.S.>"], "no_ack": True})
         assert counts(ACK), "a stream gets messages for free"
@@ -437,12 +437,12 @@ def test_lookalikes_on_another_server_count(binary, shards, join):
 FLOOD, UNEARNED = 2000, 10
 
 
-def free_of_flood(node, client, subject=ACK, body="+ACK"):
+def free_of_flood(node, client, subject=ACK, body="+ACK", reply=""):
     """In a bucket that is in debt: how many of FLOOD messages pass, beyond those that the time since has added to UNEARNED."""
     def taken():
         return connection_of(node, client)["in_msgs"]
     before, start = taken(), time.monotonic()
-    client.send(("HPUB %s 12 %d\r\nNATS/1.0\r\n\r\n%s\r\n" % (subject, 12 + len(body), body)).encode() * FLOOD)
+    client.send(("HPUB %s %s 12 %d\r\nNATS/1.0\r\n\r\n%s\r\n" % (subject, reply, 12 + len(body), body)).encode() * FLOOD)
     assert timing.until(lambda: throttle_of(node, client).get("held") or taken() == before + FLOOD)
     count = taken() - before
     return count if count == FLOOD else count - UNEARNED * (time.monotonic() - start)
@@ -551,6 +551,73 @@ def test_deliveries_free_only_the_acks_of_their_consumer(binary, subject):
             assert connection_of(hub, workers[1])["in_msgs"] > 500, "the acks of real deliveries count"
 
 
+def test_a_quota_frees_no_text(binary):
+    """tests/unit/core/test_exempt_form.c has the forms."""
+    texts = [{"body": "+ACK text"}, {"body": "+TERM text"}, {"headers": {"a": "text"}}, {"subject": "$JS.ACK.S.C.text.1.1.1.0"}, {"reply": "text" * 41},
+             {"subject": "$JS.far.API.CONSUMER.MSG.NEXT.S.C", "body": '{"text":1}'}]
+    with Site() as site:
+        hub = site.node(binary, "hub", 'jetstream { store_dir: "%s" }\n' % site.store("hub") + block(site.ports[0]), accounts(user=TINY, more="jetstream: enabled"))
+        consumer(site.client(hub), len(texts))
+        run_into_debt(site.client(hub, "u"))
+        with RawLeaf(site.ports[0], name="edge", **{"user": "a", "pass": "a"}) as leaf:
+            leaf.send(b"LS+ $JS.ACK.S.>\r\nLS+ $JS.far.API.>\r\n")
+            leaf.lines()
+            for number, text in enumerate(texts):
+                worker = site.client(hub, "u")
+                worker.sub("in", "in%d" % number)
+                worker.pub(PULL, reply="in%d" % number)
+                assert worker.wait(lambda worker: worker.bodies("in"))
+                assert not is_held(hub, worker, ACK, "+WPI") and is_held(hub, worker, **{"subject": ACK} | text), text
+            got = str(leaf.lines())
+            assert got.count("+WPI") == len(texts) and "text" not in got
+
+
+def on_one_server(site, near, _):
+    return [site.node(near[0], "one", "", near[1])] * 2
+
+
+@each("shards", SHARDS)
+@each("join", JOINS | {"one server": on_one_server})
+@each("queue", {"plain": "", "queue": "q"})
+def test_answers_for_others_must_be_earned(binary, shards, join, queue):
+    """JetStream answers on any reply subject, as often as it is asked."""
+    with Site(3, shards, A=1, B=1) as site:
+        near, far = join(site, *[(binary, accounts(user=TINY))] * 2)
+        victim, own = site.client(far), site.client(near, "u")
+        victim.sub("orders", "orders.>", queue)
+        own.sub("in", "in.*")
+        comes_to_reach(site.client(near), victim, "x")
+        comes_to_reach(victim, own, "y")
+        run_into_debt(site.client(near, "u"))
+        assert free_of_flood(near, own, reply="in.1") == FLOOD
+        assert all(free_of_flood(near, site.client(near, "u"), reply="orders.new") <= UNEARNED for _ in range(shards))
+
+
+def test_answers_fill_no_stream_for_free(binary):
+    with Site() as site:
+        text = accounts(user=TINY, more='jetstream: enabled, mappings { m: s }')
+        node = site.node(binary, "one", 'jetstream { store_dir: "%s" }\n' % site.store("one"), text)
+        admin, start = site.client(node), time.monotonic()
+        consumer(admin, 0)
+        run_into_debt(site.client(node, "u"))
+        for reply in ("m", "s", "*", ">"):
+            free_of_flood(node, site.client(node, "u"), PULL, '{"no_wait":true}', reply)
+        assert admin.ask("$JS.API.STREAM.INFO.S")["state"]["messages"] <= UNEARNED * (1 + time.monotonic() - start)
+
+
+def test_a_leaf_node_gets_its_own_answers_for_free(binary):
+    with Site() as site:
+        hub = site.node(binary, "hub", block(site.ports[0]), accounts(user=TINY))
+        run_into_debt(site.client(hub, "u"))
+        with RawLeaf(site.ports[0], name="a", **{"user": "a", "pass": "a"}) as other, RawLeaf(site.ports[0], name="u", **{"user": "u", "pass": "u"}) as leaf:
+            other.send(b"LS+ orders\r\n")
+            other.lines()
+            leaf.send(b"LS+ in\r\n" + b"LMSG %s in 4\r\n+ACK\r\n" % ACK.encode() * FLOOD + b"PING\r\n")
+            assert leaf.receive_until(lambda stream: b"PONG" in stream)
+            leaf.send(b"LMSG %s orders 4\r\n+ACK\r\n" % ACK.encode() * FLOOD)
+            assert timing.until(lambda: any(conn.get("throttle") for conn in hub.page("/connz")["connections"] if conn["kind"] == "Leafnode"))
+
+
 @each("shards", SHARDS)
 def test_acks_for_a_route_without_markers_must_be_earned(binary, shards):
     with Site(shards=shards) as site:
@@ -626,6 +693,7 @@ def test_acks_and_pulls_pass_to_another_domain(binary, role):
         run_into_debt(site.client(near, "u"))
         work(near, site.client(near, "u"), pull)
         assert free_of_flood(near, site.client(near, "u")) == FLOOD, "acks must be earned among servers with markers"
+        assert free_of_flood(near, site.client(near, "u"), pull, "", "$KV.bucket.key") <= UNEARNED
         owner.subscribe("$JS.API.>")
         comes_to_reach(site.client(near), owner, "y")
         assert is_held(near, site.client(near, "u"), pull, reply="in"), "the domain's mapping leads to a subscriber"

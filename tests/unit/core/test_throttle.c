@@ -306,27 +306,6 @@ TEST(acks_for_unknown_receivers_must_be_earned)
     end();
 }
 
-TEST(each_form_of_subject_names_its_consumer)
-{
-    static const char *const same[] = { "$JS.ACK.S.C.2.9.8.7.6",
-                                        "$JS.ACK.hub.hash.S.C.1.1.1.1.0",
-                                        "$JS.ACK._.hash.S.C.1.1.1.1.0.x",
-                                        "$JS.FC.S.C.abcd",
-                                        "$JS.FC.hub.hash.S.C.abcd",
-                                        "$JS.API.CONSUMER.MSG.NEXT.S.C",
-                                        "$JS.hub.API.CONSUMER.MSG.NEXT.S.C" };
-    static const char *const none[] = { "$JS.ACK.S.C", "$JS.ACK.S.C.1.1.1.1.0.x",   "$JS.ACK.",
-                                        "$JS.FC.S.C",  "$JS.API.CONSUMER.INFO.S.C", "S.C" };
-    for (size_t i = 0; i < sizeof(same) / sizeof(same[0]); i++) {
-        assert_int_equal(rb_exempt_consumer_of(rb_slice_text(same[i])), CONSUMER);
-    }
-    for (size_t i = 0; i < sizeof(none) / sizeof(none[0]); i++) {
-        assert_int_equal(rb_exempt_consumer_of(rb_slice_text(none[i])), 0);
-    }
-    assert_int_not_equal(rb_exempt_consumer_of(RB_S("$JS.ACK.T.C.1.1.1.1.0")), CONSUMER);
-    assert_int_not_equal(rb_exempt_consumer_of(RB_S("$JS.ACK.S.C.T.D.1.1.1.1.0")), CONSUMER);
-}
-
 TEST(a_quota_is_bounded_and_ends)
 {
     struct rb_conn *const conn = begin_with_unknown_receivers();
