@@ -84,11 +84,16 @@ bool rb_throttle_waits(struct rb_conn *conn)
     return true;
 }
 
-/* The end of a pause resumes a connection by itself. */
+/* The end of a pause resumes the input by itself. */
 static void try_again(struct rb_conn *conn)
 {
-    if (!conn->paused && rb_conn_open(conn)) {
+    if (!rb_conn_open(conn)) {
+        return;
+    }
+    if (!conn->paused) {
         rb_conn_unpause(conn);
+    } else if (conn->mqtt != NULL) { /* see rb_throttle_pay_paused() */
+        rb_wheel_arm(&conn->core->wheel, &conn->timer, conn->core->now_ns);
     }
 }
 
@@ -141,6 +146,20 @@ bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes)
     return true;
 }
 
+bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload_bytes)
+{
+    if (conn->throttle == NULL ||
+        (!rb_throttle_waits(conn) && rb_throttle_pay(conn, payload_bytes))) {
+        rb_throttle_rest(conn);
+        return true;
+    }
+    /* A slow login has stopped the reads, and only a read shows that the client has given up. */
+    rb_conn_unpause(conn);
+    conn->paused = true;
+    (void)rb_throttle_waits(conn); /* arms the timer */
+    return false;
+}
+
 /* Invariant 6. */
 static bool spend_earned(struct rb_conn *conn, uint64_t consumer)
 {
@@ -178,7 +197,10 @@ static void leave_turns(struct rate_share *share)
 
 void rb_throttle_rest(struct rb_conn *conn)
 {
-    for (uint32_t i = 0; conn->throttle != NULL && i < RB_RATE_LIMITS; i++) {
+    if (conn->throttle == NULL || conn->throttle->ready_ns != 0) {
+        return;
+    }
+    for (uint32_t i = 0; i < RB_RATE_LIMITS; i++) {
         struct rate_share *const share = &conn->throttle->shares[i];
         if (share->bucket != NULL) {
             rb_bucket_refund(share->bucket, share->credit_ns);

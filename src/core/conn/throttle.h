@@ -10,7 +10,7 @@
  *    nothing from its account.
  * 3. A connection that has to wait pays for a whole turn, since timers are too coarse for single
  *    messages. The turns of all connections that wait for a bucket are equal, and 10 ms together.
- * 4. It has credit only while it has held input, and gives the rest back.
+ * 4. It has credit only while it waits or has held input, and gives the rest back.
  * 5. Its backlog stays in its socket, which the budget can limit (sockets.h). Held input would use memory up.
  * 6. Acks and pulls that must be earned (account/exempt.h) are free within their quota (ack_quota.h). For
  *    first and idle pulls, the connections of the account share RB_UNEARNED_RATE, or those of the user if
@@ -41,6 +41,11 @@ void rb_throttle_count(const struct rb_conn *conn, bool counts);
 RB_MUST_CHECK bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes);
 /** The same, but acks and pulls pass for free (account/exempt.h). */
 RB_MUST_CHECK bool rb_throttle_admits(struct rb_conn *conn, const struct rb_published *msg);
+/**
+ * Pays for the will of an MQTT client; true without a throttle. False: the connection is paused, and its own
+ * timer fires when it may try again.
+ */
+RB_MUST_CHECK bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload_bytes);
 /** True if the connection's time has not come. A timer then puts it into core->stalled. */
 bool rb_throttle_waits(struct rb_conn *conn);
 /** Call when no input is held any more. */

@@ -77,6 +77,25 @@ static void take_connect(struct rb_mqtt_session *session, struct rb_slice bytes)
     }
 }
 
+/* The client pays for its will first, since no connection is left to hold back when the will is due. If it
+ * has to wait, its timer calls this again. */
+static void begin_session(struct rb_mqtt_session *session)
+{
+    struct rb_conn *const conn = session->conn;
+    /* The reserve is for operators, and has no room for a session. */
+    struct rb_mqtt_account *const account =
+        rb_admit_is_reserved(conn) ? NULL : rb_mqtt_account_of(session->mqtt, conn->account);
+    if (account == NULL) {
+        rb_mqtt_fail_memory(session);
+        return;
+    }
+    if (session->conn_will == NULL ||
+        rb_throttle_pay_paused(conn, (uint32_t)session->conn_will->payload.len)) {
+        rb_mqtt_session_begin(session, account);
+    }
+    rb_client_arm(conn, RB_SECOND_NS);
+}
+
 static void take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
     struct rb_mqtt_session *session = conn->mqtt;
@@ -89,15 +108,7 @@ static void take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
         refuse(session, RB_MQTT_CONNECT, fault);
         return;
     }
-    /* The reserve is for operators, and has no room for a session. */
-    struct rb_mqtt_account *account =
-        rb_admit_is_reserved(conn) ? NULL : rb_mqtt_account_of(session->mqtt, conn->account);
-    if (account == NULL) {
-        rb_mqtt_fail_memory(session);
-        return;
-    }
-    rb_mqtt_session_begin(session, account);
-    rb_client_arm(conn, RB_SECOND_NS);
+    begin_session(session);
 }
 
 /* Other packets */
@@ -285,6 +296,10 @@ static void on_client_timer(struct rb_conn *conn)
     }
     if (!conn->connected || (conn->expires_ns != 0 && core->now_ns >= conn->expires_ns)) {
         rb_client_kind.timer(conn);
+        return;
+    }
+    if (session->state == RB_MQTT_HELLO) {
+        begin_session(session);
         return;
     }
     const uint64_t silence_ns = session->keep_alive_s * (RB_SECOND_NS + RB_SECOND_NS / 2);

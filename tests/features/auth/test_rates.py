@@ -13,7 +13,7 @@ import pytest
 from harness import ROOT, mqtt_wire, natsclient, prom, timing, wsclient
 from harness.callout import Service, config
 from harness.clusters import Cluster, joined
-from harness.configs import cluster_block, tls_block
+from harness.configs import HASH, cluster_block, tls_block
 from harness.leaves import RawLeaf, block, raw_leaf, remote, url, wait_leafs, wait_wanted
 from harness.marks import each
 from harness.operators import OperatorSite, comes_to_reach
@@ -184,8 +184,7 @@ def by_websocket(site, node, count):
 
 
 def by_mqtt(site, node, count):
-    client = mqtt_wire.MqttClient(node.port_of("MQTT"), 5)
-    site.callback(client.close)
+    client = mqtt_client(site, node)
     assert client.connect("m", keep_alive=1, login=("u", "u")) == 0
     client.send(*(client.encode.publish("n", body) for body in bodies(count)))
 
@@ -205,6 +204,62 @@ def test_protocol(binary, certs, send):
         send(site, node, 3000)
         expect_all(receiver, 3000)
         assert time.monotonic() - start >= 2 - TURN
+
+
+LOGIN = ("u", "secret")
+
+
+def with_mqtt(site, limit, password="secret"):
+    return ('jetstream { store_dir: "%s" }, mqtt { listen: "127.0.0.1:-1" }\n' % site.store("one")
+            + accounts(user=limit, more="jetstream: enabled").replace("password: u", 'password: "%s"' % password))
+
+
+def mqtt_client(site, node):
+    client = mqtt_wire.MqttClient(node.port_of("MQTT"), 5)
+    site.callback(client.close)
+    return client
+
+
+@each("shards", SHARDS)
+def test_wills_count(binary, shards):
+    with Site(shards=shards) as site:
+        node = site.node(binary, "one", "", with_mqtt(site, "max_publish_rate: 20"))
+        receiver, start = listener(site, node), time.monotonic()
+        clients = [mqtt_client(site, node) for _ in range(40)]
+        for number, client in enumerate(clients):
+            client.send(client.encode.connect("m%d" % number, login=LOGIN, will={"topic": "n"}))
+        for client in clients:
+            assert client.read().code == 0
+            client.close()
+        assert receiver.wait(lambda _: len(receiver.bodies("n")) == len(clients))
+        assert time.monotonic() - start >= 1 - TURN
+
+
+@each("then", {"raised": "max_publish_bytes_rate: 1GB", "removed": ""})
+@each("password", {"plain": "secret", "hashed": HASH})
+def test_only_a_login_with_a_will_waits(binary, then, password):
+    """One client gives up, and one has sent a message behind its CONNECT and has closed."""
+    def held():
+        return [conn for conn in node.page("/connz")["connections"] if conn.get("throttle", {}).get("held")]
+    with Site(shards=2) as site:
+        node = site.node(binary, "one", "", with_mqtt(site, TINY, password))
+        receiver, debtor = listener(site, node), mqtt_client(site, node)
+        assert debtor.connect("debtor", login=LOGIN) == 0
+        debtor.publish("debt", LARGE)
+        assert mqtt_client(site, node).connect("none", login=LOGIN) == 0
+        stays, leaves, hurries = clients = [mqtt_client(site, node) for _ in range(3)]
+        for number, client in enumerate(clients):
+            client.send(client.encode.connect("m%d" % number, keep_alive=1, login=LOGIN, will={"topic": "n", "payload": "will %d" % number}))
+        hurries.send(hurries.encode.publish("n", "message"), hurries.encode.disconnect())
+        assert timing.until(lambda: len(held()) == 3)
+        hurries.close()
+        leaves.close()
+        assert timing.until(lambda: [conn["throttle"]["held_ns"] > 2e9 for conn in held()] == [True] * 2), "the wrong clients wait"
+        node.rewrite(with_mqtt(site, then, password))
+        assert stays.read().code == 0 and receiver.wait(lambda _: receiver.bodies("n"))
+        stays.close()
+        assert receiver.wait(lambda _: len(receiver.bodies("n")) == 2)
+        assert [body.rpartition("\r\n")[2] for body in receiver.bodies("n")] == ["message", "will 0"]
 
 
 def test_a_message_counts_where_it_enters(binary):
