@@ -17,6 +17,7 @@
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/claims.h"
 #include "js/source/source.h"
+#include "js/stream/growth.h"
 #include "js/stream/rules.h"
 
 #define ARENA_BYTES 1024
@@ -179,8 +180,11 @@ static bool fits_account(struct rb_js_account *account, struct rb_js_admission *
         *error = admission->of_consumers;
         return false;
     }
-    return !others.overlap || admission->dry_run ||
-           rb_js_error_set(error, RB_JS_E_SUBJECT_OVERLAP, NULL);
+    if (others.overlap && !admission->dry_run) {
+        return rb_js_error_set(error, RB_JS_E_SUBJECT_OVERLAP, NULL);
+    }
+    /* The stream's home checks again. But by then the claims may be forgotten, and their memory seem free. */
+    return rb_js_growth_admit_config(account, config, before, error);
 }
 
 /* The order of the checks is nats-server's. */

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from harness import confined, js_servers
+from harness import confined, js_servers, prom, timing
 from harness.clusters import Cluster
 from harness.jetstream import Js
 from harness.memory_loads import Loads
@@ -81,6 +81,23 @@ def test_configurations(binary, field, count):
         js = site.enter_context(Js(site.start()[0]))
         for name in names:
             js_servers.ask(js, "STREAM.INFO." + name)
+
+
+def test_refused_subjects_change_no_memory(binary):
+    def used():
+        return sum(value for _, value in prom.samples(server.page_text("/metrics"))["ringbus_memory_used_bytes"])
+    with servers(binary, 1) as site:
+        server, names = site.start()[0], ["S%d" % at for at in range(60)]
+        js, refused = site.enter_context(Js(server)), 0
+        for name in names:
+            js_servers.ask(js, "STREAM.CREATE." + name, {"name": name})
+        for name in names:
+            if "error" not in js.raw("STREAM.UPDATE." + name, {"name": name, "subjects": LISTS["subjects"](name)}):
+                admitted = used()
+                continue
+            refused += 1
+            assert timing.until(lambda admitted=admitted: -2_000_000 < used() - admitted < 1_000_000), name
+        assert refused > 40
 
 
 @pytest.mark.parametrize("count", [1, 3])
