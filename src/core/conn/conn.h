@@ -165,6 +165,8 @@ struct rb_conn_kind {
     bool (*resume)(struct rb_conn *conn);
     /** `timer` fired, and the codec is open. */
     void (*timer)(struct rb_conn *conn);
+    /** A paused connection may pay again (rb_throttle_pay_paused); may be NULL. It must not pay within the call. */
+    void (*may_pay)(struct rb_conn *conn);
     /** Maximum of pending output; more ends the connection. */
     uint64_t (*pending_max)(const struct rb_conn *conn);
     /** For a send; NULL: the option write_deadline. */
@@ -331,6 +333,8 @@ void rb_conn_drop_held(struct rb_conn *conn);
 void rb_conn_stall(struct rb_conn *conn);
 /** Ends `paused`; held input follows at the end of the turn. */
 void rb_conn_unpause(struct rb_conn *conn);
+/** Lets a connection whose reads were stopped read again in the next turn, also while it is paused. */
+void rb_conn_resume_reads(struct rb_conn *conn);
 
 /* Logins that take a while (verdict.c) */
 

@@ -82,6 +82,11 @@ void rb_conn_unpause(struct rb_conn *conn)
     if (conn->held_head != NULL) {
         rb_conn_stall(conn);
     }
+    rb_conn_resume_reads(conn);
+}
+
+void rb_conn_resume_reads(struct rb_conn *conn)
+{
     if (!conn->credit && rb_list_empty(&conn->stalled_link)) {
         rb_list_append(&conn->core->stalled, &conn->stalled_link);
     }

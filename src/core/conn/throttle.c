@@ -92,8 +92,8 @@ static void try_again(struct rb_conn *conn)
     }
     if (!conn->paused) {
         rb_conn_unpause(conn);
-    } else if (conn->mqtt != NULL) { /* see rb_throttle_pay_paused() */
-        rb_wheel_arm(&conn->core->wheel, &conn->timer, conn->core->now_ns);
+    } else if (conn->kind->may_pay != NULL) {
+        conn->kind->may_pay(conn);
     }
 }
 
@@ -153,9 +153,9 @@ bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload_bytes)
         rb_throttle_rest(conn);
         return true;
     }
-    /* A slow login has stopped the reads, and only a read shows that the client has given up. */
-    rb_conn_unpause(conn);
     conn->paused = true;
+    /* A slow login has stopped the reads, and only a read shows that the client has given up. */
+    rb_conn_resume_reads(conn);
     (void)rb_throttle_waits(conn); /* arms the timer */
     return false;
 }

@@ -42,8 +42,8 @@ RB_MUST_CHECK bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes)
 /** The same, but acks and pulls pass for free (account/exempt.h). */
 RB_MUST_CHECK bool rb_throttle_admits(struct rb_conn *conn, const struct rb_published *msg);
 /**
- * Pays for the will of an MQTT client; true without a throttle. False: the connection is paused, and its own
- * timer fires when it may try again.
+ * Pays for a message that is not in the input, such as a will; true without a throttle. False: the connection
+ * is paused, and its kind's `may_pay` is called when it may try again.
  */
 RB_MUST_CHECK bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload_bytes);
 /** True if the connection's time has not come. A timer then puts it into core->stalled. */

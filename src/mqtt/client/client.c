@@ -96,6 +96,11 @@ static void begin_session(struct rb_mqtt_session *session)
     rb_client_arm(conn, RB_SECOND_NS);
 }
 
+static void may_pay(struct rb_conn *conn)
+{
+    rb_client_arm(conn, 0);
+}
+
 static void take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
     struct rb_mqtt_session *session = conn->mqtt;
@@ -358,6 +363,7 @@ struct rb_conn_kind rb_mqtt_kind(void)
     kind.selects = rb_mqtt_selects;
     kind.queued_bytes = rb_mqtt_queued_bytes;
     kind.timer = on_client_timer;
+    kind.may_pay = may_pay;
     kind.sent = sent;
     kind.verdict = take_verdict;
     kind.end = end;
