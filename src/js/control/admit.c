@@ -183,7 +183,8 @@ static bool fits_account(struct rb_js_account *account, struct rb_js_admission *
     if (others.overlap && !admission->dry_run) {
         return rb_js_error_set(error, RB_JS_E_SUBJECT_OVERLAP, NULL);
     }
-    /* The stream's home checks again. But by then the claims may be forgotten, and their memory seem free. */
+    /* The stream's home checks this again, but only after the subjects are claimed. Refused updates would
+     * fill the claims until the server drops them all, and their memory would then seem free. */
     return rb_js_growth_admit_config(account, config, before, error);
 }
 
