@@ -245,6 +245,7 @@ void rb_leaf_leave(struct rb_leaf *leaf)
     rb_watermark_remove(&leaf->mark);
     rb_leaf_withdraw_link(leaf);
     rb_leaf_withdraw_binding(leaf);
+    rb_leaf_release_marker(leaf);
     (void)rb_map_remove(&leaf->leafs->conns, leaf->leafs->conns.hash(conn), conn);
     rb_leaf_table_leave(leaf->leafs->table, &leaf->seat);
     atomic_fetch_sub(&conn->account->record->leafnodes, 1);
@@ -309,6 +310,7 @@ static void start(struct rb_leaf *leaf)
     rb_conn_log(conn, RB_LOG_INF, "Leafnode connection created for account: %.*s - Remote: %s",
                 RB_S_ARG(conn->account->name), leaf->link.peer_name);
     rb_leaf_tell_link(leaf);
+    rb_leaf_review_marker(leaf);
     if (!rb_leaf_begin_announcing(leaf)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;

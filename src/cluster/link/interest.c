@@ -49,7 +49,8 @@ static bool admit_weight(struct rb_link *link, const struct rb_account *account,
 /* Invariant 4 of core/account/exempt.h. False: memory is refused. */
 static bool mark_unknown(struct rb_link *link, struct rb_account *account, struct rb_slice subject)
 {
-    if (rb_protocol_has(link->protocol, RB_FEATURE_LOOKALIKE_MARKERS) ||
+    if ((rb_protocol_has(link->protocol, RB_FEATURE_LOOKALIKE_MARKERS) &&
+         !link->filters_interest) ||
         !rb_exempt_is_js_pattern(subject)) {
         return true;
     }

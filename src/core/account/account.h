@@ -42,12 +42,14 @@ struct rb_imports {
     uint32_t stream_count, service_count;
 };
 
-/** The messages that rate limits do not count, and their markers (exempt.h). UNKNOWN is only a marker. */
+/** The messages that rate limits do not count, and their markers (exempt.h). From UNKNOWN on, only markers. */
 enum rb_exempt_kind {
     RB_EXEMPT_ACK,
     RB_EXEMPT_FLOW,
     RB_EXEMPT_PULL,
     RB_EXEMPT_UNKNOWN,
+    RB_EXEMPT_HIDDEN,
+    RB_EXEMPT_HUB,
     RB_EXEMPT_NONE
 };
 

@@ -44,7 +44,9 @@ struct rb_slice rb_exempt_marker_subject(enum rb_exempt_kind kind)
     static const char *const subjects[] = { [RB_EXEMPT_ACK] = RB_MARKER_PREFIX "ack",
                                             [RB_EXEMPT_FLOW] = RB_MARKER_PREFIX "flow",
                                             [RB_EXEMPT_PULL] = RB_MARKER_PREFIX "pull",
-                                            [RB_EXEMPT_UNKNOWN] = RB_MARKER_PREFIX "unknown" };
+                                            [RB_EXEMPT_UNKNOWN] = RB_MARKER_PREFIX "unknown",
+                                            [RB_EXEMPT_HIDDEN] = RB_MARKER_PREFIX "hidden",
+                                            [RB_EXEMPT_HUB] = RB_MARKER_PREFIX "hub" };
     return rb_slice_text(subjects[kind]);
 }
 
@@ -55,6 +57,13 @@ bool rb_exempt_passes_permissions(struct rb_slice subject, uint32_t protocol)
         kind++;
     }
     return kind != RB_EXEMPT_NONE && rb_protocol_has(protocol, RB_FEATURE_LOOKALIKE_MARKERS);
+}
+
+bool rb_exempt_is_withheld(struct rb_slice subject, uint32_t protocol)
+{
+    return !rb_protocol_has(protocol, RB_FEATURE_LOOKALIKE_MARKERS) &&
+           (rb_slice_equal(subject, rb_exempt_marker_subject(RB_EXEMPT_HIDDEN)) ||
+            rb_slice_equal(subject, rb_exempt_marker_subject(RB_EXEMPT_HUB)));
 }
 
 /* The receivers of a message in one account. */
@@ -146,6 +155,16 @@ static bool may_reach_unknown(struct rb_account *account, struct rb_slice subjec
            (rb_account_wanted_beyond(account, subject) && has_marker(account, RB_EXEMPT_UNKNOWN));
 }
 
+/* Invariant 6. */
+static bool may_be_answered_unseen(struct rb_account *account, struct rb_slice subject)
+{
+    const struct rb_interest_key hub = { .subject = rb_exempt_marker_subject(RB_EXEMPT_HUB),
+                                         .kind = RB_OF_CLUSTER };
+    return rb_account_weights(account, &hub, 0).dests.peers != 0 ||
+           (rb_account_wanted_beyond(account, subject) &&
+            (has_marker(account, RB_EXEMPT_HIDDEN) || has_marker(account, RB_EXEMPT_HUB)));
+}
+
 /* A mapping with weights draws anew for the delivery. Each target is still as likely here as there, so
  * on average the messages that count are as many as those that others get. Empty: dropped, or too long. */
 static struct rb_slice mapped_subject(const struct rb_account *account, struct rb_slice subject,
@@ -213,7 +232,7 @@ static bool others_get_answer(const struct rb_exempt_sender *sender, struct rb_s
     return has_remote_or_group(match) || others_beyond_get(sender, reply);
 }
 
-/* Invariants 1 to 4. Sets msg->subject to the last on its way, which may lie in `texts`. */
+/* Invariants 1 to 4, and 6. Sets msg->subject to the last on its way, which may lie in `texts`. */
 static enum rb_exemption follow(struct rb_account *account, struct rb_published *msg,
                                 uint8_t texts[EXEMPT_ACCOUNTS_MAX][2][EXEMPT_SUBJECT_MAX])
 {
@@ -228,7 +247,8 @@ static enum rb_exemption follow(struct rb_account *account, struct rb_published 
         if (found.has_others) {
             return RB_COUNTS;
         }
-        if (may_reach_unknown(account, subject)) {
+        if (may_reach_unknown(account, subject) ||
+            (msg->reply.len > 0 && may_be_answered_unseen(account, subject))) {
             best = RB_IS_FREE_IF_EARNED;
         }
         if (found.import == NULL) {
@@ -257,5 +277,5 @@ enum rb_exemption rb_exemption_of(const struct rb_exempt_sender *sender, struct 
         return exemption;
     }
     *ret_consumer = rb_exempt_consumer_of(msg.subject);
-    return rb_exempt_is_bare(&msg) ? RB_IS_FREE_IF_EARNED : RB_COUNTS;
+    return rb_exempt_is_minimal(&msg) ? RB_IS_FREE_IF_EARNED : RB_COUNTS;
 }

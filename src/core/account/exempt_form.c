@@ -88,7 +88,7 @@ static bool are_ack_numbers(struct rb_slice text)
     return count == ACK_NUMBERS;
 }
 
-static bool has_bare_subjects(enum rb_exempt_kind kind, const struct rb_published *msg)
+static bool has_minimal_subjects(enum rb_exempt_kind kind, const struct rb_published *msg)
 {
     const struct rb_slice consumer = consumer_part(kind, msg->subject);
     if (consumer.len == 0) {
@@ -140,7 +140,7 @@ static bool is_plain_space(int c)
     return c == ' ';
 }
 
-static bool is_bare_value(struct rb_slice value, bool is_name)
+static bool is_minimal_value(struct rb_slice value, bool is_name)
 {
     static const char *const literals[] = { "true", "false", "null" };
     return is_number(value) ||
@@ -148,7 +148,7 @@ static bool is_bare_value(struct rb_slice value, bool is_name)
            (is_name && value.len <= QUOTED_NAME_BYTES_MAX);
 }
 
-/* Returns the bit of a member of a pull, or of a NAK's delay; 0: it is unknown, or its value is not bare. */
+/* Returns the bit of a member of a pull, or of a NAK's delay; 0: it is unknown, or its value is not minimal. */
 static uint32_t member_bit(struct rb_slice member)
 {
     static const struct {
@@ -172,15 +172,16 @@ static uint32_t member_bit(struct rb_slice member)
     key = rb_slice_trim(key, is_plain_space);
     for (uint32_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++) {
         if (rb_slice_equal(key, rb_slice_text(fields[i].key))) {
-            return is_bare_value(rb_slice_trim(member, is_plain_space), fields[i].is_name) ? 1u << i
-                                                                                           : 0;
+            return is_minimal_value(rb_slice_trim(member, is_plain_space), fields[i].is_name)
+                       ? 1u << i
+                       : 0;
         }
     }
     return 0;
 }
 
 /* Nothing, a number, or an object. A JSON reader would skip much that a subscriber still gets. */
-static bool are_bare_options(struct rb_slice text)
+static bool are_minimal_options(struct rb_slice text)
 {
     if (text.len == 0 || is_number(text) || rb_slice_equal(text, RB_S("{}"))) {
         return true;
@@ -200,7 +201,7 @@ static bool are_bare_options(struct rb_slice text)
     return true;
 }
 
-static bool is_bare_ack(struct rb_slice body)
+static bool is_minimal_ack(struct rb_slice body)
 {
     const struct rb_slice verb = verb_of(body);
     const struct rb_slice rest = rb_slice_trim(skip(body, verb.len), is_plain_space);
@@ -210,20 +211,20 @@ static bool is_bare_ack(struct rb_slice body)
         return true;
     }
     return rb_slice_equal(verb, RB_S("-NAK")) || rb_slice_equal(verb, RB_S("+NXT"))
-               ? are_bare_options(rest)
+               ? are_minimal_options(rest)
                : body.len == verb.len;
 }
 
-bool rb_exempt_is_bare(const struct rb_published *msg)
+bool rb_exempt_is_minimal(const struct rb_published *msg)
 {
     const enum rb_exempt_kind kind = rb_exempt_kind_of(msg->subject);
     const struct rb_slice headers = rb_slice_of(msg->payload.ptr, msg->header_len);
     const struct rb_slice body = body_of(msg);
     if ((headers.len > 0 && !rb_slice_equal(headers, RB_S("NATS/1.0\r\n\r\n"))) ||
-        !has_bare_subjects(kind, msg)) {
+        !has_minimal_subjects(kind, msg)) {
         return false;
     }
-    return kind == RB_EXEMPT_ACK    ? is_bare_ack(body)
-           : kind == RB_EXEMPT_PULL ? are_bare_options(body)
+    return kind == RB_EXEMPT_ACK    ? is_minimal_ack(body)
+           : kind == RB_EXEMPT_PULL ? are_minimal_options(body)
                                     : body.len == 0;
 }

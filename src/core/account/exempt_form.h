@@ -32,4 +32,4 @@ bool rb_exempt_has_form(const struct rb_published *msg);
  * True if the message has only what the protocol needs: no header, no reason, no unknown or repeated field,
  * and numbers where they belong. Its names are within RB_EXEMPT_NAMES_BYTES_MAX.
  */
-bool rb_exempt_is_bare(const struct rb_published *msg);
+bool rb_exempt_is_minimal(const struct rb_published *msg);

@@ -136,7 +136,7 @@ static void forget(struct rb_core *core, const struct rb_internal_sub *internal)
     }
 }
 
-/* Invariants 2 and 4 of exempt.h. */
+/* Invariants 2, 4 and 6 of exempt.h. */
 struct rb_marker {
     struct rb_internal_sub internal;
     uint32_t hold_count;
@@ -147,7 +147,7 @@ static bool take_nothing(struct rb_account *account, void *ctx, const struct rb_
     return false;
 }
 
-static enum rb_err hold_marker(struct rb_account *account, enum rb_exempt_kind kind)
+enum rb_err rb_account_hold_marker(struct rb_account *account, enum rb_exempt_kind kind)
 {
     if (account->markers[kind] == NULL) {
         struct rb_marker *const marker = rb_alloc(account->core->budget, sizeof(*marker));
@@ -168,7 +168,7 @@ static enum rb_err hold_marker(struct rb_account *account, enum rb_exempt_kind k
     return RB_OK;
 }
 
-static void release_marker(struct rb_account *account, enum rb_exempt_kind kind)
+void rb_account_release_marker(struct rb_account *account, enum rb_exempt_kind kind)
 {
     struct rb_marker *const marker = kind == RB_EXEMPT_NONE ? NULL : account->markers[kind];
     if (marker != NULL && --marker->hold_count == 0) {
@@ -181,7 +181,8 @@ static void release_marker(struct rb_account *account, enum rb_exempt_kind kind)
 
 enum rb_err rb_account_mark_unknown(struct rb_account *account)
 {
-    if (!account->has_unmarked_link && hold_marker(account, RB_EXEMPT_UNKNOWN) == RB_OK) {
+    if (!account->has_unmarked_link &&
+        rb_account_hold_marker(account, RB_EXEMPT_UNKNOWN) == RB_OK) {
         account->has_unmarked_link = true;
         atomic_fetch_add(&account->record->unmarked_link_shards, 1);
     }
@@ -193,7 +194,7 @@ void rb_account_unmark_unknown(struct rb_account *account)
     if (account->has_unmarked_link) {
         account->has_unmarked_link = false;
         atomic_fetch_sub(&account->record->unmarked_link_shards, 1);
-        release_marker(account, RB_EXEMPT_UNKNOWN);
+        rb_account_release_marker(account, RB_EXEMPT_UNKNOWN);
     }
 }
 
@@ -201,14 +202,14 @@ static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
                            struct rb_slice queue, struct rb_sub *sub)
 {
     const enum rb_exempt_kind kind = rb_exempt_marker_for(account->core, subject, sub);
-    if (kind != RB_EXEMPT_NONE && hold_marker(account, kind) != RB_OK) {
+    if (kind != RB_EXEMPT_NONE && rb_account_hold_marker(account, kind) != RB_OK) {
         return RB_ERR_MEMORY;
     }
     const enum rb_err err = (sub->flags & RB_SUB_LEAF) != 0
                                 ? rb_leaf_interest_add(account, subject, queue, sub)
                                 : enter_sublist(account, subject, queue, sub);
     if (err != RB_OK) {
-        release_marker(account, kind);
+        rb_account_release_marker(account, kind);
     }
     return err;
 }
@@ -222,7 +223,7 @@ static void remove_sub(struct rb_account *account, struct rb_sub *sub)
     } else {
         leave_sublist(account, sub);
     }
-    release_marker(account, kind);
+    rb_account_release_marker(account, kind);
 }
 
 /* Shadows */

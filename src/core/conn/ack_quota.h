@@ -1,5 +1,5 @@
-/* ack_quota.h - how many acks and pulls are free for a connection with a rate limit, if a stranger
- * may get them or their answers (account/exempt.h, invariants 4 and 5).
+/* ack_quota.h - how many acks and pulls are free for a connection with a rate limit, if a subscriber
+ * may get them or their answers (account/exempt.h, invariants 4 to 6).
  *
  * 1. Each delivery of a consumer adds two to the connection's quota for that consumer: the ack and the next
  *    pull. No client can forge a delivery, since its reply subject is reserved.

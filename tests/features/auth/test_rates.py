@@ -349,8 +349,8 @@ def test_a_held_client_is_not_stale(binary):
 STREAM = {"name": "S", "subjects": ["s"], "storage": "memory"}
 
 
-def consumer(client, count=5, replicas=1):
-    assert timing.until(lambda: "error" not in client.ask("$JS.API.STREAM.CREATE.S", STREAM | {"num_replicas": replicas}, 5))
+def consumer(client, count=5, **more):
+    assert timing.until(lambda: "error" not in client.ask("$JS.API.STREAM.CREATE.S", STREAM | more, 5))
     assert "error" not in client.ask("$JS.API.CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
     for _ in range(count):
         client.ask("s", "x")
@@ -431,7 +431,7 @@ def test_acks_and_pulls_of_a_replicated_stream_pass(binary):
     texts = ['jetstream { store_dir: "STORE/%d" }\n' % at + accounts(user=TINY, more="jetstream: enabled") for at in range(3)]
     with Cluster([binary] * 3, texts, shards=2) as cluster:
         cluster.start()
-        consumer(cluster.client(cluster.nodes[0]), 15, replicas=3)
+        consumer(cluster.client(cluster.nodes[0]), 15, num_replicas=3)
         for node in cluster.nodes:
             client = cluster.client(node)
             assert timing.until(lambda client=client: "error" not in client.ask("$JS.API.CONSUMER.INFO.S.C", "", 5))
@@ -545,8 +545,12 @@ def two_by_guarded_route(site, binary, lists):
             for at, way in enumerate(("export", "import"))]
 
 
+def with_leaf_user(lists, **parts):
+    return accounts(user=TINY, **parts).replace("users: [", "users: [{ user: l, password: l, permissions { publish: %s, subscribe: %s } }, " % (lists, lists), 1)
+
+
 def two_by_guarded_leaf(site, binary, lists):
-    text = accounts(user=TINY).replace("users: [", "users: [{ user: l, password: l, permissions { publish: %s, subscribe: %s } }, " % (lists, lists), 1)
+    text = with_leaf_user(lists)
     return [site.node(binary, "hub", block(site.ports[0]), text), site.node(binary, "edge", block(remotes=[remote(url(site.ports[0], "l:l"))]), text)]
 
 
@@ -646,6 +650,112 @@ def test_answers_for_others_must_be_earned(binary, shards, join, queue):
         run_into_debt(site.client(near, "u"))
         assert free_of_flood(near, own, reply="in.1") == FLOOD
         assert all(free_of_flood(near, site.client(near, "u"), reply="orders.new") <= UNEARNED for _ in range(shards))
+
+
+# Interest that links hide. Each server is its name, and its blocks; "near" has the limited user, "js" the consumer, and the last one the subscriber.
+
+def dials(*ports, login="a:a", more=""):
+    return block(remotes=[remote(url(port, login), more=more) for port in ports])
+
+
+def hiding_servers(ports):
+    def route(at, more=""):
+        return cluster_block(ports[at], ports[2:], name="C", more=more)
+    hub, edge, guarded = block(ports[0]), dials(ports[0]), dials(ports[0], login="l:l")
+    return {
+        "permissions towards a hub": {"near": guarded, "js": hub},
+        "permissions towards a leaf node": {"near": hub, "js": guarded},
+        "permissions on the second hop": {"near": route(2), "hub": route(3) + hub, "js": guarded},
+        "deny_exports": {"near": dials(ports[0], more="deny_exports: [orders]"), "js": hub},
+        "deny_imports": {"near": hub, "js": dials(ports[0], more="deny_imports: [orders]")},
+        "isolation": {"near": edge, "js": block(ports[0], more="isolate_leafnode_interest: true"), "other": edge},
+        "a second hub": {"near": hub, "js": dials(*ports[:2]), "other": block(ports[1])},
+        "a leaf node's peer without a link": {"near": hub, "js": route(2) + edge, "other": route(3)},
+        "the hub of a peer": {"near": route(2), "js": route(3) + edge, "other": hub},
+        "a route's export": {"near": route(2, "permissions { export { deny: [orders] } }"), "js": route(3)},
+        "a route's import": {"near": route(2), "js": route(3, "permissions { import { deny: [orders] } }")},
+    }
+
+
+FAR_PULL, NO_WAIT = "$JS.far.API.CONSUMER.MSG.NEXT.S.C", '{"no_wait":true}'
+
+
+def hiding_config(site, servers, name, more=""):
+    has_jetstream = name == "js" or all("cluster {" in servers[one] for one in (name, "js"))
+    return (servers[name] + 'server_tags: [%s], jetstream { store_dir: "%s", domain: far }\n' % (name, site.store(name)) * has_jetstream
+            + with_leaf_user("{ deny: [orders] }", more="jetstream: enabled\n" + more))
+
+
+def start_hiding(site, binary, servers):
+    """Returns the servers by name, and the subscriber."""
+    nodes = {name: site.node(binary, name, "", hiding_config(site, servers, name)) for name in servers}
+    owner, victim = site.client(nodes["js"]), site.client(list(nodes.values())[-1])
+    consumer(owner, 0, placement={"tags": ["js"]})
+    victim.sub("orders", "orders")
+    comes_to_reach(owner, victim, "x")
+    comes_to_reach(site.client(nodes["near"]), owner, "y")
+    run_into_debt(site.client(nodes["near"], "u"))
+    return nodes, victim
+
+
+def free_idle_pulls(site, node, reply="orders"):
+    return free_of_flood(node, site.client(node, "u"), FAR_PULL, NO_WAIT, reply)
+
+
+@pytest.mark.parametrize("case", hiding_servers([1] * 4))
+def test_answers_for_a_hidden_subscriber_must_be_earned(binary, case):
+    with Site(4, shards=3) as site:
+        nodes, victim = start_hiding(site, binary, hiding_servers(site.ports)[case])
+        near, owner = nodes["near"], site.client(nodes["js"])
+        for _ in range(50):
+            owner.ask("s", "x")
+        work(near, site.client(near, "u"), FAR_PULL, 50)
+        assert all(free_idle_pulls(site, near) <= UNEARNED for _ in range(3))
+        assert victim.wait(lambda _: victim.bodies("orders")), "the subscriber is out of JetStream's reach"
+        assert "route" in case or free_of_flood(near, site.client(near, "u")) == FLOOD, "acks without an answer count"
+
+
+@each("more", {"mapping": "mappings { in: orders }", "limit of subscriptions": "limits { max_subscriptions: 1000 }"})
+def test_a_reload_lets_a_leaf_node_link_hide_interest(binary, more):
+    with Site(1) as site:
+        servers = {"near": block(site.ports[0]), "js": dials(site.ports[0])}
+        near = start_hiding(site, binary, servers)[0]["near"]
+        assert free_idle_pulls(site, near, "in") == FLOOD, "idle pulls count on a link that passes all interest"
+        near.rewrite(hiding_config(site, servers, "near", more))
+        assert timing.until(lambda: free_idle_pulls(site, near, "in") <= UNEARNED)
+        near.rewrite(hiding_config(site, servers, "near"))
+        assert timing.until(lambda: free_idle_pulls(site, near, "in") == FLOOD)
+
+
+def plain_cluster(site):
+    return {name: cluster_block(port, site.ports[2:], name="C") for name, port in zip(("near", "js"), site.ports[2:], strict=True)}
+
+
+@pytest.mark.parametrize(("name", "case"), [("near", "a route's export"), ("js", "a route's import")])
+def test_a_reload_lets_a_route_hide_interest(binary, name, case):
+    with Site(4) as site:
+        nodes, _ = start_hiding(site, binary, plain_cluster(site))
+        assert free_idle_pulls(site, nodes["near"], "in") == FLOOD, "idle pulls count on a route without permissions"
+        nodes[name].rewrite(hiding_config(site, hiding_servers(site.ports)[case], name))
+        assert timing.until(lambda: free_idle_pulls(site, nodes["near"], "in") <= UNEARNED)
+
+
+def test_a_leaf_node_with_permissions_leaves_the_pulls_of_its_hub_free(binary):
+    with Site(4) as site:
+        servers = {"edge": dials(site.ports[0], login="l:l")} | plain_cluster(site)
+        servers["js"] += block(site.ports[0])
+        nodes, _ = start_hiding(site, binary, servers)
+        comes_to_reach(site.client(nodes["near"]), site.client(nodes["edge"]), "z")
+        assert free_idle_pulls(site, nodes["near"], "in") == FLOOD
+
+
+def test_a_server_without_markers_is_not_told_of_hidden_interest(binary):
+    with Site() as site:
+        hub = site.node(binary, "hub", block(site.ports[0]), with_leaf_user("{ deny: [orders] }"))
+        with RawLeaf(site.ports[0], name="edge", **{"user": "l", "pass": "l"}) as leaf:
+            site.client(hub).subscribe("last")
+            assert leaf.receive_until(lambda stream: b"LS+ last" in stream)
+            assert "_rb_lookalike_" not in str(leaf.lines())
 
 
 def test_answers_fill_no_stream_for_free(binary):
