@@ -37,6 +37,7 @@
  */
 #define RB_JS_API_LEVEL 5
 
+struct rb_bucket;
 struct rb_js_admission;
 struct rb_js_assignment_answer;
 struct rb_js_change;
@@ -84,6 +85,7 @@ struct rb_js_settings {
     uint64_t index_bytes;          /* of all shards; 0: a quarter of the memory budget */
     uint64_t snapshot_bytes_per_s; /* that a home sends to other servers; 0: 120 MiB */
     uint32_t segment_bytes;        /* 0: 32 MiB */
+    struct rb_bucket *bucket;      /* NULL: the server has no object storage */
     /* These two are for simulators, whose streams are small. */
     uint32_t stage_message_bytes; /* lifecycle/staging.c; 0: 32 KiB */
     uint32_t stage_backlog_bytes; /* 0: 2 MiB */
