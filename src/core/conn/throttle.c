@@ -190,6 +190,7 @@ bool rb_throttle_admits(struct rb_conn *conn, const struct rb_published *msg)
 static void leave_turns(struct rate_share *share)
 {
     if (share->takes_turns) {
+        rb_assert(share->bucket != NULL);
         share->takes_turns = false;
         atomic_fetch_sub(&share->bucket->waiting_count, 1);
     }
