@@ -9,7 +9,7 @@
 
 /* One bucket */
 
-struct rb_payment rb_bucket_pay(struct rb_bucket *bucket, uint64_t now_ns, uint64_t cost_ns,
+struct rb_payment rb_bucket_pay(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t cost_ns,
                                 uint64_t turn_ns)
 {
     uint64_t full_ns = atomic_load(&bucket->full_ns);
@@ -27,7 +27,7 @@ struct rb_payment rb_bucket_pay(struct rb_bucket *bucket, uint64_t now_ns, uint6
     }
 }
 
-bool rb_bucket_try_pay(struct rb_bucket *bucket, uint64_t now_ns, uint64_t cost_ns)
+bool rb_bucket_try_pay(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t cost_ns)
 {
     uint64_t full_ns = atomic_load(&bucket->full_ns);
     while (rb_max(full_ns, now_ns) + cost_ns <= now_ns + RB_BUCKET_BURST_NS) {
@@ -39,7 +39,7 @@ bool rb_bucket_try_pay(struct rb_bucket *bucket, uint64_t now_ns, uint64_t cost_
     return false;
 }
 
-void rb_bucket_refund(struct rb_bucket *bucket, uint64_t unused_ns)
+void rb_bucket_refund(struct rb_token_bucket *bucket, uint64_t unused_ns)
 {
     uint64_t full_ns = atomic_load(&bucket->full_ns);
     while (unused_ns > 0 && !atomic_compare_exchange_weak(&bucket->full_ns, &full_ns,
@@ -47,7 +47,7 @@ void rb_bucket_refund(struct rb_bucket *bucket, uint64_t unused_ns)
     }
 }
 
-void rb_bucket_set_rate(struct rb_bucket *bucket, uint64_t now_ns, uint64_t rate)
+void rb_bucket_set_rate(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t rate)
 {
     const uint64_t before = atomic_exchange(&bucket->rate, rate);
     if (before == 0 || rate <= before) {

@@ -20,7 +20,7 @@
 #define RB_BUCKETS_IDLE_MAX 16384u
 
 /** Zeroed: full. All calls: any thread. */
-struct rb_bucket {
+struct rb_token_bucket {
     _Atomic uint64_t full_ns;
     _Atomic uint64_t rate;          /* of the last rb_bucket_set_rate() */
     _Atomic uint32_t waiting_count; /* connections that take turns */
@@ -41,13 +41,13 @@ static inline uint64_t rb_bucket_cost_ns(uint64_t rate, uint32_t amount)
  * Pays `cost_ns`; if the payer has to wait, at least `turn_ns`. A cost above the burst waits for a
  * full bucket, and leaves a debt.
  */
-struct rb_payment rb_bucket_pay(struct rb_bucket *bucket, uint64_t now_ns, uint64_t cost_ns,
+struct rb_payment rb_bucket_pay(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t cost_ns,
                                 uint64_t turn_ns);
 /** Pays `cost_ns` only if the payer need not wait, and returns whether it has. */
-bool rb_bucket_try_pay(struct rb_bucket *bucket, uint64_t now_ns, uint64_t cost_ns);
-void rb_bucket_refund(struct rb_bucket *bucket, uint64_t unused_ns);
+bool rb_bucket_try_pay(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t cost_ns);
+void rb_bucket_refund(struct rb_token_bucket *bucket, uint64_t unused_ns);
 /** A higher rate than the last one shortens the debt in proportion, and does not refill the bucket. */
-void rb_bucket_set_rate(struct rb_bucket *bucket, uint64_t now_ns, uint64_t rate);
+void rb_bucket_set_rate(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t rate);
 
 /** An account, or one of its users. */
 struct rb_bucket_owner {
@@ -58,8 +58,8 @@ struct rb_bucket_owner {
 
 /** The buckets of one owner. */
 struct rb_buckets {
-    struct rb_bucket of[RB_RATE_UNITS];
-    struct rb_bucket unearned; /* invariant 6 of conn/throttle.h */
+    struct rb_token_bucket of[RB_RATE_UNITS];
+    struct rb_token_bucket unearned; /* invariant 6 of conn/throttle.h */
     /* The table's, under its lock: */
     struct rb_bucket_owner owner;
     struct rb_list idle_link;

@@ -10,7 +10,7 @@
 
 /* A connection's part in one limit. */
 struct rate_share {
-    struct rb_bucket *bucket; /* NULL: there is no limit */
+    struct rb_token_bucket *bucket; /* NULL: there is no limit */
     uint64_t rate;
     uint64_t credit_ns; /* paid, and not used yet */
     bool takes_turns;   /* it is in the bucket's waiting_count */
@@ -112,7 +112,7 @@ void rb_throttles_init(struct rb_core *core)
 /* Returns when the share's credit, which covers `cost_ns` from now on, may be used. */
 static uint64_t top_up(struct rate_share *share, uint64_t now_ns, uint64_t cost_ns)
 {
-    struct rb_bucket *const bucket = share->bucket;
+    struct rb_token_bucket *const bucket = share->bucket;
     const uint32_t others = atomic_load(&bucket->waiting_count) - share->takes_turns;
     const struct rb_payment payment =
         rb_bucket_pay(bucket, now_ns, cost_ns - share->credit_ns, ROUND_NS / (others + 1));
@@ -225,7 +225,7 @@ static void set_share(struct rb_conn *conn, enum rb_rate_limit limit, struct rb_
     struct rb_throttle *const throttle = conn->throttle;
     struct rate_share *const share = &throttle->shares[limit];
     const uint64_t rate = rates->per_second[rb_limit_unit(limit)];
-    struct rb_bucket *const bucket = rate == 0 ? NULL : &buckets->of[rb_limit_unit(limit)];
+    struct rb_token_bucket *const bucket = rate == 0 ? NULL : &buckets->of[rb_limit_unit(limit)];
     if (bucket == share->bucket && rate == share->rate) {
         return;
     }

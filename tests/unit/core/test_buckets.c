@@ -7,14 +7,14 @@
 #define MILLI (SECOND / 1000)
 #define NOW (100 * SECOND)
 
-static uint64_t wait_for(struct rb_bucket *bucket, uint64_t now_ns, uint64_t cost_ns)
+static uint64_t wait_for(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t cost_ns)
 {
     return rb_bucket_pay(bucket, now_ns, cost_ns, 0).ready_ns - now_ns;
 }
 
 TEST(one_second_passes_at_once_and_the_rest_in_order)
 {
-    struct rb_bucket bucket = { 0 };
+    struct rb_token_bucket bucket = { 0 };
     for (uint64_t now_ns = NOW; now_ns <= 2 * NOW; now_ns += NOW) { /* idle time saves up no more */
         for (uint32_t i = 0; i < 3; i++) {
             assert_int_equal(wait_for(&bucket, now_ns, rb_bucket_cost_ns(3, 1)), 0);
@@ -26,7 +26,7 @@ TEST(one_second_passes_at_once_and_the_rest_in_order)
 
 TEST(a_cost_above_the_burst_passes_and_is_paid_off)
 {
-    struct rb_bucket bucket = { 0 };
+    struct rb_token_bucket bucket = { 0 };
     assert_int_equal(wait_for(&bucket, NOW, 5 * SECOND), 0);
     assert_int_equal(wait_for(&bucket, NOW, MILLI), 4 * SECOND + MILLI);
     assert_int_equal(wait_for(&bucket, NOW, 5 * SECOND), 5 * SECOND + MILLI);
@@ -34,7 +34,7 @@ TEST(a_cost_above_the_burst_passes_and_is_paid_off)
 
 TEST(only_a_payer_that_waits_gets_a_turn_and_it_may_give_that_back)
 {
-    struct rb_bucket bucket = { 0 };
+    struct rb_token_bucket bucket = { 0 };
     assert_int_equal(rb_bucket_pay(&bucket, NOW, MILLI, 10 * MILLI).paid_ns, MILLI);
     assert_int_equal(wait_for(&bucket, NOW, SECOND - MILLI), 0);
     const struct rb_payment payment = rb_bucket_pay(&bucket, NOW, MILLI, 10 * MILLI);
@@ -46,7 +46,7 @@ TEST(only_a_payer_that_waits_gets_a_turn_and_it_may_give_that_back)
 
 TEST(a_higher_rate_shortens_the_debt_and_a_lower_one_leaves_it)
 {
-    struct rb_bucket bucket = { 0 };
+    struct rb_token_bucket bucket = { 0 };
     rb_bucket_set_rate(&bucket, NOW, 100);
     assert_int_equal(wait_for(&bucket, NOW, 9 * SECOND), 0);
     rb_bucket_set_rate(&bucket, NOW, 400);
@@ -58,7 +58,7 @@ TEST(a_higher_rate_shortens_the_debt_and_a_lower_one_leaves_it)
 
 TEST(the_largest_debts_do_not_wrap_around)
 {
-    struct rb_bucket bucket = { 0 };
+    struct rb_token_bucket bucket = { 0 };
     (void)wait_for(&bucket, NOW, rb_bucket_cost_ns(1, UINT32_MAX));
     for (uint32_t i = 0; i < 100; i++) {
         assert_true(wait_for(&bucket, NOW, rb_bucket_cost_ns(1, UINT32_MAX)) > 1000000 * SECOND);
@@ -78,7 +78,7 @@ static void *pay_often(void *bucket)
 
 TEST(no_payment_of_several_threads_is_lost)
 {
-    struct rb_bucket bucket = { 0 };
+    struct rb_token_bucket bucket = { 0 };
     pthread_t threads[THREADS];
     for (uint32_t i = 0; i < THREADS; i++) {
         assert_int_equal(pthread_create(&threads[i], NULL, pay_often, &bucket), 0);
