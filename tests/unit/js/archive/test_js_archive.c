@@ -201,7 +201,7 @@ TEST(other_programs)
 {
     struct {
         const char *magic, *name;
-        uint8_t type, size[12];
+        uint8_t type, size[12 + 1]; /* the field, and the NUL of a literal that fills it */
         const char *body, *wanted;
     } entries[] = {
         { "ustar  ", "./a//b/./c", '0', "00000000004", "text", "a/b/c" }, /* GNU */
