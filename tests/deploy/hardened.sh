@@ -21,6 +21,6 @@ for file; do
     has "a stack protector" __stack_chk_fail objdump --disassemble=rb_ring_create
     has "fortified calls" 'printf_chk' objdump --disassemble=rb_ring_create
     has "branch targets" 'endbr64|bti|paciasp' objdump --disassemble=rb_ring_create
-    has "stack probes" 'orq +.0x0,\(%rsp\)|movq +.0x0,\(%rsp\)|str.xzr, \[sp' objdump --disassemble=rb_conn_violation
+    has "stack probes" 'or[bq] +.0x0,\(%rsp\)|movq +.0x0,\(%rsp\)|str.xzr, \[sp' objdump --disassemble=rb_conn_violation
 done
 exit "$status"
