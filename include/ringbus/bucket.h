@@ -1,4 +1,4 @@
-/* bucket.h - seam: a bucket of an object storage, which all shards of a server share (docs/internals/objects.md).
+/* bucket.h - seam: a bucket of an object storage, which all shards of a server share.
  *
  * 1. After RB_OK from rb_bucket_submit() the request ends exactly once, unless it is cancelled: the driver fills in the
  *    results, sets `ended`, and wakes the request's shard. Until then it borrows the request and its bytes.
