@@ -75,8 +75,9 @@ struct rb_bucket_ops {
 /** The head of a driver. Its fields are fixed while the server runs. */
 struct rb_bucket {
     const struct rb_bucket_ops *ops;
-    char prefix[RB_BUCKET_PREFIX_MAX + 2]; /* of the names that this server writes: empty, or it ends with '/' */
-    bool has_key;                          /* the server encrypts its objects */
+    char prefix[RB_BUCKET_PREFIX_MAX +
+                2]; /* of the names that this server writes: empty, or it ends with '/' */
+    bool has_key;   /* the server encrypts its objects */
     uint8_t key[RB_BUCKET_KEY_BYTES];
 };
 
