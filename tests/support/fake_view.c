@@ -173,7 +173,7 @@ static enum rb_err open_view(void *ctx, struct rb_monitor_view *view)
         .server_name = "fake <1>",
         .version = "2.15.3",
         .ringbus_version = "0.1.0",
-        .runtime = "c17",
+        .runtime = "c23",
         .now_wall_ns = now_of(fake),
         .start_wall_ns = FAKE_NOW_NS - 3725 * S,
         .config_load_wall_ns = FAKE_NOW_NS - 3725 * S,

@@ -17,7 +17,7 @@
 #include "server/shard/mailbox.h"
 #include "server/shard/system.h"
 
-#define RB_RUNTIME "c17" /* "go" of INFO and /varz */
+#define RB_RUNTIME "c23" /* "go" of INFO and /varz */
 
 struct rb_auth_hook;
 struct rb_closed;
