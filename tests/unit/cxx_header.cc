@@ -1,4 +1,4 @@
-// The header compiles as C++11, without warnings, and links.
+// The header compiles as C++23 and as C++11, without warnings, and links.
 #include <ringbus/ringbus.h>
 
 int main()

@@ -144,8 +144,13 @@ cluster_example = executable('cluster', '../../docs/examples/cluster.c', include
 test('embed_cluster', find_program('embed_cluster.py'), args: [cluster_example, files('../support/certs.sh')],
   suite: ['unit', 'threads'], timeout: 0)
 alias_target('threaded_tests', threaded_tests, nkey_auth, nkey_tool, cluster_example)
+# Programs in older C include the public headers, too.
+test('c99_header', executable('c99_header', '../deploy/program.c', include_directories: [inc_public],
+  override_options: ['c_std=c99'], c_args: ['-pedantic'], dependencies: lib_server), suite: 'unit', timeout: 0)
 if add_languages('cpp', required: false, native: false)
-  cxx_header = executable('cxx_header', 'cxx_header.cc', include_directories: [inc_public],
-    override_options: ['cpp_std=c++11'], cpp_args: ['-pedantic'], link_args: link_args, dependencies: lib_server)
-  test('cxx_header', cxx_header, suite: 'unit', timeout: 0)
+  # Not by cpp_std, which ends at c++20 in meson 1.0.
+  foreach name, standard : {'cxx_header': 'c++23', 'cxx11_header': 'c++11'}
+    test(name, executable(name, 'cxx_header.cc', include_directories: [inc_public],
+      cpp_args: ['-std=' + standard, '-pedantic'], link_args: link_args, dependencies: lib_server), suite: 'unit', timeout: 0)
+  endforeach
 endif
