@@ -64,6 +64,8 @@ dep_jansson = dependency('jansson')
 dep_xxhash = dependency('libxxhash')
 dep_lz4 = dependency('liblz4')
 dep_zlib = dependency('zlib')
+# A server loads libcurl only if it has object storage (storage/bucket/libcurl.c).
+dep_curl_headers = dependency('libcurl', version: '>=7.68').partial_dependency(compile_args: true, includes: true)
 dep_threads = dependency('threads')
 dep_m = cc.find_library('m', required: false)
 
@@ -118,7 +120,7 @@ if get_option('static_program')
     static_deps += dependency(name, static: true)
   endforeach
   executable('ringbus-static', 'src/server/process/static.c', objects: static_objects, dependencies: static_deps,
-    pie: false, c_args: '-fPIE', link_args: '-static-pie')
+    include_directories: [inc_public, inc_storage], pie: false, c_args: '-fPIE', link_args: '-static-pie')
 endif
 if installed
   test('manual', find_program('tests/docs.py'), args: [meson.project_source_root(), exe_ringbus], suite: 'quick', timeout: 0)

@@ -2,7 +2,7 @@
 # The compiler gets each room as one generated file, so it starts and reads the headers once for all files of the room.
 
 # No publish or delivery passes these rooms. Where the others have -O2, they have -O1, which compiles in 0.7 of the time.
-cold_rooms = ['auth', 'jwt', 'cluster-members', 'js-snapshot', 'js-meta', 'js-request', 'js-backup', 'js-natsstore',
+cold_rooms = ['auth', 'jwt', 'storage-bucket', 'cluster-members', 'js-snapshot', 'js-meta', 'js-request', 'js-backup', 'js-natsstore',
               'js-takeover', 'js-control', 'server-text', 'server-http', 'server-grammar', 'server-config', 'server-collect',
               'server-ocsp', 'server-node', 'server-monitor', 'server-resolver', 'server-system', 'server-process']
 

@@ -1,7 +1,7 @@
 /* static.c - makes the statically linked program independent of the distribution that it runs on.
  *
  * 1. It loads no shared library, since one would bring a second C library into the process. So
- *    neither nsswitch.conf nor openssl.cnf applies: both can name modules.
+ *    neither nsswitch.conf nor openssl.cnf applies: both can name modules. And it has no object storage.
  * 2. Its OpenSSL knows where the distribution that built it keeps authorities, and no other place.
  */
 #include <nss.h>
@@ -9,6 +9,8 @@
 #include <unistd.h>
 
 #include <openssl/crypto.h>
+
+#include "storage/bucket/s3.h"
 
 static const char *const bundles[] = {
     "/etc/ssl/certs/ca-certificates.crt",                /* Debian, Alpine, Arch */
@@ -20,6 +22,7 @@ static const char *const bundles[] = {
 
 __attribute__((constructor)) static void prepare_libraries(void)
 {
+    rb_s3_forbid_loading();
     /* glibc has these two sources built in. */
     (void)__nss_configure_lookup("hosts", "files dns");
     (void)__nss_configure_lookup("services", "files");
