@@ -26,6 +26,7 @@ enum rb_fd_pool {
 struct rb_descriptors {
     struct rb_shortages *shortages; /* may be NULL */
     uint32_t shard_count, home_count;
+    uint32_t bucket_count; /* of the driver for object storage */
     bool has_links;
     _Atomic uint32_t used[RB_FD_POOLS];
 };

@@ -39,7 +39,8 @@ struct rb_fd_plan rb_descriptors_plan(const struct rb_descriptors *descriptors, 
                    [RB_FD_MONITOR] = unit,
                    [RB_FD_PROBES] = unit },
         /* Each home keeps its directory open. */
-        .own = PROCESS_FDS + BRIEF_UNITS * unit + SHARD_FDS * descriptors->shard_count + homes,
+        .own = PROCESS_FDS + BRIEF_UNITS * unit + SHARD_FDS * descriptors->shard_count + homes +
+               descriptors->bucket_count,
     };
     /* Files leave half of the limit to sockets, if they can. */
     const uint32_t room = limit / 2 > plan.own ? limit / 2 - plan.own : 0;

@@ -11,7 +11,7 @@ libraries += {'src/server': {
   'sources': dashboard_html,
   'rooms': {
     'text': ['text.c'],
-    'config': ['args.c', 'args_lay.c', 'config.c', 'config_accounts.c', 'config_auth.c', 'config_callout.c', 'config_check.c',
+    'config': ['args.c', 'args_lay.c', 'config.c', 'config_accounts.c', 'config_auth.c', 'config_bucket.c', 'config_callout.c', 'config_check.c',
       'config_cluster.c', 'config_cluster_settle.c', 'config_diff.c', 'config_exports.c', 'config_extension.c', 'config_gateway.c',
       'config_imports.c', 'config_jetstream.c', 'config_leaf.c', 'config_leaf_remote.c', 'config_link.c', 'config_mapping.c',
       'config_mqtt.c', 'config_ocsp.c', 'config_operator.c', 'config_resolver.c', 'config_seal.c', 'config_server.c', 'config_share.c',
@@ -23,7 +23,7 @@ libraries += {'src/server': {
       'node_state.c', 'node_thread.c', 'reload.c', 'route_tls.c', 'settings.c'],
     'http': ['client.c', 'reply.c', 'stream.c', 'url.c'],
     'ocsp': ['cache.c', 'cache_file.c', 'fetch.c', 'ocsp.c', 'peer.c', 'query.c', 'response.c', 'staple.c'],
-    'jetstream': ['jetstream.c', 'jetstream_cluster.c', 'jetstream_export.c', 'jetstream_homes.c', 'jetstream_inspect.c',
+    'jetstream': ['jetstream.c', 'jetstream_bucket.c', 'jetstream_cluster.c', 'jetstream_export.c', 'jetstream_homes.c', 'jetstream_inspect.c',
       'jetstream_keys.c', 'jetstream_store.c', 'jetstream_takeover.c', 'jetstream_volume.c'],
     'shard': ['balance.c', 'closed.c', 'conn_moves.c', 'mailbox.c', 'plan.c', 'records.c', 'shard.c', 'trim.c'],
     'collect': ['collect.c', 'collect_gateways.c', 'collect_js.c', 'collect_routes.c', 'report.c'],

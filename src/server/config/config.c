@@ -88,6 +88,9 @@ static void read_blocks(struct rb_load *load, bool gets_cert)
             "missing 'cert_file' in TLS configuration: without a certificate no client can "
             "connect, unless allow_non_tls is true");
     }
+    if (blocks->object_storage != NULL) {
+        rb_load_bucket(load, blocks->object_storage);
+    }
     rb_load_operator(load);
     if (!rb_load_accounts_declare(load)) {
         return;
@@ -190,8 +193,10 @@ static enum rb_err apply(struct rb_config *config, const struct config_reading *
         snprintf(changed->config_file, sizeof(changed->config_file), "%s", reading->file);
     }
     bool is_empty = conf->root->count == 0;
-    enum rb_err err = rb_conf_digest(conf, changed->config_digest);
-    err = err != RB_OK ? rb_config_no_memory(error) : read_tree(changed, conf, reading, error);
+    enum rb_err err = read_tree(changed, conf, reading, error); /* first: it hides credentials */
+    if (err == RB_OK && rb_conf_digest(conf, changed->config_digest) != RB_OK) {
+        err = rb_config_no_memory(error);
+    }
     rb_conf_deinit(conf);
     if (err == RB_OK && reading->seal) {
         err = rb_config_seal(changed, sealing);

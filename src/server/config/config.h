@@ -9,10 +9,12 @@
 #include "cluster/gateway/options.h"
 #include "cluster/leaf/options.h"
 #include "mqtt/options.h"
+#include "ringbus/bucket.h"
 #include "ringbus/errors.h"
 #include "ringbus/network.h"
 #include "ringbus/slice.h"
 #include "ringbus/transport.h"
+#include "storage/bucket/credentials.h"
 
 /**
  * The release of nats-server whose behaviour ringbus follows. Clients are told, because they enable
@@ -157,6 +159,18 @@ struct rb_config_mqtt {
     struct rb_mqtt_options options;
 };
 
+#define RB_CONFIG_BUCKET_WORD_MAX 64
+/** The object_storage block, with its defaults filled in. Pointers are NULL for options that are not given. */
+struct rb_config_bucket {
+    char endpoint[RB_CONFIG_TEXT_MAX];
+    const char *host; /* in `endpoint`, with the port */
+    bool tls, virtual_hosted;
+    char name[RB_CONFIG_BUCKET_WORD_MAX], region[RB_CONFIG_BUCKET_WORD_MAX];
+    char prefix[RB_BUCKET_PREFIX_MAX + 2]; /* empty, or it ends with '/' */
+    const char *addressing, *ca_file, *key, *credentials_file, *profile;
+    struct rb_s3_credentials credentials; /* from whichever source */
+};
+
 /** Data without a fixed size. Lies in the policy's arena and lives as long. */
 struct rb_config_lists {
     const struct rb_flags *flags; /* flags that override the file again at a reload; NULL: none */
@@ -171,6 +185,7 @@ struct rb_config_lists {
     struct rb_config_leaf *leaf;        /* NULL: none */
     struct rb_config_gateway *gateway;  /* NULL: none */
     const struct rb_config_resolver *resolver; /* NULL: no operator mode */
+    const struct rb_config_bucket *bucket;     /* NULL: no object storage */
     struct rb_config_mqtt mqtt;
     /** default_js_domain: accounts, and the domain of each. */
     const struct rb_slice *js_domain_accounts, *js_domains;

@@ -249,6 +249,7 @@ const struct rb_option rb_jetstream_options[] = {
     { "key ek encryption_key", RESTART_AS("JetStreamKey"), FIELD(TEXT, key), .unshown = true },
     { "prev_key prev_ek prev_encryption_key", RESTART_AS("JetStreamOldKey"), FIELD(TEXT, prev_key),
       .unshown = true },
+    { "object_storage", COMPARED(rb_diff_bucket), LATER(object_storage) },
     { "tpm", NO_EFFECT, RB_OPTION_OFF_EMPTY },
     { "cipher", RESTART_AS("JetStreamCipher"), CALL(set_cipher), OF(cipher), .unshown = true },
     { NULL },

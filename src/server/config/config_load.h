@@ -38,7 +38,7 @@ struct rb_load_blocks {
     const struct rb_conf_entry *accounts, *authorization, *mappings, *no_auth_user;
     const struct rb_conf_entry *websocket_no_auth_user, *mqtt_no_auth_user, *system_account;
     const struct rb_conf_entry *leafnodes, *leaf, *gateway, *default_js_domain;
-    const struct rb_conf_entry *remotes, *gateways;
+    const struct rb_conf_entry *remotes, *gateways, *object_storage;
     const struct rb_conf_entry *operators, *trusted_keys, *default_sentinel, *jwt_cookie;
     const struct rb_conf_entry *resolver, *resolver_tls, *preload, *pinned_accounts;
     const struct rb_conf_entry *tls_without_cert; /* needs allow_non_tls */
@@ -252,6 +252,10 @@ bool rb_config_domain_valid(const char *domain);
 /** True if "$JS.<domain>" is a subject that JetStream uses for another purpose. */
 bool rb_config_domain_reserved(const char *domain);
 
+/* config_bucket.c */
+/** Needs the rest of the jetstream block. */
+void rb_load_bucket(struct rb_load *load, const struct rb_conf_entry *entry);
+
 /* config_ocsp.c */
 rb_load_setter rb_load_ocsp, rb_load_ocsp_cache, rb_load_ocsp_peer;
 
@@ -307,7 +311,7 @@ extern const struct rb_option rb_websocket_options[], rb_jetstream_options[];
 rb_diff_compare rb_diff_client_tls, rb_diff_websocket, rb_diff_mqtt, rb_diff_jetstream,
     rb_diff_cluster, rb_diff_leafnodes, rb_diff_gateway, rb_diff_transport, rb_diff_ocsp,
     rb_diff_ocsp_cache, rb_diff_authorization, rb_diff_no_auth_user, rb_diff_system_account,
-    rb_diff_operator, rb_diff_resolver;
+    rb_diff_operator, rb_diff_resolver, rb_diff_bucket;
 rb_diff_same rb_same_default_domains, rb_same_callout;
 bool rb_same_tls(const struct rb_tls_config *a, const struct rb_tls_config *b);
 bool rb_same_ocsp_peer(const struct rb_config_ocsp_peer *a, const struct rb_config_ocsp_peer *b);

@@ -59,6 +59,7 @@ struct rb_conf_value {
     uint32_t values; /* in this subtree, itself included */
     uint32_t height; /* 0: neither map nor array */
     uint32_t count;  /* entries or items */
+    bool hidden;     /* see rb_conf_hide */
     union {
         bool boolean;
         int64_t integer;
@@ -113,6 +114,9 @@ const struct rb_conf_entry *rb_conf_find(const struct rb_conf_value *map, struct
 
 /** Returns Go's name for a value of this kind ("int64"), for error texts. */
 const char *rb_conf_kind_text(enum rb_conf_kind kind);
+
+/** Keeps a value out of the digest, also where a variable defines it. */
+void rb_conf_hide(const struct rb_conf_value *value);
 
 #define RB_CONF_DIGEST_MAX 80
 /**

@@ -113,6 +113,10 @@ static void digest_array(struct digest *digest, const struct rb_conf_value *arra
 static void digest_value(struct digest *digest, const struct rb_conf_value *value)
 {
     char text[32];
+    if (value->hidden) {
+        digest_text(digest, "null");
+        return;
+    }
     switch (value->kind) {
     case RB_CONF_BOOL:
         digest_text(digest, value->boolean ? "true" : "false");
@@ -135,6 +139,11 @@ static void digest_value(struct digest *digest, const struct rb_conf_value *valu
         digest_map(digest, value);
         break;
     }
+}
+
+void rb_conf_hide(const struct rb_conf_value *value)
+{
+    ((struct rb_conf_value *)(uintptr_t)value)->hidden = true;
 }
 
 enum rb_err rb_conf_digest(const struct rb_conf *conf, char out[RB_CONF_DIGEST_MAX])

@@ -27,6 +27,7 @@ struct rb_jetstream {
     _Atomic uint64_t missing_homes; /* as bits */
     struct rb_js_shared shared;
     struct rb_js_homes *homes;
+    struct rb_bucket *bucket;                     /* NULL: no object storage */
     struct rb_js_feed *feed;                      /* NULL: there is no cluster */
     _Atomic uint32_t open_count;                  /* homes that use those two */
     _Atomic uint32_t recovered_count, told_count; /* shards */

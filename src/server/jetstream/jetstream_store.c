@@ -19,6 +19,7 @@
 #include "js/takeover/takeover.h"
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
+#include "server/jetstream/jetstream_bucket.h"
 #include "server/jetstream/jetstream_inside.h"
 #include "server/jetstream/jetstream_keys.h"
 #include "server/text/text.h"
@@ -311,6 +312,7 @@ static void set_settings(struct rb_jetstream *jetstream)
         .version = RB_S(RB_NATS_VERSION),
         .stage_message_bytes = jetstream->options.simulated_staging ? 1 : 0,
         .stage_backlog_bytes = jetstream->options.simulated_staging ? 1 : 0,
+        .bucket = jetstream->bucket,
         .index_bytes = config->max_index_bytes,
         .cache_bytes = cache < CACHE_BYTES_MIN   ? CACHE_BYTES_MIN
                        : cache > CACHE_BYTES_MAX ? CACHE_BYTES_MAX
@@ -326,6 +328,9 @@ void rb_jetstream_reload(struct rb_jetstream *jetstream, const struct rb_config 
     set_limits(jetstream, &config->jetstream);
     pthread_mutex_unlock(&jetstream->lock);
     rb_jetstream_set_tags(jetstream, config->lists);
+    if (jetstream->bucket != NULL) {
+        rb_s3_renew(jetstream->bucket, &config->lists->bucket->credentials);
+    }
 }
 
 struct rb_js_settings rb_jetstream_settings(const struct rb_jetstream *jetstream)
@@ -405,6 +410,11 @@ static void log_block(const struct rb_jetstream *jetstream)
         rb_log_inf(log, "  Domain:          %s", config->domain);
     }
     rb_jetstream_log_cipher(jetstream);
+    const struct rb_config_bucket *const bucket = jetstream->options.config->lists->bucket;
+    if (bucket != NULL) {
+        rb_log_inf(log, "  Object Storage:  %s, bucket \"%s\", prefix \"%s\"", bucket->endpoint,
+                   bucket->name, bucket->prefix);
+    }
     rb_log_inf(log, "  API Level:       %u", RB_JS_API_LEVEL);
     rb_log_inf(log, "-------------------------------------------");
     if (config->lazy) {
@@ -427,6 +437,12 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
     rb_log_inf(options->log, "Starting JetStream");
     enum rb_err err = open_store(jetstream, error);
     err = err == RB_OK ? rb_jetstream_take_keys(jetstream, error) : err;
+    const struct rb_jetstream_bucket_options bucket = { .config = options->config,
+                                                        .log = options->log,
+                                                        .checks = true,
+                                                        .wake = options->wake,
+                                                        .ctx = options->ctx };
+    err = err == RB_OK ? rb_jetstream_open_bucket(&bucket, &jetstream->bucket, error) : err;
     if (err != RB_OK) {
         rb_jetstream_destroy(jetstream);
         return err;
@@ -469,6 +485,7 @@ void rb_jetstream_destroy(struct rb_jetstream *jetstream)
         rb_js_takeover_destroy(jetstream->takeover);
         rb_js_feed_destroy(jetstream->feed);
         rb_js_homes_destroy(jetstream->homes);
+        rb_s3_destroy(jetstream->bucket);
         rb_seal_keys_deinit(&jetstream->keys);
     }
     if (jetstream->lock_fd >= 0) {

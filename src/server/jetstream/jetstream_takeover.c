@@ -3,6 +3,7 @@
 
 #include "js/takeover/takeover.h"
 #include "server/jetstream/jetstream_inside.h"
+#include "storage/bucket/s3.h"
 
 _Static_assert(RB_JS_TAKEOVER_ERROR_MAX <= RB_JETSTREAM_ERROR_MAX, "errors are passed on");
 
@@ -52,6 +53,7 @@ void rb_jetstream_stop(struct rb_jetstream *jetstream)
 {
     if (jetstream != NULL) {
         rb_js_takeover_stop(jetstream->takeover);
+        rb_s3_stop(jetstream->bucket);
     }
 }
 

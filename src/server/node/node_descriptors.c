@@ -6,6 +6,7 @@
 
 #include "server/config/config_cluster.h"
 #include "server/jetstream/jetstream.h"
+#include "storage/bucket/s3.h"
 
 #define HOME_FILES_FEW 16u /* with fewer, the reads and writes of a home wait for each other */
 #define RAISE_ADVICE "raise it (ulimit -n, LimitNOFILE=)"
@@ -17,6 +18,7 @@ void rb_node_descriptors_init(struct rb_node *node)
         .shortages = &node->shortages,
         .shard_count = node->shared.shard_count,
         .home_count = config->jetstream.enabled ? node->shared.shard_count : 0,
+        .bucket_count = config->lists->bucket != NULL ? RB_S3_CONNECTIONS_MAX : 0,
         .has_links = rb_config_has_cluster(config) || config->lists->gateway != NULL ||
                      config->lists->leaf != NULL,
     };

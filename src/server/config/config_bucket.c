@@ -1,0 +1,266 @@
+/* config_bucket.c - the object_storage block of JetStream.
+ *
+ * Credentials are found while the file is read, so "ringbus -t" checks them and each reload renews them.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+
+#include "server/config/config_load.h"
+#include "storage/bucket/s3.h"
+
+#define SMALL_AND_DIGITS "abcdefghijklmnopqrstuvwxyz0123456789"
+#define NAME_CHARS SMALL_AND_DIGITS "ABCDEFGHIJKLMNOPQRSTUVWXYZ.-_"
+
+static bool consists_of(const char *text, const char *chars)
+{
+    return text[0] != '\0' && text[strspn(text, chars)] == '\0';
+}
+
+/* Returns the length of the host at the start of `text`; 0: there is none. */
+static size_t endpoint_host_len(const char *text)
+{
+    if (text[0] != '[') {
+        return strspn(text, NAME_CHARS);
+    }
+    const size_t len = strspn(text + 1, "0123456789abcdefABCDEF:.");
+    return len > 0 && text[len + 1] == ']' ? len + 2 : 0;
+}
+
+/* Each endpoint gets one spelling, which a reload compares. */
+static void set_bucket_endpoint(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_config_bucket *const block = base;
+    char url[RB_CONFIG_TEXT_MAX];
+    if (!rb_load_text(load, entry, url, sizeof(url))) {
+        return;
+    }
+    block->tls = strncmp(url, "https://", 8) == 0;
+    const uint64_t usual_port = block->tls ? 443 : 80;
+    const char *const host = block->tls ? url + 8 : strncmp(url, "http://", 7) == 0 ? url + 7 : "";
+    const size_t host_len = endpoint_host_len(host);
+    struct rb_slice rest = rb_slice_text(host + host_len);
+    rest.len -= rb_slice_ends(rest, RB_S("/"));
+    uint64_t port = usual_port;
+    if (strpbrk(url, "@?") != NULL) {
+        rb_load_error(load, entry, "endpoint may have no user and no query");
+    } else if (host_len == 0 ||
+               (rest.len > 0 &&
+                (rest.ptr[0] != ':' ||
+                 !rb_slice_decimal(rb_slice_of(rest.ptr + 1, rest.len - 1), 5, &port) ||
+                 port == 0 || port > UINT16_MAX))) {
+        rb_load_error(load, entry,
+                      "endpoint \"%s\" is not https://HOST[:PORT] or http://HOST[:PORT]", url);
+    } else {
+        (void)snprintf(block->endpoint, sizeof(block->endpoint), "%.*s",
+                       (int)((size_t)(host - url) + host_len + (port == usual_port ? 0 : rest.len)),
+                       url);
+        block->host = block->endpoint + (host - url);
+    }
+}
+
+static void set_bucket_word(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    if (rb_load_text(load, entry, field, RB_CONFIG_BUCKET_WORD_MAX) &&
+        (!consists_of(field, NAME_CHARS) || *(const char *)field == '.')) {
+        rb_load_error(load, entry,
+                      "%.*s \"%s\" is not a name of letters, digits, \"-\", \"_\" and inner dots",
+                      RB_KEY(entry), (const char *)field);
+    }
+}
+
+static void set_bucket_prefix(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    char text[RB_BUCKET_PREFIX_MAX + 1];
+    if (!rb_load_text(load, entry, text, sizeof(text)) || text[0] == '\0') {
+        return;
+    }
+    struct rb_slice prefix = rb_slice_text(text);
+    prefix.len -= rb_slice_ends(prefix, RB_S("/"));
+    bool valid = consists_of(text, NAME_CHARS "/");
+    /* Servers and proxies drop such parts from a path. */
+    static const char *const dropped[] = { "", ".", ".." };
+    for (struct rb_slice rest = prefix, part; rb_slice_next_part(&rest, '/', &part);) {
+        valid &= !rb_texts_have(dropped, sizeof(dropped) / sizeof(dropped[0]), part);
+    }
+    (void)snprintf(field, RB_BUCKET_PREFIX_MAX + 2, "%.*s/", RB_S_ARG(prefix));
+    if (!valid) {
+        rb_load_error(load, entry,
+                      "prefix \"%s\" is not names of letters, digits, \"-\", \"_\" and \".\" with "
+                      "one \"/\" between them",
+                      text);
+    }
+}
+
+static void set_bucket_addressing(struct rb_load *load, const struct rb_conf_entry *entry,
+                                  void *field)
+{
+    struct rb_slice text;
+    if (!rb_load_slice(load, entry, &text)) {
+        return;
+    }
+    *(const char **)field = (const char *)text.ptr;
+    if (!rb_slice_equal(text, RB_S("path")) && !rb_slice_equal(text, RB_S("virtual"))) {
+        rb_load_error(load, entry, "addressing \"%.*s\" is neither \"path\" nor \"virtual\"",
+                      RB_S_ARG(text));
+    }
+}
+
+static void set_bucket_ca_file(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    struct rb_slice path;
+    if (!rb_load_slice(load, entry, &path)) {
+        return;
+    }
+    *(const char **)field = (const char *)path.ptr;
+    if (load->closed) {
+        return;
+    }
+    FILE *const file = fopen((const char *)path.ptr, "re");
+    if (file == NULL) {
+        rb_load_error(load, entry, "ca_file \"%.*s\": %s", RB_S_ARG(path), strerror(errno));
+        return;
+    }
+    X509 *const cert = PEM_read_X509(file, NULL, NULL, NULL);
+    if (cert == NULL) {
+        ERR_clear_error();
+        rb_load_error(load, entry, "ca_file \"%.*s\" has no certificate in PEM", RB_S_ARG(path));
+    }
+    X509_free(cert);
+    (void)fclose(file);
+}
+
+#define BLOCK struct rb_config_bucket
+#define RENEWED LIVE_AS("Reloaded: object_storage credentials")
+
+static const struct rb_option bucket_options[] = {
+    { "endpoint", RESTART, CALL(set_bucket_endpoint), OF(endpoint) },
+    { "bucket", RESTART, CALL_ON(set_bucket_word, name) },
+    { "prefix", RESTART, CALL_ON(set_bucket_prefix, prefix) },
+    { "region", RESTART, CALL_ON(set_bucket_word, region) },
+    { "addressing", RESTART, CALL_ON(set_bucket_addressing, addressing) },
+    { "ca_file", RESTART, CALL_ON(set_bucket_ca_file, ca_file) },
+    { "key", RESTART, FIELD(STRING, key), .unshown = true },
+    { "access_key", RENEWED, FIELD(TEXT, credentials.access_key), .unshown = true },
+    { "secret_key", RENEWED, FIELD(TEXT, credentials.secret_key), .unshown = true },
+    { "session_token", RENEWED, FIELD(TEXT, credentials.session_token), .unshown = true },
+    { "credentials_file", ELSEWHERE, READ(STRING, credentials_file) },
+    { "profile", ELSEWHERE, READ(STRING, profile) },
+    { NULL },
+};
+#undef BLOCK
+
+/* Amazon wants the bucket in the host's name, but its certificates cover no name with a further dot. Other servers need
+ * set-up for that. */
+static void settle_addressing(struct rb_load *load, const struct rb_conf_entry *entry,
+                              struct rb_config_bucket *block)
+{
+    if (block->addressing == NULL) {
+        block->addressing = rb_slice_ends(rb_slice_text(block->host), RB_S(".amazonaws.com")) &&
+                                    consists_of(block->name, SMALL_AND_DIGITS "-")
+                                ? "virtual"
+                                : "path";
+    }
+    block->virtual_hosted = strcmp(block->addressing, "virtual") == 0;
+    if (block->virtual_hosted &&
+        (block->host[0] == '[' || consists_of(block->host, "0123456789.:"))) {
+        rb_load_error(load, entry,
+                      "object_storage: addressing \"virtual\" needs a host name, and endpoint "
+                      "\"%s\" has an IP address",
+                      block->endpoint);
+    }
+}
+
+static void settle_region(struct rb_load *load, const struct rb_conf_entry *entry,
+                          struct rb_config_bucket *block)
+{
+    static const char *const variables[] = { "AWS_REGION", "AWS_DEFAULT_REGION" };
+    for (size_t i = 0; i < sizeof(variables) / sizeof(variables[0]) && !load->closed; i++) {
+        const struct rb_conf_value value = { .kind = RB_CONF_TEXT,
+                                             .text = rb_slice_text(getenv(variables[i])) };
+        struct rb_conf_entry variable = *entry;
+        variable.key = rb_slice_text(variables[i]);
+        variable.value = &value;
+        if (block->region[0] == '\0' && value.text.len > 0) {
+            set_bucket_word(load, &variable, block->region);
+        }
+    }
+    if (block->region[0] == '\0') {
+        (void)snprintf(block->region, sizeof(block->region), "us-east-1");
+    }
+}
+
+static void settle_credentials(struct rb_load *load, const struct rb_conf_entry *entry,
+                               struct rb_config_bucket *block)
+{
+    char why[RB_S3_ERROR_MAX];
+    bool given = false;
+    RB_CONF_EACH (e, entry->value) {
+        given |= rb_load_is_key(e, "access_key secret_key session_token");
+        if (rb_load_is_key(e, "access_key secret_key session_token key")) {
+            rb_conf_hide(e->value);
+        }
+    }
+    if (given && (block->credentials_file != NULL || block->profile != NULL)) {
+        rb_load_error(load, entry,
+                      "object_storage takes access_key and secret_key, or credentials_file and "
+                      "profile, but not both");
+    } else if (given ? !rb_s3_credentials_check(&block->credentials, why)
+                     : !load->closed &&
+                           !rb_s3_credentials_find(block->credentials_file, block->profile,
+                                                   &block->credentials, why)) {
+        rb_load_error(load, entry, "object_storage: %s", why);
+    }
+}
+
+void rb_load_bucket(struct rb_load *load, const struct rb_conf_entry *entry)
+{
+    const uint32_t error_count = load->errors.count;
+    struct rb_config_bucket *const block = rb_load_take(load, sizeof(*block));
+    if (block == NULL || !rb_load_kind(load, entry, RB_CONF_MAP)) {
+        return;
+    }
+    rb_load_options(load, entry->value, bucket_options, block);
+    if (load->errors.count > error_count) {
+        return;
+    }
+    if (block->host == NULL || block->name[0] == '\0') {
+        rb_load_error(load, entry, "object_storage needs %s",
+                      block->host == NULL ? "an endpoint" : "a bucket");
+        return;
+    }
+    if (block->ca_file != NULL && !block->tls) {
+        rb_load_error(load, entry, "object_storage: ca_file needs https, and endpoint is \"%s\"",
+                      block->endpoint);
+    }
+    if (block->key != NULL && block->key[0] == '\0') {
+        rb_load_error(load, entry, "object_storage: key is empty");
+    } else if (block->key == NULL && load->config->jetstream.key[0] != '\0') {
+        rb_load_error(load, entry,
+                      "object_storage needs a key, because JetStream has encryption at rest");
+    }
+    settle_addressing(load, entry, block);
+    settle_region(load, entry, block);
+    settle_credentials(load, entry, block);
+    const char *const unavailable = load->closed ? NULL : rb_s3_load();
+    if (unavailable != NULL) {
+        rb_load_error(load, entry, "object_storage: %s", unavailable);
+    }
+    load->lists->bucket = block;
+}
+
+void rb_diff_bucket(const struct rb_diff *diff)
+{
+    const struct rb_config_bucket *const before = diff->running->lists->bucket;
+    const struct rb_config_bucket *const after = diff->wanted->lists->bucket;
+    if (before != NULL && after != NULL) {
+        rb_diff_block(diff, bucket_options, before, after,
+                      (struct rb_diff_words){ .prefix = "jetstream object_storage " });
+    } else if (before != after) {
+        rb_diff_refuse(diff, "%s jetstream object_storage", before == NULL ? "adding" : "removing");
+    }
+}
