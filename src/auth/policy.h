@@ -130,9 +130,10 @@ struct rb_policy_jetstream {
     bool max_bytes_required;
     uint8_t tier_mask;                       /* bit n: streams with n + 1 replicas have a tier */
     const struct rb_policy_jetstream *tiers; /* [RB_POLICY_TIERS], in place of the above; or NULL */
+    int64_t max_remote; /* bytes in object storage, of all tiers together; 0: none */
 };
 #define RB_POLICY_TIERS 5
-#define RB_POLICY_JETSTREAM_UNLIMITED { -1, -1, -1, -1, -1, -1, -1, false }
+#define RB_POLICY_JETSTREAM_UNLIMITED { -1, -1, -1, -1, -1, -1, -1, .max_remote = -1 }
 
 struct rb_policy_account {
     struct rb_slice name, nkey;

@@ -17,6 +17,7 @@ struct rb_js_limits {
     bool max_bytes_required;
     uint8_t
         tier_mask; /* of an account's: bit n is set if the tier of n + 1 replicas holds instead */
+    int64_t max_remote; /* bytes in object storage, the same in each tier; 0: none */
 };
 
 /** What an account's API requests have under way. */

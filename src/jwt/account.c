@@ -239,9 +239,9 @@ static bool read_tiers(struct rb_jwt_reader *reader, json_t *tiers,
 }
 
 static const struct rb_policy_jetstream *read_jetstream(struct rb_jwt_reader *reader,
-                                                        json_t *limits)
+                                                        const struct rb_jwt *jwt, json_t *limits)
 {
-    struct rb_policy_jetstream read = { 0 };
+    struct rb_policy_jetstream read = { .max_remote = rb_jwt_read_max_remote(reader, jwt) };
     json_t *tiers = rb_jwt_object(reader, limits, "tiered_limits");
     bool on =
         reader->version > 1 && (json_object_size(tiers) > 0 ? read_tiers(reader, tiers, &read)
@@ -271,7 +271,7 @@ static void read_limits(struct rb_jwt_reader *reader, struct rb_jwt_account *cla
     account->limits.leafnodes = rb_jwt_limit(reader, limits, "leaf", 0);
     account->limits.rates = rb_jwt_read_rates(reader, &claims->jwt, "account");
     (void)rb_jwt_int(reader, limits, "data", 0);
-    account->jetstream = read_jetstream(reader, limits);
+    account->jetstream = read_jetstream(reader, &claims->jwt, limits);
     claims->no_bearers = rb_jwt_bool(reader, limits, "disallow_bearer");
     check_count(reader, limits, "imports");
     check_count(reader, limits, "exports");

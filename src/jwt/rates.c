@@ -1,4 +1,4 @@
-/* rates.c - reads publish rate limits from the tags of a JWT, such as "ringbus.max_publish_rate:1000". */
+/* rates.c - reads limits from the tags of a JWT, such as "ringbus.max_publish_rate:1000". */
 #include "jwt/jwt_inside.h"
 
 #include "base/ascii.h"
@@ -7,10 +7,11 @@
 #define TAG_PREFIX "ringbus."
 #define TAG_SHOWN_MAX 96
 
-static bool read_rate(struct rb_slice text, uint64_t *ret_rate)
+/* Reads -1, or a whole number that may have a unit. */
+static bool read_amount(struct rb_slice text, int64_t *ret_amount)
 {
     if (rb_slice_equal(text, RB_S("-1"))) {
-        *ret_rate = 0;
+        *ret_amount = -1;
         return true;
     }
     size_t digits = 0;
@@ -22,8 +23,27 @@ static bool read_rate(struct rb_slice text, uint64_t *ret_rate)
     uint64_t number;
     return rb_read_size_unit(unit, &factor) == unit.len &&
            rb_slice_decimal(rb_slice_of(text.ptr, digits), 18, &number) &&
-           !__builtin_mul_overflow(number, factor, ret_rate) && *ret_rate > 0 &&
-           *ret_rate <= INT64_MAX;
+           !__builtin_mul_overflow(number, factor, ret_amount);
+}
+
+static bool read_rate(struct rb_slice text, uint64_t *ret_rate)
+{
+    int64_t amount = 0;
+    const bool valid = read_amount(text, &amount) && amount != 0;
+    *ret_rate = amount < 0 ? 0 : (uint64_t)amount;
+    return valid;
+}
+
+static bool tag_starts(struct rb_slice tag, struct rb_slice start)
+{
+    return tag.len >= start.len && rb_slice_equal_fold(rb_slice_of(tag.ptr, start.len), start);
+}
+
+static void refuse_tag(struct rb_jwt_reader *reader, const struct rb_jwt *jwt, const char *what,
+                       struct rb_slice tag, const char *problem)
+{
+    rb_jwt_fail(reader, "tag \"%.*s\" of %s %.*s: %s", (int)rb_min(tag.len, TAG_SHOWN_MAX),
+                (const char *)tag.ptr, what, RB_S_ARG(jwt->subject), problem);
 }
 
 /* `setting` is a tag without TAG_PREFIX. Returns what is wrong with it; NULL: nothing. */
@@ -59,14 +79,35 @@ struct rb_rates rb_jwt_read_rates(struct rb_jwt_reader *reader, const struct rb_
     for (uint32_t i = 0; i < jwt->tags.count; i++) {
         const struct rb_slice tag = jwt->tags.items[i];
         const char *const problem =
-            tag.len >= start.len && rb_slice_equal_fold(rb_slice_of(tag.ptr, start.len), start)
+            tag_starts(tag, start)
                 ? read_rate_tag(rb_slice_of(tag.ptr + skipped, tag.len - skipped), seen, &rates)
                 : NULL;
         if (problem != NULL) {
-            rb_jwt_fail(reader, "tag \"%.*s\" of %s %.*s: %s",
-                        tag.len < TAG_SHOWN_MAX ? (int)tag.len : TAG_SHOWN_MAX,
-                        (const char *)tag.ptr, what, RB_S_ARG(jwt->subject), problem);
+            refuse_tag(reader, jwt, what, tag, problem);
         }
     }
     return rates;
+}
+
+int64_t rb_jwt_read_max_remote(struct rb_jwt_reader *reader, const struct rb_jwt *jwt)
+{
+    const struct rb_slice name = RB_S(TAG_PREFIX "max_remote");
+    int64_t bytes = 0;
+    bool seen = false;
+    for (uint32_t i = 0; i < jwt->tags.count; i++) {
+        const struct rb_slice tag = jwt->tags.items[i];
+        if (!tag_starts(tag, name)) {
+            continue;
+        }
+        if (seen) {
+            refuse_tag(reader, jwt, "account", tag, "another tag sets the same limit");
+        } else if (tag.len == name.len || tag.ptr[name.len] != ':' ||
+                   !read_amount(rb_slice_of(tag.ptr + name.len + 1, tag.len - name.len - 1),
+                                &bytes)) {
+            refuse_tag(reader, jwt, "account", tag,
+                       "its form is " TAG_PREFIX "max_remote:SIZE, with -1 for no limit");
+        }
+        seen = true;
+    }
+    return bytes;
 }

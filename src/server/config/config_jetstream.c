@@ -381,6 +381,16 @@ static void account_cluster_traffic(struct rb_load *load, const struct rb_conf_e
     }
 }
 
+static void account_max_remote(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    int64_t *const bytes = field;
+    read_count(load, entry, bytes);
+    if (*bytes < -1) {
+        rb_load_error(load, entry, "max_remote %lld is no size, nor -1 for no limit",
+                      (long long)*bytes);
+    }
+}
+
 static const struct rb_option account_js_options[] = {
     { "max_memory max_mem mem memory", POLICY, CALL_ON(read_count, max_memory) },
     { "max_store max_file max_disk store disk", POLICY, CALL_ON(read_count, max_storage) },
@@ -392,6 +402,7 @@ static const struct rb_option account_js_options[] = {
     { "disk_max_stream_bytes store_max_stream_bytes", POLICY,
       CALL_ON(read_count, storage_max_stream_bytes) },
     { "max_ack_pending", POLICY, CALL_ON(read_count, max_ack_pending) },
+    { "max_remote", POLICY, CALL_ON(account_max_remote, max_remote) },
     { "cluster_traffic", POLICY, CALL(account_cluster_traffic) },
     { NULL },
 };
@@ -405,6 +416,7 @@ void rb_load_account_jetstream(struct rb_load *load, const struct rb_conf_entry 
         return;
     }
     *limits = (struct rb_policy_jetstream)RB_POLICY_JETSTREAM_UNLIMITED;
+    limits->max_remote = 0; /* a bucket costs money */
     if (!read_switch(load, entry, &on)) {
         on = true;
         rb_load_options(load, entry->value, account_js_options, limits);

@@ -86,6 +86,7 @@ static struct rb_js_limits copy_limits(const struct rb_policy_jetstream *own)
         .storage_max_stream_bytes = own->storage_max_stream_bytes,
         .max_bytes_required = own->max_bytes_required,
         .tier_mask = own->tier_mask,
+        .max_remote = own->max_remote,
     };
 }
 
@@ -105,6 +106,7 @@ static bool limits_of(void *ctx, uint32_t id, struct rb_js_limits ret_limits[1 +
     ret_limits[0] = copy_limits(own);
     for (uint32_t tier = 0; own->tiers != NULL && tier < RB_JS_TIERS; tier++) {
         ret_limits[1 + tier] = copy_limits(&own->tiers[tier]);
+        ret_limits[1 + tier].max_remote = own->max_remote;
     }
     return true;
 }
