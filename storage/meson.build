@@ -14,7 +14,7 @@ libraries += {'storage': {
     'store': ['checkpoint.c', 'compact.c', 'frames.c', 'msgstore.c', 'packed.c', 'segment.c', 'store_cache.c', 'store_checkpoint.c',
       'store_clear.c', 'store_discard.c', 'store_fetch.c', 'store_files.c', 'store_grow.c', 'store_head.c', 'store_holes.c', 'store_home.c',
       'store_index.c', 'store_io.c', 'store_life.c', 'store_mark.c', 'store_mend.c', 'store_move.c', 'store_open.c', 'store_pack.c', 'store_pages.c',
-      'store_parts.c', 'store_pin.c', 'store_place.c', 'store_recover.c', 'store_replay.c', 'store_rest.c', 'store_slot.c',
+      'store_parts.c', 'store_pin.c', 'store_place.c', 'store_recover.c', 'store_remote.c', 'store_replay.c', 'store_rest.c', 'store_slot.c',
       'store_stage.c', 'store_tidy.c', 'store_view.c', 'store_wipe.c'],
   },
 }}

@@ -24,6 +24,12 @@ void rb_msgpin_destroy(struct rb_msgpin *pin);
  */
 RB_MUST_CHECK enum rb_err rb_msgpin_next(struct rb_msgpin *pin, struct rb_msgstore_wait *wait,
                                          struct rb_message *ret_message);
+/** The reader leaves out the messages below `seq`. Call before it reads, and before the store changes. */
+void rb_msgpin_begin_at(struct rb_msgpin *pin, uint64_t seq);
+/** Passes the next consecutive messages without reading them. False: there is no other. */
+bool rb_msgpin_next_run(struct rb_msgpin *pin, uint64_t *ret_first_seq, uint64_t *ret_last_seq);
+/** True while a pin of the store keeps removed messages. */
+bool rb_msgpin_any(const struct rb_msgstore *store);
 /**
  * True if the reader may miss a subject that the store still has: the pin has let go, or a subject's
  * last pinned message was erased after a newer one came. Reading goes on with those that exist.

@@ -63,6 +63,15 @@ struct rb_message {
     uint32_t header_len;
 };
 
+/** How a reader wants a remote message (msgremote.h). */
+enum rb_msgstore_reading {
+    RB_READS_ON,    /* it waits as long as it takes, and may go on in order */
+    RB_READS_BATCH, /* likewise, but it gets RB_ERR_IO when the bucket fails */
+    RB_READS_ONE,   /* likewise, and nothing is read ahead */
+    RB_READS_AHEAD, /* it will ask later */
+    RB_READS_CACHE, /* nothing is begun */
+};
+
 struct rb_msgstore_home_options {
     struct rb_disk *disk;         /* NULL: memory stores only */
     struct rb_space_share *space; /* compaction claims its room there; may be NULL */
@@ -85,6 +94,12 @@ struct rb_msgstore_home_options {
      */
     uint64_t index_cache_bytes;
     bool never_compacts; /* for a home that is only read */
+    /**
+     * Gets a remote message from the store's owner, and may ask the store's index. RB_ERR_BUSY: rb_msgremote_wake()
+     * follows. RB_ERR_MEMORY: ask again in the next poll. NULL: such messages read as damaged.
+     */
+    enum rb_err (*get_remote)(void *owner, uint64_t seq, enum rb_msgstore_reading reading,
+                              struct rb_message *ret_message);
 };
 RB_MUST_CHECK enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *options,
                                                   struct rb_msgstore_home **ret_home);
@@ -98,8 +113,9 @@ void rb_msgstore_home_complete(struct rb_msgstore_home *home, struct rb_disk_op 
 
 /** A wait for a body; embedded in its owner, zeroed at first. */
 struct rb_msgstore_wait {
-    void *owner; /* these two are the caller's */
+    void *owner; /* these three are the caller's */
     uint32_t tag;
+    enum rb_msgstore_reading reading;
     bool waiting; /* these are the store's */
     struct rb_msgstore *store;
     struct rb_msgstore_wait *next;

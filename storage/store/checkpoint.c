@@ -22,8 +22,10 @@
 #define FLAG_STAGED 4u
 #define FLAG_UNWIPED 8u
 #define FLAG_ERASED 16u
+#define FLAG_SPARSE 32u
 #define SEGMENT_PACKS 1u
 #define SEGMENT_EXPOSED 2u
+#define SEGMENT_REMOTE 4u
 #define CHECKPOINT_CHECKSUM_AT (CHECKPOINT_HEADER_BYTES - 8)
 #define BLOCK_COUNT_AT 28u /* offset in the entry of a segment */
 
@@ -33,9 +35,10 @@ void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header)
     memset(out, 0, CHECKPOINT_HEADER_BYTES);
     rb_write_u32(&writer, CHECKPOINT_MAGIC);
     bool more = header->staged || header->blob_bytes > CHECKPOINT_BLOB_SHORT;
-    rb_write_u16(&writer, header->sparse ? CHECKPOINT_VERSION_SPARSE
-                          : more         ? CHECKPOINT_VERSION_MORE
-                                         : CHECKPOINT_VERSION);
+    rb_write_u16(&writer, header->remote   ? CHECKPOINT_VERSION_REMOTE
+                          : header->sparse ? CHECKPOINT_VERSION_SPARSE
+                          : more           ? CHECKPOINT_VERSION_MORE
+                                           : CHECKPOINT_VERSION);
     rb_write_u16(&writer, CHECKPOINT_HEADER_BYTES);
     rb_write_u64(&writer, header->seed);
     rb_write_u64(&writer, header->generation);
@@ -53,7 +56,8 @@ void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header)
     rb_write_u32(&writer, (header->packs ? FLAG_PACKS : 0) | (header->marks ? FLAG_MARKS : 0) |
                               (header->staged ? FLAG_STAGED : 0) |
                               (header->unwiped ? FLAG_UNWIPED : 0) |
-                              (header->erased ? FLAG_ERASED : 0));
+                              (header->erased ? FLAG_ERASED : 0) |
+                              (header->remote && header->sparse ? FLAG_SPARSE : 0));
     writer = rb_writer_over(out + CHECKPOINT_CHECKSUM_AT, 8);
     rb_write_u64(&writer, XXH3_64bits(out, CHECKPOINT_CHECKSUM_AT) ^ CHECKPOINT_HEADER_KEY);
 }
@@ -89,7 +93,7 @@ enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header
         return RB_ERR_CORRUPT;
     }
     uint16_t version = rb_read_u16(&reader);
-    if (version == 0 || version > CHECKPOINT_VERSION_SPARSE ||
+    if (version == 0 || version > CHECKPOINT_VERSION_REMOTE ||
         rb_read_u16(&reader) != CHECKPOINT_HEADER_BYTES) {
         return RB_ERR_UNSUPPORTED;
     }
@@ -109,7 +113,9 @@ enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header
     uint32_t flags = version >= CHECKPOINT_VERSION         ? rb_read_u32(&reader)
                      : version == CHECKPOINT_VERSION_PACKS ? FLAG_PACKS
                                                            : 0;
-    header.sparse = version == CHECKPOINT_VERSION_SPARSE;
+    header.remote = version == CHECKPOINT_VERSION_REMOTE;
+    header.sparse =
+        version == CHECKPOINT_VERSION_SPARSE || (header.remote && (flags & FLAG_SPARSE) != 0);
     header.packs = (flags & FLAG_PACKS) != 0;
     header.marks = (flags & FLAG_MARKS) != 0;
     header.staged = (flags & FLAG_STAGED) != 0;
@@ -275,8 +281,9 @@ void rb_checkpoint_write_segment(struct rb_writer *writer, const struct checkpoi
     rb_write_u32(writer, segment->live_count);
     rb_write_u32(writer, segment->block_count);
     rb_write_u32(writer, segment->hole_bytes / RB_DISK_ALIGN);
-    rb_write_u32(writer,
-                 (segment->packs ? SEGMENT_PACKS : 0) | (segment->exposed ? SEGMENT_EXPOSED : 0));
+    rb_write_u32(writer, (segment->packs ? SEGMENT_PACKS : 0) |
+                             (segment->exposed ? SEGMENT_EXPOSED : 0) |
+                             (segment->remote ? SEGMENT_REMOTE : 0));
     rb_write_slice(writer, segment->blocks);
 }
 
@@ -317,9 +324,10 @@ enum rb_err rb_checkpoint_read_segment(struct rb_reader *reader,
     const uint32_t flags = rb_read_u32(reader);
     s.packs = (flags & SEGMENT_PACKS) != 0;
     s.exposed = (flags & SEGMENT_EXPOSED) != 0;
+    s.remote = (flags & SEGMENT_REMOTE) != 0;
     s.hole_bytes = (uint32_t)hole_bytes;
     if (!rb_reader_ok(reader) || s.serial == 0 || hole_bytes > s.bytes ||
-        s.block_count > CHECKPOINT_BLOCKS_MAX ||
+        s.block_count > (s.remote ? 0 : CHECKPOINT_BLOCKS_MAX) ||
         (before->serial != 0 && s.first_seq <= before->first_seq) || s.bytes % RB_DISK_ALIGN != 0) {
         return RB_ERR_CORRUPT;
     }

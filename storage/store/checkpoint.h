@@ -25,6 +25,8 @@
 #define CHECKPOINT_VERSION_MORE 4
 /* like 4; pages may be packed, and a short table may share the block of the last one */
 #define CHECKPOINT_VERSION_SPARSE 5
+/* like 4, or with a flag like 5; the table has stubs (store_remote.c) */
+#define CHECKPOINT_VERSION_REMOTE 6
 #define CHECKPOINT_VERSION_PACKS 2 /* like 1, with the first flag */
 #define CHECKPOINT_HEADER_BYTES 128u
 #define CHECKPOINT_COPY_BYTES 4096u
@@ -52,6 +54,7 @@ struct checkpoint_header {
     uint32_t page_count, segment_count, blob_bytes;
     bool packs, marks;
     bool sparse; /* CHECKPOINT_VERSION_SPARSE */
+    bool remote; /* CHECKPOINT_VERSION_REMOTE */
     bool staged; /* the flag of msgstage.h */
     bool unwiped,
         erased; /* msgwipe.h: a wipe is due or unfinished; the store ever erased a message */
@@ -79,7 +82,7 @@ struct checkpoint_segment {
     uint64_t serial, first_seq;
     uint32_t bytes, live_bytes, live_count, block_count;
     uint32_t hole_bytes; /* part of `bytes` that is not on the disk */
-    bool packs, exposed;
+    bool packs, exposed, remote;
     struct rb_slice blocks; /* 2 bytes each: its length in units of 4096 */
 };
 

@@ -42,7 +42,7 @@ static bool small(const struct store_segment *segment)
 {
     const struct rb_msgstore *store = segment->store;
     return store->memory ? segment->blocks[0]->cap <= TINY_BYTES
-                         : segment->bytes <= store->home->options.segment_bytes / 8;
+                         : !segment->remote && segment->bytes <= rb_store_segment_limit(store) / 8;
 }
 
 void rb_store_compact_choose(struct store_segment *segment)
@@ -247,9 +247,9 @@ static bool message_of(struct rb_msgstore *store, uint64_t seq, uint32_t offset,
 }
 
 /* Moves one message, and with it the border between the two segments. */
-static enum rb_err move(struct rb_msgstore *store, struct store_segment *from,
-                        const struct rb_index_message *entry, const struct rb_message *message,
-                        uint32_t flags, uint64_t below)
+enum rb_err rb_store_move_message(struct rb_msgstore *store, struct store_segment *from,
+                                  const struct rb_index_message *entry,
+                                  const struct rb_message *message, uint32_t flags, uint64_t below)
 {
     struct store_segment *begun = NULL;
     struct store_segment *target = store->target;
@@ -268,13 +268,13 @@ static enum rb_err move(struct rb_msgstore *store, struct store_segment *from,
     uint32_t offset = rb_store_put(target, message, flags);
     rb_index_set_place(store->index, entry->seq, offset);
     rb_store_put_done(target, offset, bytes, cost);
-    store->live_bytes -= cost;
+    *rb_store_live_sum(from) -= cost;
     from->live_bytes -= cost > from->live_bytes ? from->live_bytes : cost;
     from->live_count -= from->live_count > 0;
     uint64_t next = rb_index_next(store->index, entry->seq + 1);
     if (next != 0 && next < below) {
         from->first_seq = next;
-        from->exposed = !store->memory; /* a restart goes on with it */
+        from->exposed = !store->memory && !from->remote; /* a restart goes on with it */
         store->memo_to = 0;
     } else {
         rb_store_segment_die(from);
@@ -325,7 +325,7 @@ static bool move_first(struct rb_msgstore *store, bool *ret_again)
         return true;
     }
     uint32_t bytes = rb_store_record_bytes(message.subject.len, message.payload.len);
-    if (move(store, from, &entry, &message, flags, below) != RB_OK) {
+    if (rb_store_move_message(store, from, &entry, &message, flags, below) != RB_OK) {
         *ret_again = true; /* memory */
         return false;
     }
@@ -399,7 +399,7 @@ bool rb_store_compact_step(struct rb_msgstore *store)
 /* Marks a segment with text that is removed only with its file. */
 static void expose(struct store_segment *segment)
 {
-    if (!segment->exposed && !segment->dead) {
+    if (!segment->exposed && !segment->dead && !segment->remote) {
         segment->exposed = true;
         if (segment == segment->store->open) {
             rb_store_stage_void(segment->store);

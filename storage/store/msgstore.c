@@ -117,6 +117,11 @@ static void remove_found(struct rb_msgstore *store, const struct rb_index_messag
     }
     if (erase && entry->place < segment->bytes) {
         rb_store_erase(segment, entry->place);
+    } else if (erase && segment->remote) {
+        rb_store_wipe_want(store);
+    }
+    if (segment->remote) { /* a reader may wait for just this message */
+        rb_store_end_waits(store->home, &store->remote_waits);
     }
     rb_store_segment_less(segment, rb_store_cost(store, entry->bytes));
     if (store->damaged_count > 0) {
@@ -283,6 +288,9 @@ static inline enum rb_err get_from(struct rb_msgstore *store, struct store_segme
 enum rb_err rb_store_get_at(struct store_segment *segment, const struct rb_index_message *entry,
                             struct rb_msgstore_wait *wait, struct rb_message *ret_message)
 {
+    if (segment->remote) {
+        return rb_store_get_remote(segment->store, entry->seq, wait, ret_message);
+    }
     struct store_record record = { 0 };
     const enum rb_err err = entry->place < segment->bytes
                                 ? get_from(segment->store, segment, entry, false, wait, &record)
@@ -317,6 +325,9 @@ static inline enum rb_err get(struct rb_msgstore *store, uint64_t seq,
     }
     struct store_segment *segment = rb_store_segment_of(store, seq);
     if (segment == NULL || entry.place >= segment->bytes) {
+        if (segment != NULL && segment->remote) {
+            return rb_store_get_remote(store, seq, wait, ret_message);
+        }
         (void)damaged(store, segment, &entry, "it is where no file is");
         return rb_store_mended(store, seq, wait, ret_message);
     }

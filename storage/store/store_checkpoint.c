@@ -100,7 +100,7 @@ static struct store_writing *create_writing(struct rb_msgstore *store)
 
 static bool belongs(const struct store_segment *segment)
 {
-    return segment->live_count > 0 && segment->block_count > 0;
+    return segment->live_count > 0 && (segment->block_count > 0 || segment->remote);
 }
 
 /* In the copy that a view makes, staged records are void. */
@@ -114,6 +114,7 @@ static void write_segment(struct rb_writer *writer, const struct store_segment *
                                         .live_count = segment->live_count,
                                         .block_count = segment->block_count,
                                         .packs = segment->packs,
+                                        .remote = segment->remote,
                                         .exposed = segment->exposed ||
                                                    (viewing && segment->staged_count > 0) };
     rb_checkpoint_write_segment(writer, &entry);
@@ -131,6 +132,7 @@ static enum rb_err build_table(struct rb_msgstore *store, struct store_writing *
     for (uint32_t i = 0; i < store->segment_count; i++) {
         if (belongs(store->segments[i])) {
             w->header.packs = w->header.packs || store->segments[i]->packs;
+            w->header.remote = w->header.remote || store->segments[i]->remote;
             w->header.segment_count++;
             bytes += CHECKPOINT_SEGMENT_BYTES +
                      (uint64_t)store->segments[i]->block_count * sizeof(uint16_t);

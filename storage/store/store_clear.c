@@ -17,10 +17,7 @@ static void count_kept(struct rb_msgstore *store)
         if (segment == NULL || !rb_index_find(store->index, seq, &entry)) {
             continue; /* a checkpoint that was forged */
         }
-        uint32_t cost = rb_store_cost(store, entry.bytes);
-        segment->live_bytes += cost;
-        segment->live_count++;
-        store->live_bytes += cost;
+        rb_store_segment_more(segment, rb_store_cost(store, entry.bytes));
     }
 }
 
@@ -39,13 +36,14 @@ enum rb_err rb_msgstore_clear(struct rb_msgstore *store, uint64_t keep, uint64_t
     for (uint32_t i = 0; i < store->segment_count; i++) {
         store->segments[i]->live_bytes = store->segments[i]->live_count = 0;
     }
-    store->live_bytes = 0;
+    store->live_bytes = store->remote_bytes = 0;
     count_kept(store);
     rb_msgstore_state(store, &after);
     *ret_removed = before.messages - after.messages;
     store->changes += *ret_removed;
     store->clear_below = UINT64_MAX;
     rb_store_mend_removed(store);
+    rb_store_end_waits(store->home, &store->remote_waits);
     rb_store_wake(store);
     return RB_OK;
 }

@@ -105,14 +105,16 @@ static enum rb_err add_segment(struct rb_msgstore *store, const struct checkpoin
     }
     segment->live_bytes = entry->live_bytes;
     segment->live_count = entry->live_count;
-    segment->sealed = segment->created = true;
+    segment->sealed = true;
+    segment->remote = entry->remote;
+    segment->created = !entry->remote;
     segment->file_bytes = segment->bytes;
     segment->packs = entry->packs;
     segment->exposed = entry->exposed;
     segment->hole_bytes = entry->hole_bytes;
     store->home->disk_bytes += segment->file_bytes - segment->hole_bytes;
     uint32_t place = rb_store_serial_place(store->opening, entry->serial);
-    segment->missing = place == UINT32_MAX;
+    segment->missing = place == UINT32_MAX || entry->remote;
     *ret_segment = segment;
     return RB_OK;
 }
@@ -143,7 +145,7 @@ enum rb_err rb_store_read_segments(struct rb_msgstore *store, const struct slot_
             return RB_ERR_CORRUPT; /* one file for two segments */
         }
         segment->referred = view->header.generation;
-        store->live_bytes += segment->live_bytes;
+        *rb_store_live_sum(segment) += segment->live_bytes;
         before = entry;
     }
     return RB_OK;
@@ -154,7 +156,7 @@ void rb_store_drop_segments(struct rb_msgstore *store)
     while (store->segment_count > 0) {
         rb_store_segment_free(store->segments[--store->segment_count]);
     }
-    store->live_bytes = 0;
+    store->live_bytes = store->remote_bytes = 0;
     if (store->opening->serial_count > 0) {
         memset(store->opening->used, 0, store->opening->serial_count);
     }

@@ -318,8 +318,9 @@ void rb_msgstore_forget(struct rb_msgstore_wait *wait)
         return;
     }
     struct rb_msgstore_home *home = wait->store->home;
-    if (rb_store_unlink_wait(&wait->store->mend_waits, wait)) {
-        /* its text is looked for */
+    if (rb_store_unlink_wait(&wait->store->mend_waits, wait) ||
+        rb_store_unlink_wait(&wait->store->remote_waits, wait)) {
+        /* its text is looked for in other replicas, or in the bucket */
     } else if (rb_store_unlink_wait(&home->ready, wait)) {
         home->ready_end = &home->ready;
         while (*home->ready_end != NULL) {

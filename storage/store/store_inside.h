@@ -17,7 +17,7 @@
  *   store_cache.c       what stays in memory        frames.c         memory for what is read
  *   store_head.c        messages without their body store_pin.c      removed messages for a reader
  *   store_holes.c       space of checkpoint files   store_tidy.c     space that can be freed
- *   store_move.c        to another home
+ *   store_move.c        to another home             store_remote.c   bodies in a bucket
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -163,6 +163,7 @@ struct store_segment {
     bool sealed; /* accepts no new messages */
     bool fresh;  /* its file has nothing after `bytes` */
     bool dead, missing;
+    bool remote;    /* it is a stub (store_remote.c) */
     bool condemned; /* a sync failed: its messages are moved to another segment */
     bool created;   /* its file exists */
     bool shy;       /* a read failed: only requested data is read */
@@ -284,6 +285,7 @@ struct rb_msgstore {
     bool packs;     /* new blocks are compressed */
     bool as_memory; /* rb_msgstore_count_as_memory() */
     bool lacks;     /* rb_msgstore_lacks() */
+    bool scanned;   /* its index was built from the segments */
     bool stages;    /* rb_msgstage_want() */
     /* slots that are known to have a checkpoint with the flag of msgstage.h; known to have none */
     uint8_t staged_slots, unstaged_slots;
@@ -322,6 +324,10 @@ struct rb_msgstore {
     struct rb_list mended;
     size_t mended_bytes;
     struct rb_msgstore_wait *mend_waits;
+    /* store_remote.c */
+    struct rb_msgstore_wait *remote_waits;
+    uint64_t remote_bytes;
+    uint64_t segment_bytes_max; /* below the home's; 0: not set */
 
     uint64_t seed, next_serial, generation; /* generation: highest ever used */
     struct store_slot slots[3];
@@ -506,6 +512,17 @@ uint32_t rb_store_put(struct store_segment *segment, const struct rb_message *me
                       uint32_t flags);
 /** Call after rb_store_put if the record stays: the next one follows it. */
 void rb_store_put_bytes(struct store_segment *segment, uint32_t offset, uint32_t bytes);
+/** The store's sum that has the segment's live bytes. */
+static inline uint64_t *rb_store_live_sum(const struct store_segment *segment)
+{
+    return segment->remote ? &segment->store->remote_bytes : &segment->store->live_bytes;
+}
+/** The size at which the store's new messages begin another segment. */
+static inline uint64_t rb_store_segment_limit(const struct rb_msgstore *store)
+{
+    const uint64_t bytes = store->home->options.segment_bytes;
+    return rb_min(bytes, rb_or_default(store->segment_bytes_max, bytes));
+}
 /** Counts a message of the segment. */
 void rb_store_segment_more(struct store_segment *segment, uint32_t cost);
 /** Both of these. */
@@ -715,6 +732,8 @@ enum rb_err rb_store_mended(struct rb_msgstore *store, uint64_t seq, struct rb_m
 void rb_store_mend_done(struct rb_msgstore *store, uint64_t seq);
 /** Call when messages were removed. */
 void rb_store_mend_removed(struct rb_msgstore *store);
+/** Call when a segment was evicted: its damage is gone with it. */
+void rb_store_mend_evicted(struct rb_msgstore *store);
 void rb_store_mend_free(struct rb_msgstore *store);
 
 /* ---- store_pin.c ---- */
@@ -729,6 +748,19 @@ void rb_store_pins_keep(struct store_segment *segment, const struct rb_index_mes
                         bool erase);
 /** All pins let go of their messages, and are broken. */
 void rb_store_pins_end(struct rb_msgstore *store);
+
+/* ---- store_remote.c ---- */
+
+/** compact.c: moves the first message of `from`, whose successor in the table begins with `below`, to its left. */
+RB_MUST_CHECK enum rb_err rb_store_move_message(struct rb_msgstore *store,
+                                                struct store_segment *from,
+                                                const struct rb_index_message *entry,
+                                                const struct rb_message *message, uint32_t flags,
+                                                uint64_t below);
+/** rb_msgstore_get() of a message in a stub. */
+RB_MUST_CHECK enum rb_err rb_store_get_remote(struct rb_msgstore *store, uint64_t seq,
+                                              struct rb_msgstore_wait *wait,
+                                              struct rb_message *ret_message);
 
 /* ---- store_stage.c ---- */
 

@@ -143,7 +143,8 @@ uint64_t rb_msgstore_missing(const struct rb_msgstore *store)
 {
     uint64_t count = 0;
     for (uint32_t i = 0; store->lacks && i < store->segment_count; i++) {
-        count += store->segments[i]->missing ? store->segments[i]->live_count : 0;
+        const struct store_segment *const segment = store->segments[i];
+        count += segment->missing && !segment->remote ? segment->live_count : 0;
     }
     return count;
 }
@@ -253,6 +254,7 @@ static void begin_end(struct rb_msgstore *store, bool destroy)
     }
     rb_list_remove(&store->partial_link);
     rb_store_end_waits(store->home, &store->mend_waits);
+    rb_store_end_waits(store->home, &store->remote_waits);
     rb_store_fetches_shed(store->home);
     forget_all(store);
     rb_store_wake(store);

@@ -242,6 +242,23 @@ void rb_store_mend_removed(struct rb_msgstore *store)
     }
 }
 
+void rb_store_mend_evicted(struct rb_msgstore *store)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < store->damaged_count; i++) {
+        const struct store_segment *const segment =
+            rb_store_segment_of(store, store->damaged[i].seq);
+        struct store_mended *const mended = find_mended(store, store->damaged[i].seq);
+        if (segment == NULL || !segment->remote) {
+            store->damaged[count++] = store->damaged[i];
+        } else if (mended != NULL) {
+            drop_mended(store, mended);
+        }
+    }
+    store->damaged_count = count;
+    tell_waits(store);
+}
+
 void rb_store_mend_free(struct rb_msgstore *store)
 {
     while (!rb_list_empty(&store->mended)) {

@@ -408,7 +408,7 @@ static bool look_at_last(struct rb_msgstore *store)
 {
     struct store_segment *last =
         store->segment_count == 0 ? NULL : store->segments[store->segment_count - 1];
-    if (last != NULL && rb_msgstage_flagged(store)) { /* invariant 5 */
+    if (last != NULL && !last->remote && rb_msgstage_flagged(store)) { /* invariant 5 */
         last->exposed = true;
         return false;
     }
@@ -436,7 +436,7 @@ static void name_missing(struct rb_msgstore *store)
 {
     for (uint32_t i = 0; i < store->segment_count; i++) {
         struct store_segment *segment = store->segments[i];
-        if (segment->missing) {
+        if (segment->missing && !segment->remote) {
             store->lacks = true;
             rb_store_damage(store, NULL, "%016llx.seg is missing, with %u messages",
                             (unsigned long long)segment->serial, segment->live_count);

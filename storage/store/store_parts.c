@@ -297,6 +297,11 @@ static bool find_want(struct rb_msgstore *store, uint64_t seq, bool heads, struc
 {
     struct rb_index_message entry;
     struct store_segment *segment = rb_store_segment_of(store, seq);
+    if (segment != NULL && segment->remote && store->home->options.get_remote != NULL &&
+        rb_index_has(store->index, seq)) {
+        struct rb_message message;
+        (void)store->home->options.get_remote(store->owner, seq, RB_READS_AHEAD, &message);
+    }
     if (segment == NULL || !rb_index_find(store->index, seq, &entry) || segment->missing ||
         entry.place >= segment->bytes) {
         return false;

@@ -158,8 +158,8 @@ static enum rb_err take_kept(struct rb_msgpin *pin, struct rb_msgstore_wait *wai
     return err;
 }
 
-enum rb_err rb_msgpin_next(struct rb_msgpin *pin, struct rb_msgstore_wait *wait,
-                           struct rb_message *ret_message)
+/* The next unread sequence, which may be beyond the last. */
+static uint64_t next_unread(struct rb_msgpin *pin, bool *ret_removed)
 {
     const uint64_t kept_seq = pin->count > 0 ? pin->heap[0].seq : UINT64_MAX;
     if (pin->live_seq <= kept_seq && pin->live_seq <= pin->last_seq) { /* once for each gap */
@@ -167,8 +167,15 @@ enum rb_err rb_msgpin_next(struct rb_msgpin *pin, struct rb_msgstore_wait *wait,
             rb_msgstore_next(pin->store, pin->live_seq > pin->seq ? pin->live_seq : pin->seq);
         pin->live_seq = next == 0 ? UINT64_MAX : next;
     }
-    const bool removed = kept_seq < pin->live_seq;
-    const uint64_t seq = removed ? kept_seq : pin->live_seq;
+    *ret_removed = kept_seq < pin->live_seq;
+    return *ret_removed ? kept_seq : pin->live_seq;
+}
+
+enum rb_err rb_msgpin_next(struct rb_msgpin *pin, struct rb_msgstore_wait *wait,
+                           struct rb_message *ret_message)
+{
+    bool removed;
+    const uint64_t seq = next_unread(pin, &removed);
     if (seq > pin->last_seq) {
         return RB_ERR_MISSING;
     }
@@ -180,6 +187,35 @@ enum rb_err rb_msgpin_next(struct rb_msgpin *pin, struct rb_msgstore_wait *wait,
     ret_message->seq = seq;
     pin->seq = seq + 1;
     return err == RB_OK ? RB_OK : RB_ERR_CORRUPT;
+}
+
+void rb_msgpin_begin_at(struct rb_msgpin *pin, uint64_t seq)
+{
+    rb_assert(pin->count == 0 && pin->live_seq == 0);
+    pin->seq = seq;
+}
+
+bool rb_msgpin_next_run(struct rb_msgpin *pin, uint64_t *ret_first_seq, uint64_t *ret_last_seq)
+{
+    bool removed;
+    const uint64_t seq = next_unread(pin, &removed);
+    if (seq > pin->last_seq) {
+        return false;
+    }
+    *ret_first_seq = *ret_last_seq = seq;
+    if (removed) {
+        pop(pin);
+    } else {
+        const uint64_t gap_seq = rb_msgstore_next_gap(pin->store, seq);
+        *ret_last_seq = gap_seq == 0 ? pin->last_seq : rb_min(gap_seq - 1, pin->last_seq);
+    }
+    pin->seq = *ret_last_seq + 1;
+    return true;
+}
+
+bool rb_msgpin_any(const struct rb_msgstore *store)
+{
+    return !rb_list_empty(&store->pins);
 }
 
 bool rb_msgpin_broken(const struct rb_msgpin *pin)

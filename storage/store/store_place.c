@@ -342,11 +342,10 @@ void rb_store_segment_die(struct store_segment *segment)
 
 void rb_store_segment_less(struct store_segment *segment, uint32_t cost)
 {
-    struct rb_msgstore *store = segment->store;
     cost = cost > segment->live_bytes ? segment->live_bytes : cost; /* a table that was forged */
     segment->live_bytes -= cost;
     segment->live_count -= segment->live_count > 0;
-    store->live_bytes -= cost;
+    *rb_store_live_sum(segment) -= cost;
     rb_store_segment_look(segment);
 }
 
@@ -496,7 +495,7 @@ void rb_store_segment_more(struct store_segment *segment, uint32_t cost)
 {
     segment->live_bytes += cost;
     segment->live_count++;
-    segment->store->live_bytes += cost;
+    *rb_store_live_sum(segment) += cost;
 }
 
 void rb_store_put_done(struct store_segment *segment, uint32_t offset, uint32_t bytes,
@@ -584,7 +583,9 @@ static uint32_t file_block_cap(const struct rb_msgstore *store)
                       open->behind_bytes > rb_store_block_len(open, open->block_count - 1) &&
                       store->home->behind_bytes > store->behind_bytes &&
                       !rb_budget_is_short(store->home->budget, 2);
-    return power_below(lags ? store->appended * 4 : store->appended / 4, RB_DISK_ALIGN);
+    const uint64_t bytes = lags ? store->appended * 4 : store->appended / 4;
+    return power_below(rb_min(bytes, rb_or_default(store->segment_bytes_max, bytes)),
+                       RB_DISK_ALIGN);
 }
 
 enum rb_err rb_store_room(struct rb_msgstore *store, uint64_t seq, uint32_t bytes)
@@ -599,7 +600,7 @@ enum rb_err rb_store_room(struct rb_msgstore *store, uint64_t seq, uint32_t byte
     }
     open = store->open;
     if (open != NULL && open->tail == NULL && open->block_count > 0 &&
-        (store->memory || (uint64_t)open->bytes + bytes > store->home->options.segment_bytes ||
+        (store->memory || (uint64_t)open->bytes + bytes > rb_store_segment_limit(store) ||
          (store->packs && !open->packs))) {
         rb_store_segment_seal(open);
     }

@@ -73,7 +73,7 @@ void rb_store_recover_begin(struct rb_msgstore *store, int bounded_by)
 {
     struct store_opening *o = store->opening;
     struct store_recovery *r = &o->recovery;
-    o->doubt = store->lacks = true;
+    o->doubt = store->lacks = store->scanned = true;
     r->bounded = bounded_by;
     r->files = rb_alloc(store->home->budget, o->serial_count * sizeof(*r->files));
     if (r->files == NULL) {

@@ -77,18 +77,23 @@ static enum rb_err list_files(struct store_view *view, const struct checkpoint_h
                               struct store_segment **listed)
 {
     struct rb_msgstore *store = view->store;
-    uint32_t count = header->segment_count + 1;
+    uint32_t count = 1;
+    for (uint32_t i = 0; i < header->segment_count; i++) {
+        count += !listed[i]->remote;
+    }
     view->files = rb_alloc(store->home->budget, count * sizeof(*view->files));
     if (view->files == NULL) {
         return RB_ERR_MEMORY;
     }
     view->file_count = count;
     view->files[0].bytes = header->table_offset + rb_disk_pad((size_t)header->table_bytes);
-    for (uint32_t i = 1; i < count; i++) {
-        struct store_segment *segment = listed[i - 1];
-        segment->viewed = true;
-        view->files[i] =
-            (struct view_file){ segment->serial, segment->marked_bytes, segment->rewrites };
+    for (uint32_t i = 0, file = 1; file < count; i++) {
+        struct store_segment *segment = listed[i];
+        if (!segment->remote) {
+            segment->viewed = true;
+            view->files[file++] =
+                (struct view_file){ segment->serial, segment->marked_bytes, segment->rewrites };
+        }
     }
     return RB_OK;
 }
