@@ -35,6 +35,7 @@ struct rb_js_ledger {
     _Atomic int64_t bytes[2], reserved_bytes[2];
     /** Counts against the limits: each stream here times its replicas, and what other servers report. */
     _Atomic int64_t replicated_bytes[RB_JS_TIERS][2];
+    _Atomic int64_t object_bytes; /* in the bucket, of all its streams on any server */
     _Atomic int64_t streams, consumers, led_consumers[RB_JS_TIERS];
     _Atomic int64_t direct_consumers; /* of mirrors and sources, which the others leave out */
     _Atomic uint64_t api_total, api_errors;

@@ -86,7 +86,9 @@ struct rb_js_settings {
     uint64_t snapshot_bytes_per_s; /* that a home sends to other servers; 0: 120 MiB */
     uint32_t segment_bytes;        /* 0: 32 MiB */
     struct rb_bucket *bucket;      /* NULL: the server has no object storage */
-    /* These two are for simulators, whose streams are small. */
+    uint64_t upload_interval_ns;   /* 0: 30 s */
+    /* These three are for simulators, whose streams are small. */
+    uint32_t object_bytes;        /* of a full object's records; 0: 14 MiB */
     uint32_t stage_message_bytes; /* lifecycle/staging.c; 0: 32 KiB */
     uint32_t stage_backlog_bytes; /* 0: 2 MiB */
 };
@@ -269,6 +271,7 @@ struct rb_js {
     struct rb_js_barriers *barriers;   /* stream/barrier.h */
     struct rb_js_leaders *leaders;     /* leader/leader.h */
     struct rb_js_sourcing *sourcing;   /* source/source.h */
+    struct rb_js_remotes *remotes;     /* remote/remote.h */
     struct rb_js_reclaim *reclaim;     /* lifecycle/reclaim.h */
     struct rb_js_assigning *assigning; /* meta/assignment.h */
 
@@ -319,6 +322,7 @@ enum rb_js_wait_tag {
     RB_JS_WAIT_UPLOAD,
     RB_JS_WAIT_SCHEDULE,
     RB_JS_WAIT_META,
+    RB_JS_WAIT_REMOTE,
 };
 
 /** Writes `from`, and returns that copy. */

@@ -91,8 +91,9 @@ static enum rb_err queue_state(struct rb_js *js, enum home_kind kind, uint64_t g
     }
     memcpy(queued->body, body.ptr, body.len);
     queued->kind = kind;
-    queued->record = (struct rb_wal_record){ RB_WAL_STATE, type, group, .index = key,
-                                             .body = rb_slice_of(queued->body, body.len) };
+    queued->record =
+        (struct rb_wal_record){ kind == REMOVED ? RB_WAL_STATE_REMOVE : RB_WAL_STATE, type, group,
+                                .index = key, .body = rb_slice_of(queued->body, body.len) };
     rb_list_append(&js->states->queue, &queued->link);
     return RB_OK;
 }
@@ -306,6 +307,11 @@ void rb_js_states_queue(struct rb_js *js, uint64_t group, uint8_t type, uint64_t
                         struct rb_slice body)
 {
     (void)queue_state(js, RECORD, group, type, key, body);
+}
+
+void rb_js_states_queue_removal(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key)
+{
+    (void)queue_state(js, REMOVED, group, type, key, RB_S(""));
 }
 
 void rb_js_states_decided(struct rb_js *js)

@@ -31,6 +31,7 @@ enum rb_js_state_type {
     RB_JS_STATE_OUTLINE = 21, /* key 0: outline.c */
     RB_JS_STATE_MISSED =
         22, /* of RB_JS_HOME_GROUP, key: a missing file of the log, which was noted */
+    RB_JS_STATE_GARBAGE = 23, /* of RB_JS_HOME_GROUP, key: a deleted group; remote/garbage.c */
 };
 
 /** The group with states that concern all streams of the log. */
@@ -73,6 +74,7 @@ enum rb_err rb_js_states_put(struct rb_js *js, uint64_t group, uint8_t type, uin
 /** The same for a caller that does not try again: a state that meets RB_ERR_FULL is written later. */
 void rb_js_states_queue(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
                         struct rb_slice body);
+void rb_js_states_queue_removal(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key);
 /**
  * Writes the record of a stream under `key` (0 or 1) of RB_JS_STATE_STREAM. `lost`: replaces a
  * record that the log lost.

@@ -39,6 +39,7 @@ enum rb_feature {
     RB_FEATURE_SEQUENCED_COMMAND = RB_PROTOCOL_0_5,
     RB_FEATURE_EXEMPT_PUBLISH = RB_PROTOCOL_0_5,
     RB_FEATURE_POSITION_DETAILS = RB_PROTOCOL_0_5, /* a checkpoint has them with their position */
+    RB_FEATURE_OBJECTS = RB_PROTOCOL_0_5,          /* js/state/objects.h */
     RB_FEATURE_NARROW_RELEASE = RB_PROTOCOL_0_5,   /* js/applied/retention.c */
 };
 

@@ -104,6 +104,7 @@ static void get_message(struct rb_js_request *request)
         return;
     }
     struct rb_message message;
+    request->wait.wait.reading = RB_READS_ONE;
     enum rb_err err =
         state->seq == 0 ? RB_ERR_MISSING
                         : rb_msgstore_get(stream->store, state->seq, &request->wait.wait, &message);
@@ -122,7 +123,8 @@ static void get_message(struct rb_js_request *request)
         rb_js_answer_code(request, RB_JS_E_NO_MESSAGE, NULL);
         break;
     default:
-        rb_js_answer_code(request, RB_JS_E_STREAM, "message is damaged");
+        rb_js_answer_code(request, RB_JS_E_STREAM,
+                          err == RB_ERR_IO ? RB_JS_NO_OBJECT : "message is damaged");
         break;
     }
 }

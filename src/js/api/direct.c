@@ -182,6 +182,7 @@ static enum rb_err get_body(struct get *get, uint64_t seq, struct rb_message *re
     if (get->batch) {
         read_ahead(get);
     }
+    get->wait.wait.reading = get->batch ? RB_READS_BATCH : RB_READS_ONE;
     return rb_msgstore_get(store, seq, &get->wait.wait, ret_message);
 }
 
@@ -206,7 +207,8 @@ static enum get_step run_single(struct get *get)
     } else if (err == RB_ERR_MISSING) {
         send_none(get);
     } else {
-        send_status(get, "500 message is damaged", RB_S(""));
+        send_status(get, err == RB_ERR_IO ? "500 " RB_JS_NO_OBJECT : "500 message is damaged",
+                    RB_S(""));
     }
     return STEP_DONE;
 }
@@ -234,6 +236,10 @@ static enum get_step run_batch(struct get *get)
         enum rb_err err = get_body(get, seq, &message);
         if (err == RB_ERR_BUSY) {
             return STEP_BODY;
+        }
+        if (err == RB_ERR_IO) {
+            send_status(get, "500 " RB_JS_NO_OBJECT, RB_S(""));
+            return STEP_DONE;
         }
         get->at = seq + 1;
         get->seq_index++;

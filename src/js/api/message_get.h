@@ -26,3 +26,6 @@ bool rb_js_message_get_conflicts(const struct rb_js_message_get *get);
 RB_MUST_CHECK enum rb_err rb_js_message_get_find(const struct rb_js_message_get *get,
                                                  const struct rb_msgstore *store, uint64_t *ret_seq,
                                                  struct rb_msgstore_scan **ret_scan);
+
+/** The answer to a get for which the bucket has failed. */
+#define RB_JS_NO_OBJECT "message is in object storage, and cannot be read now"

@@ -104,11 +104,7 @@ static void make_consumer(struct rb_js_archiver *archiver, const struct rb_js_co
     struct rb_out text;
     int len = snprintf(name, sizeof(name), "consumers/%.*s", RB_S_ARG(consumer->name));
     rb_out_init(&text, archiver->raw.budget);
-    rb_json_object(&text);
-    rb_json_key(&text, "config");
-    rb_doc_write(&text, &rb_js_consumer_config_type, consumer->config);
-    rb_js_consumer_write_state(&text, consumer, archiver->state.last_seq);
-    rb_json_object_end(&text);
+    rb_js_consumer_write_archived(&text, consumer, archiver->state.last_seq);
     archiver->consumer_count++;
     rb_archive_put(&archiver->consumers,
                    &(struct rb_archive_entry){ .name = rb_slice_of(name, (size_t)len),

@@ -63,6 +63,12 @@ static bool check_request(struct rb_js_request *request, struct rb_js_stream_con
     if (config->name.len == 0) {
         config->name = request->name;
     }
+    if (!rb_js_bucket_check(request->account, config, NULL, &error)) {
+        rb_log_wrn(request->js->text_log,
+                   "JetStream stream \"%.*s\" is restored with all its messages on the disk: %s",
+                   RB_S_ARG(request->name), error.text);
+        rb_js_local_limits_remove(config);
+    }
     struct rb_js_stream_config *const copy = rb_js_stream_copy_config(config, request->arena);
     const struct rb_js_rule rules[] = {
         { !rb_slice_equal(config->name, request->name), RB_JS_E_STREAM_NAME_MISMATCH },

@@ -88,3 +88,13 @@ void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer 
     write_members(out, consumer, last_seq);
     rb_json_object_end(out);
 }
+
+void rb_js_consumer_write_archived(struct rb_out *out, const struct rb_js_consumer *consumer,
+                                   uint64_t last_seq)
+{
+    rb_json_object(out);
+    rb_json_key(out, "config");
+    rb_doc_write(out, &rb_js_consumer_config_type, consumer->config);
+    rb_js_consumer_write_state(out, consumer, last_seq);
+    rb_json_object_end(out);
+}

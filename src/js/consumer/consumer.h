@@ -73,6 +73,9 @@ RB_MUST_CHECK enum rb_err rb_js_consumer_load(struct rb_js_stream *stream,
  */
 void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer *consumer,
                                 uint64_t last_seq);
+/** Writes the consumer's whole entry of such an archive: configuration and state. */
+void rb_js_consumer_write_archived(struct rb_out *out, const struct rb_js_consumer *consumer,
+                                   uint64_t last_seq);
 
 /* Commands, and the messages that they remove */
 /**

@@ -172,7 +172,7 @@ static void reply_ended(const struct rb_js_asker *asker, struct rb_slice which)
 }
 
 /* `which`: limits for consumers, and the stream's name. */
-static void reply_fits(const struct rb_js_asker *asker, struct rb_slice which)
+static void reply_fits(const struct rb_js_asker *asker, struct rb_slice which, bool recalls)
 {
     struct rb_reader in = rb_reader_over(which);
     struct rb_js_stream_config config = { .consumer_limits = { 0 } };
@@ -182,7 +182,8 @@ static void reply_fits(const struct rb_js_asker *asker, struct rb_slice which)
     struct rb_js_stream *stream = rb_js_stream_find(asker->account, rb_reader_rest(&in));
     if (rb_reader_ok(&in) && stream != NULL && stream->phase == RB_JS_STREAM_SERVING &&
         rb_js_stream_leads(stream)) {
-        (void)rb_js_stream_consumers_fit(stream, &config, &error);
+        (void)(rb_js_stream_consumers_fit(stream, &config, &error) && recalls &&
+               rb_js_remote_fits_back(stream, &error));
         (void)rb_js_gather_reply(asker, rb_slice_text(error.text));
     }
 }
@@ -201,7 +202,8 @@ static void reply(const struct rb_js_asker *asker, enum rb_js_question question,
         reply_ended(asker, payload);
         break;
     case RB_JS_ASK_FITS:
-        reply_fits(asker, payload);
+    case RB_JS_ASK_FITS_BACK:
+        reply_fits(asker, payload, question == RB_JS_ASK_FITS_BACK);
         break;
     case RB_JS_ASK_REMAINS:
         rb_js_reply_remains(asker, payload);
@@ -235,7 +237,7 @@ static void take_question(struct rb_js *js, struct rb_js_call *call)
 static uint64_t homes_for(const struct rb_js_account *account, enum rb_js_question question,
                           struct rb_slice payload)
 {
-    size_t name_at = question == RB_JS_ASK_FITS ? 16 : 8;
+    size_t name_at = question == RB_JS_ASK_FITS || question == RB_JS_ASK_FITS_BACK ? 16 : 8;
     if (question == RB_JS_ASK_INFOS) {
         return rb_js_other_homes(account);
     }

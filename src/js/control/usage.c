@@ -28,7 +28,7 @@ static bool add_usage(struct rb_js_request *request, struct rb_slice answer)
 
 static void add_stream(struct rb_js_figures *figures, const struct rb_js_stream_config *config)
 {
-    int64_t bytes = config->max_bytes > 0 ? config->max_bytes : 0;
+    int64_t bytes = rb_js_reserved_bytes(config);
     figures->streams++;
     *(config->storage == RB_JS_MEMORY ? &figures->reserved_memory : &figures->reserved_storage) +=
         bytes;

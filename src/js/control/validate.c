@@ -53,7 +53,7 @@ static bool check_limits(struct rb_js_validation *v, const struct rb_js_claimed 
     if (!rb_js_stream_count_check(account, config, is_new ? others->streams : 0, &v->error)) {
         return false;
     }
-    int64_t bytes = config->max_bytes > 0 ? rb_js_claimed_bytes(config) : is_new;
+    int64_t bytes = rb_js_reserved_bytes(config) > 0 ? rb_js_claimed_bytes(config) : is_new;
     bool grows = is_new || bytes > rb_js_claimed_bytes(&v->assignment->doc->config);
     if (grows && limit >= 0 && bytes > limit - others->reserved_bytes) {
         return refuse(v, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE);
@@ -424,17 +424,17 @@ static bool all_hear_of_setting(struct rb_js_validation *v)
 static bool members_have_room(struct rb_js_validation *v)
 {
     const struct rb_js_meta_record *const before = v->assignment->doc;
-    const int64_t had = before->config.max_bytes > 0 ? before->config.max_bytes : 0;
+    const int64_t more = rb_js_reserved_bytes(v->config) - rb_js_reserved_bytes(&before->config);
     const bool memory = v->config->storage == RB_JS_MEMORY;
-    for (uint32_t i = 0; v->config->max_bytes > had && i < before->members.count; i++) {
+    for (uint32_t i = 0; more > 0 && i < before->members.count; i++) {
         const struct rb_slice name = before->members.items[i];
         const struct rb_js_server *const server = rb_js_server_named(&v->servers, name);
         if (server == NULL || server->home_count == 0 || !rb_js_is_among(&v->doc.members, name)) {
             continue;
         }
         const int64_t max = memory ? server->memory_max : server->storage_max;
-        if (max >= 0 && v->config->max_bytes - had >
-                            max - (memory ? server->memory_reserved : server->storage_reserved)) {
+        if (max >= 0 &&
+            more > max - (memory ? server->memory_reserved : server->storage_reserved)) {
             return refuse(v, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE);
         }
     }
@@ -450,6 +450,11 @@ static void validate_update(struct rb_js_validation *v)
                 members_have_room(v);
     v->doc.config = *v->config;
     rb_js_validation_end(v, good, rb_js_validation_decided);
+}
+
+static bool recalls(const struct rb_js_validation *v)
+{
+    return rb_js_config_offloads(&v->assignment->doc->config) && !rb_js_config_offloads(v->config);
 }
 
 /* New limits for consumers, which only the stream's leader can compare with those that exist. */
@@ -497,7 +502,8 @@ static enum rb_err ask_leader(struct rb_js_validation *v)
     rb_write_u64(&out, (uint64_t)limits->inactive_threshold);
     rb_write_u64(&out, (uint64_t)limits->max_ack_pending);
     rb_write_slice(&out, name);
-    const struct rb_js_gather_options options = { .question = RB_JS_ASK_FITS,
+    const struct rb_js_gather_options options = { .question = recalls(v) ? RB_JS_ASK_FITS_BACK
+                                                                         : RB_JS_ASK_FITS,
                                                   .payload = rb_slice_of(which, 16 + name.len),
                                                   .servers = &v->doc.members,
                                                   .wait_ns = v->compares ? FITS_NS : PROBE_NS,
@@ -520,7 +526,7 @@ void rb_js_validate_update(struct rb_js_request *request, struct rb_js_stream_co
                           v->assignment == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_RECONFIGURING, NULL);
     } else if (rb_js_all_offline(request->js, v->assignment)) {
         rb_js_answer_code(request, RB_JS_E_STREAM_OFFLINE, NULL);
-    } else if (!(v->compares = limits_consumers(v)) &&
+    } else if (!(v->compares = limits_consumers(v) || recalls(v)) &&
                config->num_replicas >= v->doc.config.num_replicas) {
         validate_update(v);
     } else if (ask_leader(v) != RB_OK) {

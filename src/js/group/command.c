@@ -146,6 +146,18 @@ static inline __attribute__((always_inline)) void map_slots(struct rb_command *c
     case RB_COMMAND_VERSION:
         SLOT(value, c->version.version);
         break;
+    case RB_COMMAND_OBJECTS: /* the callers map the count of erasures */
+        SLOT(flags, c->objects.verb);
+        SLOT(time_ns, c->objects.time_ns);
+        SLOT(seq, c->objects.first_seq);
+        SLOT(value, c->objects.last_seq);
+        SLOT(text, c->objects.entries);
+        break;
+    case RB_COMMAND_RECALL:
+        SLOT(seq, c->recall.after_seq);
+        SLOT(value, c->recall.through_seq);
+        SLOT(text, c->recall.records);
+        break;
     case RB_COMMAND_CONSUMER:
         map_consumer(&c->consumer, s, encodes);
         break;
@@ -211,7 +223,7 @@ struct rb_command_origin rb_publish_origin(const struct rb_command_publish *mess
 
 /* ---- encoding ---- */
 
-/* The slots of a letter borrow `name`. */
+/* The slots may borrow `name`. */
 static struct slots slots_of(const struct rb_command *command, uint8_t name[STAMPED_BYTES])
 {
     struct slots slots = { 0 };
@@ -220,6 +232,9 @@ static struct slots slots_of(const struct rb_command *command, uint8_t name[STAM
         rb_put_le64(name, command->letter.sender);
         rb_put_le64(name + SENDER_BYTES, command->letter.stamp);
         slots.name = rb_slice_of(name, command->letter.stamp != 0 ? STAMPED_BYTES : SENDER_BYTES);
+    } else if (command->type == RB_COMMAND_OBJECTS) {
+        rb_put_le64(name, command->objects.erasure_count);
+        slots.name = rb_slice_of(name, sizeof(uint64_t));
     }
     return slots;
 }
@@ -275,8 +290,7 @@ void rb_command_encode(const struct rb_command *command, uint8_t *out)
 
 enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_command *ret_command)
 {
-    if (type < RB_COMMAND_PUBLISH || type > RB_COMMAND_SEQUENCED ||
-        body.len < RB_COMMAND_HEAD_BYTES) {
+    if (type < RB_COMMAND_PUBLISH || type > RB_COMMAND_RECALL || body.len < RB_COMMAND_HEAD_BYTES) {
         return RB_ERR_CORRUPT;
     }
     const uint8_t *const head = body.ptr, *const rest = head + RB_COMMAND_HEAD_BYTES;
@@ -296,6 +310,9 @@ enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_comm
                            .subject = rb_slice_of(rest + name_len, left - name_len - text_len),
                            .text = rb_slice_of(rest + left - text_len, text_len) };
     if ((type == RB_COMMAND_VERSION && slots.value > RB_PROTOCOL_NEWEST) ||
+        (type == RB_COMMAND_OBJECTS &&
+         (name_len != sizeof(uint64_t) || slots.flags < RB_OBJECTS_PLAN ||
+          slots.flags > RB_OBJECTS_FORGET)) ||
         (type == RB_COMMAND_EPOCH && (uint32_t)slots.value == 0)) {
         return RB_ERR_CORRUPT;
     }
@@ -312,6 +329,8 @@ enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_comm
         ret_command->letter.sender = rb_get_le64(rest);
         ret_command->letter.stamp =
             name_len == STAMPED_BYTES ? rb_get_le64(rest + SENDER_BYTES) : 0;
+    } else if (type == RB_COMMAND_OBJECTS) {
+        ret_command->objects.erasure_count = rb_get_le64(rest);
     }
     return RB_OK;
 }

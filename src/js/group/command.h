@@ -38,6 +38,8 @@ enum rb_command_type {
     RB_COMMAND_VERSION = 18,
     RB_COMMAND_EPOCH = 19,
     RB_COMMAND_SEQUENCED = 20, /* a write of an MQTT session */
+    RB_COMMAND_OBJECTS = 21,
+    RB_COMMAND_RECALL = 22,
 };
 
 #define RB_COMMAND_HEAD_BYTES 36u
@@ -180,6 +182,29 @@ struct rb_command_version {
     uint32_t version; /* enum rb_protocol */
 };
 
+/* ---- the bucket (state/objects.h) ---- */
+
+enum rb_objects_verb {
+    RB_OBJECTS_PLAN = 1, /* the leader may write this name */
+    RB_OBJECTS_ADD,      /* it has written an object, which replaces those within the sequences */
+    RB_OBJECTS_DROP,     /* the objects within the sequences are needed no more */
+    RB_OBJECTS_MANIFEST, /* it has written this manifest; without an entry: there is none */
+    RB_OBJECTS_FORGET,   /* it has deleted these names */
+};
+
+struct rb_command_objects {
+    uint8_t verb;
+    uint64_t time_ns, first_seq, last_seq;
+    uint64_t erasure_count;  /* ADD: the stream's, when the leader began to read */
+    struct rb_slice entries; /* one entry, or for FORGET names (bucket/format.h) */
+};
+
+/** Messages that come back from the bucket: all behind `after_seq`, up to `through_seq`. */
+struct rb_command_recall {
+    uint64_t after_seq, through_seq;
+    struct rb_slice records;
+};
+
 /* ---- consumers ---- */
 
 /** Creates or updates a consumer. */
@@ -235,6 +260,8 @@ struct rb_command {
         struct rb_command_skip skip;
         struct rb_command_epoch epoch;
         struct rb_command_version version;
+        struct rb_command_objects objects;
+        struct rb_command_recall recall;
         struct rb_command_consumer consumer;
         struct rb_command_to_consumer to_consumer;
     };
@@ -256,6 +283,10 @@ static inline uint8_t rb_command_record_type(uint8_t type, uint32_t version)
         return rb_protocol_has(version, RB_FEATURE_EPOCH_COMMAND) ? type : RB_COMMAND_SKIP;
     case RB_COMMAND_SEQUENCED:
         return rb_protocol_has(version, RB_FEATURE_SEQUENCED_COMMAND) ? type : RB_COMMAND_LETTER;
+    case RB_COMMAND_OBJECTS:
+    case RB_COMMAND_RECALL:
+        rb_assert(rb_protocol_has(version, RB_FEATURE_OBJECTS));
+        return type;
     default:
         rb_assert(type <= RB_COMMAND_VERSION);
         return type;

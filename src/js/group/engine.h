@@ -109,7 +109,7 @@ static inline struct rb_js_entry *group_next(const struct rb_js_group *group,
 static inline bool group_grows(uint8_t type)
 {
     return rb_command_stores(type) || type == RB_COMMAND_SKIP || type == RB_COMMAND_EPOCH ||
-           type == RB_COMMAND_CONSUMER;
+           type == RB_COMMAND_CONSUMER || type == RB_COMMAND_RECALL;
 }
 
 /* True if the entry may use the log's reserve. */

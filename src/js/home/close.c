@@ -309,6 +309,7 @@ void rb_js_destroy(struct rb_js *js)
         rb_js_assignments_free(own);
         rb_js_account_free(own);
     }
+    rb_js_remotes_deinit(js);
     rb_js_takeover_end(js);
     rb_js_api_abandon(js);
     rb_js_calls_deinit(js);

@@ -5,6 +5,7 @@
 #include "js/leader/leader.h"
 #include "js/lifecycle/reclaim.h"
 #include "js/meta/assignment.h"
+#include "js/remote/remote.h"
 #include "js/source/source.h"
 #include "js/states.h"
 #include "js/stream/barrier.h"
@@ -336,6 +337,7 @@ struct rb_js_home {
     struct rb_js_barriers barriers;
     struct rb_js_leaders leaders;
     struct rb_js_sourcing sourcing;
+    struct rb_js_remotes remotes;
     struct rb_js_reclaim reclaim;
     struct rb_js_assigning assigning;
     /* Only this room sees the rest. */

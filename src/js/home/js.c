@@ -68,6 +68,7 @@ static void begin(struct rb_js *js)
     if (err == RB_OK) {
         start->log_waits = false;
         start->log_opened = true;
+        rb_js_garbage_find(js);
         rb_js_recover_begin(js);
     } else if (err != RB_ERR_BUSY) {
         fail(js, "it cannot begin to talk to other servers", err);
@@ -115,6 +116,8 @@ static void on_log_event(struct rb_js *js, const struct rb_wal_event *event)
             rb_js_grow_was_read(event->read);
         } else if (event->read->tag == RB_JS_READ_MOVE) {
             rb_js_copy_was_read(event->read);
+        } else if (event->read->tag == RB_JS_READ_GARBAGE) {
+            rb_js_garbage_was_read(js, event->read);
         } else if (event->read->tag == RB_JS_READ_PEERS) {
             rb_js_peers_was_read(js->peers, event->read);
         } else {
@@ -346,6 +349,7 @@ static const struct home_part {
     { .check = begin, .applies = true },
     { .check = rb_js_recover_turn, .applies = true },
     { .check = rb_js_space_turn },
+    { rb_js_remotes_turn, rb_js_remotes_due },
     { turn_timers },
     { turn_consumers },
     { rb_js_meta_turn, rb_js_meta_due, .applies = true },
@@ -458,6 +462,7 @@ static void init_parts(struct rb_js_home *home)
     js->barriers = &home->barriers;
     js->leaders = &home->leaders;
     js->sourcing = &home->sourcing;
+    js->remotes = &home->remotes;
     js->reclaim = &home->reclaim;
     js->assigning = &home->assigning;
     rb_list_init(&js->calls);
@@ -476,6 +481,7 @@ static void init_parts(struct rb_js_home *home)
     rb_js_barriers_init(js->barriers);
     rb_js_leaders_init(js->leaders, js->budget);
     rb_js_staging_init(js);
+    rb_js_remotes_init(js->remotes);
     rb_js_reclaim_init(js);
     rb_js_migrations_init(js);
     rb_js_assigning_init(js->assigning, js->wall_ns);
@@ -519,6 +525,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
         .segment_bytes = js->settings->segment_bytes,
         .index_bytes = js->settings->index_bytes,
         .never_compacts = js->homes->options.inspects,
+        .get_remote = rb_js_remote_get,
     };
     enum rb_err err = rb_msgstore_home_create(&stores, &js->store_home);
     err = err == RB_OK ? rb_js_recover_init(js) : err;

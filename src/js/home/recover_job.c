@@ -470,6 +470,10 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
         replayed(job);
         return;
     }
+    if (rb_js_remote_is_forgotten(stream) && !job->js->homes->options.inspects) {
+        end_offline(job, RB_JS_REMOTE_FORGOTTEN);
+        return;
+    }
     if (restored < job->info.base && (!job->info.damaged || stream->life->damaged)) {
         if (!job->js->homes->options.inspects) {
             end_offline(job, "damaged: its checkpoints are older than the log; --export-store "

@@ -34,6 +34,8 @@ static void loaded(struct rb_js *js, struct rb_msgstore_wait *wait)
         rb_js_schedule_timer(wait->owner);
     } else if (wait->tag == RB_JS_WAIT_UPLOAD) {
         rb_js_upload_resume(wait->owner);
+    } else if (wait->tag == RB_JS_WAIT_REMOTE) {
+        rb_js_remote_wake(wait->owner);
     }
 }
 

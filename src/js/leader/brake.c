@@ -12,7 +12,7 @@
 /* A put must not outrun its verification either, or its metadata would time out. */
 static bool is_behind_beside_log(const struct rb_js_stream *stream, uint32_t part)
 {
-    return stream->leader->unhashed_bytes > UNHASHED_BYTES_MAX / part ||
+    return stream->leader->unhashed_bytes > UNHASHED_BYTES_MAX / part || stream->awaits_uploads ||
            (stream->heir != NULL && rb_js_heir_is_behind(stream));
 }
 

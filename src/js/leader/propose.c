@@ -70,7 +70,8 @@ static bool needs_exemption(const struct rb_js_stream *stream, uint64_t bytes)
     const uint64_t coming_bytes = group->pending_bytes + RB_COMMAND_HEAD_BYTES + bytes;
     return config->discard == RB_JS_DISCARD_NEW &&
            ((config->max_bytes > 0 &&
-             stream->usage.bytes + coming_bytes > (uint64_t)config->max_bytes) ||
+             stream->usage.bytes + stream->usage.evicted_bytes + coming_bytes >
+                 (uint64_t)config->max_bytes) ||
             (config->max_msgs > 0 &&
              stream->usage.messages + group->pending_count >= (uint64_t)config->max_msgs)) &&
            (rb_js_is_alone(stream->account->js) ||

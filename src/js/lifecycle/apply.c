@@ -120,6 +120,7 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
     rb_js_check_stream(stream);
     rb_js_stream_works(stream, 0, NULL);
     rb_js_state_apply(stream, command, index, outcome);
+    rb_js_remote_applied(stream, command->type);
     carry_out(stream);
     if (begin_work(stream)) {
         rb_js_stream_settle(stream);

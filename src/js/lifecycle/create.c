@@ -141,7 +141,7 @@ void rb_js_stream_delete(struct rb_js_stream *stream, struct rb_js_change *chang
         rb_js_change_refuse(change, stream, RB_JS_E_CLUSTER_CANNOT, NULL);
         return;
     }
-    rb_js_stream_remove_replica(stream, false, change);
+    rb_js_stream_remove_replica(stream, true, change);
 }
 
 void rb_js_stream_remove_replica(struct rb_js_stream *stream, bool all, struct rb_js_change *change)
@@ -154,6 +154,7 @@ void rb_js_stream_remove_replica(struct rb_js_stream *stream, bool all, struct r
     if (all && stream->group_origin.len > 0 && rb_js_stream_leads(stream)) {
         rb_js_stream_advise_deleted(stream);
     }
+    stream->life->frees_bucket = all;
     change->next = stream->life->waiting;
     stream->life->waiting = change;
     rb_js_stream_drop(stream);

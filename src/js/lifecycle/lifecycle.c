@@ -14,6 +14,7 @@ struct stream_block {
     struct rb_js_stream stream;
     struct rb_js_state state;
     struct rb_js_life life;
+    struct rb_js_remote remote;
     struct rb_budget budget;
     struct rb_js_pools pools;
     uint8_t name[];
@@ -31,6 +32,7 @@ void rb_js_stream_withdraw(struct rb_js_stream *stream)
     }
     rb_js_tombstones_resign(stream->account, stream->name);
     rb_js_leader_stop(stream);
+    rb_js_remote_stop(stream);
     rb_js_stream_stop_reads(stream);
     rb_js_handover_end(stream);
     rb_js_succession_end(stream);
@@ -185,13 +187,15 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
                                      .made_ns = rb_env_now(js->env),
                                      .in_memory = config->storage == RB_JS_MEMORY,
                                      .state = &block->state,
-                                     .life = &block->life };
+                                     .life = &block->life,
+                                     .remote = &block->remote };
     rb_js_account_hold(account);
     rb_list_init(&stream->link);
     rb_list_init(&stream->step_link);
     rb_list_init(&stream->subs.subs);
     rb_js_work_init(&stream->work);
     rb_js_state_init(stream);
+    rb_js_remote_init(stream);
     init_life(stream);
     init_group(stream, group, config);
     enum rb_err err = rb_js_consumers_init(stream);
@@ -251,6 +255,7 @@ enum rb_err rb_js_stream_open_store(struct rb_js_stream *stream)
 void rb_js_stream_close_store(struct rb_js_stream *stream, struct rb_slice line)
 {
     rb_js_stream_close_consumers(stream, line);
+    rb_js_remote_stop(stream);
     if (stream->store != NULL) {
         rb_js_stream_uncount(stream);
         rb_js_staging_free(stream); /* the store frees the staged records */

@@ -7,6 +7,7 @@
 
 #include "js/lifecycle/checkpoint.h"
 #include "js/lifecycle/reclaim.h"
+#include "js/remote/remote.h"
 #include "js/states.h"
 #include "raft/raft.h"
 
@@ -42,8 +43,9 @@ struct rb_js_life {
     /* steps.c */
     enum rb_js_life_step step;
     enum rb_js_life_wait awaits;
-    enum rb_err err;              /* the first of its creation or deletion */
-    bool files_marked;            /* the log records that its files are to be removed */
+    enum rb_err err;   /* the first of its creation or deletion */
+    bool frees_bucket; /* it is deleted on all servers, and the log lacks its objects' names */
+    bool files_marked; /* the log records that its files are to be removed */
     struct rb_js_change *waiting; /* changes that wait until the stream is created or deleted */
     struct rb_wal_write write, prefix_write;
     struct rb_list drop_link;  /* in js->streams->dropped, when the stream has no name */
@@ -113,9 +115,9 @@ struct rb_js_admission {
     const struct rb_js_stream_config *before; /* NULL: it is no update */
     bool exists;                              /* a stream has this name */
     bool dry_run;                             /* nothing is reserved or made */
-    struct rb_js_error of_consumers;          /* rb_js_stream_consumers_fit() */
-    struct rb_js_error error;                 /* the result; code 0: valid */
-    uint32_t home;                            /* these three are for control/admit.c */
+    struct rb_js_error of_consumers; /* rb_js_stream_consumers_fit(), rb_js_remote_fits_back() */
+    struct rb_js_error error;        /* the result; code 0: valid */
+    uint32_t home;                   /* these three are for control/admit.c */
     uint64_t number, ticket;
 };
 
@@ -174,7 +176,7 @@ void rb_js_stream_refound(struct rb_js_stream *stream, uint64_t number,
 bool rb_js_stream_may_add_replica(struct rb_js_stream *stream);
 /**
  * Deletes this server's replica; the others go on. `all`: they are being deleted, too, so the one that
- * leads tells of it.
+ * leads tells of it, and its objects leave the bucket.
  */
 void rb_js_stream_remove_replica(struct rb_js_stream *stream, bool all,
                                  struct rb_js_change *change);

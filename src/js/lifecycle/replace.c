@@ -15,6 +15,7 @@ static struct rb_msgstore *change_store(struct rb_js_stream *stream, struct rb_m
     stream->reads = false; /* they are opened when it has caught up */
     stream->account->js->api.direct_close(stream);
     rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
+    rb_js_remote_stop(stream);
     rb_js_stream_uncount(stream);
     rb_js_staging_free(stream);
     removals->gone_count = 0;
@@ -33,6 +34,7 @@ static enum rb_err loaded(struct rb_js_stream *stream, enum rb_err err)
 {
     if (err == RB_OK) {
         rb_js_stream_settle(stream);
+        rb_js_remote_review(stream);
     } else {
         rb_js_stream_go_offline(stream, err == RB_ERR_MEMORY
                                             ? "no memory for the snapshot that it got"

@@ -137,6 +137,7 @@ void rb_js_stream_stop_serving(struct rb_js_stream *stream)
 {
     rb_js_tombstones_resign(stream->account, stream->name);
     rb_js_leader_stop(stream);
+    rb_js_remote_resign(stream);
     if (!rb_js_handover_keeps_reads(stream)) {
         rb_js_stream_stop_reads(stream);
     }
@@ -145,6 +146,10 @@ void rb_js_stream_stop_serving(struct rb_js_stream *stream)
 
 static void lead(struct rb_js_stream *stream, uint32_t steps)
 {
+    if (rb_js_remote_is_forgotten(stream)) {
+        rb_js_stream_go_offline(stream, RB_JS_REMOTE_FORGOTTEN);
+        return;
+    }
     if (rb_js_handover_lead(stream) != RB_OK || rb_js_leader_acquire(stream) != RB_OK) {
         rb_js_handover_end(stream);
         rb_js_stream_go_offline(stream, "memory was refused for its leader");
@@ -162,6 +167,7 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
         return;
     }
     (void)rb_js_stream_raise(stream);
+    rb_js_remote_review(stream);
     warn_of_metadata(stream);
     rb_js_sources_wake(stream->account, stream->name);
     rb_js_schedules_open(stream);
@@ -177,6 +183,7 @@ void rb_js_stream_opened(struct rb_js_stream *stream)
                           !stream->account->hidden;
     js->api.tell_state(stream->account, stream->name);
     rb_js_stream_settle(stream);
+    rb_js_remote_review(stream);
     if (stream->replicated) {
         stream->role = RB_JS_FOLLOWING;
         if (stream->group_origin.len > 0 && rb_js_stream_open_replica(stream) != RB_OK) {

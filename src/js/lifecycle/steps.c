@@ -161,7 +161,11 @@ static enum rb_err write_drop(struct rb_js_stream *stream)
     if (stream->group.options.log == NULL || group == 0 || !rb_wal_group(js->log, group, &info)) {
         return RB_OK; /* the log has nothing of the stream */
     }
-    enum rb_err err = life->files_marked ? RB_OK : rb_js_files_mark(js, rb_js_stream_files(stream));
+    enum rb_err err = life->frees_bucket ? rb_js_garbage_add(stream) : RB_OK;
+    life->frees_bucket &= err != RB_OK;
+    if (err == RB_OK && !life->files_marked) {
+        err = rb_js_files_mark(js, rb_js_stream_files(stream));
+    }
     if (err == RB_OK) {
         life->files_marked = true;
         life->write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
@@ -265,6 +269,9 @@ static void step_dropping(struct rb_js_stream *stream)
         return;
     }
     if (life->step == RB_JS_LIFE_ENDS_STORE) {
+        if (life->err == RB_OK) {
+            rb_js_garbage_dropped(stream->account->js, stream->group.options.id);
+        }
         answer_drop(stream);
         end_store(stream);
     }
@@ -313,7 +320,10 @@ void rb_js_stream_step(struct rb_js_stream *stream)
     } else if (stream->wants_staging && stream->store != NULL) {
         rb_js_staging_use(stream);
     }
-    stream->wants_staging = false;
+    if (stream->wants_checkpoints && stream->store != NULL) {
+        (void)rb_js_checkpoint_twice(stream);
+    }
+    stream->wants_staging = stream->wants_checkpoints = false;
     if (stream->life->growth != NULL) {
         rb_js_grow_step(stream);
     }

@@ -34,6 +34,7 @@ void rb_js_stream_pause(struct rb_js_stream *stream, bool paused)
 {
     stream->paused = paused;
     rb_msgmove_halt(stream->store, paused);
+    rb_js_remote_resign(stream);
     if (!paused) {
         rb_js_replica_resume(&stream->group);
         rb_js_consumers_resume(stream);
@@ -68,6 +69,7 @@ void rb_js_stream_leave(struct rb_js_stream *stream, struct rb_js_transit *trans
     rb_js_leader_leave(stream, &transit->timers);
     rb_js_consumers_leave(stream, &transit->timers);
     rb_js_staging_link(stream, false);
+    rb_js_remote_stop(stream);
     rb_js_reclaim_remove(js, &stream->life->waste);
     rb_js_stream_unlink(stream);
     rb_js_tally_flush(js);
@@ -129,6 +131,7 @@ void rb_js_stream_arrive(struct rb_js_transit *transit, struct rb_js_account *ac
     rb_js_reclaim_add(js, &stream->life->waste);
     rb_js_staging_link(stream, true);
     rb_js_sources_arrive(stream);
+    rb_js_remote_review(stream);
     rb_js_tombstones_arrive(account, &transit->tombstones);
     rb_wheel_unpark(&js->wheel, &transit->timers);
     rb_js_check_stream(stream);

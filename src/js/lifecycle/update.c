@@ -144,7 +144,10 @@ void rb_js_stream_update(struct rb_js_stream *stream, const struct rb_js_stream_
         return;
     }
     admission->exists = true;
-    (void)rb_js_stream_consumers_fit(stream, config, &admission->of_consumers);
+    if (rb_js_stream_consumers_fit(stream, config, &admission->of_consumers) &&
+        rb_js_config_offloads(stream->next_config) && !rb_js_config_offloads(config)) {
+        (void)rb_js_remote_fits_back(stream, &admission->of_consumers);
+    }
     stream->account->js->api.admit(stream->account, admission, change);
 }
 

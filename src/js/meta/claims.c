@@ -57,9 +57,8 @@ static bool same_subjects(const struct rb_doc_strings *a, const struct rb_doc_st
 int64_t rb_js_claimed_bytes(const struct rb_js_stream_config *config)
 {
     int64_t replicas = config->num_replicas > 1 ? config->num_replicas : 1;
-    return config->max_bytes <= 0                     ? 0
-           : config->max_bytes > INT64_MAX / replicas ? INT64_MAX
-                                                      : config->max_bytes * replicas;
+    const int64_t bytes = rb_js_reserved_bytes(config);
+    return bytes > INT64_MAX / replicas ? INT64_MAX : bytes * replicas;
 }
 
 /* `sign`: 1 adds the stream, -1 takes it away. */

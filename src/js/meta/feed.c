@@ -432,7 +432,7 @@ void rb_js_feed_set_status(struct rb_js_feed *feed, struct rb_js_view *view,
 /* What a stream reserves on each of its servers. */
 static int64_t reserved_by(const struct rb_js_meta_record *doc)
 {
-    return doc->config.max_bytes > 0 ? doc->config.max_bytes : 0;
+    return rb_js_reserved_bytes(&doc->config);
 }
 
 static void count_replicas(struct rb_js_view *view, const struct rb_js_meta_record *before,

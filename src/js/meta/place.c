@@ -182,7 +182,7 @@ static void look_at(struct placement_choice *c, const struct rb_js_server *serve
         return;
     }
     uint64_t room = free_bytes(config, server);
-    if (config->max_bytes > 0 && (uint64_t)config->max_bytes > room) {
+    if ((uint64_t)rb_js_reserved_bytes(config) > room) {
         c->reasons->full = true;
         return;
     }

@@ -3,9 +3,11 @@
  * 1. A home counts each stream that has a replica here times its replicas, at once. So it reports to another
  *    server only the bytes of streams that have no replica there.
  * 2. It reports within a quarter of a second when the account's bytes change, and repeats that each second.
- * 3. A report has the sums, and then the parts of all tiers but the first.
+ * 3. A report has the sums, then the parts of all tiers but the first, and then the bytes in the bucket.
  * 4. A report that is not repeated expires: the streams of a server that is away may have been deleted meanwhile. */
 #include "js/meta/meta_inside.h"
+
+#include "base/number.h"
 
 #define LOOK_NS UINT64_C(250000000)
 #define REPEAT_NS UINT64_C(1000000000)
@@ -13,6 +15,7 @@
 
 struct bytes {
     int64_t of[RB_JS_TIERS][2]; /* by `is_memory` */
+    int64_t in_bucket;
 };
 
 struct rb_js_remote_usage {
@@ -33,6 +36,7 @@ static void set_bytes(struct rb_js_account *account, struct rb_js_remote_usage *
                 bytes.of[tier][memory] - usage->bytes.of[tier][memory];
         }
     }
+    account->ledger->object_bytes += bytes.in_bucket - usage->bytes.in_bucket;
     usage->bytes = bytes;
 }
 
@@ -54,6 +58,7 @@ void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id fr
         bytes.of[i / 2][i % 2] = (int64_t)part;
         bytes.of[0][i % 2] -= (int64_t)part;
     }
+    bytes.in_bucket = (int64_t)rb_min(rb_read_u64(&reader), max);
     struct rb_js_remote_usage *usage = account->remote_usage;
     while (usage != NULL && (usage->from.node != from.node || usage->from.home != from.home)) {
         usage = usage->next;
@@ -94,9 +99,12 @@ static void sum_streams(const struct rb_js_account *account, const uint64_t *nod
     struct rb_raft_progress member;
     RB_LIST_EACH (const struct rb_js_stream, stream, &account->streams, link) {
         int64_t bytes = (int64_t)stream->usage.bytes;
-        for (uint32_t i = 0; bytes > 0 && i < count; i++) {
+        const uint64_t in_bucket = stream->usage.object_bytes + stream->usage.coming_bytes;
+        for (uint32_t i = 0; (bytes > 0 || in_bucket > 0) && i < count; i++) {
             if (!rb_js_group_find(&stream->group, nodes[i], &member)) {
                 sums[i].of[stream->tier][stream->config->storage == RB_JS_MEMORY] += bytes;
+                /* Only the leader reports these, since they count once. */
+                sums[i].in_bucket += rb_js_stream_leads(stream) ? (int64_t)in_bucket : 0;
             }
         }
     }
@@ -123,15 +131,17 @@ static void report_usage(struct rb_js_meta *meta, struct rb_js_account *account)
     }
     sum_streams(account, nodes, count, sums);
     for (uint32_t i = 0; i < count; i++) {
-        some = some || total(&sums[i], true) + total(&sums[i], false) > 0;
+        some = some ||
+               total(&sums[i], true) + total(&sums[i], false) + (uint64_t)sums[i].in_bucket > 0;
     }
     for (uint32_t i = 0; (some || account->reported.some) && i < count; i++) {
-        uint8_t rest[8 * (2 * RB_JS_TIERS - 1)];
+        uint8_t rest[8 * 2 * RB_JS_TIERS];
         struct rb_writer writer = rb_writer_over(rest, sizeof(rest));
         rb_write_u64(&writer, total(&sums[i], false));
         for (uint32_t k = 2; k < 2 * RB_JS_TIERS; k++) {
             rb_write_u64(&writer, (uint64_t)sums[i].of[k / 2][k % 2]);
         }
+        rb_write_u64(&writer, (uint64_t)sums[i].in_bucket);
         rb_js_report_send(meta, nodes[i], RB_JS_META_USAGE, total(&sums[i], true),
                           account->ledger->name, rb_slice_of(rest, sizeof(rest)));
     }
@@ -163,7 +173,7 @@ void rb_js_remote_usage_turn(struct rb_js_meta *meta)
     meta->usage_ns = js->now_ns + LOOK_NS;
     RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
         bool limited = account->tiers != NULL || account->limits.max_memory >= 0 ||
-                       account->limits.max_storage >= 0;
+                       account->limits.max_storage >= 0 || account->limits.max_remote > 0;
         bool changed = account->reported.bytes != account->bytes;
         rb_js_remote_usage_expire(account, js->now_ns);
         if (limited && !account->hidden &&

@@ -279,8 +279,8 @@ static void set_goal(struct rb_js_replica *r, const struct rb_raft_message *mess
 /* RB_GROWTHS: nothing. */
 static enum rb_growth growth_of(uint8_t type)
 {
-    return rb_command_stores(type)       ? RB_GROWTH_MESSAGES
-           : type == RB_COMMAND_CONSUMER ? RB_GROWTH_CONSUMERS
+    return rb_command_stores(type) || type == RB_COMMAND_RECALL ? RB_GROWTH_MESSAGES
+           : type == RB_COMMAND_CONSUMER                        ? RB_GROWTH_CONSUMERS
            : type == RB_COMMAND_DELIVERED || type == RB_COMMAND_DELIVERED_BY_KEY
                ? RB_GROWTH_DELIVERIES
                : RB_GROWTHS;

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "js/remote/remote.h"
 #include "js/source/source.h"
 #include "js/stream/tiers.h"
 
@@ -91,6 +92,24 @@ void rb_js_write_state(struct rb_out *out, struct rb_js_stream *stream,
     rb_json_object_end(out);
 }
 
+static void write_object_storage(struct rb_out *out, const struct rb_js_stream *stream)
+{
+    struct rb_js_remote_status status;
+    if (!rb_js_remote_status(stream, &status)) {
+        return;
+    }
+    rb_json_set_object(out, "object_storage");
+    rb_json_set_uint(out, "local_bytes", status.local_bytes);
+    rb_json_set_uint(out, "remote_bytes", status.remote_bytes);
+    rb_json_set_uint(out, "objects", status.object_count);
+    rb_json_set_uint(out, "lag_messages", status.lag_messages);
+    rb_json_set_uint(out, "lag", status.lag_ns);
+    if (status.manifest_ns != 0) {
+        rb_json_set_time(out, "manifest", status.manifest_ns);
+    }
+    rb_json_object_end(out);
+}
+
 void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
                       const struct rb_js_info_options *options)
 {
@@ -110,6 +129,7 @@ void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
         rb_json_object_end(out);
     }
     rb_js_write_origins(out, stream);
+    write_object_storage(out, stream);
     rb_json_raw(out, options->alternates);
     rb_json_set_time(out, "ts", js->wall_ns);
 }

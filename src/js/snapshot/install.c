@@ -120,6 +120,7 @@ static bool repair_copy(struct rb_js_receiving *receiving, uint64_t seq)
                                    &receiving->ends)) {
         return false;
     }
+    receiving->old_wait.reading = RB_READS_ONE;
     enum rb_err err = rb_msgstore_get(old, seq, &receiving->old_wait, &message);
     if (err == RB_ERR_BUSY && rb_msgmend_next(old, seq) != seq) {
         return false;
@@ -160,7 +161,7 @@ bool rb_js_read_step(struct rb_js_receiving *receiving)
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < READS_MAX && bytes < READ_BYTES_MAX; i++) {
         struct rb_message message = { 0 };
-        uint64_t seq = rb_msgstore_next(receiving->store, receiving->read_seq + 1);
+        uint64_t seq = rb_msgremote_next_local(receiving->store, receiving->read_seq + 1);
         if (seq == 0 || seq > receiving->read_last_seq) {
             receiving->state = receiving->mended_ns != 0 ? RECEIVING_SAVES : RECEIVING_SWITCHES;
             return true;

@@ -28,6 +28,9 @@ static void delete_message(struct rb_js_stream *stream, const struct rb_command_
                            (unsigned long long)command->seq);
         return;
     }
+    if (command->erase) {
+        rb_js_objects_erased(&stream->state->objects, command->seq);
+    }
     const struct rb_js_counter_value value = { command->previous_total, command->previous_sources };
     if (before != 0 && !rb_js_counter_note(stream, subject, before, &value)) {
         rb_js_stream_go_offline(stream, "memory was refused while a message was deleted");
@@ -119,6 +122,9 @@ static void apply_config(struct rb_js_stream *stream, const struct rb_command_co
         rb_js_error_set(&outcome->error, RB_JS_E_STREAM_UPDATE, rb_err_text(err));
         return;
     }
+    if (rb_js_offloads(&stream->local)) { /* replicas may evict again */
+        stream->state->objects.recalled_seq = 0;
+    }
     const bool as_discard = command->limits_as_discard;
     struct rb_js_trim trim = { .todo = RB_JS_TRIM_FULL_SUBJECTS, .most = UINT64_MAX };
     if (!as_discard || config->discard == RB_JS_DISCARD_OLD) {
@@ -204,6 +210,12 @@ void rb_js_state_apply(struct rb_js_stream *stream, const struct rb_command *com
     case RB_COMMAND_VERSION:
         apply_version(stream, &command->version);
         break;
+    case RB_COMMAND_OBJECTS:
+        rb_js_objects_apply(stream, &command->objects, index);
+        break;
+    case RB_COMMAND_RECALL:
+        rb_js_recall_apply(stream, &command->recall);
+        break;
     case RB_COMMAND_CONSUMER:
     case RB_COMMAND_CONSUMER_DELETE:
     case RB_COMMAND_DELIVERED:
@@ -256,6 +268,7 @@ void rb_js_stream_settle(struct rb_js_stream *stream)
         forget_lifetimes(stream);
         rb_js_consumers_settle(stream);
         rb_js_stream_count(stream);
+        rb_js_stream_count_objects(stream, stream->state->objects.bytes);
         rb_js_state_count(stream);
     }
 }

@@ -4,7 +4,7 @@
  *   version, clock, id of the last message, configuration as JSON, ids seen, due messages,
  *   positions of sources, schedules, totals of counters, refused commands of fast batches (not in
  *   version 2), senders of dead letters (from version 4 on), next consumer's id, consumers,
- *   kept senders (senders.c; only if there are any), time of creation, account, bytes of that name,
+ *   objects (objects.c; only of a stream that has used a bucket), kept senders (senders.c; only if there are any), time of creation, account, bytes of that name,
  *   FOOTER
  *
  * From 5 on, the version is the stream's (proto/protocol.h).
@@ -119,6 +119,13 @@ bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_blob *blo
             return false;
         }
         save_rest(stream, out);
+        blob->part = RB_JS_SAVE_OBJECTS;
+        blob->list = 0;
+    }
+    if (blob->part == RB_JS_SAVE_OBJECTS) {
+        if (!rb_js_objects_save(&state->objects, &blob->list, place, out, steps)) {
+            return false;
+        }
         blob->part = RB_JS_SAVE_SENDERS;
     }
     if (!rb_js_senders_save_rest(&state->senders, place, out, steps)) {
@@ -239,7 +246,7 @@ void rb_js_state_count(struct rb_js_stream *stream)
     const struct rb_js_state *const state = stream->state;
     stream->usage.table_bytes =
         state->dedup.id_bytes + UINT64_C(24) * state->dedup.map.count +
-        UINT64_C(16) * state->expiry.heap.len +
+        UINT64_C(16) * state->expiry.heap.len + state->objects.saved_bytes +
         UINT64_C(80) * (state->counters.map.count + state->schedules.map.count);
     rb_js_growth_count(stream);
 }
@@ -295,6 +302,7 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
         err = rb_js_senders_load(&stream->state->senders, stream->budget, &reader);
     }
     err = err == RB_OK ? rb_js_stream_load_consumers(stream, &reader) : err;
+    err = err == RB_OK ? rb_js_objects_load(stream, &reader) : err;
     rb_js_state_count(stream);
     const uint64_t bytes = rb_js_checkpoint_size(stream);
     rb_js_growth_saved(stream, rb_msgstore_durable_index(stream->store) > 0 ? bytes : 0);

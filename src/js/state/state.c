@@ -10,6 +10,7 @@ void rb_js_state_init(struct rb_js_stream *stream)
     rb_js_positions_init(&state->positions, stream->budget);
     rb_js_schedule_set_init(&state->schedules, stream->budget);
     rb_js_expiry_init(&state->expiry, stream->budget);
+    rb_js_objects_init(&state->objects);
     rb_out_init(&state->parts.text, stream->budget);
     rb_out_init(&state->effects.stored, stream->budget);
     rb_list_init(&state->effects.schedules);
@@ -22,7 +23,7 @@ bool rb_js_state_free_some(struct rb_js_stream *stream, uint32_t steps)
            rb_js_counters_free(&state->counters, steps) ||
            rb_js_schedule_set_free(&state->schedules, steps) ||
            rb_js_senders_free(&state->senders, stream->budget, steps) ||
-           rb_js_tables_free(stream, steps);
+           rb_js_tables_free(stream, steps) || rb_js_objects_free(stream, steps);
 }
 
 void rb_js_state_forget_latest(struct rb_js_stream *stream)
@@ -43,6 +44,7 @@ void rb_js_state_deinit(struct rb_js_stream *stream)
     (void)rb_js_senders_free(&state->senders, stream->budget, UINT32_MAX);
     rb_js_schedule_set_deinit(&state->schedules);
     (void)rb_js_tables_free(stream, UINT32_MAX);
+    (void)rb_js_objects_free(stream, UINT32_MAX);
     rb_js_parts_drop(stream);
     rb_js_expiry_deinit(&state->expiry);
     rb_out_deinit(&state->effects.stored);

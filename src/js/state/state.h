@@ -10,6 +10,7 @@
 #include "js/state/counter.h"
 #include "js/state/dedup.h"
 #include "js/state/expiry.h"
+#include "js/state/objects.h"
 #include "js/state/positions.h"
 #include "js/state/schedule.h"
 #include "js/state/senders.h"
@@ -83,6 +84,7 @@ struct rb_js_state {
     struct rb_js_counters counters; /* empty unless it is a stream of counters */
     struct rb_js_fast_refused fast_refused;
     struct rb_js_senders senders;
+    struct rb_js_objects objects;
     /* No checkpoint has the following. */
     struct rb_js_parts parts;
     struct rb_js_trim trim; /* of the command under way */
@@ -142,6 +144,7 @@ struct rb_js_blob {
         RB_JS_SAVE_LIFETIMES,
         RB_JS_SAVE_SCHEDULES,
         RB_JS_SAVE_COUNTERS,
+        RB_JS_SAVE_OBJECTS,
         RB_JS_SAVE_SENDERS,
     } part;
     uint32_t list; /* number of the list within `part` */

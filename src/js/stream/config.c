@@ -72,6 +72,7 @@ enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream, struct rb_arena
     }
     stream->config = config;
     stream->read_after_write = rb_js_reads_after_write(config);
+    stream->local = rb_js_local_limits(config);
     if (!rb_list_empty(&stream->link)) { /* the stream is not new */
         stream->account->js->api.tell_state(stream->account, stream->name);
     }

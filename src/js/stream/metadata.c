@@ -1,6 +1,9 @@
 /* metadata.c - reads and checks the settings in metadata (metadata.h). */
 #include "js/stream/metadata.h"
 
+#include "base/ascii.h"
+#include "base/duration.h"
+#include "base/number.h"
 #include "js/stream/rules.h"
 #include "js/stream/stream.h"
 
@@ -28,12 +31,66 @@ static bool accept(const struct rb_doc_pair *pair, const char *why, uint16_t cod
 
 /* ---- streams ---- */
 
-/* Sets *ret_on if the pair turns read after write on. Returns why it is wrong; NULL: it is not. */
-static const char *read_stream_pair(const struct rb_js_stream_config *config,
-                                    const struct rb_doc_pair *pair, bool *ret_on)
+struct stream_settings {
+    bool reads_after_write;
+    struct rb_js_local_limits local;
+};
+
+static bool is_local_limit(const struct rb_doc_pair *pair)
 {
+    return is_key(pair, RB_JS_LOCAL_BYTES) || is_key(pair, RB_JS_LOCAL_AGE);
+}
+
+/* A number with a unit as in the server's configuration. */
+static bool parse_size(struct rb_slice text, uint64_t *ret_bytes)
+{
+    size_t digits = 0;
+    while (digits < text.len && rb_is_digit(text.ptr[digits])) {
+        digits++;
+    }
+    const struct rb_slice unit = rb_slice_of(text.ptr + digits, text.len - digits);
+    uint64_t number;
+    int64_t factor;
+    if (!rb_slice_decimal(rb_slice_of(text.ptr, digits), 18, &number) ||
+        rb_read_size_unit(unit, &factor) != unit.len || number > (uint64_t)(INT64_MAX / factor)) {
+        return false;
+    }
+    *ret_bytes = number * (uint64_t)factor;
+    return true;
+}
+
+static const char *read_local_limit(const struct rb_js_stream_config *config,
+                                    const struct rb_doc_pair *pair,
+                                    struct rb_js_local_limits *local)
+{
+    if (config->storage != RB_JS_FILE) {
+        return " needs file storage";
+    }
+    if (config->retention != RB_JS_LIMITS) {
+        return " needs limits retention";
+    }
+    if (is_key(pair, RB_JS_LOCAL_BYTES)) {
+        return parse_size(pair->value, &local->bytes) ? NULL : " must be a size, such as 10GB";
+    }
+    int64_t age_ns;
+    if (!rb_duration_parse(pair->value, &age_ns) || age_ns <= 0) {
+        return " must be a positive duration, such as 24h";
+    }
+    local->age_ns = (uint64_t)age_ns;
+    return NULL;
+}
+
+/* Adds the pair to `settings`. Returns why it is wrong; NULL: it is not. */
+static const char *read_stream_pair(const struct rb_js_stream_config *config,
+                                    const struct rb_doc_pair *pair,
+                                    struct stream_settings *settings)
+{
+    if (is_local_limit(pair)) {
+        return read_local_limit(config, pair, &settings->local);
+    }
     if (!is_key(pair, RB_JS_READ_AFTER_WRITE)) {
-        return " is no setting of a stream, which has " RB_JS_READ_AFTER_WRITE;
+        return " is no setting of a stream, which has " RB_JS_READ_AFTER_WRITE
+               ", " RB_JS_LOCAL_BYTES " and " RB_JS_LOCAL_AGE;
     }
     if (!rb_slice_equal(pair->value, RB_S("true"))) {
         return rb_slice_equal(pair->value, RB_S("false")) ? NULL : " must be true or false";
@@ -44,27 +101,80 @@ static const char *read_stream_pair(const struct rb_js_stream_config *config,
     if (!config->allow_direct) {
         return " needs allow_direct";
     }
-    *ret_on = true;
+    settings->reads_after_write = true;
     return NULL;
+}
+
+static struct stream_settings settings_of_stream(const struct rb_js_stream_config *config)
+{
+    struct stream_settings settings = { .local.bytes = UINT64_MAX };
+    for (uint32_t i = 0; i < config->metadata.count; i++) {
+        (void)read_stream_pair(config, &config->metadata.items[i], &settings);
+    }
+    return settings;
 }
 
 bool rb_js_reads_after_write(const struct rb_js_stream_config *config)
 {
-    bool on = false;
-    for (uint32_t i = 0; i < config->metadata.count; i++) {
-        (void)read_stream_pair(config, &config->metadata.items[i], &on);
+    return settings_of_stream(config).reads_after_write;
+}
+
+struct rb_js_local_limits rb_js_local_limits(const struct rb_js_stream_config *config)
+{
+    return settings_of_stream(config).local;
+}
+
+/* A limit by age alone says nothing of the local bytes. */
+int64_t rb_js_reserved_bytes(const struct rb_js_stream_config *config)
+{
+    const struct rb_js_local_limits local = rb_js_local_limits(config);
+    return config->max_bytes <= 0 || (local.bytes == UINT64_MAX && local.age_ns != 0)
+               ? 0
+               : (int64_t)rb_min((uint64_t)config->max_bytes, local.bytes);
+}
+
+bool rb_js_bucket_check(const struct rb_js_account *account,
+                        const struct rb_js_stream_config *config,
+                        const struct rb_js_stream_config *before, struct rb_js_error *error)
+{
+    const struct rb_js *const js = account->js;
+    if (before != NULL && rb_js_config_offloads(before)) {
+        return true;
     }
-    return on;
+    const char *const why =
+        js->settings->bucket == NULL      ? " needs object_storage in the server's configuration"
+        : account->limits.max_remote == 0 ? " needs max_remote in the account's limits"
+        : !rb_js_is_alone(js) && !rb_protocol_has(js->homes->version, RB_FEATURE_OBJECTS)
+            ? " needs release 0.5.0 on all servers of the cluster"
+            : NULL;
+    for (uint32_t i = 0; i < config->metadata.count; i++) {
+        if (is_local_limit(&config->metadata.items[i])) {
+            return accept(&config->metadata.items[i], why, RB_JS_E_STREAM_CONFIG, error);
+        }
+    }
+    return true;
+}
+
+void rb_js_local_limits_remove(struct rb_js_stream_config *config)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < config->metadata.count; i++) {
+        if (!is_local_limit(&config->metadata.items[i])) {
+            config->metadata.items[count++] = config->metadata.items[i];
+        }
+    }
+    config->metadata.count = count;
 }
 
 bool rb_js_stream_metadata_check(const struct rb_js_stream_config *config,
                                  struct rb_js_error *error)
 {
-    bool on;
+    struct stream_settings settings;
     for (uint32_t i = 0; i < config->metadata.count; i++) {
         const struct rb_doc_pair *pair = &config->metadata.items[i];
         if (rb_slice_starts(pair->key, PREFIX) &&
-            !accept(pair, read_stream_pair(config, pair, &on), RB_JS_E_STREAM_CONFIG, error)) {
+            !accept(pair, read_stream_pair(config, pair, &settings), RB_JS_E_STREAM_CONFIG,
+                    error)) {
             return false;
         }
     }

@@ -8,6 +8,8 @@
 #include "js/js.h"
 
 #define RB_JS_READ_AFTER_WRITE "ringbus.read_after_write"
+#define RB_JS_LOCAL_BYTES "ringbus.local_bytes"
+#define RB_JS_LOCAL_AGE "ringbus.local_age"
 #define RB_JS_ORDER_BY "ringbus.order_by"
 #define RB_JS_DEAD_LETTER_STREAM "ringbus.dead_letter_stream"
 #define RB_JS_MAX_DELIVER_RATE "ringbus.max_deliver_rate"
@@ -18,6 +20,31 @@
     " needs the permission to publish to $JS.API.STREAM.DEAD_LETTER."
 
 bool rb_js_reads_after_write(const struct rb_js_stream_config *config);
+
+/** What a stream keeps on its servers; the rest is in the bucket. */
+struct rb_js_local_limits {
+    uint64_t bytes;  /* UINT64_MAX: no limit */
+    uint64_t age_ns; /* 0: no limit */
+};
+struct rb_js_local_limits rb_js_local_limits(const struct rb_js_stream_config *config);
+static inline bool rb_js_offloads(const struct rb_js_local_limits *limits)
+{
+    return limits->bytes != UINT64_MAX || limits->age_ns != 0;
+}
+static inline bool rb_js_config_offloads(const struct rb_js_stream_config *config)
+{
+    const struct rb_js_local_limits limits = rb_js_local_limits(config);
+    return rb_js_offloads(&limits);
+}
+/** What the stream reserves on each of its servers; 0: nothing. */
+int64_t rb_js_reserved_bytes(const struct rb_js_stream_config *config);
+/** False: the stream would begin to use a bucket that the account lacks, and `error` says why. `before` may be NULL. */
+bool rb_js_bucket_check(const struct rb_js_account *account,
+                        const struct rb_js_stream_config *config,
+                        const struct rb_js_stream_config *before, struct rb_js_error *error);
+/** Takes the local limits out of the metadata. */
+void rb_js_local_limits_remove(struct rb_js_stream_config *config);
+
 /** False: `error` names the key. */
 bool rb_js_stream_metadata_check(const struct rb_js_stream_config *config,
                                  struct rb_js_error *error);

@@ -17,6 +17,7 @@
 #include "core/sublist/sublist.h"
 #include "js/group/group.h"
 #include "js/js.h"
+#include "js/stream/metadata.h"
 #include "js/stream/work.h"
 #include "proto/transform.h"
 
@@ -123,7 +124,9 @@ enum rb_js_origin_state { RB_JS_ORIGIN_ALONE, RB_JS_ORIGIN_SHARED, RB_JS_ORIGIN_
 /** The stream's part in the sums of its account and of the server (usage.c). */
 struct rb_js_stream_usage {
     int64_t reserved_bytes;
-    uint64_t bytes, replicated_bytes, messages;
+    uint64_t bytes, replicated_bytes, messages; /* of the bytes, only the local ones */
+    uint64_t evicted_bytes;                     /* the others */
+    uint64_t object_bytes, coming_bytes;        /* in the bucket; on their way there */
     /* growth.h */
     uint64_t table_bytes, consumer_bytes, counted_state_bytes;
     uint64_t saved_bytes[2],
@@ -176,6 +179,7 @@ struct rb_js_stream {
     struct rb_js_state *state;
     struct rb_js_leader *leader; /* NULL unless the role is LEADING */
     struct rb_js_life *life;
+    struct rb_js_remote *remote;
     /* These are NULL until they are needed. */
     struct rb_js_fast_batches *fast; /* leader/fast_batch.c */
     struct rb_js_handover *handover; /* leader/handover.c */
@@ -187,6 +191,10 @@ struct rb_js_stream {
     struct rb_sub_set subs;          /* its own, and those of its consumers and sources */
     bool paused;                     /* it moves to another home, so its consumers do not run */
     bool wants_staging;              /* large messages queue up */
+    /* remote/remote.h */
+    bool uses_bucket;
+    bool awaits_uploads;    /* its publishers are to wait */
+    bool wants_checkpoints; /* two, soon */
 
     /* its configuration */
     struct rb_arena *config_arena;
@@ -198,6 +206,7 @@ struct rb_js_stream {
     const struct rb_js_stream_config *next_config;
     struct rb_transform *transform, *republish; /* NULL: none */
     bool read_after_write;                      /* metadata.h */
+    struct rb_js_local_limits local;            /* likewise */
     struct rb_slice ack_head;                   /* of a PubAck, up to the number; allocated */
 
     /* its commands and messages */
@@ -407,5 +416,8 @@ void rb_js_stream_reserve(struct rb_js_stream *stream);
 void rb_js_stream_unreserve(struct rb_js_stream *stream);
 /** Updates the sums of account and server with the store's present figures. */
 void rb_js_stream_count(struct rb_js_stream *stream);
+/** These two update what it has in the bucket, and what is on its way there. */
+void rb_js_stream_count_objects(struct rb_js_stream *stream, uint64_t bytes);
+void rb_js_stream_count_coming(struct rb_js_stream *stream, uint64_t bytes);
 /** Takes the stream's messages and bytes off the sums of account and server. */
 void rb_js_stream_uncount(struct rb_js_stream *stream);

@@ -529,6 +529,9 @@ bool rb_js_stream_change_check(struct rb_js_account *account, struct rb_js_strea
                              !refused(&c, RB_JS_E_REPLICAS_NEED_CLUSTER)) {
         return false;
     }
+    if (!rb_js_bucket_check(account, config, update, error)) {
+        return false;
+    }
     static const char *const levels[] = { "0", "1", "2", "3", "4" };
     return rb_js_metadata_set_level(&config->metadata, arena,
                                     rb_slice_text(levels[level_of(config)])) ||
@@ -567,9 +570,9 @@ bool rb_js_stream_room_check(const struct rb_js_account *account,
 {
     const struct rb_js *js = account->js;
     bool memory = config->storage == RB_JS_MEMORY;
-    int64_t more = config->max_bytes;
+    int64_t more = rb_js_reserved_bytes(config);
     if (before != NULL) {
-        more = (more > 0 ? more : 0) - (before->max_bytes > 0 ? before->max_bytes : 0);
+        more -= rb_js_reserved_bytes(before);
     } else if (more <= 0) {
         more = 1; /* a stream without a limit needs some room */
     }

@@ -1,6 +1,7 @@
 /* usage.c - counts a stream's messages, bytes and reserved bytes in the sums of its account and of the server. */
 #include "js/stream/stream.h"
 #include "js/stream/tiers.h"
+#include "ringbus/msgremote.h"
 
 /* Counts the bytes that the configuration reserves in account and server. */
 static void reserve(struct rb_js_stream *stream, int64_t bytes)
@@ -17,8 +18,7 @@ static void reserve(struct rb_js_stream *stream, int64_t bytes)
 
 void rb_js_stream_reserve(struct rb_js_stream *stream)
 {
-    int64_t bytes = stream->next_config->max_bytes;
-    reserve(stream, bytes > 0 ? bytes : 0);
+    reserve(stream, rb_js_reserved_bytes(stream->next_config));
 }
 
 void rb_js_stream_unreserve(struct rb_js_stream *stream)
@@ -92,10 +92,31 @@ void rb_js_stream_count(struct rb_js_stream *stream)
 {
     struct rb_msgstore_state state;
     rb_msgstore_state(stream->store, &state);
-    count_as(stream, state.bytes, state.messages);
+    const uint64_t local_bytes = rb_msgremote_local_bytes(stream->store);
+    stream->usage.evicted_bytes = state.bytes > local_bytes ? state.bytes - local_bytes : 0;
+    count_as(stream, state.bytes - stream->usage.evicted_bytes, state.messages);
+}
+
+static void count_remote(struct rb_js_stream *stream, uint64_t *counted, uint64_t bytes)
+{
+    if (bytes != *counted) {
+        stream->account->ledger->object_bytes += (int64_t)(bytes - *counted);
+        *counted = bytes;
+    }
+}
+
+void rb_js_stream_count_objects(struct rb_js_stream *stream, uint64_t bytes)
+{
+    count_remote(stream, &stream->usage.object_bytes, bytes);
+}
+
+void rb_js_stream_count_coming(struct rb_js_stream *stream, uint64_t bytes)
+{
+    count_remote(stream, &stream->usage.coming_bytes, bytes);
 }
 
 void rb_js_stream_uncount(struct rb_js_stream *stream)
 {
     count_as(stream, 0, 0);
+    rb_js_stream_count_objects(stream, 0);
 }

@@ -168,6 +168,7 @@ struct rb_config_bucket {
     char name[RB_CONFIG_BUCKET_WORD_MAX], region[RB_CONFIG_BUCKET_WORD_MAX];
     char prefix[RB_BUCKET_PREFIX_MAX + 2]; /* empty, or it ends with '/' */
     const char *addressing, *ca_file, *key, *credentials_file, *profile;
+    uint64_t upload_interval_ns;          /* 0: the default */
     struct rb_s3_credentials credentials; /* from whichever source */
 };
 

@@ -10,6 +10,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 
+#include "base/duration.h"
 #include "server/config/config_load.h"
 #include "storage/bucket/s3.h"
 
@@ -144,6 +145,7 @@ static const struct rb_option bucket_options[] = {
     { "region", RESTART, CALL_ON(set_bucket_word, region) },
     { "addressing", RESTART, CALL_ON(set_bucket_addressing, addressing) },
     { "ca_file", RESTART, CALL_ON(set_bucket_ca_file, ca_file) },
+    { "upload_interval", RESTART, FIELD(DURATION, upload_interval_ns) },
     { "key", RESTART, FIELD(STRING, key), .unshown = true },
     { "access_key", RENEWED, FIELD(TEXT, credentials.access_key), .unshown = true },
     { "secret_key", RENEWED, FIELD(TEXT, credentials.secret_key), .unshown = true },
@@ -242,6 +244,10 @@ void rb_load_bucket(struct rb_load *load, const struct rb_conf_entry *entry)
     } else if (block->key == NULL && load->config->jetstream.key[0] != '\0') {
         rb_load_error(load, entry,
                       "object_storage needs a key, because JetStream has encryption at rest");
+    }
+    if (block->upload_interval_ns != 0 && (block->upload_interval_ns < RB_SECOND_NS / 100 ||
+                                           block->upload_interval_ns > 24 * 3600 * RB_SECOND_NS)) {
+        rb_load_error(load, entry, "object_storage: upload_interval must be from 10ms to 24h");
     }
     settle_addressing(load, entry, block);
     settle_region(load, entry, block);

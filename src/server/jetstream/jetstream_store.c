@@ -294,6 +294,7 @@ static void set_limits(struct rb_jetstream *jetstream, const struct rb_config_je
 static void set_settings(struct rb_jetstream *jetstream)
 {
     const struct rb_config_jetstream *config = &jetstream->options.config->jetstream;
+    const struct rb_config_bucket *const bucket = jetstream->options.config->lists->bucket;
     uint32_t shards = jetstream->options.shard_count;
     rb_assert(shards > 0);
     uint64_t cache = (uint64_t)memory_of_machine() / 16 / shards;
@@ -313,6 +314,7 @@ static void set_settings(struct rb_jetstream *jetstream)
         .stage_message_bytes = jetstream->options.simulated_staging ? 1 : 0,
         .stage_backlog_bytes = jetstream->options.simulated_staging ? 1 : 0,
         .bucket = jetstream->bucket,
+        .upload_interval_ns = bucket == NULL ? 0 : bucket->upload_interval_ns,
         .index_bytes = config->max_index_bytes,
         .cache_bytes = cache < CACHE_BYTES_MIN   ? CACHE_BYTES_MIN
                        : cache > CACHE_BYTES_MAX ? CACHE_BYTES_MAX

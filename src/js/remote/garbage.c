@@ -1,0 +1,280 @@
+/* garbage.c - a home deletes what a deleted stream has in the bucket.
+ *
+ *   READS the record, or WAITS for the drop --> DELETES all --later--> REPEATS the planned ones --> record removed
+ *
+ * 1. The log's record has the names that the replica knew, so nothing is deleted by a listing. Each replica does that.
+ * 2. The record is written before the stream's drop, and counts only when that is durable. A start that finds both the
+ *    record and the stream removes the record.
+ * 3. Manifests go first, so that none names a deleted object.
+ */
+#include "js/remote/remote_inside.h"
+
+#include "js/states.h"
+
+#define GARBAGE_VERSION 1u
+#define WORKING_MAX 4u /* of deleted streams, at a time */
+
+enum garbage_step { GARBAGE_READS, GARBAGE_WAITS, GARBAGE_DELETES, GARBAGE_REPEATS };
+
+struct remote_garbage {
+    struct rb_list link;
+    enum garbage_step step;
+    uint64_t group;
+    uint64_t due_ns;
+    struct rb_out record; /* version, then each name behind a byte: 1 if it was planned */
+    size_t at, next_at;   /* in it: of the deletions under way, and behind them */
+    bool has_planned;
+    struct remote_deletes *deletes; /* NULL: it does not work */
+    struct rb_wal_read read;
+    struct rb_wal_record found;
+};
+
+static struct remote_garbage *make_garbage(struct rb_js *js, uint64_t group, enum garbage_step step)
+{
+    struct remote_garbage *const garbage = rb_alloc_forced(js->budget, sizeof(*garbage));
+    if (garbage != NULL) {
+        *garbage = (struct remote_garbage){ .step = step, .group = group, .at = 8 };
+        rb_list_append(&js->remotes->garbage, &garbage->link);
+    }
+    return garbage;
+}
+
+static void end_deleting(struct rb_js *js, struct remote_garbage *garbage)
+{
+    if (garbage->deletes != NULL) {
+        rb_js_deletes_cancel(js, garbage->deletes);
+        rb_free(js->budget, garbage->deletes, sizeof(*garbage->deletes));
+        garbage->deletes = NULL;
+        js->remotes->garbage_count--;
+    }
+}
+
+static void end_read(struct rb_js *js, struct remote_garbage *garbage)
+{
+    if (garbage->read.bytes != NULL) {
+        rb_disk_free(js->disk, garbage->read.bytes, garbage->read.len);
+        garbage->read.bytes = NULL;
+    }
+}
+
+static void free_garbage(struct rb_js *js, struct remote_garbage *garbage)
+{
+    end_deleting(js, garbage);
+    end_read(js, garbage);
+    rb_out_deinit(&garbage->record);
+    rb_list_remove(&garbage->link);
+    rb_free(js->budget, garbage, sizeof(*garbage));
+}
+
+void rb_js_garbage_free(struct rb_js *js)
+{
+    RB_LIST_EACH_SAFE (struct remote_garbage, garbage, &js->remotes->garbage, link) {
+        free_garbage(js, garbage);
+    }
+}
+
+/* ---- the record ---- */
+
+static void put_name(struct rb_out *out, const struct rb_js_object *object, bool is_planned)
+{
+    rb_out_add(out, &(uint8_t){ is_planned }, 1);
+    rb_js_object_name_put(out, &object->entry.name);
+}
+
+static void put_names(struct rb_out *out, const struct rb_js_objects *objects, bool manifests)
+{
+    const struct rb_list *const lists[] = { &objects->planned, &objects->dropped };
+    for (uint32_t i = 0; i < 2; i++) {
+        RB_LIST_EACH (const struct rb_js_object, object, lists[i], link) {
+            if (object->entry.name.is_manifest == manifests) {
+                put_name(out, object, i == 0);
+            }
+        }
+    }
+    if (manifests && objects->manifest != NULL) {
+        put_name(out, objects->manifest, false);
+    }
+    for (uint32_t i = 0; !manifests && i < objects->count; i++) {
+        put_name(out, objects->listed[i], false);
+    }
+}
+
+enum rb_err rb_js_garbage_add(struct rb_js_stream *stream)
+{
+    struct rb_js *const js = js_of(stream);
+    if (rb_js_objects_are_empty(objects_of(stream))) {
+        return RB_OK;
+    }
+    struct rb_out record = { 0 }; /* outside the budget, since a deletion must work at any limit */
+    rb_js_put_number(&record, GARBAGE_VERSION);
+    put_names(&record, objects_of(stream), true);
+    put_names(&record, objects_of(stream), false);
+    const uint64_t group = stream->group.options.id;
+    const enum rb_err err = record.failed ? RB_ERR_MEMORY
+                            : record.len > RB_WAL_BODY_MAX
+                                ? RB_ERR_LIMIT
+                                : rb_js_states_put(js, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE, group,
+                                                   rb_out_slice(&record));
+    if (err != RB_OK && err != RB_ERR_FULL) {
+        rb_log_wrn(js->text_log,
+                   RB_JS_STREAM_TEXT
+                   ": a restart before its objects are deleted leaves the rest in "
+                   "the bucket: %s",
+                   RB_JS_STREAM_ARGS(stream), rb_err_text(err));
+    }
+    struct remote_garbage *const garbage =
+        err == RB_ERR_FULL ? NULL : make_garbage(js, group, GARBAGE_WAITS);
+    if (garbage == NULL) {
+        rb_out_deinit(&record);
+    } else {
+        garbage->record = record;
+    }
+    return err == RB_ERR_FULL ? err : RB_OK;
+}
+
+void rb_js_garbage_find(struct rb_js *js)
+{
+    struct rb_wal_state_at at = { 0 };
+    while (!js->homes->options.inspects && rb_wal_state_next(js->log, RB_JS_HOME_GROUP, &at)) {
+        if (at.type == RB_JS_STATE_GARBAGE) {
+            (void)make_garbage(js, at.key, GARBAGE_READS);
+        }
+    }
+    RB_LIST_EACH_SAFE (struct remote_garbage, garbage, &js->remotes->garbage, link) {
+        struct rb_wal_group_info info;
+        if (rb_wal_group(js->log, garbage->group, &info)) { /* invariant 2 */
+            rb_js_states_queue_removal(js, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE, garbage->group);
+            free_garbage(js, garbage);
+        }
+    }
+}
+
+static void begin_read(struct rb_js *js, struct remote_garbage *garbage)
+{
+    struct rb_wal_read *const read = &garbage->read;
+    const uint32_t len = rb_wal_read_bytes(
+        rb_js_states_find(js->log, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE, &garbage->group)
+            .body_bytes);
+    *read = (struct rb_wal_read){ .owner = garbage,
+                                  .tag = RB_JS_READ_GARBAGE,
+                                  .bytes = rb_disk_alloc(js->disk, len),
+                                  .len = len,
+                                  .records = &garbage->found,
+                                  .record_max = 1 };
+    if (read->bytes == NULL || rb_wal_read_state(js->log, read, RB_JS_HOME_GROUP,
+                                                 RB_JS_STATE_GARBAGE, garbage->group) != RB_OK) {
+        end_read(js, garbage);
+        garbage->due_ns = js->now_ns + REMOTE_TICK_NS;
+    }
+}
+
+void rb_js_garbage_was_read(struct rb_js *js, struct rb_wal_read *read)
+{
+    struct remote_garbage *const garbage = read->owner;
+    const struct rb_slice body = read->err == RB_OK ? garbage->found.body : rb_slice_of(NULL, 0);
+    if (body.len >= 8 && rb_get_le64(body.ptr) == GARBAGE_VERSION) {
+        rb_out_put(&garbage->record, body);
+        garbage->step = GARBAGE_DELETES;
+    } else if (read->err != RB_ERR_STALE) {
+        free_garbage(js, garbage); /* the next start tries again */
+        return;
+    }
+    end_read(js, garbage);
+}
+
+/* ---- deleting ---- */
+
+static void begin_deletions(struct rb_js *js, struct remote_garbage *garbage)
+{
+    const struct rb_slice record = rb_out_slice(&garbage->record);
+    struct rb_reader reader = rb_reader_over(record);
+    bool has_manifests = false;
+    (void)rb_read_slice(&reader, garbage->at);
+    garbage->next_at = garbage->at;
+    while (garbage->deletes->count < REMOTE_DELETES_MAX) {
+        struct rb_js_object_name name;
+        const bool is_planned = rb_read_u8(&reader) != 0;
+        if (!rb_js_object_name_get(&reader, &name)) {
+            garbage->next_at = record.len;
+            return;
+        }
+        if (has_manifests && !name.is_manifest) {
+            return; /* invariant 3 */
+        }
+        garbage->next_at = record.len - rb_reader_rest(&reader).len;
+        if (is_own_name(js, &name) && (is_planned || garbage->step == GARBAGE_DELETES)) {
+            rb_js_deletes_add(js, garbage->deletes, &name, NULL);
+            garbage->has_planned |= is_planned;
+            has_manifests = name.is_manifest;
+        }
+    }
+}
+
+/* True: all are deleted. */
+static bool delete_some(struct rb_js *js, struct remote_garbage *garbage)
+{
+    if (garbage->deletes == NULL && js->remotes->garbage_count < WORKING_MAX) {
+        garbage->deletes = rb_alloc(js->budget, sizeof(*garbage->deletes));
+        js->remotes->garbage_count += garbage->deletes != NULL;
+        garbage->next_at = garbage->at;
+    }
+    const enum rb_err err =
+        garbage->deletes == NULL ? RB_ERR_BUSY : rb_js_deletes_result(garbage->deletes);
+    if (err == RB_ERR_BUSY) {
+        return false;
+    }
+    garbage->at = err == RB_OK ? garbage->next_at : garbage->at;
+    if (err != RB_OK || garbage->at >= garbage->record.len) {
+        end_deleting(js, garbage);
+        garbage->due_ns = js->now_ns + REMOTE_TICK_NS;
+        return err == RB_OK;
+    }
+    garbage->deletes->count = 0;
+    begin_deletions(js, garbage);
+    return false;
+}
+
+/* True: it is done. */
+static bool step_garbage(struct rb_js *js, struct remote_garbage *garbage)
+{
+    switch (garbage->step) {
+    case GARBAGE_READS:
+        if (garbage->read.bytes == NULL) {
+            begin_read(js, garbage);
+        }
+        return false;
+    case GARBAGE_WAITS:
+        return false;
+    case GARBAGE_DELETES:
+        if (!delete_some(js, garbage)) {
+            return false;
+        }
+        garbage->step = GARBAGE_REPEATS;
+        garbage->due_ns = js->now_ns + REMOTE_FINAL_NS;
+        garbage->at = 8;
+        return !garbage->has_planned;
+    case GARBAGE_REPEATS:
+        return delete_some(js, garbage);
+    }
+    return false;
+}
+
+void rb_js_garbage_dropped(struct rb_js *js, uint64_t group)
+{
+    RB_LIST_EACH (struct remote_garbage, garbage, &js->remotes->garbage, link) {
+        garbage->step += garbage->group == group && garbage->step == GARBAGE_WAITS;
+    }
+}
+
+void rb_js_garbage_step(struct rb_js *js)
+{
+    if (js->settings->bucket == NULL || !js->ready_to_serve || js->close_begun) {
+        return;
+    }
+    RB_LIST_EACH_SAFE (struct remote_garbage, garbage, &js->remotes->garbage, link) {
+        if (js->now_ns >= garbage->due_ns && step_garbage(js, garbage)) {
+            rb_js_states_queue_removal(js, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE, garbage->group);
+            free_garbage(js, garbage);
+        }
+    }
+}

@@ -1,0 +1,465 @@
+/* read.c - reads remote messages: one request for each block, into a cache of the home.
+ *
+ *   LOADS --verified--> READY       LOADS --fails--> FAILED --a reader asks after the back-off--> LOADS
+ *     `--damaged twice--> DAMAGED
+ *
+ * 1. This cache is apart from that of the stores, so a replay pushes out no local message.
+ * 2. Blocks are freed only in the home's turn, since readers borrow their messages until then.
+ * 3. A block serves by its sequences, also when its object is rewritten: that had all messages which are left.
+ * 4. A reader that goes from one block to the next doubles what is read ahead.
+ * 5. Only damage costs a message. For a missing object or a wrong key readers wait, as a wrong configuration looks the same.
+ */
+#include "js/remote/remote_inside.h"
+
+#include <inttypes.h>
+
+#include "js/states.h"
+
+#define CACHE_BYTES (UINT64_C(64) << 20)
+#define CACHE_BYTES_LEAST (UINT64_C(4) << 20)
+#define CACHE_PARTS 8u                /* of the memory that is left */
+#define BLOCK_COST_LEAST (128u << 10) /* so that the cache has few blocks to search */
+#define AHEAD_MAX 48u
+#define IDLE_NS (10 * (uint64_t)RB_SECOND_NS)
+#define RETRY_NS_MAX (5 * (uint64_t)RB_SECOND_NS)
+#define OPENED_MAX 4u /* blocks of a stream in a turn */
+
+enum cached_state { CACHED_LOADS, CACHED_READY, CACHED_FAILED, CACHED_DAMAGED };
+
+struct cached_block {
+    struct rb_list link, home_link; /* in remote->blocks; in js->remotes->blocks */
+    enum cached_state state;
+    struct rb_js_object_name name; /* without its prefix */
+    struct rb_js_block_place place;
+    bool needs_key;
+    bool is_read;      /* a reader has had a message of it */
+    bool has_followed; /* invariant 4 is done for it */
+    uint32_t ahead;    /* blocks that were read ahead of it */
+    uint32_t failures;
+    uint64_t cost; /* its part of js->remotes->block_bytes */
+    uint64_t used_ns, retry_ns;
+    uint8_t *bytes; /* place.bytes; NULL: given back */
+    struct rb_out unpacked;
+    struct rb_slice records;
+    uint32_t *offsets, count, cap, at; /* of the records; `at`: the last one read */
+    struct remote_call call;           /* call.stream NULL: the block is to be freed */
+};
+
+/* ---- memory ---- */
+
+static uint64_t cache_bytes_of(const struct rb_js *js)
+{
+    const uint64_t left = js->budget == NULL || js->budget->limit_bytes == 0
+                              ? UINT64_MAX
+                              : rb_budget_left(js->budget) + js->remotes->block_bytes;
+    return rb_max(rb_min(CACHE_BYTES, left / CACHE_PARTS), CACHE_BYTES_LEAST);
+}
+
+static void give_bytes(struct rb_js *js, struct cached_block *block)
+{
+    if (block->bytes != NULL) {
+        rb_block_give(block->bytes, block->place.bytes);
+        rb_budget_give(js->budget, block->place.bytes);
+        block->bytes = NULL;
+    }
+}
+
+static void count_cost(struct rb_js *js, struct cached_block *block)
+{
+    const uint64_t bytes = (block->bytes == NULL ? 0 : block->place.bytes) + block->unpacked.cap +
+                           (uint64_t)block->cap * sizeof(*block->offsets);
+    js->remotes->block_bytes += rb_max(bytes, BLOCK_COST_LEAST) - block->cost;
+    block->cost = rb_max(bytes, BLOCK_COST_LEAST);
+}
+
+static void free_block(struct rb_js *js, struct cached_block *block)
+{
+    rb_js_remote_cancel(js, &block->call);
+    rb_list_remove(&block->link);
+    rb_list_remove(&block->home_link);
+    js->remotes->block_bytes -= block->cost;
+    give_bytes(js, block);
+    rb_out_deinit(&block->unpacked);
+    rb_free(js->budget, block->offsets, block->cap * sizeof(*block->offsets));
+    rb_free(js->budget, block, sizeof(*block));
+}
+
+/* Invariant 2. */
+static void discard_block(struct rb_js *js, struct cached_block *block)
+{
+    rb_js_remote_cancel(js, &block->call);
+    block->call.stream = NULL;
+    rb_list_remove(&block->link);
+    rb_list_remove(&block->home_link);
+    rb_list_prepend(&js->remotes->blocks, &block->home_link);
+}
+
+void rb_js_blocks_trim(struct rb_js *js, bool all)
+{
+    struct rb_js_remotes *const remotes = js->remotes;
+    const uint64_t most = cache_bytes_of(js);
+    RB_LIST_EACH_SAFE (struct cached_block, block, &remotes->blocks, home_link) {
+        if (all || block->call.stream == NULL) {
+            free_block(js, block);
+            continue;
+        }
+        const bool is_over = remotes->block_bytes > most / 2;
+        /* A block stays a moment for its reader, until that has gone on to the next. */
+        const bool is_spent = (block->is_read && block->at + 1 >= block->count &&
+                               block->link.prev != &block->call.stream->remote->blocks) ||
+                              js->now_ns >= block->used_ns + REMOTE_TICK_NS ||
+                              (block->is_read && remotes->is_starved);
+        if (block->state != CACHED_LOADS &&
+            ((is_over && is_spent) || js->now_ns >= block->used_ns + IDLE_NS)) {
+            free_block(js, block);
+        } else if (!is_over) {
+            break;
+        }
+    }
+    if (remotes->is_starved && remotes->block_bytes < most) {
+        remotes->is_starved = false;
+        RB_LIST_EACH (struct rb_js_remote, remote, &remotes->all, link) {
+            if (remote->is_starved) {
+                rb_js_remote_wake(remote->stream);
+            }
+        }
+    }
+}
+
+void rb_js_reads_stop(struct rb_js_stream *stream)
+{
+    RB_LIST_EACH_SAFE (struct cached_block, block, &stream->remote->blocks, link) {
+        discard_block(js_of(stream), block);
+    }
+}
+
+/* ---- loading ---- */
+
+static bool is_same_object(const struct rb_js_object_name *unprefixed,
+                           const struct rb_js_object *object)
+{
+    struct rb_js_object_name name = object->entry.name;
+    name.prefix = unprefixed->prefix;
+    return rb_js_object_name_equal(unprefixed, &name);
+}
+
+static const struct rb_js_object *object_with(const struct rb_js_stream *stream, uint64_t seq)
+{
+    const struct rb_js_objects *const objects = objects_of(stream);
+    const uint32_t at = rb_js_objects_find(objects, seq);
+    return at < objects->count && objects->listed[at]->entry.first_seq <= seq ? objects->listed[at]
+                                                                              : NULL;
+}
+
+/* False: memory refused. */
+static bool request_block(struct rb_js *js, struct cached_block *block,
+                          const struct rb_js_object *object)
+{
+    char path[RB_BUCKET_NAME_MAX];
+    if (block->bytes == NULL && rb_budget_take(js->budget, block->place.bytes)) {
+        block->bytes = rb_block_take(block->place.bytes);
+        rb_budget_give(js->budget, block->bytes == NULL ? block->place.bytes : 0);
+    }
+    if (block->bytes == NULL) {
+        return false;
+    }
+    count_cost(js, block);
+    block->state = CACHED_LOADS;
+    block->call.request = (struct rb_bucket_request){ .verb = RB_BUCKET_GET,
+                                                      .bytes = block->bytes,
+                                                      .offset = block->place.offset,
+                                                      .len = block->place.bytes };
+    rb_js_remote_call(js, &block->call, rb_js_object_path(&object->entry.name, path));
+    return true;
+}
+
+/* NULL: memory refused. */
+static struct cached_block *begin_block(struct rb_js_stream *stream,
+                                        const struct rb_js_object *object, uint64_t seq)
+{
+    struct rb_js *const js = js_of(stream);
+    struct cached_block *const block = rb_alloc(js->budget, sizeof(*block));
+    if (block == NULL) {
+        return NULL;
+    }
+    block->name = object->entry.name;
+    block->name.prefix = rb_slice_of(NULL, 0);
+    block->place = rb_js_block_place_of(&object->entry, seq);
+    block->needs_key = object->entry.is_encrypted;
+    block->used_ns = js->now_ns;
+    block->unpacked.budget = js->budget;
+    block->call.stream = stream;
+    rb_list_append(&stream->remote->blocks, &block->link);
+    rb_list_append(&js->remotes->blocks, &block->home_link);
+    if (!request_block(js, block, object)) {
+        free_block(js, block);
+        return NULL;
+    }
+    return block;
+}
+
+static enum rb_err index_records(struct rb_js *js, struct cached_block *block)
+{
+    struct rb_slice rest = block->records;
+    uint64_t seq = 0;
+    for (block->count = 0; rest.len > 0;) {
+        struct rb_message message;
+        if (block->count == block->cap && !RB_GROW(js->budget, block->offsets, block->cap, 64)) {
+            return RB_ERR_MEMORY;
+        }
+        block->offsets[block->count++] = (uint32_t)(block->records.len - rest.len);
+        if (!rb_js_record_take(&rest, &message) || message.seq <= seq) {
+            return RB_ERR_CORRUPT;
+        }
+        seq = message.seq;
+    }
+    return RB_OK;
+}
+
+static enum rb_err open_block(struct rb_js *js, struct cached_block *block)
+{
+    const struct rb_bucket_request *const request = &block->call.request;
+    if (request->err != RB_OK) {
+        return request->err == RB_ERR_MISSING ? RB_ERR_MISSING : RB_ERR_IO;
+    }
+    const struct rb_js_stored_block stored = { .name = &block->name,
+                                               .offset = block->place.offset,
+                                               .bytes = block->bytes,
+                                               .len = request->done_len,
+                                               .key = key_of(js),
+                                               .needs_key = block->needs_key };
+    rb_out_deinit(&block->unpacked);
+    const enum rb_err err = rb_js_block_open(&stored, &block->unpacked, &block->records);
+    return err == RB_OK ? index_records(js, block) : err;
+}
+
+static void report_unreadable(struct rb_js_stream *stream, const struct cached_block *block,
+                              const struct rb_js_object *object, enum rb_err err)
+{
+    char path[RB_BUCKET_NAME_MAX];
+    const bool is_damaged = err == RB_ERR_CORRUPT;
+    stream->remote->unreadable = block->name;
+    stream->remote->unreadable_seq = is_damaged ? block->place.first_seq : object->entry.first_seq;
+    rb_js_trouble_set(stream, RB_JS_TROUBLE_OBJECT,
+                      "messages %" PRIu64 " to %" PRIu64 " cannot be read: object \"%s\" %s",
+                      stream->remote->unreadable_seq,
+                      is_damaged ? block->place.last_seq : object->entry.last_seq,
+                      rb_js_object_path(&object->entry.name, path),
+                      is_damaged              ? "is damaged"
+                      : err == RB_ERR_MISSING ? "is missing"
+                      : err == RB_ERR_DENIED  ? "is encrypted with another key"
+                                              : "was written by a newer version");
+}
+
+static void take_block(struct rb_js_stream *stream, struct cached_block *block)
+{
+    struct rb_js *const js = js_of(stream);
+    struct rb_js_remote *const remote = stream->remote;
+    const struct rb_js_object *const object = object_with(stream, block->place.first_seq);
+    const enum rb_err err = open_block(js, block);
+    block->used_ns = js->now_ns;
+    if (err == RB_OK) {
+        block->state = CACHED_READY;
+        if (block->unpacked.len > 0) {
+            give_bytes(js, block);
+        }
+        count_cost(js, block);
+        if (remote->unreadable_seq == block->place.first_seq) {
+            rb_js_trouble_clear(stream, RB_JS_TROUBLE_OBJECT);
+        }
+        return;
+    }
+    if (object == NULL || !is_same_object(&block->name, object)) {
+        discard_block(js, block); /* its readers find the object that has replaced it */
+        return;
+    }
+    const bool is_outage = err == RB_ERR_IO || err == RB_ERR_MEMORY;
+    if (block->failures++ == 0 && !is_outage && request_block(js, block, object)) {
+        return;
+    }
+    block->state = err == RB_ERR_CORRUPT ? CACHED_DAMAGED : CACHED_FAILED;
+    block->retry_ns = js->now_ns + rb_min(block->failures * REMOTE_TICK_NS / 2, RETRY_NS_MAX);
+    give_bytes(js, block);
+    count_cost(js, block);
+    if (!is_outage) {
+        report_unreadable(stream, block, object, err);
+    }
+}
+
+bool rb_js_reads_step(struct rb_js_stream *stream, bool ticks)
+{
+    struct rb_js_remote *const remote = stream->remote;
+    uint32_t count = 0;
+    RB_LIST_EACH_SAFE (struct cached_block, block, &remote->blocks, link) {
+        if (block->state == CACHED_LOADS && !block->call.in_flight && count++ < OPENED_MAX) {
+            take_block(stream, block);
+        }
+    }
+    if (count > 0 || ticks || remote->is_starved) {
+        remote->is_starved = false;
+        rb_msgremote_wake(stream->store);
+    }
+    if (ticks && remote->troubles[RB_JS_TROUBLE_OBJECT] != NULL) {
+        const struct rb_js_object *const object = object_with(stream, remote->unreadable_seq);
+        if (object == NULL || !is_same_object(&remote->unreadable, object)) {
+            rb_js_trouble_clear(stream, RB_JS_TROUBLE_OBJECT);
+        }
+    }
+    return count > OPENED_MAX;
+}
+
+/* ---- reading ---- */
+
+static struct cached_block *find_block(const struct rb_js_remote *remote, uint64_t seq)
+{
+    RB_LIST_EACH (struct cached_block, block, &remote->blocks, link) {
+        if (seq >= block->place.first_seq && seq <= block->place.last_seq) {
+            return block;
+        }
+    }
+    return NULL;
+}
+
+static bool may_read_ahead(const struct rb_js *js)
+{
+    return js->remotes->block_bytes < cache_bytes_of(js) / 4 * 3;
+}
+
+/* Invariant 4. */
+static void read_on(struct rb_js_stream *stream, struct cached_block *block)
+{
+    block->has_followed = true;
+    const struct cached_block *before = NULL;
+    RB_LIST_EACH (const struct cached_block, other, &stream->remote->blocks, link) {
+        if (other->is_read && other->place.last_seq < block->place.first_seq &&
+            (before == NULL || other->place.last_seq > before->place.last_seq)) {
+            before = other;
+        }
+    }
+    if (before != NULL && rb_js_messages_within(stream, before->place.last_seq + 1,
+                                                block->place.first_seq - 1) == 0) {
+        block->ahead = (uint32_t)rb_min(2 * before->ahead + 2, AHEAD_MAX);
+    }
+    uint64_t seq = block->place.last_seq;
+    for (uint32_t i = 0; i < block->ahead && may_read_ahead(js_of(stream)); i++) {
+        seq = rb_msgstore_next(stream->store, seq + 1);
+        const struct rb_js_object *const object =
+            seq != 0 && rb_msgremote_has(stream->store, seq) ? object_with(stream, seq) : NULL;
+        const struct cached_block *next = object == NULL ? NULL : find_block(stream->remote, seq);
+        next = next == NULL && object != NULL ? begin_block(stream, object, seq) : next;
+        if (next == NULL) {
+            return;
+        }
+        seq = next->place.last_seq;
+    }
+}
+
+static uint64_t seq_at(const struct cached_block *block, uint32_t at)
+{
+    return rb_get_le64(block->records.ptr + block->offsets[at]);
+}
+
+static enum rb_err read_record(struct cached_block *block, uint64_t seq,
+                               struct rb_message *ret_message)
+{
+    uint32_t low = block->at + 1;
+    if (low >= block->count || seq_at(block, low) != seq) {
+        low = 0;
+        for (uint32_t high = block->count; low < high;) {
+            const uint32_t middle = (low + high) / 2;
+            if (seq_at(block, middle) < seq) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+    }
+    block->is_read = true;
+    if (low == block->count || seq_at(block, low) != seq) {
+        return RB_ERR_CORRUPT; /* it was damaged on the disk when its object was made */
+    }
+    block->at = low;
+    struct rb_slice rest = rb_slice_of(block->records.ptr + block->offsets[low],
+                                       block->records.len - block->offsets[low]);
+    return rb_js_record_take(&rest, ret_message) ? RB_OK : RB_ERR_CORRUPT;
+}
+
+static void use_block(struct rb_js_stream *stream, struct cached_block *block)
+{
+    struct rb_js *const js = js_of(stream);
+    if (block->used_ns != js->now_ns || stream->remote->blocks.next != &block->link) {
+        block->used_ns = js->now_ns;
+        rb_list_remove(&block->link);
+        rb_list_prepend(&stream->remote->blocks, &block->link);
+        rb_list_remove(&block->home_link);
+        rb_list_append(&js->remotes->blocks, &block->home_link);
+    }
+}
+
+/* For a reader that cannot have its message now. An inspection gives it up. */
+static enum rb_err fail_reader(const struct rb_js *js, enum rb_msgstore_reading reading)
+{
+    return js->homes->options.inspects                            ? RB_ERR_CORRUPT
+           : reading == RB_READS_BATCH || reading == RB_READS_ONE ? RB_ERR_IO
+                                                                  : RB_ERR_BUSY;
+}
+
+/* Begins to load the block of `seq`, or again the failed `*block`. */
+static enum rb_err load_block(struct rb_js_stream *stream, uint64_t seq,
+                              enum rb_msgstore_reading reading, struct cached_block **block)
+{
+    struct rb_js *const js = js_of(stream);
+    const struct rb_js_object *const object = object_with(stream, seq);
+    if (object == NULL) {
+        return RB_ERR_CORRUPT;
+    }
+    if (*block != NULL && is_same_object(&(*block)->name, object)) {
+        return js->now_ns < (*block)->retry_ns || js->homes->options.inspects
+                   ? fail_reader(js, reading)
+               : request_block(js, *block, object) ? RB_OK
+                                                   : RB_ERR_BUSY;
+    }
+    if (*block != NULL) {
+        discard_block(js, *block);
+    }
+    if (reading == RB_READS_AHEAD && !may_read_ahead(js)) {
+        return RB_ERR_BUSY;
+    }
+    if (js->remotes->block_bytes >= cache_bytes_of(js)) {
+        js->remotes->is_starved = stream->remote->is_starved = true;
+        return RB_ERR_BUSY;
+    }
+    *block = begin_block(stream, object, seq);
+    return *block == NULL ? RB_ERR_BUSY : RB_OK; /* the next tick wakes its reader */
+}
+
+enum rb_err rb_js_remote_get(void *owner, uint64_t seq, enum rb_msgstore_reading reading,
+                             struct rb_message *ret_message)
+{
+    struct rb_js_stream *const stream =
+        owner == NULL ? NULL : ((struct rb_js_store_owner *)owner)->stream;
+    if (stream == NULL) {
+        return RB_ERR_CORRUPT;
+    }
+    struct cached_block *block = find_block(stream->remote, seq);
+    if (block == NULL || block->state == CACHED_FAILED) {
+        rb_js_remote_review(stream);
+        const enum rb_err err = reading == RB_READS_CACHE ? RB_ERR_BUSY
+                                : js_of(stream)->settings->bucket == NULL || !stream->uses_bucket
+                                    ? fail_reader(js_of(stream), reading)
+                                    : load_block(stream, seq, reading, &block);
+        if (err != RB_OK) {
+            return err;
+        }
+    }
+    if (reading == RB_READS_AHEAD) {
+        return RB_ERR_BUSY;
+    }
+    if (!block->has_followed && (reading == RB_READS_ON || reading == RB_READS_BATCH)) {
+        read_on(stream, block);
+    }
+    use_block(stream, block);
+    return block->state == CACHED_READY     ? read_record(block, seq, ret_message)
+           : block->state == CACHED_DAMAGED ? RB_ERR_CORRUPT
+                                            : RB_ERR_BUSY;
+}

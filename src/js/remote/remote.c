@@ -1,0 +1,448 @@
+/* remote.c - the turn of a home's streams that use the bucket, their evictions, and their requests (remote.h).
+ *
+ * A stream takes a step after each of its commands, when a request of it has ended, and once a second: a *tick*.
+ */
+#include "js/remote/remote_inside.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "js/stream/tiers.h"
+
+#define STALL_NS (3 * (uint64_t)RB_SECOND_NS) /* without an upload, after which publishers go on */
+
+/* ---- requests ---- */
+
+void rb_js_remote_call(struct rb_js *js, struct remote_call *call, const char *path)
+{
+    struct rb_bucket_request *const request = &call->request;
+    (void)snprintf(request->name, sizeof(request->name), "%s", path);
+    request->shard = js->core->options.shard_index;
+    const enum rb_err err = rb_bucket_submit(js->settings->bucket, request);
+    if (err != RB_OK) {
+        request->err = err;
+        (void)snprintf(request->why, sizeof(request->why), "%s", rb_err_text(err));
+        request->ended = true;
+    }
+    call->in_flight = true;
+    rb_list_append(&js->remotes->calls, &call->link);
+}
+
+void rb_js_remote_cancel(struct rb_js *js, struct remote_call *call)
+{
+    if (call->in_flight) {
+        rb_bucket_cancel(js->settings->bucket, &call->request);
+        rb_list_remove(&call->link);
+        call->in_flight = false;
+    }
+}
+
+void rb_js_deletes_add(struct rb_js *js, struct remote_deletes *deletes,
+                       const struct rb_js_object_name *name, struct rb_js_stream *stream)
+{
+    char path[RB_BUCKET_NAME_MAX];
+    rb_assert(deletes->count < REMOTE_DELETES_MAX && is_own_name(js, name));
+    struct remote_call *const call = &deletes->calls[deletes->count++];
+    *call = (struct remote_call){ .stream = stream, .request.verb = RB_BUCKET_DELETE };
+    rb_js_remote_call(js, call, rb_js_object_path(name, path));
+}
+
+enum rb_err rb_js_deletes_result(const struct remote_deletes *deletes)
+{
+    enum rb_err err = RB_OK;
+    for (uint32_t i = 0; i < deletes->count; i++) {
+        if (deletes->calls[i].in_flight) {
+            return RB_ERR_BUSY;
+        }
+        err = err == RB_OK ? deletes->calls[i].request.err : err;
+    }
+    return err;
+}
+
+void rb_js_deletes_cancel(struct rb_js *js, struct remote_deletes *deletes)
+{
+    while (deletes->count > 0) {
+        rb_js_remote_cancel(js, &deletes->calls[--deletes->count]);
+    }
+}
+
+bool rb_js_objects_propose(struct rb_js_uploader *uploader, struct rb_command_objects command)
+{
+    struct rb_js_stream *const stream = uploader->stream;
+    command.time_ns = js_of(stream)->wall_ns;
+    const struct rb_command whole = { .type = RB_COMMAND_OBJECTS, .objects = command };
+    const bool proposed = rb_js_stream_propose(stream, &whole, NULL) == RB_OK;
+    uploader->index = proposed ? rb_js_group_newest(&stream->group) : uploader->index;
+    return proposed;
+}
+
+/* ---- what operators see ---- */
+
+void rb_js_trouble_set(struct rb_js_stream *stream, enum rb_js_trouble trouble, const char *format,
+                       ...)
+{
+    char text[RB_JS_TROUBLE_MAX];
+    char **const kept = &stream->remote->troubles[trouble];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    if (*kept != NULL && strcmp(*kept, text) == 0) {
+        return;
+    }
+    rb_log_line(js_of(stream)->text_log, trouble == RB_JS_TROUBLE_OBJECT ? RB_LOG_ERR : RB_LOG_WRN,
+                RB_JS_STREAM_TEXT ": %s", RB_JS_STREAM_ARGS(stream), text);
+    *kept = *kept != NULL ? *kept : rb_alloc_forced(stream->budget, RB_JS_TROUBLE_MAX);
+    if (*kept != NULL) {
+        memcpy(*kept, text, strlen(text) + 1);
+    }
+}
+
+void rb_js_trouble_clear(struct rb_js_stream *stream, enum rb_js_trouble trouble)
+{
+    char **const kept = &stream->remote->troubles[trouble];
+    if (*kept != NULL) {
+        rb_free(stream->budget, *kept, RB_JS_TROUBLE_MAX);
+        *kept = NULL;
+    }
+}
+
+bool rb_js_remote_status(const struct rb_js_stream *stream, struct rb_js_remote_status *ret_status)
+{
+    if (!stream->uses_bucket || stream->store == NULL || stream->phase != RB_JS_STREAM_SERVING) {
+        return false;
+    }
+    const struct rb_js_objects *const objects = objects_of(stream);
+    *ret_status = (struct rb_js_remote_status){
+        .local_bytes = stream->usage.bytes,
+        .remote_bytes = objects->bytes,
+        .object_count = objects->count,
+        .manifest_ns = objects->manifest == NULL ? 0 : objects->manifest->entry.name.time_ns,
+    };
+    memcpy(ret_status->troubles, stream->remote->troubles, sizeof(ret_status->troubles));
+    struct rb_msgstore_entry oldest;
+    const uint64_t seq = rb_msgstore_next(stream->store, rb_js_uploaded_seq(objects) + 1);
+    if (rb_js_offloads(&stream->local) && seq != 0 &&
+        rb_msgstore_find(stream->store, seq, &oldest)) {
+        const uint64_t wall_ns = js_of(stream)->wall_ns;
+        ret_status->lag_messages = rb_js_messages_within(stream, seq, UINT64_MAX);
+        ret_status->lag_ns = wall_ns - rb_min(wall_ns, oldest.time_ns);
+    }
+    return true;
+}
+
+/* ---- the local disk ---- */
+
+static uint64_t room_below(int64_t limit, int64_t used)
+{
+    return limit < 0 ? INT64_MAX : limit > used ? (uint64_t)(limit - used) : 0;
+}
+
+uint64_t rb_js_local_room(const struct rb_js_stream *stream)
+{
+    const struct rb_js *const js = js_of(stream);
+    const int64_t replicas = stream->config->num_replicas > 1 ? stream->config->num_replicas : 1;
+    const uint64_t of_account = room_below(rb_js_bytes_limit(stream->account, replicas, false),
+                                           rb_js_bytes_used(stream->account, replicas, false));
+    const uint64_t room = rb_min(room_below(js->settings->max_storage, js->shared->storage),
+                                 of_account / (uint64_t)replicas);
+    return rb_min(room - rb_min(room, stream->group.pending_bytes),
+                  rb_js_space_left(js, RB_JS_ORDINARY));
+}
+
+static uint64_t oldest_local_ns(const struct rb_js_stream *stream)
+{
+    const uint64_t wall_ns = js_of(stream)->wall_ns, age_ns = stream->local.age_ns;
+    return age_ns == 0 || age_ns >= wall_ns ? 0 : wall_ns - age_ns;
+}
+
+/* The local bytes that are beyond the stream's limits; by age, all if the oldest is. */
+static uint64_t excess_bytes(const struct rb_js_stream *stream)
+{
+    const uint64_t bytes = stream->usage.bytes, before_ns = oldest_local_ns(stream);
+    const uint64_t seq = before_ns == 0 ? 0 : rb_msgremote_next_local(stream->store, 1);
+    struct rb_msgstore_entry oldest;
+    return seq != 0 && rb_msgstore_find(stream->store, seq, &oldest) && oldest.time_ns < before_ns
+               ? bytes
+               : bytes - rb_min(bytes, stream->local.bytes);
+}
+
+/* True: there may be more. */
+static bool evict(struct rb_js_stream *stream)
+{
+    const struct rb_msgremote_limits limits = { rb_js_uploaded_seq(objects_of(stream)),
+                                                stream->local.bytes, oldest_local_ns(stream) };
+    const bool more = rb_msgremote_evict(stream->store, &limits);
+    rb_js_stream_count(stream);
+    return more;
+}
+
+/* What waits for an upload or a checkpoint may take half of the room. Beyond that the publishers wait, but only for a
+ * bucket that works. */
+static void pace_publishers(struct rb_js_uploader *uploader, bool ticks)
+{
+    struct rb_js_stream *const stream = uploader->stream;
+    const uint64_t now_ns = js_of(stream)->now_ns;
+    const uint64_t excess = rb_js_offloads(&stream->local) ? excess_bytes(stream) : 0;
+    const uint64_t held = rb_msgremote_held_bytes(stream->store);
+    const bool is_tight = excess + held > rb_js_local_room(stream);
+    const bool is_busy = rb_js_last_upload(uploader, UPLOAD_TAIL) != NULL;
+    const bool has_backlog = excess > 0 && rb_js_tail_bytes(uploader) > 0;
+    uploader->hurries =
+        has_backlog && !is_busy &&
+        (is_tight || uploader->hurries || (ticks && now_ns >= uploader->sent_ns + REMOTE_TICK_NS));
+    if (!is_busy && uploader->hurries) {
+        uploader->sent_ns = now_ns; /* the stall counts from here */
+    }
+    stream->awaits_uploads = is_tight && rb_js_offloads(&stream->local) && !uploader->is_failing &&
+                             now_ns < uploader->sent_ns + STALL_NS &&
+                             stream->remote->troubles[RB_JS_TROUBLE_LIMIT] == NULL;
+    if (is_tight && rb_msgstore_holds_dead_files(stream->store)) {
+        stream->wants_checkpoints = true;
+        rb_js_stream_step_later(stream);
+    }
+}
+
+/* ---- a stream ---- */
+
+void rb_js_remote_init(struct rb_js_stream *stream)
+{
+    struct rb_js_remote *const remote = stream->remote;
+    remote->stream = stream;
+    rb_list_init(&remote->link);
+    rb_list_init(&remote->ready_link);
+    rb_list_init(&remote->blocks);
+}
+
+void rb_js_remote_wake(struct rb_js_stream *stream)
+{
+    if (stream->uses_bucket && rb_list_empty(&stream->remote->ready_link)) {
+        rb_list_append(&js_of(stream)->remotes->ready, &stream->remote->ready_link);
+    }
+}
+
+void rb_js_remote_review(struct rb_js_stream *stream)
+{
+    if (!stream->uses_bucket && !rb_list_empty(&stream->link) &&
+        (rb_js_offloads(&stream->local) || !rb_js_objects_are_empty(objects_of(stream)))) {
+        stream->uses_bucket = true;
+        rb_list_append(&js_of(stream)->remotes->all, &stream->remote->link);
+    }
+    rb_js_remote_wake(stream);
+}
+
+void rb_js_remote_resign(struct rb_js_stream *stream)
+{
+    struct rb_js_uploader *const uploader = stream->remote->uploader;
+    if (uploader == NULL) {
+        return;
+    }
+    stream->remote->resigned_index = rb_js_group_newest(&stream->group);
+    rb_js_manifest_end(uploader, false);
+    RB_LIST_EACH_SAFE (struct remote_upload, upload, &uploader->uploads, link) {
+        rb_js_upload_end(uploader, upload);
+    }
+    rb_js_delete_stop(uploader);
+    rb_msgstore_forget(&uploader->recall_wait);
+    rb_out_deinit(&uploader->spare);
+    rb_free(js_of(stream)->budget, uploader, sizeof(*uploader));
+    stream->remote->uploader = NULL;
+    stream->awaits_uploads = false;
+    rb_js_trouble_clear(stream, RB_JS_TROUBLE_LIMIT);
+    rb_js_trouble_clear(stream, RB_JS_TROUBLE_RECALL);
+    rb_js_trouble_clear(stream, RB_JS_TROUBLE_FOREIGN);
+}
+
+void rb_js_remote_stop(struct rb_js_stream *stream)
+{
+    rb_js_remote_resign(stream);
+    rb_js_reads_stop(stream);
+    rb_js_trouble_clear(stream, RB_JS_TROUBLE_NO_BUCKET);
+    rb_js_trouble_clear(stream, RB_JS_TROUBLE_OBJECT);
+    rb_list_remove(&stream->remote->link);
+    rb_list_remove(&stream->remote->ready_link);
+    stream->uses_bucket = false;
+}
+
+static struct rb_js_uploader *make_uploader(struct rb_js_stream *stream)
+{
+    struct rb_js *const js = js_of(stream);
+    struct rb_js_uploader *const uploader = rb_alloc(js->budget, sizeof(*uploader));
+    if (uploader == NULL) {
+        return NULL;
+    }
+    struct rb_msgstore_state state;
+    rb_msgstore_state(stream->store, &state);
+    const uint64_t count =
+        rb_js_messages_within(stream, rb_js_uploaded_seq(objects_of(stream)) + 1, UINT64_MAX);
+    *uploader = (struct rb_js_uploader){
+        .stream = stream,
+        .history = objects_of(stream)->history,
+        .spare.budget = js->budget,
+        .taken_bytes = (int64_t)(rb_msgremote_appended_bytes(stream->store) -
+                                 (count == 0 ? 0 : state.bytes / state.messages * count)),
+        .sent_ns = js->now_ns,
+        .manifest.due_ns = js->now_ns + rb_min(interval_of(js), REMOTE_TICK_NS),
+        .recall_wait = { .owner = stream, .tag = RB_JS_WAIT_REMOTE },
+    };
+    rb_list_init(&uploader->uploads);
+    while (uploader->history == 0) {
+        js->env->entropy(js->env->ctx, &uploader->history, sizeof(uploader->history));
+    }
+    stream->remote->is_changed = true;
+    return uploader;
+}
+
+/* In a cluster the life cycle raises the version. A single server does so only for this. */
+static bool has_version(struct rb_js_stream *stream, bool ticks)
+{
+    const bool has = rb_protocol_has(stream->group.version, RB_FEATURE_OBJECTS);
+    if (!has && ticks && rb_js_is_alone(js_of(stream))) {
+        const struct rb_command command = { .type = RB_COMMAND_VERSION,
+                                            .version = { RB_FEATURE_OBJECTS } };
+        (void)!rb_js_stream_propose(stream, &command, NULL); /* or at the next tick */
+    }
+    return has;
+}
+
+static bool step_leader(struct rb_js_stream *stream, bool ticks)
+{
+    struct rb_js_remote *const remote = stream->remote;
+    if (!rb_js_stream_leads(stream) || stream->paused || js_of(stream)->close_begun) {
+        rb_js_remote_resign(stream);
+        return false;
+    }
+    /* Commands of an uploader before it may wait. */
+    if (remote->uploader == NULL && is_settled(stream, remote->resigned_index)) {
+        remote->uploader = has_version(stream, ticks) ? make_uploader(stream) : NULL;
+    }
+    struct rb_js_uploader *const uploader = remote->uploader;
+    if (uploader == NULL) {
+        return false;
+    }
+    pace_publishers(uploader, ticks);
+    bool again = rb_js_manifest_step(uploader);
+    again |= rb_js_prune_step(uploader, ticks);
+    again |= rb_js_uploads_step(uploader);
+    again |= rb_js_recall_step(uploader);
+    rb_js_delete_step(uploader, ticks);
+    if (ticks && rb_list_empty(&uploader->uploads)) {
+        rb_out_deinit(&uploader->spare);
+    }
+    return again;
+}
+
+/* True: again in the next turn. */
+static bool step_stream(struct rb_js_stream *stream)
+{
+    const struct rb_js *const js = js_of(stream);
+    struct rb_js_remote *const remote = stream->remote;
+    const bool ticks = js->now_ns >= remote->tick_ns;
+    remote->tick_ns = ticks ? js->remotes->tick_ns : remote->tick_ns;
+    if (stream->store == NULL) {
+        return false;
+    }
+    bool again = rb_js_reads_step(stream, ticks);
+    if (stream->phase != RB_JS_STREAM_SERVING || js->closing || js->homes->options.inspects) {
+        return again;
+    }
+    if (!rb_js_offloads(&stream->local) && rb_js_objects_are_empty(objects_of(stream))) {
+        rb_js_remote_stop(stream);
+        return false;
+    }
+    if (js->settings->bucket == NULL) {
+        rb_js_trouble_set(stream, RB_JS_TROUBLE_NO_BUCKET,
+                          "it uses object storage, and this server has no object_storage block");
+        return false;
+    }
+    if (rb_js_group_suspended(&stream->group)) {
+        return true; /* a command is half applied */
+    }
+    if ((ticks || remote->evicts) && rb_js_offloads(&stream->local)) {
+        remote->evicts = evict(stream);
+        again |= remote->evicts;
+    }
+    return step_leader(stream, ticks) || again;
+}
+
+/* ---- the home ---- */
+
+void rb_js_remotes_init(struct rb_js_remotes *remotes)
+{
+    rb_list_init(&remotes->all);
+    rb_list_init(&remotes->ready);
+    rb_list_init(&remotes->calls);
+    rb_list_init(&remotes->blocks);
+    rb_list_init(&remotes->garbage);
+}
+
+void rb_js_remotes_deinit(struct rb_js *js)
+{
+    rb_js_blocks_trim(js, true);
+    rb_js_garbage_free(js);
+}
+
+static bool is_unused(const struct rb_js_remotes *remotes)
+{
+    return rb_list_empty(&remotes->all) && rb_list_empty(&remotes->garbage) &&
+           rb_list_empty(&remotes->blocks);
+}
+
+static bool has_ended(const struct remote_call *call)
+{
+    return atomic_load_explicit(&call->request.ended, memory_order_acquire);
+}
+
+bool rb_js_remotes_turn(struct rb_js *js)
+{
+    struct rb_js_remotes *const remotes = js->remotes;
+    if (is_unused(remotes)) {
+        return false;
+    }
+    bool worked = false;
+    RB_LIST_EACH_SAFE (struct remote_call, call, &remotes->calls, link) {
+        if (has_ended(call)) {
+            rb_list_remove(&call->link);
+            call->in_flight = false;
+            worked = true;
+            if (call->stream != NULL) {
+                rb_js_remote_wake(call->stream);
+            }
+        }
+    }
+    if (js->now_ns >= remotes->tick_ns) {
+        remotes->tick_ns = js->now_ns + rb_min(REMOTE_TICK_NS, interval_of(js));
+        RB_LIST_EACH (struct rb_js_remote, remote, &remotes->all, link) {
+            rb_js_remote_wake(remote->stream);
+        }
+    }
+    rb_js_blocks_trim(js, false);
+    rb_js_garbage_step(js);
+    struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
+    struct rb_list now;
+    rb_list_init(&now);
+    rb_list_splice(&now, &remotes->ready);
+    for (struct rb_list *link; (link = rb_pass_next(&pass, &now, &remotes->ready)) != NULL;) {
+        struct rb_js_stream *const stream =
+            RB_CONTAINER(link, struct rb_js_remote, ready_link)->stream;
+        if (step_stream(stream)) {
+            rb_js_remote_wake(stream);
+            worked = true;
+        }
+    }
+    return worked;
+}
+
+uint64_t rb_js_remotes_due(const struct rb_js *js)
+{
+    const struct rb_js_remotes *const remotes = js->remotes;
+    if (is_unused(remotes)) {
+        return UINT64_MAX;
+    }
+    RB_LIST_EACH (const struct remote_call, call, &remotes->calls, link) {
+        if (has_ended(call)) {
+            return js->now_ns;
+        }
+    }
+    return rb_list_empty(&remotes->ready) ? remotes->tick_ns : js->now_ns;
+}

@@ -1,0 +1,211 @@
+/* remote_inside.h - what the files of js/remote share. */
+#pragma once
+
+#include "base/duration.h"
+#include "base/number.h"
+#include "js/remote/remote.h"
+#include "ringbus/msgpin.h"
+#include "ringbus/msgremote.h"
+
+#define REMOTE_TICK_NS ((uint64_t)RB_SECOND_NS)
+#define REMOTE_DELETES_MAX 16u
+/** A leader begins to write a name only so long after it has planned it. */
+#define REMOTE_PLAN_NS (60 * (uint64_t)RB_SECOND_NS)
+/** After that time since its plan, no write of a name can take effect any more. */
+#define REMOTE_FINAL_NS (REMOTE_PLAN_NS + RB_BUCKET_TRY_NS + RB_BUCKET_LATE_NS)
+
+/** A request to the bucket. Zeroed at first. */
+struct remote_call {
+    struct rb_list link;         /* in js->remotes->calls */
+    struct rb_js_stream *stream; /* which its end wakes; may be NULL */
+    bool in_flight;
+    struct rb_bucket_request request;
+};
+
+/** Deletions that run together. */
+struct remote_deletes {
+    struct remote_call calls[REMOTE_DELETES_MAX];
+    uint32_t count;
+};
+
+enum upload_kind { UPLOAD_TAIL, UPLOAD_REWRITE, UPLOAD_MANIFEST };
+
+/*  BUILDS --> BUILT --PLAN proposed--> PLANS --applied--> SENDS --> SENT --ADD or MANIFEST proposed--> COMMITS
+ *               ^------- the plan is refused or too old, or the request has failed --'                        */
+enum upload_step {
+    UPLOAD_BUILDS,
+    UPLOAD_BUILT,
+    UPLOAD_PLANS,
+    UPLOAD_SENDS,
+    UPLOAD_SENT,
+    UPLOAD_COMMITS
+};
+
+/** An object or a manifest on its way into the bucket. Its bytes never change once it is built. */
+struct remote_upload {
+    struct rb_list link; /* in uploader->uploads */
+    enum upload_kind kind;
+    enum upload_step step;
+    struct rb_js_object_entry entry; /* `blocks` is set when it is built */
+    struct rb_out body, blocks;
+    size_t block_offset;          /* of the open block */
+    uint64_t block_seq;           /* its first; 0: no block is open */
+    uint64_t first_seq, last_seq; /* that a rewrite replaces */
+    uint64_t seq;                 /* to read next */
+    uint64_t bytes_max;           /* of a tail's records */
+    uint64_t erasure_count;
+    bool is_urgent;                /* a rewrite for an erasure, which leaves out damaged messages */
+    uint64_t index;                /* of its last command */
+    uint64_t planned_ns, retry_ns; /* monotonic */
+    struct rb_msgstore_wait wait;
+    struct remote_call call;
+};
+
+/*  IDLE --due--> RUNS --> CONSUMERS --> TAIL --uploaded--> OBJECTS --> SENDS --committed or given up--> IDLE  */
+enum manifest_step {
+    MANIFEST_IDLE,
+    MANIFEST_RUNS,
+    MANIFEST_CONSUMERS,
+    MANIFEST_TAIL,
+    MANIFEST_OBJECTS,
+    MANIFEST_SENDS
+};
+
+struct remote_manifest {
+    enum manifest_step step;
+    struct remote_upload *upload;
+    struct rb_msgpin *runs; /* the stream at the manifest's time */
+    struct rb_msgpin *tail; /* of that, what no object had; NULL: nothing, or it is read */
+    uint64_t last_seq;      /* that it covers */
+    uint64_t at;            /* the end of the last run; the next object */
+    uint8_t consumer[RB_JS_NAME_MAX]; /* the last that it has */
+    size_t consumer_len;
+    uint64_t begun_ns, due_ns;
+    bool is_outrun; /* a pin has lost messages */
+};
+
+/** What a stream's leader has. */
+struct rb_js_uploader {
+    struct rb_js_stream *stream;
+    uint64_t history;
+    uint64_t index;           /* of its last command */
+    uint64_t abandoned_index; /* no later command is of an upload that has ended */
+    /* upload.c */
+    struct rb_list uploads;
+    struct rb_out spare; /* the memory of the last body */
+    int64_t taken_bytes; /* of those appended to the store: what tails have taken */
+    uint64_t sent_ns;    /* when an object last arrived */
+    uint64_t resume_ns;  /* no tail begins before then */
+    bool hurries;        /* the local limit waits for a tail that is not full */
+    bool is_failing;     /* its last write has failed */
+    struct remote_manifest manifest;
+    /* prune.c */
+    uint64_t prune_index;           /* of its last DROP */
+    uint64_t scan_seq;              /* 0: no scan is under way */
+    uint64_t scan_ns, rewrite_ns;   /* neither begins before then */
+    uint64_t exposed_seq;           /* the end of the last object that it has cleaned */
+    uint64_t scanned_sum;           /* changes with the messages and the objects */
+    uint64_t front_count, front_ns; /* the messages of the first object, and since when */
+    /* delete.c */
+    struct remote_deleter *deleter; /* NULL: no request is under way */
+    bool has_listed, deletes_on;
+    uint64_t foreign_ns;   /* time of the newest manifest that the stream does not know; 0: none */
+    uint64_t delete_index; /* of its last FORGET */
+    /* recall.c */
+    struct rb_msgstore_wait recall_wait;
+    uint64_t recall_seq, recall_index; /* the end of its last RECALL, and its index */
+};
+
+static inline struct rb_js *js_of(const struct rb_js_stream *stream)
+{
+    return stream->account->js;
+}
+static inline struct rb_js_objects *objects_of(const struct rb_js_stream *stream)
+{
+    return &stream->state->objects;
+}
+static inline const uint8_t *key_of(const struct rb_js *js)
+{
+    return js->settings->bucket->has_key ? js->settings->bucket->key : NULL;
+}
+static inline bool is_own_name(const struct rb_js *js, const struct rb_js_object_name *name)
+{
+    return rb_slice_equal(name->prefix, rb_slice_text(js->settings->bucket->prefix));
+}
+/** The time within which a leader begins to upload a change. */
+static inline uint64_t interval_of(const struct rb_js *js)
+{
+    return rb_or_default(js->settings->upload_interval_ns, 30 * (uint64_t)RB_SECOND_NS);
+}
+/** The records of a full object. */
+static inline uint64_t object_bytes_of(const struct rb_js *js)
+{
+    return rb_or_default(js->settings->object_bytes, 14u << 20);
+}
+/** True if the leader's command at `index` was applied or refused. */
+static inline bool is_settled(const struct rb_js_stream *stream, uint64_t index)
+{
+    return stream->group.applied >= index || !rb_js_group_busy(&stream->group);
+}
+
+/* remote.c */
+/** The caller has filled in the request but for its name and shard. A refusal ends it at once. */
+void rb_js_remote_call(struct rb_js *js, struct remote_call *call, const char *path);
+void rb_js_remote_cancel(struct rb_js *js, struct remote_call *call);
+/** Begins one more deletion. */
+void rb_js_deletes_add(struct rb_js *js, struct remote_deletes *deletes,
+                       const struct rb_js_object_name *name, struct rb_js_stream *stream);
+/** RB_ERR_BUSY, or the first error. */
+RB_MUST_CHECK enum rb_err rb_js_deletes_result(const struct remote_deletes *deletes);
+void rb_js_deletes_cancel(struct rb_js *js, struct remote_deletes *deletes);
+/** Sets its time, and uploader->index. */
+RB_MUST_CHECK bool rb_js_objects_propose(struct rb_js_uploader *uploader,
+                                         struct rb_command_objects command);
+/** Logs the text if it is new. */
+__attribute__((format(printf, 3, 4))) void
+rb_js_trouble_set(struct rb_js_stream *stream, enum rb_js_trouble trouble, const char *format, ...);
+void rb_js_trouble_clear(struct rb_js_stream *stream, enum rb_js_trouble trouble);
+/** The bytes of messages that the stream may still store on this server. */
+uint64_t rb_js_local_room(const struct rb_js_stream *stream);
+
+/* read.c */
+/** Takes the stream's blocks that have arrived. True: there are more. */
+bool rb_js_reads_step(struct rb_js_stream *stream, bool ticks);
+void rb_js_reads_stop(struct rb_js_stream *stream);
+/** Frees blocks; with `all`, the home ends. */
+void rb_js_blocks_trim(struct rb_js *js, bool all);
+
+/* upload.c */
+/** NULL: no memory, or the home has too many. */
+struct remote_upload *rb_js_upload_begin(struct rb_js_uploader *uploader, enum upload_kind kind);
+void rb_js_upload_end(struct rb_js_uploader *uploader, struct remote_upload *upload);
+/** Closes its open block. */
+void rb_js_upload_end_block(const struct rb_js_stream *stream, struct remote_upload *upload);
+/** The last upload of that kind; NULL: there is none. */
+struct remote_upload *rb_js_last_upload(const struct rb_js_uploader *uploader,
+                                        enum upload_kind kind);
+/** The last sequence in an object or in a tail that is built. */
+uint64_t rb_js_built_seq(const struct rb_js_uploader *uploader);
+/** About the bytes of the messages behind that. */
+uint64_t rb_js_tail_bytes(const struct rb_js_uploader *uploader);
+/** What the account may still upload. */
+uint64_t rb_js_remote_room(const struct rb_js_stream *stream);
+/** These steps return true if they want another at once. */
+bool rb_js_uploads_step(struct rb_js_uploader *uploader);
+
+/* manifest.c */
+bool rb_js_manifest_is_due(const struct rb_js_uploader *uploader);
+/** True if it is due, and waits at most for a tail that is being built. */
+bool rb_js_manifest_can_begin(const struct rb_js_uploader *uploader);
+bool rb_js_manifest_step(struct rb_js_uploader *uploader);
+/** Ends the one under way; the next one is due soon unless it was `committed`. */
+void rb_js_manifest_end(struct rb_js_uploader *uploader, bool committed);
+
+bool rb_js_prune_step(struct rb_js_uploader *uploader, bool ticks);
+void rb_js_delete_step(struct rb_js_uploader *uploader, bool ticks);
+void rb_js_delete_stop(struct rb_js_uploader *uploader);
+bool rb_js_recall_step(struct rb_js_uploader *uploader);
+
+/* garbage.c */
+void rb_js_garbage_step(struct rb_js *js);
+void rb_js_garbage_free(struct rb_js *js);

@@ -1,0 +1,251 @@
+"""One server with old messages in a bucket: they are served, limited, removed and brought back as if they were local."""
+
+import json
+import math
+import signal
+
+import pytest
+
+from harness import buckets, timing
+from harness.buckets import LOCAL, body_of, expect_messages, fill, holding, names, server_of, update, usage, wait_offloaded
+from harness.checks import until
+from harness.jetstream import Js, restart
+from harness.js_servers import error_of
+
+NONE_LOCAL = {LOCAL: "0"}
+
+
+@pytest.fixture
+def server(binary, folder, mock):
+    with server_of(binary, folder, mock) as running:
+        yield running
+
+
+@pytest.fixture
+def js(server):
+    with Js(server) as connected:
+        yield connected
+
+
+def offloaded(js, count=1000, size=1000, **config):
+    js.stream("S", metadata=NONE_LOCAL, **config)
+    fill(js, range(1, count + 1), size)
+    return wait_offloaded(js)
+
+
+def wait_freed(folder):
+    until("freed files", lambda: sum(path.stat().st_blocks * 512 for path in folder.rglob("*.seg")) < 1 << 20, not_yet=FileNotFoundError)
+
+
+@pytest.mark.parametrize("sig", [signal.SIGTERM, signal.SIGKILL], ids=["stop", "kill"])
+def test_old_messages_leave_the_disk(server, js, folder, mock, sig):
+    js.stream("S", metadata={LOCAL: "256KB"})
+    fill(js, range(1, 6001))
+    now = wait_offloaded(js, 256 << 10)
+    assert now["local_bytes"] >= 128 << 10 and now["remote_bytes"] >= 6000 * 1000, now
+    wait_freed(folder)
+    mock.down = True  # a start, an info and a publish need no download
+    restart(server, sig)
+    with Js(server) as again:
+        assert again.state("S")["messages"] == 6000
+        fill(again, [6001])
+        mock.down = False
+        expect_messages(again, range(1, 6002))
+        assert [seq for seq, _ in buckets.replay(again, 857, filter_subject="s.3")] == list(range(3, 6002, 7))
+
+
+def test_by_age(js):
+    js.stream("S", metadata={"ringbus.local_age": "1h"})
+    fill(js, range(1, 101))
+    assert wait_offloaded(js, math.inf)["local_bytes"] == js.state("S")["bytes"]
+    assert not error_of(update(js, metadata={"ringbus.local_age": "1ms"}))
+    wait_offloaded(js)
+    expect_messages(js, range(1, 101))
+
+
+@pytest.mark.parametrize("size", [1000, 900000])
+def test_a_get_takes_one_request(js, mock, size):
+    offloaded(js, 4000000 // size, size, allow_direct=True)
+    for seq, get in ((2, lambda: js.message("S", 2)["data"]), (4000000 // size, lambda: js.request("$JS.API.DIRECT.GET.S", json.dumps({"seq": seq})).body.decode())):
+        mock.reset_counts()
+        assert get() == body_of(seq, size)
+        assert mock.counts["GET"] <= 1 and mock.sent_bytes <= size + (1 << 20)
+
+
+def test_compression(js, mock):
+    assert offloaded(js, compression="s2")["remote_bytes"] < 100000
+    expect_messages(js, range(1, 1001))
+
+
+@pytest.mark.parametrize("config, words", [
+    ({"storage": "memory"}, "needs file storage"), ({"retention": "workqueue"}, "needs limits retention"),
+    ({"retention": "interest"}, "needs limits retention"), ({"metadata": {LOCAL: "10 apples"}}, "must be a size"),
+    ({"metadata": {LOCAL: "-1"}}, "must be a size"), ({"metadata": {LOCAL: "9999999EB"}}, "must be a size"),
+    ({"metadata": {"ringbus.local_age": "0s"}}, "must be a positive duration")])
+def test_refusals(js, config, words):
+    error = js.raw("STREAM.CREATE.S", {"name": "S", "metadata": NONE_LOCAL, **config})["error"]
+    assert "ringbus.local_" in error["description"] and words in error["description"]
+
+
+def test_on_and_off(server, js, mock):
+    js.stream("S")
+    fill(js, range(1, 3001))
+    assert js.raw("STREAM.MSG.DELETE.S", {"seq": 9})["success"]
+    seqs = [seq for seq in range(1, 3001) if seq != 9]
+    for _ in range(2):
+        assert not error_of(update(js, metadata=NONE_LOCAL))
+        wait_offloaded(js)
+        assert not error_of(update(js, metadata={}))
+        until("an empty bucket", lambda: not names(mock) and "object_storage" not in buckets.info(js))
+    mock.down = True
+    restart(server)
+    with Js(server) as again:
+        expect_messages(again, seqs)
+
+
+def test_off_is_refused_without_space(binary, folder, mock):
+    with server_of(binary, folder, mock, "max_file_store: 2M") as server, Js(server) as js:
+        offloaded(js, 5000, max_bytes=1 << 30)
+        assert "insufficient storage resources to bring back" in update(js, metadata={}, max_bytes=-1)["error"]["description"]
+        expect_messages(js, range(1, 5001))
+
+
+# ---------------------------------------------------------------- gone means gone
+
+def test_limits_and_purges_free_the_bucket(js, mock):
+    js.stream("S", metadata=NONE_LOCAL, max_msgs=1000)
+    for first in range(1, 3001, 500):
+        fill(js, range(first, first + 500))
+        wait_offloaded(js)
+    until("deleted objects", lambda: not holding(mock, "<1>") and not holding(mock, "<1500>"))
+    assert js.raw("STREAM.PURGE.S", {"keep": 20})["purged"] == 980
+    until("a rewritten object", lambda: buckets.stored_bytes(mock) < 50000)
+    expect_messages(js, range(2981, 3001))
+    assert js.raw("STREAM.PURGE.S")["success"]
+    until("no objects", lambda: not names(mock, "objects"))
+    assert js.raw("STREAM.DELETE.S")["success"]
+    until("an empty bucket", lambda: not names(mock))
+
+
+def test_sparse_objects_are_rewritten(js, mock):
+    offloaded(js, 1400)
+    for subject in range(1, 7):
+        assert js.raw("STREAM.PURGE.S", {"filter": "s.%d" % subject})["purged"] == 200
+    until("rewritten objects", lambda: buckets.stored_bytes(mock) < 2 * 200 * 1100)
+    expect_messages(js, range(7, 1401, 7))
+
+
+def test_small_objects_are_merged(js, mock):
+    js.stream("S", metadata=NONE_LOCAL)
+    for seq in range(1, 13):
+        fill(js, [seq])
+        wait_offloaded(js)
+    until("few objects", lambda: len(names(mock, "objects")) < 8)
+    expect_messages(js, range(1, 13))
+
+
+def test_an_erased_message_leaves_the_bucket(js, mock):
+    offloaded(js)
+    assert holding(mock, "<500>") and js.raw("STREAM.MSG.DELETE.S", {"seq": 500})["success"]
+    until("the erasure", lambda: not holding(mock, "<500>"))
+    expect_messages(js, [seq for seq in range(1, 1001) if seq != 500])
+
+
+def test_an_erasure_during_the_upload(js, mock):
+    js.stream("S")
+    fill(js, range(1, 11))
+    mock.fail("hold", verb="PUT", name="objects/")
+    assert not error_of(update(js, metadata=NONE_LOCAL))
+    until("an upload", lambda: [one for one in list(mock.requests) if "objects/" in one.name])
+    assert js.raw("STREAM.MSG.DELETE.S", {"seq": 5})["success"]
+    mock.release()
+    wait_offloaded(js)
+    until("the erasure", lambda: holding(mock, "<4>") and not holding(mock, "<5>"))
+
+
+def test_a_deletion_outlasts_an_outage_and_a_kill(server, js, mock):
+    offloaded(js)
+    mock.objects[stranger := names(mock, "objects")[0][:-1] + "x"] = b"not of this stream"
+    mock.down = True
+    assert js.raw("STREAM.DELETE.S")["success"]
+    restart(server)
+    mock.down = False
+    until("the deletion", lambda: names(mock, "objects") == [stranger] and not names(mock, "manifests"))
+
+
+def test_an_upload_without_a_command_is_deleted(server, js, mock):
+    js.stream("S")
+    fill(js, range(1, 11))
+    lost = mock.fail("lose", math.inf, "PUT", "objects/")
+    assert not error_of(update(js, metadata=NONE_LOCAL))
+    orphan, = until("an upload", lambda: names(mock, "objects"))
+    server.stop(signal.SIGKILL)
+    lost.count = 0
+    server.start()
+    until("the deletion", lambda: orphan not in mock.objects and holding(mock, "<10>"))
+
+
+def test_encryption(binary, folder, mock):
+    with server_of(binary, folder, mock) as server, Js(server) as js:
+        offloaded(js)
+    with server_of(binary, folder, mock, 'key: "of the disk"', key="of the bucket") as server, Js(server) as js:
+        until("encrypted objects", lambda: not holding(mock, "xxxxxxxx") and not holding(mock, "retention"))
+        expect_messages(js, range(1, 1001))
+    with server_of(binary, folder, mock, 'key: "of the disk"', key="another") as server, Js(server) as js:
+        assert "cannot be read now" in js.raw("STREAM.MSG.GET.S", {"seq": 1})["error"]["description"]
+        server.wait_log("is encrypted with another key")
+
+
+# ---------------------------------------------------------------- faults
+
+def test_readers_wait_for_the_bucket(js, mock):
+    offloaded(js)
+    js.consumer("S", "C", ack_policy="none")
+    fault = mock.fail("AccessDenied", math.inf)
+    pull = js.begin("S", "C", {"batch": 1100})
+    fill(js, range(1001, 1101))
+    assert "cannot be read now" in js.raw("STREAM.MSG.GET.S", {"seq": 1}, seconds=timing.LIMIT)["error"]["description"]
+    assert js.message("S", 1100)["data"] == body_of(1100) and usage(js)["lag_messages"] == 100 and not js.came(pull)
+    fault.count = 0
+    assert [one.body.decode() for one in js.collect(pull, 1100, timing.LIMIT)] == [body_of(seq) for seq in range(1, 1101)]
+    wait_offloaded(js)
+
+
+def test_a_missing_object_is_named_and_awaited(server, js, mock):
+    js.stream("S")
+    fill(js, range(1, 101))
+    assert not error_of(update(js, metadata=NONE_LOCAL))
+    wait_offloaded(js)
+    name, = names(mock, "objects")
+    kept = mock.objects.pop(name)
+    js.consumer("S", "C", ack_policy="none")
+    pull = js.begin("S", "C", {"batch": 100})
+    server.wait_log('messages 1 to 100 cannot be read: object "%s" is missing' % name)
+    mock.objects[name] = kept
+    assert len(js.collect(pull, 100, timing.LIMIT)) == 100
+
+
+def test_damage_costs_one_block(server, js, mock):
+    js.stream("S")
+    fill(js, range(1, 1001))
+    assert not error_of(update(js, metadata=NONE_LOCAL))
+    wait_offloaded(js)
+    name, = names(mock, "objects")
+    mock.damage(name, 100)
+    assert js.raw("STREAM.MSG.GET.S", {"seq": 1})["error"]["description"] == "message is damaged"
+    server.wait_log('messages 1 to 509 cannot be read: object "%s" is damaged' % name)
+    assert js.message("S", 510)["data"] == body_of(510)
+
+
+def test_lost_checkpoints_delete_nothing(binary, folder, mock):
+    with server_of(binary, folder, mock) as server, Js(server) as js:
+        js.stream("S", metadata={LOCAL: "128KB"})
+        fill(js, range(1, 6001))
+        wait_offloaded(js, 128 << 10)
+        wait_freed(folder)
+    before = names(mock, "objects")
+    for path in folder.rglob("?.ckpt"):
+        path.write_bytes(bytes(path.stat().st_size))
+    with server_of(binary, folder, mock) as server, Js(server) as js:
+        assert "--export-store" in js.raw("STREAM.INFO.S")["error"]["description"]
+    assert names(mock, "objects") == before

@@ -1,0 +1,100 @@
+"""Streams with old messages in a bucket: what the tests of features/objects share."""
+
+import json
+import time
+
+from harness import timing
+from harness.checks import until
+from harness.js_servers import error_of
+from harness.server import Server
+
+LOCAL = "ringbus.local_bytes"
+BATCH = 200
+
+
+def block(bucket, **options):
+    return bucket.block(**{"prefix": "prod", "upload_interval": "100ms", **options})
+
+
+def server_of(binary, store, bucket, settings="max_file_store: 4G", more="", **options):
+    """`options`: of the object_storage block."""
+    return Server(binary, name="n", config='%s\njetstream { store_dir: "%s", %s\n%s }' % (more, store, settings, block(bucket, **options)))
+
+
+def body_of(seq, size=1000):
+    return ("<%d>" % seq).ljust(size, "x")
+
+
+def fill(js, seqs, size=1000, subject=lambda seq: "s.%d" % (seq % 7)):
+    """Publishes to the stream S, which must give each message its number."""
+    seqs = list(seqs)
+    for at in range(0, len(seqs), BATCH):
+        inbox, part = js.inbox(), seqs[at:at + BATCH]
+        for seq in part:
+            js.publish(subject(seq), body_of(seq, size), reply=inbox)
+        acks = [json.loads(one.body) for one in js.collect(inbox, len(part), timing.LIMIT)]
+        assert [ack.get("seq") for ack in acks] == part, [ack for ack in acks if "error" in ack][:1]
+
+
+def info(js, stream="S"):
+    answer = js.raw("STREAM.INFO." + stream)
+    assert not error_of(answer), answer
+    return answer
+
+
+def usage(js, stream="S"):
+    return info(js, stream)["object_storage"]
+
+
+def update(js, stream="S", **changes):
+    return js.raw("STREAM.UPDATE." + stream, {**info(js, stream)["config"], **changes})
+
+
+def wait_offloaded(js, local_bytes=0, stream="S"):
+    """Until all is uploaded, and at most so much is on the disk."""
+    def done():
+        now = usage(js, stream)
+        assert now["lag_messages"] == 0 and now["local_bytes"] <= local_bytes, now
+        return now
+    return until("the upload", done)
+
+
+def replay(js, count, stream="S", **config):
+    """The sequences and bodies that a new consumer delivers."""
+    js.consumer(stream, "replay", ack_policy="none", **config)
+    found = []
+    while len(found) < count:
+        want = min(BATCH, count - len(found))
+        part = js.fetch(stream, "replay", {"batch": want}, want, timing.LIMIT)
+        assert len(part) == want, "%d of %d messages" % (len(found) + len(part), count)
+        found += [(int(one.reply.split(".")[5]), one.body.decode()) for one in part]
+    assert js.about(stream, "replay")["num_pending"] == 0
+    assert js.raw("CONSUMER.DELETE.%s.replay" % stream)["success"]
+    return found
+
+
+def expect_messages(js, seqs, size=1000):
+    found = replay(js, len(seqs))
+    assert [seq for seq, _ in found] == list(seqs)
+    assert not [seq for seq, body in found if body != body_of(seq, size)]
+
+
+def names(mock, kind="", prefix="prod"):
+    """`kind`: "objects" or "manifests"."""
+    return sorted(name for name in list(mock.objects) if name.startswith("%s/%s" % (prefix, kind)))
+
+
+def holding(mock, text):
+    return [name for name, body in dict(mock.objects).items() if text.encode() in body]
+
+
+def stored_bytes(mock, prefix="prod"):
+    return sum(len(body) for name, body in dict(mock.objects).items() if name.startswith(prefix + "/objects/"))
+
+
+def wait_manifest(mock, js, prefix="prod"):
+    """Until the bucket has just one manifest, of a time after this call."""
+    now = "%016x" % time.time_ns()
+    js.consumer("S", "change", ack_policy="none")
+    assert js.raw("CONSUMER.DELETE.S.change")["success"]
+    return until("a manifest", lambda: len(found := names(mock, "manifests", prefix)) == 1 and found[0].split("/")[-1] > now and found[0])
