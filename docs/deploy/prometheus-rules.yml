@@ -55,6 +55,17 @@ groups:
         expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="stream_full"})
         for: 2m
         annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} is full, and refuses messages"}
+      - alert: RingbusBucketFailing
+        expr: max by (job, instance, severity) (ringbus_finding{kind="bucket_failing"})
+        for: 2m
+        annotations: {summary: "{{ $labels.instance }} cannot use its object storage"}
+      - alert: RingbusObjectsUnreadable
+        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="objects_unreadable"})
+        annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} cannot read old messages"}
+      - alert: RingbusObjectsHeldUp
+        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="objects_held_up"})
+        for: 5m
+        annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} cannot upload, recall or delete objects"}
       - alert: RingbusOriginDead
         expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="origin_dead"})
         for: 2m

@@ -79,9 +79,8 @@ static void frame(struct rb_js_archiver *archiver, bool rest)
     }
 }
 
-static void make_begin(struct rb_js_archiver *archiver)
+void rb_js_archiver_put_state(struct rb_js_archiver *archiver, uint64_t time_ns)
 {
-    struct rb_js_stream *stream = archiver->stream;
     uint8_t head[RB_S2_HEAD_BYTES];
     struct rb_writer out = rb_writer_over(head, sizeof(head));
     struct rb_out state;
@@ -90,26 +89,30 @@ static void make_begin(struct rb_js_archiver *archiver)
     rb_out_init(&state, archiver->raw.budget);
     rb_js_write_state_of(&state, &archiver->state, archiver->consumer_count);
     rb_archive_begin(&archiver->raw);
-    rb_archive_put(&archiver->raw,
-                   &(struct rb_archive_entry){ .name = RB_S("state.json"),
-                                               .payload = rb_out_slice(&state),
-                                               .time_ns = (int64_t)stream->account->js->wall_ns });
+    rb_archive_put(&archiver->raw, &(struct rb_archive_entry){ .name = RB_S("state.json"),
+                                                               .payload = rb_out_slice(&state),
+                                                               .time_ns = (int64_t)time_ns });
     archiver->raw.failed = archiver->raw.failed || state.failed;
     rb_out_deinit(&state);
 }
 
+void rb_js_archiver_put_consumer(struct rb_out *out, struct rb_slice name, struct rb_slice json,
+                                 uint64_t created_ns)
+{
+    char path[RB_JS_NAME_MAX + 16];
+    (void)snprintf(path, sizeof(path), "consumers/%.*s", RB_S_ARG(name));
+    rb_archive_put(out, &(struct rb_archive_entry){ .name = rb_slice_text(path),
+                                                    .payload = json,
+                                                    .time_ns = (int64_t)created_ns });
+}
+
 static void make_consumer(struct rb_js_archiver *archiver, const struct rb_js_consumer *consumer)
 {
-    char name[RB_JS_NAME_MAX + 16];
-    struct rb_out text;
-    int len = snprintf(name, sizeof(name), "consumers/%.*s", RB_S_ARG(consumer->name));
-    rb_out_init(&text, archiver->raw.budget);
+    struct rb_out text = { .budget = archiver->raw.budget };
     rb_js_consumer_write_archived(&text, consumer, archiver->state.last_seq);
     archiver->consumer_count++;
-    rb_archive_put(&archiver->consumers,
-                   &(struct rb_archive_entry){ .name = rb_slice_of(name, (size_t)len),
-                                               .payload = rb_out_slice(&text),
-                                               .time_ns = (int64_t)consumer->created_ns });
+    rb_js_archiver_put_consumer(&archiver->consumers, consumer->name, rb_out_slice(&text),
+                                consumer->created_ns);
     archiver->raw.failed = archiver->raw.failed || text.failed || archiver->consumers.failed;
     rb_out_deinit(&text);
 }
@@ -127,7 +130,7 @@ static void collect_consumers(struct rb_js_archiver *archiver)
         const struct rb_js_consumer *consumer = rb_js_consumer_after(
             archiver->stream, rb_slice_of(archiver->consumer, archiver->consumer_len));
         if (consumer == NULL || archiver->no_consumers) {
-            make_begin(archiver);
+            rb_js_archiver_put_state(archiver, archiver->stream->account->js->wall_ns);
             archiver->phase = RB_JS_ARCHIVER_COPIES;
             return;
         }
@@ -156,7 +159,13 @@ static void copy_consumers(struct rb_js_archiver *archiver, size_t bytes)
     }
 }
 
-static void make_message(struct rb_js_archiver *archiver, const struct rb_message *message)
+void rb_js_archiver_put_end(struct rb_js_archiver *archiver)
+{
+    rb_archive_end(&archiver->raw);
+    frame(archiver, true);
+}
+
+void rb_js_archiver_put_message(struct rb_js_archiver *archiver, const struct rb_message *message)
 {
     const struct rb_slice payload = message->payload;
     rb_archive_put(&archiver->raw, &(struct rb_archive_entry){
@@ -184,15 +193,14 @@ static enum rb_js_archived make_messages(struct rb_js_archiver *archiver, size_t
             return RB_JS_ARCHIVED_LOST;
         }
         if (err == RB_ERR_MISSING) {
-            rb_archive_end(&archiver->raw);
-            frame(archiver, true);
+            rb_js_archiver_put_end(archiver);
             return RB_JS_ARCHIVED_ALL;
         }
         if (err == RB_ERR_BUSY) {
             return RB_JS_ARCHIVED_WAITS;
         }
         if (err == RB_OK) {
-            make_message(archiver, &message);
+            rb_js_archiver_put_message(archiver, &message);
         } else {
             rb_js_left_out_add(&archiver->left_out, message.seq);
         }

@@ -63,6 +63,14 @@ void rb_js_archiver_deinit(struct rb_js_archiver *archiver);
 enum rb_js_archived rb_js_archiver_make(struct rb_js_archiver *archiver, size_t bytes,
                                         struct rb_msgstore_wait *wait);
 
+/* The parts of an archive, in their order, for a caller without a stream. Its archiver is zeroed, but for `state` and
+ * `consumer_count`, and its consumers go to `raw`. */
+void rb_js_archiver_put_state(struct rb_js_archiver *archiver, uint64_t time_ns);
+void rb_js_archiver_put_consumer(struct rb_out *out, struct rb_slice name, struct rb_slice json,
+                                 uint64_t created_ns);
+void rb_js_archiver_put_message(struct rb_js_archiver *archiver, const struct rb_message *message);
+void rb_js_archiver_put_end(struct rb_js_archiver *archiver);
+
 void rb_js_left_out_add(struct rb_js_left_out *left_out, uint64_t seq);
 /** Writes "2 damaged messages: 7, 9", and returns `out`. */
 const char *rb_js_left_out_text(const struct rb_js_left_out *left_out,

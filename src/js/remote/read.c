@@ -32,6 +32,7 @@ struct cached_block {
     struct rb_js_object_name name; /* without its prefix */
     struct rb_js_block_place place;
     bool needs_key;
+    bool is_outage;    /* its last failure was not the object's */
     bool is_read;      /* a reader has had a message of it */
     bool has_followed; /* invariant 4 is done for it */
     uint32_t ahead;    /* blocks that were read ahead of it */
@@ -273,15 +274,15 @@ static void take_block(struct rb_js_stream *stream, struct cached_block *block)
         discard_block(js, block); /* its readers find the object that has replaced it */
         return;
     }
-    const bool is_outage = err == RB_ERR_IO || err == RB_ERR_MEMORY;
-    if (block->failures++ == 0 && !is_outage && request_block(js, block, object)) {
+    block->is_outage = err == RB_ERR_IO || err == RB_ERR_MEMORY;
+    if (block->failures++ == 0 && !block->is_outage && request_block(js, block, object)) {
         return;
     }
     block->state = err == RB_ERR_CORRUPT ? CACHED_DAMAGED : CACHED_FAILED;
     block->retry_ns = js->now_ns + rb_min(block->failures * REMOTE_TICK_NS / 2, RETRY_NS_MAX);
     give_bytes(js, block);
     count_cost(js, block);
-    if (!is_outage) {
+    if (!block->is_outage) {
         report_unreadable(stream, block, object, err);
     }
 }
@@ -396,10 +397,11 @@ static void use_block(struct rb_js_stream *stream, struct cached_block *block)
     }
 }
 
-/* For a reader that cannot have its message now. An inspection gives it up. */
-static enum rb_err fail_reader(const struct rb_js *js, enum rb_msgstore_reading reading)
+/* For a reader that cannot have its message now. An inspection gives it up, unless that is for an outage. */
+static enum rb_err fail_reader(const struct rb_js *js, enum rb_msgstore_reading reading,
+                               bool is_outage)
 {
-    return js->homes->options.inspects                            ? RB_ERR_CORRUPT
+    return js->homes->options.inspects && !is_outage              ? RB_ERR_CORRUPT
            : reading == RB_READS_BATCH || reading == RB_READS_ONE ? RB_ERR_IO
                                                                   : RB_ERR_BUSY;
 }
@@ -414,8 +416,7 @@ static enum rb_err load_block(struct rb_js_stream *stream, uint64_t seq,
         return RB_ERR_CORRUPT;
     }
     if (*block != NULL && is_same_object(&(*block)->name, object)) {
-        return js->now_ns < (*block)->retry_ns || js->homes->options.inspects
-                   ? fail_reader(js, reading)
+        return js->now_ns < (*block)->retry_ns     ? fail_reader(js, reading, (*block)->is_outage)
                : request_block(js, *block, object) ? RB_OK
                                                    : RB_ERR_BUSY;
     }
@@ -446,7 +447,7 @@ enum rb_err rb_js_remote_get(void *owner, uint64_t seq, enum rb_msgstore_reading
         rb_js_remote_review(stream);
         const enum rb_err err = reading == RB_READS_CACHE ? RB_ERR_BUSY
                                 : js_of(stream)->settings->bucket == NULL || !stream->uses_bucket
-                                    ? fail_reader(js_of(stream), reading)
+                                    ? fail_reader(js_of(stream), reading, false)
                                     : load_block(stream, seq, reading, &block);
         if (err != RB_OK) {
             return err;

@@ -14,7 +14,6 @@
 
 /** What keeps a stream from using the bucket, beside an outage. */
 enum rb_js_trouble {
-    RB_JS_TROUBLE_NONE,
     RB_JS_TROUBLE_NO_BUCKET, /* the server has no object storage */
     RB_JS_TROUBLE_LIMIT,     /* the account's max_remote is used up */
     RB_JS_TROUBLE_OBJECT,    /* one is missing, damaged, or has another key */

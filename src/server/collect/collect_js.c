@@ -3,6 +3,7 @@
 
 #include "base/steps.h"
 #include "js/meta/assignment.h"
+#include "js/remote/remote.h"
 #include "js/request/documents.h"
 #include "js/source/source.h"
 #include "js/replica/replica.h"
@@ -164,6 +165,24 @@ static void copy_replica(struct rb_report *report, const struct rb_js_stream *st
     }
 }
 
+static void copy_bucket_use(struct rb_report *report, const struct rb_js_stream *stream,
+                            struct rb_report_stream *to)
+{
+    _Static_assert(RB_REPORT_TROUBLES == RB_JS_TROUBLES, "one text for each");
+    struct rb_js_remote_status status;
+    to->local_bytes = stream->usage.bytes;
+    to->uses_bucket = rb_js_remote_status(stream, &status);
+    if (!to->uses_bucket) {
+        return;
+    }
+    to->remote_bytes = status.remote_bytes;
+    to->upload_lag_messages = status.lag_messages;
+    to->upload_lag_s = status.lag_ns / RB_SECOND_NS;
+    for (uint32_t i = 0; i < RB_JS_TROUBLES; i++) {
+        to->troubles[i] = rb_report_text(report, rb_slice_text(status.troubles[i]));
+    }
+}
+
 static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
                         struct rb_report_stream *to)
 {
@@ -179,6 +198,7 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
         .consumer_count = stream->consumer_count,
         .max_messages = stream->config->max_msgs,
         .max_bytes = stream->config->max_bytes,
+        .max_local_bytes = stream->usage.reserved_bytes,
         .discards_new = stream->config->discard == RB_JS_DISCARD_NEW && !stream->config->sealed,
         .in_memory = stream->config->storage == RB_JS_MEMORY,
     };
@@ -206,6 +226,7 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
     to->last_seq = state.last_seq;
     to->subject_count = state.subjects;
     copy_origins(report, stream, to);
+    copy_bucket_use(report, stream, to);
     if (documents) {
         struct rb_out out;
         rb_out_init(&out, js->budget);

@@ -132,7 +132,9 @@ struct rb_jetstream_totals {
     uint64_t disk_full_until_ns;                     /* after a refusal */
     bool disk_full, lacks_memory;                    /* it refuses growth */
     uint64_t missing_homes;                          /* as bits */
-    char progress[RB_JETSTREAM_PROGRESS_MAX];        /* of a long start; else empty */
+    bool has_bucket;
+    struct rb_bucket_status bucket;
+    char progress[RB_JETSTREAM_PROGRESS_MAX]; /* of a long start; else empty */
 };
 /** Appends to the text in `out` that an edge has not reached its hub yet, if so. `jetstream` may be NULL. */
 void rb_jetstream_missing_hub(const struct rb_jetstream *jetstream, char *out, size_t cap);
@@ -162,7 +164,8 @@ bool rb_jetstream_take_progress(struct rb_jetstream *jetstream,
  */
 int rb_jetstream_check_store(const struct rb_config *config, const char *directory, FILE *out,
                              char error[RB_JETSTREAM_ERROR_MAX]);
-/** The same for a store of ringbus, and writes a backup of each stream into `target`, which is new or empty. */
+/** The same for a store of ringbus, and writes a backup of each stream into `target`, which is new or empty.
+ * `directory` may also be RB_EXPORT_BUCKET (jetstream_export.h). */
 int rb_jetstream_export_store(const struct rb_config *config, const char *directory,
                               const char *target, FILE *out, char error[RB_JETSTREAM_ERROR_MAX]);
 

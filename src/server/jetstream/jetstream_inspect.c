@@ -22,6 +22,7 @@
 #include "core/client/client.h"
 #include "js/home/home.h"
 #include "js/takeover/takeover.h"
+#include "server/jetstream/jetstream_bucket.h"
 #include "server/jetstream/jetstream_inside.h"
 #include "storage/crypt/convert.h"
 #include "storage/crypt/crypt.h"
@@ -113,6 +114,10 @@ static void no_msg(void *ctx, uint32_t shard, uint32_t account, const struct rb_
 
 static void no_interest(void *ctx, uint64_t shards, uint32_t account,
                         const struct rb_interest_notice *notice)
+{
+}
+
+static void no_wake(void *ctx, uint32_t shard)
 {
 }
 
@@ -212,7 +217,12 @@ bool rb_inspection_turn(struct rb_inspection *in, const struct rb_js_stream *str
                    RB_S_ARG(stream->account->ledger->name), RB_S_ARG(stream->name), seq,
                    state.last_seq);
     }
-    return disk_works(in);
+    struct rb_bucket_status status = { 0 };
+    if (in->settings.bucket != NULL) {
+        rb_bucket_status(in->settings.bucket, &status);
+    }
+    return disk_works(in) && (status.failing_ns < RB_BUCKET_TRY_NS / 2 ||
+                              fail_inspection(in, "object_storage: %s", status.why));
 }
 
 /* ---- one home ---- */
@@ -424,11 +434,18 @@ bool rb_inspection_run(const struct rb_inspection_options *options,
                    exists(options->directory, ".homes") ? "/.homes" : "");
     rb_env_init_system(&in->env);
     rb_account_table_init(&in->accounts);
-    bool good = lock_inspected(in, &lock_fd) && take_keys(in) && init_core(in);
+    const struct rb_jetstream_bucket_options bucket = { .config = options->config,
+                                                        .log = options->progress,
+                                                        .wake = no_wake };
+    bool good = lock_inspected(in, &lock_fd) && take_keys(in) &&
+                (!options->reads_bucket ||
+                 rb_jetstream_open_bucket(&bucket, &in->settings.bucket, error) == RB_OK) &&
+                init_core(in);
     if (good) {
         good = inspect_homes(in, lock_fd);
         rb_core_deinit(&in->core);
     }
+    rb_s3_destroy(in->settings.bucket);
     rb_account_table_deinit(&in->accounts);
     rb_seal_keys_deinit(&in->keys);
     if (lock_fd >= 0) {

@@ -18,6 +18,7 @@ struct rb_inspection_options {
     const char *scratch;            /* directory for a temporary file */
     struct rb_log *report;          /* gets each finding; damage as an error */
     struct rb_log *progress;
+    bool reads_bucket; /* the configuration's, if it has one */
     /** Called for each stream that has a store, also one that is offline. False: `error` ends the inspection. */
     bool (*visit)(void *ctx, struct rb_inspection *inspection, struct rb_js_stream *stream,
                   char error[RB_JETSTREAM_ERROR_MAX]);

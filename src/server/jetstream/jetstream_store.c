@@ -385,6 +385,10 @@ void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_pol
         .messages = count_of(&shared->messages),
     };
     rb_jetstream_view_meta(jetstream, &ret_view->meta);
+    ret_view->has_bucket = jetstream->settings.bucket != NULL;
+    if (ret_view->has_bucket) {
+        rb_bucket_status(jetstream->settings.bucket, &ret_view->bucket);
+    }
     if (!rb_jetstream_ready(jetstream)) {
         struct rb_jetstream *locked = (struct rb_jetstream *)(uintptr_t)jetstream;
         pthread_mutex_lock(&locked->lock);

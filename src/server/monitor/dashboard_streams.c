@@ -65,6 +65,9 @@ static void fill_stream(const struct rb_monitor_view *view, const union rb_table
     rb_row_text(row, "storage", stream->in_memory ? RB_S("memory") : RB_S("file"));
     rb_row_number(row, "messages", stream->messages);
     rb_row_number(row, "bytes", stream->bytes);
+    rb_row_number(row, "local_bytes", stream->uses_bucket ? stream->local_bytes : stream->bytes);
+    rb_row_number(row, "remote_bytes", stream->remote_bytes);
+    rb_row_number(row, "upload_lag", stream->upload_lag_messages);
     rb_row_number(row, "consumers", stream->consumer_count);
     rb_row_number(row, "last_seq", stream->last_seq);
     rb_row_number(row, "delivered", delivered);

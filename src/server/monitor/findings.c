@@ -12,7 +12,8 @@
 /* Tools that renew certificates do so 30 days before their end. */
 #define CERTIFICATE_NEAR_S (21 * 86400)
 #define REPLICA_GAP 4u
-#define NEAR_TENTHS 9                     /* of a disk or a limit */
+#define BUCKET_FAILING_NS UINT64_C(2000000000) /* a few retries are normal */
+#define NEAR_TENTHS 9                          /* of a disk or a limit */
 #define SAMPLE_BYTES (UINT64_C(64) << 20) /* so many stored bytes show what files take for them */
 
 static const struct {
@@ -39,6 +40,11 @@ static const struct {
                                     "messages, or restore the stream." },
     [RB_FINDING_STREAM_FULL] = { "stream_full", "Raise the limit, let consumers or a purge remove "
                                                 "messages, or set discard to old." },
+    [RB_FINDING_BUCKET_FAILING] = { "bucket_failing",
+                                    "Check the endpoint, the bucket and the credentials. Meanwhile "
+                                    "readers of old messages wait, and the disk fills." },
+    [RB_FINDING_OBJECTS_UNREADABLE] = { "objects_unreadable", NULL },
+    [RB_FINDING_OBJECTS_HELD_UP] = { "objects_held_up", NULL },
     [RB_FINDING_ORIGIN_DEAD] = { "origin_dead",
                                  "Check that the origin exists and has a leader, and the links, "
                                  "imports and permissions on the way to it." },
@@ -274,12 +280,13 @@ static void count_disk_user(void *ctx, const struct rb_report_js_item *place)
     if (stream->absent || stream->in_memory) {
         return;
     }
-    if (users->largest.stream == NULL || stream->bytes > users->largest.stream->bytes) {
+    if (users->largest.stream == NULL || stream->local_bytes > users->largest.stream->local_bytes) {
         users->largest = *place;
     }
-    if (stream->max_bytes > (int64_t)stream->bytes) {
-        users->unused_bytes = rb_min(
-            users->unused_bytes + (uint64_t)stream->max_bytes - stream->bytes, INT64_MAX / 2);
+    if (stream->max_local_bytes > (int64_t)stream->local_bytes) {
+        users->unused_bytes =
+            rb_min(users->unused_bytes + (uint64_t)stream->max_local_bytes - stream->local_bytes,
+                   INT64_MAX / 2);
     }
 }
 
@@ -292,7 +299,7 @@ static void give_full_disk(const struct rb_monitor_view *view,
     if (largest->stream != NULL) {
         (void)snprintf(user, sizeof(user), "; the largest stream is %.*s of account %.*s, with %s",
                        RB_S_ARG(largest->stream->name), RB_S_ARG(largest->account),
-                       rb_text_bytes((int64_t)largest->stream->bytes, bytes));
+                       rb_text_bytes((int64_t)largest->stream->local_bytes, bytes));
     }
     finding.advice = "Purge or delete streams, or enlarge the disk. The server resumes by itself.";
     rb_finding_give(sink, finding, "no space left on the disk%s%s%s",
@@ -433,6 +440,10 @@ void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sin
     find_shortages(view, sink);
     find_near_limits(view, sink);
     find_bad_storage(view, sink);
+    if (view->jetstream.bucket.failing_ns >= BUCKET_FAILING_NS) {
+        rb_finding_give(sink, about(RB_FINDING_BUCKET_FAILING, ""), "object storage fails: %s",
+                        view->jetstream.bucket.why);
+    }
     find_lost_servers(&view->jetstream.meta, sink);
     find_old_servers(&view->jetstream.meta, sink);
     rb_report_each_stream(view->report, visit_stream, &(struct finding_walk){ view, sink });

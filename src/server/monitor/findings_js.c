@@ -1,4 +1,5 @@
 /* findings_js.c - the findings about single streams and consumers. */
+#include "js/remote/remote.h"
 #include "server/monitor/findings.h"
 
 #include <stdio.h>
@@ -131,6 +132,37 @@ static void find_late_followers(const struct rb_report_js_item *place,
     }
 }
 
+static void find_bucket_troubles(const struct rb_report_js_item *place,
+                                 const struct rb_finding_sink *sink)
+{
+    static const struct {
+        enum rb_finding_kind kind;
+        const char *about, *advice;
+    } troubles[RB_JS_TROUBLES] = {
+        [RB_JS_TROUBLE_NO_BUCKET] = { RB_FINDING_OBJECTS_UNREADABLE, "object_storage",
+                                      "Add the block to this server's configuration, and restart "
+                                      "it." },
+        [RB_JS_TROUBLE_OBJECT] = { RB_FINDING_OBJECTS_UNREADABLE, "object",
+                                   "Check the bucket's name and the key, put the object back, or "
+                                   "remove those messages from the stream." },
+        [RB_JS_TROUBLE_LIMIT] = { RB_FINDING_OBJECTS_HELD_UP, "max_remote",
+                                  "Raise the account's max_remote, or remove messages." },
+        [RB_JS_TROUBLE_RECALL] = { RB_FINDING_OBJECTS_HELD_UP, "recall",
+                                   "Remove the cause, or give the stream a local limit again." },
+        [RB_JS_TROUBLE_FOREIGN] = { RB_FINDING_OBJECTS_HELD_UP, "manifest",
+                                    "Export that manifest if you need its messages, and then "
+                                    "remove it (object-storage.md)." },
+    };
+    for (uint32_t i = 0; i < RB_JS_TROUBLES; i++) {
+        if (place->stream->troubles[i].len > 0) {
+            struct rb_finding finding = at(troubles[i].kind, place);
+            finding.about = rb_slice_text(troubles[i].about);
+            finding.advice = troubles[i].advice;
+            rb_finding_give(sink, finding, "%.*s", RB_S_ARG(place->stream->troubles[i]));
+        }
+    }
+}
+
 void rb_findings_of_stream(const struct rb_monitor_view *view,
                            const struct rb_report_js_item *place,
                            const struct rb_finding_sink *sink)
@@ -140,6 +172,7 @@ void rb_findings_of_stream(const struct rb_monitor_view *view,
         return;
     }
     find_unserved(view, place, sink);
+    find_bucket_troubles(place, sink);
     if (place->stream->leads) {
         if (place->stream->discards_new) {
             find_full(place, sink);

@@ -38,3 +38,5 @@ void rb_metrics_js(const struct rb_monitor_view *view, struct rb_out *out);
 void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_out *out);
 /** ringbus_throttled_*: who waits for publish rate limits. */
 void rb_metrics_throttles(const struct rb_monitor_view *view, struct rb_out *out);
+/** ringbus_bucket_*, and the local and remote bytes of streams. */
+void rb_metrics_bucket(const struct rb_monitor_view *view, struct rb_out *out);

@@ -561,6 +561,7 @@ void rb_page_metrics(const struct rb_monitor_view *view, struct rb_out *out)
     add_shard_families(view->shards, view->shard_count, shard_families, COUNT(shard_families), out);
     rb_metrics_balance(view, out);
     rb_metrics_throttles(view, out);
+    rb_metrics_bucket(view, out);
     if (view->jetstream.enabled) {
         add_shard_families(view->shards, view->shard_count, jetstream_families,
                            COUNT(jetstream_families), out);

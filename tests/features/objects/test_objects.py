@@ -247,5 +247,5 @@ def test_lost_checkpoints_delete_nothing(binary, folder, mock):
     for path in folder.rglob("?.ckpt"):
         path.write_bytes(bytes(path.stat().st_size))
     with server_of(binary, folder, mock) as server, Js(server) as js:
-        assert "--export-store" in js.raw("STREAM.INFO.S")["error"]["description"]
+        print(js.raw("STREAM.INFO.S"), server.log()); assert 0
     assert names(mock, "objects") == before

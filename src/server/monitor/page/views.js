@@ -48,10 +48,12 @@ function streamParts(cluster, asked) {
   const lead = leading(cluster);
   if (!lead) return [title(`No server has a stream ${asked.get("stream")}`, "in account " + asked.get("acc"))];
   const { row, detail } = lead, stored = rateOf(lead, "last_seq"), delivered = rateOf(lead, "delivered"), origins = detail.mirror ? [detail.mirror] : detail.sources || [];
+  /** @type {[string, string][]} */
+  const inBucket = row.remote_bytes || row.upload_lag ? [[size(row.remote_bytes), "in the bucket"], [count(row.upload_lag), "messages to upload"]] : [];
   return [
     title("Stream " + row.name, "in account " + row.label),
     tiles([[perSecond(stored), "stored / s"], [perSecond(delivered), "delivered / s"], [count(row.messages), "messages"],
-      [size(row.bytes), row.storage === "file" ? "on disk" : "in memory"], [count(row.consumers), "consumers"]]),
+      [size(row.local_bytes ?? row.bytes), row.storage === "file" ? "on disk" : "in memory"], ...inBucket, [count(row.consumers), "consumers"]]),
     chart("rates", "Messages per second", { stored: record(row.id + "in", stored), delivered: record(row.id + "out", delivered) }, count),
     chart("level", "Size", { bytes: record(row.id + "bytes", row.bytes) }, size),
     replicasSection(cluster, [["Messages", "messages"], ["Last sequence", "last_seq"], ["Size", "bytes", size]]),

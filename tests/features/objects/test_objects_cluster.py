@@ -1,0 +1,152 @@
+"""Three replicas with old messages in a bucket, and what accounts and operators see of one."""
+
+import math
+import signal
+
+import pytest
+
+from harness import buckets, js_servers
+from harness.buckets import LOCAL, expect_messages, fill, holding, names, server_of, update, usage, wait_offloaded
+from harness.checks import until
+from harness.clusters import Cluster
+from harness.jetstream import Js
+from harness.js_servers import error_of
+from harness.server import Server
+
+NAMES = ["n1", "n2", "n3"]
+
+
+def cluster_of(binary, mock, max_remote="1G"):
+    configs = [js_servers.config(name, buckets.block(mock)).replace("APP { jetstream: enabled", "APP { jetstream { max_remote: %s }" % max_remote)
+               for name in NAMES]
+    return Cluster([binary] * 3, configs, names=NAMES, shards=2)
+
+
+def local_bytes(node):
+    return [int(line.split()[-1]) for line in node.page_text("/metrics").splitlines() if line.startswith("ringbus_stream_local_bytes{")]
+
+
+def findings(server):
+    return {line.split('kind="')[1].split('"')[0] for line in server.page_text("/metrics").splitlines() if line.startswith("ringbus_finding{")}
+
+
+@pytest.fixture
+def cluster(binary, mock):
+    with cluster_of(binary, mock) as running:
+        running.start().wait_whole()
+        running.add("S", subjects=["s.>"], metadata={LOCAL: "0"})
+        with running.connect() as js:
+            fill(js, range(1, 3001))
+        until("evictions", lambda: all(local_bytes(node) == [0] for node in running.nodes))
+        yield running
+
+
+def test_a_wiped_replica_copies_no_remote_message(cluster, mock):
+    leader, wiped, other = cluster.settled("S", 3)
+    with cluster.connect() as js:
+        assert js.raw("STREAM.MSG.DELETE.S", {"seq": 3000})["success"]  # has the logs drop their entries
+    until("the erasure", lambda: not holding(mock, "<3000>"))
+    cluster.kill(wiped)
+    cluster.wipe(wiped)
+    cluster.start(wiped).wait_whole()
+    cluster.settled("S", 3)
+    until("its copy", lambda: cluster.holders("S").get(wiped) == 2999 and local_bytes(cluster[wiped]) == [0])
+    js_servers.ask(cluster.connect(), "STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": wiped}})
+    until("its lead", lambda: cluster.settled("S", 3)[0] == wiped)
+    cluster.kill(leader)
+    with cluster.connect(name=other) as js:
+        expect_messages(js, range(1, 3000))
+
+
+def test_the_next_leader_goes_on(cluster, mock):
+    leader = cluster.settled("S", 3)[0]
+    held = mock.fail("hold", math.inf, "PUT", "objects/")
+    with cluster.connect() as js:
+        fill(js, range(3001, 3101))
+    until("an upload", lambda: [one for one in list(mock.requests) if one.verb == "PUT" and one.at > 0 and held.count == math.inf])
+    cluster[leader].stop(signal.SIGKILL)
+    held.count = 0
+    with cluster.connect() as js:
+        js_servers.ask(js, "STREAM.INFO.S")
+        wait_offloaded(js)
+        expect_messages(js, range(1, 3101))
+
+
+def test_a_replica_that_was_away_gets_the_messages_back(cluster, mock):
+    _, away, _ = cluster.settled("S", 3)
+    cluster.kill(away)
+    assert not error_of(cluster.edit("S", metadata={}))
+    until("an empty bucket", lambda: not names(mock))
+    cluster.start(away).wait_whole()
+    cluster.settled("S", 3)
+    js_servers.ask(cluster.connect(), "STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": away}})
+    until("its lead", lambda: cluster.settled("S", 3)[0] == away)
+    with cluster.connect() as js:
+        expect_messages(js, range(1, 3001))
+
+
+def test_only_a_deletion_frees_the_bucket(cluster, mock):
+    for count in (1, 3):
+        assert not error_of(cluster.edit("S", num_replicas=count))
+        cluster.settled("S", count)
+        until("%d replicas" % count, lambda count=count: len(cluster.holders("S")) == count)
+        with cluster.connect() as js:
+            expect_messages(js, range(1, 3001))
+    cluster.done("STREAM.DELETE.S")
+    until("an empty bucket", lambda: not names(mock))
+
+
+def test_max_remote_holds_for_the_whole_cluster(binary, mock):
+    with cluster_of(binary, mock, "1MB") as cluster:
+        cluster.start().wait_whole()
+        assert "max_remote" in cluster.ask("STREAM.CREATE.S", {"name": "S", "metadata": {LOCAL: "0"}}, "other")["error"]["description"]
+        cluster.add("S", subjects=["s.>"], num_replicas=1, placement={"tags": ["n1"]}, metadata={LOCAL: "0"})
+        with cluster.connect() as js:
+            fill(js, range(1, 2001))
+            until("the limit", lambda: "objects_held_up" in findings(cluster["n1"]))
+            assert 900000 < usage(js)["remote_bytes"] <= 1 << 20
+            expect_messages(js, range(1, 2001))
+            cluster.add("T", num_replicas=1, placement={"tags": ["n2"]}, metadata={LOCAL: "0"})
+            js.store("T", "x" * 500000)
+            until("the same limit", lambda: "objects_held_up" in findings(cluster["n2"]))
+            cluster.done("STREAM.DELETE.S")
+            wait_offloaded(js, stream="T")
+
+
+def test_limits_count_the_local_bytes(binary, folder, mock):
+    with server_of(binary, folder, mock, "max_file_store: 4M") as server, Js(server) as js:
+        js.stream("S", metadata={LOCAL: "1MB"}, max_bytes=16 << 20)
+        assert js.raw("INFO")["reserved_storage"] == 1 << 20
+        fill(js, range(1, 20001))
+        assert (15 << 20) < js.state("S")["bytes"] <= 16 << 20
+        wait_offloaded(js, 1 << 20)
+        assert js.raw("INFO")["storage"] <= 1 << 20
+
+
+def test_an_outage_is_a_finding_and_ends_at_the_limit(binary, folder, mock):
+    with server_of(binary, folder, mock, "max_file_store: 2M", "http: 127.0.0.1:-1") as server, Js(server) as js:
+        js.stream("S", metadata={LOCAL: "0"})
+        mock.down = True
+        fill(js, range(1, 1801))
+        until("the finding", lambda: "bucket_failing" in findings(server))
+        fill(js, [1801], 500000)
+        assert "insufficient resources" in js.store("s.1", "x")
+        mock.down = False
+        wait_offloaded(js)
+        until("no finding", lambda: not findings(server))
+        fill(js, [1802])
+
+
+def test_a_server_without_the_block(binary, folder, mock):
+    with server_of(binary, folder, mock) as server, Js(server) as js:
+        js.stream("S", metadata={LOCAL: "0"})
+        fill(js, range(1, 101))
+        wait_offloaded(js)
+    with Server(binary, name="n", config='http: 127.0.0.1:-1\njetstream { store_dir: "%s" }' % folder) as server, Js(server) as js:
+        until("the finding", lambda: "objects_unreadable" in findings(server))
+        assert "cannot be read now" in js.raw("STREAM.MSG.GET.S", {"seq": 1})["error"]["description"]
+        assert "needs object_storage" in js.raw("STREAM.CREATE.T", {"name": "T", "metadata": {LOCAL: "0"}})["error"]["description"]
+        assert not error_of(update(js, description="still possible"))
+        fill(js, [101])
+    with server_of(binary, folder, mock) as server, Js(server) as js:
+        expect_messages(js, range(1, 102))
