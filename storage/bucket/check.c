@@ -1,6 +1,7 @@
 /* check.c - tries each verb on a small object, and logs what the bucket does not do.
  *
- * 1. It runs at the start. It repeats until it has passed, and while a verb fails, so that an idle server learns of the end of a fault.
+ * 1. It runs at the start and with new credentials, until it has passed. It also runs some time after the last failure of another
+ *    request, so that an idle server learns of the end of a fault.
  * 2. All runs use one name, so at most one object stays behind if deletions are refused.
  * 3. It also chooses the checksum of uploads. CRC-32C costs far less than MD5, but a server that does not know its header ignores
  *    it. So it is used only if the server refuses a wrong one and accepts a right one.
@@ -120,10 +121,9 @@ uint64_t rb_s3_check_turn(struct rb_s3 *s3, uint64_t now_ns)
     }
     if (check->passed && rb_s3_failing_since(s3) == 0) {
         check->pause_ns = 0;
-        check->next_ns = UINT64_MAX;
-    } else if (check->next_ns == UINT64_MAX) { /* the failed request has its retries first */
-        check->next_ns = now_ns + RB_BUCKET_TRY_NS;
-    } else if (now_ns >= check->next_ns) {
+        return UINT64_MAX;
+    }
+    if (now_ns >= check->next_ns) {
         if (check->request.name[0] == '\0') {
             (void)snprintf(check->request.name, sizeof(check->request.name), "%scheck-%016" PRIx64,
                            s3->head.prefix, rb_env_random(&s3->env));

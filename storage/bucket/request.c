@@ -1,5 +1,6 @@
 /* request.c - makes the HTTP request of an attempt: checksum, address, headers, and libcurl's options. */
 #include <endian.h>
+#include <fcntl.h>
 #include <inttypes.h>
 
 #include "base/crc32c.h"
@@ -80,6 +81,12 @@ static int rewind_body(void *ctx, curl_off_t offset, int origin)
     struct rb_s3_job *const job = ctx;
     job->attempt.upload_offset = 0;
     return offset == 0 && origin == SEEK_SET ? CURL_SEEKFUNC_OK : CURL_SEEKFUNC_FAIL;
+}
+
+/* A program that embeds the server may start others. */
+static int close_on_exec(void *ctx, curl_socket_t fd, curlsocktype purpose)
+{
+    return fcntl(fd, F_SETFD, FD_CLOEXEC) == 0 ? CURL_SOCKOPT_OK : CURL_SOCKOPT_ERROR;
 }
 
 static void add_list_query(struct rb_out *query, const struct rb_s3_job *job)
@@ -194,12 +201,11 @@ static bool set_transfer(struct rb_s3_job *job)
 #if LIBCURL_VERSION_NUM >= 0x075700
     (void)SET(QUICK_EXIT, 1L); /* the end of an attempt does not wait for a name lookup */
 #endif
-    if (ca_file != NULL) {
-        (void)SET(CAPATH, (const char *)NULL); /* not every TLS library has one */
-    }
+    /* With a folder of authorities beside their file, libcurl parses that file anew for each connection. */
+    (void)SET(CAPATH, (const char *)NULL);
     return SET(PROXY, "") && SET(PATH_AS_IS, 1L) && SET(NOSIGNAL, 1L) && SET(PRIVATE, job) &&
-           SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1) && SET(TIMEOUT, ATTEMPT_MAX_S) &&
-           SET(SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) &&
+           SET(SOCKOPTFUNCTION, close_on_exec) && SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1) &&
+           SET(TIMEOUT, ATTEMPT_MAX_S) && SET(SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) &&
            (ca_file == NULL || SET(CAINFO, ca_file)) && SET(USERAGENT, "ringbus/" RB_VERSION) &&
            SET(ERRORBUFFER, attempt->error) && SET(HEADERFUNCTION, rb_s3_take_header) &&
            SET(HEADERDATA, job) && SET(WRITEFUNCTION, rb_s3_take_body) && SET(WRITEDATA, job) &&

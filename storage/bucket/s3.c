@@ -24,6 +24,8 @@
 #define STALL_FIRST_READ_NS (4000 * RB_S3_MS_NS)
 #define STALL_NS (20000 * RB_S3_MS_NS)
 #define FAILING_LOGGED_NS (2000 * RB_S3_MS_NS) /* S3 fails single attempts as a matter of course */
+/* Longer than a stall: while real requests fail, the success of the check's small object must not hide that. */
+#define CHECK_AFTER_FAILURE_NS (30000 * RB_S3_MS_NS)
 #define SLEEP_MAX_NS (3600000 * RB_S3_MS_NS)
 #define KEY_LABEL "ringbus object storage"
 #define STOP_TEXT "the server stops"
@@ -64,9 +66,14 @@ static void count_attempt(const struct rb_s3_job *job, struct rb_s3_outcome outc
     }
     pthread_mutex_unlock(&s3->lock);
 
+    if (failed && s3->check.passed && job->request != &s3->check.request) {
+        s3->check.next_ns = now_ns + CHECK_AFTER_FAILURE_NS;
+    }
     const uint64_t since_ns = rb_s3_failing_since(s3);
+    uint64_t skipped_count;
     if (failed && !s3->logged_failure &&
-        (!outcome.again || now_ns - since_ns >= FAILING_LOGGED_NS)) {
+        (!outcome.again || now_ns - since_ns >= FAILING_LOGGED_NS) &&
+        rb_log_limit_pass(&s3->failure_lines, now_ns, &skipped_count)) {
         s3->logged_failure = true;
         rb_log_wrn(s3->options.log, "Object storage: requests to bucket \"%s\" fail: %s",
                    s3->options.bucket, job->why);
@@ -190,6 +197,7 @@ static bool take_submitted(struct rb_s3 *s3)
     rb_list_splice(&s3->jobs, &s3->submitted);
     if (s3->is_renewed) {
         s3->is_renewed = false;
+        s3->check.passed &= memcmp(&s3->credentials, &s3->renewed, sizeof(s3->renewed)) == 0;
         s3->credentials = s3->renewed;
         s3->check.next_ns = 0;
     }
@@ -324,6 +332,7 @@ enum rb_err rb_s3_create(const struct rb_s3_options *options, struct rb_bucket *
                           .options = *options,
                           .multi = rb_curl.multi_init(),
                           .credentials = *options->credentials,
+                          .failure_lines = { .interval_ns = 60000 * RB_S3_MS_NS, .burst = 10 },
                           .lock = PTHREAD_MUTEX_INITIALIZER };
     (void)snprintf(s3->head.prefix, sizeof(s3->head.prefix), "%s", options->prefix);
     rb_env_init_system(&s3->env);

@@ -17,7 +17,7 @@ struct rb_s3_options {
     const char *prefix;  /* as in struct rb_bucket */
     const char *key;     /* the text that rb_bucket.key is made of; NULL: none */
     const struct rb_s3_credentials *credentials; /* copied */
-    /** Tries each verb on an object of its own, at the start and while a verb fails. */
+    /** Tries each verb on an object of its own, and chooses the checksum of uploads (check.c). */
     bool checks;
     struct rb_log *log;
     /** Called on the driver's thread, after a request has ended. */

@@ -81,7 +81,7 @@ struct rb_s3_check {
     struct rb_bucket_request request;
     uint32_t step;
     bool running, failed; /* of this run */
-    bool passed;          /* ever */
+    bool passed;          /* with the present credentials */
     long trial_status;    /* of the reply to the last trial */
     uint64_t next_ns, pause_ns;
     uint8_t bytes[RB_BUCKET_NAME_MAX];
@@ -103,6 +103,7 @@ struct rb_s3 {
     struct rb_s3_credentials credentials;
     int64_t skew_s; /* the server's clock minus ours */
     bool logged_failure;
+    struct rb_log_limit failure_lines; /* for a bucket that refuses some names and serves others */
     struct rb_s3_check check;
 
     pthread_mutex_t lock; /* for all that follows, and for `driver` of each request */

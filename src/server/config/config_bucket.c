@@ -136,7 +136,6 @@ static void set_bucket_ca_file(struct rb_load *load, const struct rb_conf_entry 
 }
 
 #define BLOCK struct rb_config_bucket
-#define RENEWED LIVE_AS("Reloaded: object_storage credentials")
 
 static const struct rb_option bucket_options[] = {
     { "endpoint", RESTART, CALL(set_bucket_endpoint), OF(endpoint) },
@@ -147,9 +146,9 @@ static const struct rb_option bucket_options[] = {
     { "ca_file", RESTART, CALL_ON(set_bucket_ca_file, ca_file) },
     { "upload_interval", RESTART, FIELD(DURATION, upload_interval_ns) },
     { "key", RESTART, FIELD(STRING, key), .unshown = true },
-    { "access_key", RENEWED, FIELD(TEXT, credentials.access_key), .unshown = true },
-    { "secret_key", RENEWED, FIELD(TEXT, credentials.secret_key), .unshown = true },
-    { "session_token", RENEWED, FIELD(TEXT, credentials.session_token), .unshown = true },
+    { "access_key", LIVE, FIELD(TEXT, credentials.access_key), .unshown = true },
+    { "secret_key", LIVE, FIELD(TEXT, credentials.secret_key), .unshown = true },
+    { "session_token", LIVE, FIELD(TEXT, credentials.session_token), .unshown = true },
     { "credentials_file", ELSEWHERE, READ(STRING, credentials_file) },
     { "profile", ELSEWHERE, READ(STRING, profile) },
     { NULL },
@@ -265,7 +264,8 @@ void rb_diff_bucket(const struct rb_diff *diff)
     const struct rb_config_bucket *const after = diff->wanted->lists->bucket;
     if (before != NULL && after != NULL) {
         rb_diff_block(diff, bucket_options, before, after,
-                      (struct rb_diff_words){ .prefix = "jetstream object_storage " });
+                      (struct rb_diff_words){ .prefix = "jetstream object_storage ",
+                                              .line = "Reloaded: object_storage credentials" });
     } else if (before != after) {
         rb_diff_refuse(diff, "%s jetstream object_storage", before == NULL ? "adding" : "removing");
     }

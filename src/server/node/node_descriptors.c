@@ -18,7 +18,8 @@ void rb_node_descriptors_init(struct rb_node *node)
         .shortages = &node->shortages,
         .shard_count = node->shared.shard_count,
         .home_count = config->jetstream.enabled ? node->shared.shard_count : 0,
-        .bucket_count = config->lists->bucket != NULL ? RB_S3_CONNECTIONS_MAX : 0,
+        .bucket_count =
+            config->jetstream.enabled && config->lists->bucket != NULL ? RB_S3_CONNECTIONS_MAX : 0,
         .has_links = rb_config_has_cluster(config) || config->lists->gateway != NULL ||
                      config->lists->leaf != NULL,
     };
