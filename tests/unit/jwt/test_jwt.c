@@ -101,6 +101,40 @@ TEST(hours_cross_midnight_and_summer_time)
     assert_int_equal(lasts("", berlin, MIDNIGHT_S + 4 * HOUR_S, NULL), REFUSED);
 }
 
+static int64_t max_remote_of(const char *tags)
+{
+    char claims[512];
+    (void)snprintf(claims, sizeof(claims),
+                   "{\"iss\":\"@O\",\"sub\":\"@A\",\"nats\":{\"type\":\"account\",\"version\":2,"
+                   "\"tags\":[%s],\"limits\":{\"tiered_limits\":{\"R3\":{\"disk_storage\":1}}}}}",
+                   tags);
+    struct rb_policy *const policy = rb_jwt_account_read(
+        jwt_sign(&rig, &rig.root, rb_slice_text(claims), RB_S("")), &rig.trust, why);
+    if (policy == NULL) {
+        assert_non_null(strstr(why, "tag \"ringbus.max_remote"));
+        return INT64_MIN;
+    }
+    const int64_t bytes = policy->accounts[0].jetstream->max_remote;
+    rb_policy_release(policy);
+    return bytes;
+}
+
+TEST(a_tag_sets_max_remote)
+{
+    static const char *const wrong[] = {
+        "\"ringbus.max_remote\"",         "\"ringbus.max_remote:\"",
+        "\"ringbus.max_remote:-2\"",      "\"ringbus.max_remote:9eb\"",
+        "\"ringbus.max_remote_bytes:1\"", "\"ringbus.max_remote:1\",\"ringbus.max_remote:2\"",
+    };
+    assert_int_equal(max_remote_of("\"team:a\""), 0);
+    assert_int_equal(max_remote_of("\"ringbus.max_remote:0\""), 0);
+    assert_int_equal(max_remote_of("\"ringbus.max_remote:-1\""), -1);
+    assert_int_equal(max_remote_of("\"team:a\",\"RINGBUS.MAX_REMOTE:10GB\""), INT64_C(10) << 30);
+    for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
+        assert_int_equal(max_remote_of(wrong[i]), INT64_MIN);
+    }
+}
+
 TEST(networks_of_both_families)
 {
     const char *networks = BEARER "\"src\":[\"192.0.2.64/26\",\"2001:db8:80::/41\"],";

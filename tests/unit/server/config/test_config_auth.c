@@ -118,6 +118,21 @@ TEST(accounts_have_jetstream)
     assert_int_equal(js->storage_max_stream_bytes, 7);
 }
 
+TEST(only_a_server_without_accounts_may_use_a_bucket_by_default)
+{
+    assert_int_equal(rb_policy_jetstream_of(load("jetstream: enabled"), 0)->max_remote, -1);
+    const struct rb_policy_account *const accounts =
+        load("accounts {A: {jetstream: enabled}, B: {jetstream: {max_file: 1}},"
+             " C: {jetstream: {max_remote: 2TB}}, D: {jetstream: {max_remote: -1}}}")
+            ->accounts;
+    assert_int_equal(accounts[2].jetstream->max_remote, 0);
+    assert_int_equal(accounts[3].jetstream->max_remote, 0);
+    assert_int_equal(accounts[4].jetstream->max_remote, INT64_C(2) << 40);
+    assert_int_equal(accounts[5].jetstream->max_remote, -1);
+    expect_error("accounts {A: {jetstream: {max_remote: -2}}}",
+                 "t.conf:1:26: max_remote -2 is no size, nor -1 for no limit");
+}
+
 TEST(accounts_are_checked)
 {
     (void)state;
