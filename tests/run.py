@@ -48,10 +48,10 @@ TABLE_FEATURES = """jetstream/test_js_shards.py auth/test_cluster_accounts.py le
 monitoring/test_link_monitor.py""".split()
 
 # The values of the mark "part" in tests/features. A suite below runs each, and tests/conftest.py refuses others.
-PYTEST_PARTS = "interop smoke embed clients migration crash deploy dpdk cards systemd long faults takeover observers limits".split()
+PYTEST_PARTS = "interop smoke embed clients migration crash deploy dpdk cards systemd long faults takeover observers limits seaweedfs".split()
 
-# The gate may skip only what a machine can lack: Go, Node.js, the history of a shallow clone, or what a seccomp profile refuses.
-GATE_SKIPS = re.compile(r": needs (Go|Node|the commit|setarch)|io_uring")
+# The gate may skip only what a machine can lack: Go, Node.js, micromamba, the history of a shallow clone, or what a seccomp profile refuses.
+GATE_SKIPS = re.compile(r": needs (Go|Node|micromamba|the commit|setarch)|io_uring")
 
 # name: folder below tests/sim, seeds in the gate, further fixed seeds in the sweep
 SIMULATORS = {
@@ -274,7 +274,7 @@ def stalls():
 def moving():
     """Leaves out the tests that need a message to be taken at once, or a stream or client to stay on its shard."""
     return [pytest("moving", "interop", str(ROOT / "build/tests/support/moving_ringbus"), "features/jetstream", "features/mqtt",
-                   "-k", "not (test_traced or test_accounts or test_js_shards or test_js_balance)", workers=4)]
+                   "-k", "not (test_traced or test_accounts or test_js_shards or test_js_balance or test_js_bucket_driver)", workers=4)]
 
 
 def replicas():
@@ -356,6 +356,7 @@ SUITES = {
         "platforms": ([], lambda: [Job(name, ["tests/platforms/run.sh", name]) for name in PLATFORMS]),
         "cards": (["dpdk"], lambda: [pytest("cards", "cards", str(ROOT / "build-dpdk/ringbus"))]),
         "observers": (["release"], lambda: [pytest("observers", "observers", RELEASE, env=with_nats_server())]),
+        "seaweedfs": (["release"], lambda: [pytest("seaweedfs", "seaweedfs", RELEASE, env=ALL)]),
     },
 }
 ONE_THREAD_EACH = ("kept", "seeds", "fuzz")  # parts outside the gate whose jobs may share the machine

@@ -37,6 +37,7 @@ fuzz_targets = {
   'wal': lib_storage,
   'segment': lib_storage,
   'checkpoint': lib_storage,
+  's3_xml': lib_storage,
 }
 if get_option('fuzz')
   fuzz_driver = declare_dependency(compile_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')

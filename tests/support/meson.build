@@ -1,5 +1,6 @@
 # Programs that tests call.
 nkey_tool = executable('nkey_tool', 'nkey_tool.c', include_directories: [inc_public], dependencies: [lib_auth])
+executable('bucket_tool', 'bucket_tool.c', dependencies: lib_server)
 executable('without_uring', 'without_uring.c')
 if get_option('sanitizers') == 'none'
   shared_module('stalls', 'stalls.c')

@@ -380,7 +380,8 @@ def _running(command: list[Any], variables: dict[str, str], folder: pathlib.Path
     """Yields when the bucket has taken an object. The server's output is in `folder`/log."""
     def is_ready() -> bool:
         with contextlib.suppress(OSError, http.client.HTTPException):
-            return (endpoint.request("PUT")[0] in (200, 409) and endpoint.request("PUT", "ready", bytes(4096))[0] == 200
+            # Two writes, because a new SeaweedFS lets the second wait for 20 s.
+            return (endpoint.request("PUT")[0] in (200, 409) and all(endpoint.request("PUT", "ready", b"?")[0] == 200 for _ in range(2))
                     and endpoint.request("DELETE", "ready")[0] == 204)
         return False
 
@@ -420,7 +421,7 @@ def seaweedfs(folder: pathlib.Path, port: int = 0) -> contextlib.AbstractContext
     (folder / "s3.json").write_text(json.dumps({"identities": [{
         "name": "test", "actions": ["Admin"], "credentials": [{"accessKey": endpoint.access_key, "secretKey": endpoint.secret_key}]}]}))
     return _running([program("seaweedfs"), "server", "-dir=data", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false",
-                     "-master.electionTimeout=1s", "-master.volumeSizeLimitMB=1024", "-volume.max=32", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0",
+                     "-volume.max=32", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0",
                      f"-filer.localSocket={folder}/filer.sock", f"-s3.localSocket={folder}/s3.sock",
                      *(f"-{part}={number}" for part, number in ports.items())], {}, folder, endpoint)
 

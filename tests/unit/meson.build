@@ -5,7 +5,7 @@ unit_files = {
   'base': ['addr', 'budget', 'chore', 'encodings', 'env', 'folders', 'log', 'machine', 'map', 'mem', 'metric', 'slice', 'wheel',
     'work'],
   'json': ['gojson', 'json_write'],
-  'storage': ['convert', 'crypt', 'disk'],
+  'storage': ['convert', 'crypt', 'disk', 's3'],
   'storage/log': ['wal', 'wal_cache', 'wal_damage', 'wal_repeat', 'wal_room', 'wal_sizes'],
   'storage/index': ['index', 'index_edges', 'index_images', 'postings'],
   'storage/store': ['frames', 'msgstore', 'msgstore_blob', 'msgstore_cache', 'msgstore_clear', 'msgstore_contract',

@@ -23,6 +23,7 @@ from harness.marks import each
 from harness.server import Server
 
 LOCAL = {"host": "127.0.0.1", "port": -1}
+BUCKET = {"bucket": "b", "region": "local", "access_key": "a", "secret_key": "s"}
 STRANGER = tokens.Operator()
 NKEY = STRANGER.system.user().public
 EVERY_TIME = ("Reloaded: accounts", "Reloaded: authorization users")
@@ -300,7 +301,13 @@ TABLES = {
         "max_index_mem": 1 << 20, "max_buffered_msgs": 5, "extension_hint": "no_extend",
         "request_queue_limit": Change(1, drops_requests("STREAM.CREATE.Q{}"), scene="system", alone=True),
         "info_queue_limit": Change(1, drops_requests("STREAM.LIST"), scene="system"),
-        "key": "k" * 32, "prev_key": "k" * 32, "cipher": "aes"}),
+        "key": "k" * 32, "prev_key": "k" * 32, "cipher": "aes",
+        "object_storage": Change({**BUCKET, "endpoint": "https://<nobody>"}, refusal="object_storage")}),
+    ("bucket", "bucket_options"): ("bucket", ("jetstream", "object_storage"), {
+        "endpoint": "http://<nobody>", "bucket": "other", "prefix": "p", "region": "r", "ca_file": "<certs>/ca.pem", "key": "k",
+        "addressing": Change("virtual", scene="named_bucket"),
+        **dict.fromkeys(("access_key", "secret_key", "session_token"),
+                        Change("new", shown_by="configuration/test_object_storage.py::test_renewed_credentials"))}),
     ("jetstream", "limit_options"): ("plain", ("jetstream", "limits"), {
         "max_ack_pending": Change(5, lambda scene: "error" in scene.consumer(max_ack_pending=6)),
         "max_request_batch": Change(5, lambda scene: "error" in scene.consumer(max_batch=6)),
@@ -402,6 +409,9 @@ def configuration(kind):
     if kind == "system":
         accounts = {"A": {"jetstream": True, "users": [{"user": "a", "password": "a"}]}, "SYS": {"users": [LOGIN]}}
         return {**configuration("plain"), "accounts": accounts, "system_account": "SYS", "no_auth_user": "a"}
+    if kind in ("bucket", "named_bucket"):
+        endpoint = "https://<nobody>" if kind == "bucket" else "https://localhost:<nobody_port>"
+        return {**common, "jetstream": {"store_dir": "<folder>/store", "object_storage": {**BUCKET, "endpoint": endpoint}}}
     if kind == "narrow":
         return {**common, "max_pending": 1 << 20}
     if kind == "users":
@@ -463,7 +473,7 @@ def test_in_force_or_refused(binary, certs, folder, nobody, table):
     for name, change in changes.items():
         groups[change.scene or kind, change.alone and name].append(name)
     for (other, _), names in groups.items():
-        scene = Scene(binary, configuration(other), certs=certs, folder=folder, nobody=nobody)
+        scene = Scene(binary, configuration(other), certs=certs, folder=folder, nobody=nobody, nobody_port=nobody.partition(":")[2])
         with scene:
             faults |= {name: fault_of(scene, changes[name].path or path, name, *rows[name], changes[name]) for name in names}
     assert not any(faults.values()), "\n".join("%s: %s" % fault for fault in faults.items() if fault[1])

@@ -1,4 +1,6 @@
 /* test_config_blocks.c - the blocks jetstream and websocket. */
+#include <stdio.h>
+
 #include "config_rig.h"
 #include "server/config/config.h"
 #include "test.h"
@@ -106,4 +108,24 @@ TEST(websocket_options_are_checked)
                  "t.conf:1:11: Cannot have a user/pass and token");
     expect_error("websocket {no_auth_user: a}",
                  "t.conf:1:11: no_auth_user: \"a\" present, but users/nkeys are not defined");
+}
+
+/* Nothing is contacted while a configuration is read. */
+static const struct rb_config_bucket *bucket_at(const char *endpoint, const char *name)
+{
+    char text[256];
+    (void)snprintf(text, sizeof(text),
+                   "jetstream { object_storage { endpoint: '%s', bucket: '%s', region: r,"
+                   " access_key: a, secret_key: s } }",
+                   endpoint, name);
+    return load(text).lists->bucket;
+}
+
+TEST(a_bucket_is_a_host_name_only_where_that_needs_no_set_up)
+{
+    assert_true(bucket_at("https://s3.r.amazonaws.com:443/", "a-1")->virtual_hosted);
+    assert_false(bucket_at("https://s3.r.amazonaws.com", "a.b")->virtual_hosted);
+    assert_false(bucket_at("https://s3.example.com", "a-1")->virtual_hosted);
+    assert_string_equal(bucket_at("http://[::1]:443/", "b")->host, "[::1]:443");
+    assert_string_equal(bucket_at("http://[::1]:80", "b")->host, "[::1]");
 }
