@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes a container image with the static program, certificate authorities and time zones: no daemon, no base image.
+"""Writes a container image with the program, the shared libraries that it and libcurl need, certificate authorities and time zones: no daemon, no base image.
 
 The file is an OCI layout, which podman, skopeo and containerd read, and has the index that "docker load" wants, too. The same input
 gives the same bytes."""
@@ -9,6 +9,8 @@ import hashlib
 import io
 import json
 import os
+import re
+import subprocess
 import tarfile
 from pathlib import Path
 
@@ -22,6 +24,22 @@ def authorities() -> bytes:
     if not files:
         raise SystemExit('image.py: no certificate authorities: install ca-certificates')
     return b''.join(file.read_bytes().rstrip() + b'\n' for file in files)
+
+
+def output_of(*command: str | Path) -> str:
+    """What a program prints."""
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def libraries(program: Path) -> set[Path]:
+    """The loader and what it loads, under the names by which it looks for them. The server loads libcurl for object storage."""
+    curl = Path(output_of('pkg-config', '--variable=libdir', 'libcurl').strip(), 'libcurl.so.4')
+    return {curl, *map(Path, re.findall(r'(/\S+) \(0x', output_of('ldd', program, curl)))}
+
+
+def package_of(library: Path) -> str:
+    """dpkg knows a file either below /lib or below /usr/lib."""
+    return output_of('dpkg-query', '--search', '*' + str(library.resolve()).removeprefix('/usr')).partition(':')[0]
 
 
 class Layer:
@@ -61,7 +79,12 @@ def fill(layer: Layer, program: Path, config: Path, licence: Path) -> None:
     layer.add('usr/bin/ringbus', program.read_bytes(), 0o755)
     layer.add('usr/bin/nats-server', kind=tarfile.SYMTYPE, mode=0o777, link='ringbus')  # the Helm chart calls it before a stop
     layer.add('usr/share/doc/ringbus/copyright', licence.read_bytes())
+    needed = libraries(program)
+    copyrights = {Path('/usr/share/doc', package_of(library), 'copyright') for library in needed}
+    for file in (*needed, *copyrights, *Path('/usr/share/common-licenses').iterdir()):
+        layer.add(str(file), file.read_bytes(), 0o755 if file in needed else 0o644)
     layer.add('etc/ssl/certs/ca-certificates.crt', authorities())
+    layer.add('usr/lib/ssl/cert.pem', kind=tarfile.SYMTYPE, mode=0o777, link='/etc/ssl/certs/ca-certificates.crt')  # where OpenSSL looks
     zones = Path('/usr/share/zoneinfo')  # for schedules of messages
     for file in sorted(zones.rglob('*')) if zones.exists() else []:
         if file.is_file() and not file.relative_to(zones).parts[0] in ('right', 'posix'):

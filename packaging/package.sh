@@ -64,7 +64,7 @@ needed=$(depends "$server/usr/bin/ringbus")
 build_deb ringbus <<END
 Section: net
 Depends: $needed, init-system-helpers (>= 1.54), passwd
-Recommends: ca-certificates, libringbus, tzdata
+Recommends: ca-certificates, libcurl4 | libcurl4t64, libringbus, tzdata
 Suggests: curl, openssh-client
 Description: messaging server compatible with NATS, with JetStream
  Unchanged NATS clients publish, subscribe, and store streams that survive a
@@ -79,7 +79,7 @@ build_deb libringbus <<END
 Source: ringbus
 Section: libs
 Depends: $needed
-Recommends: ca-certificates, tzdata
+Recommends: ca-certificates, libcurl4 | libcurl4t64, tzdata
 Replaces: ringbus (<< 0.5.0)
 Breaks: ringbus (<< 0.5.0)
 Description: library to embed a messaging server compatible with NATS
@@ -95,5 +95,5 @@ strip --strip-debug -o "$static" "$build/ringbus-static"
     ca-certificates >"$out/LICENSES.txt"
 
 # ---------------------------------------------------------------- the container image
-python3 "$here/image.py" --program "$static" --config "$here/ringbus.conf" --license "$out/LICENSES.txt" \
+python3 "$here/image.py" --program "$server/usr/bin/ringbus" --config "$here/ringbus.conf" --license "$out/LICENSES.txt" \
     --version "$version" --arch "$arch" --out "$out/ringbus-$version-$arch.oci.tar"

@@ -48,6 +48,8 @@ serves() {
         [ "$answer" = ok ] && [ "$code" -eq 0 ]' sh "$root" "$user" "$@"
 }
 
+bucket='jetstream { object_storage { endpoint: "http://127.0.0.1:9000", bucket: b, access_key: a, secret_key: s } }'
+
 image() {
     mkdir -p "$scratch/oci" "$scratch/image" &&
         tar -xf "$packages"/ringbus-*.oci.tar -C "$scratch/oci" &&
@@ -59,11 +61,14 @@ image() {
         name=$(sed -n 's/^ *image: \([^ ]*\).*/\1/p' "$(dirname "$0")/../../docs/deploy/kubernetes.yaml") &&
         grep -q "\"io.containerd.image.name\": \"$name\"" "$scratch/oci/index.json" &&
         grep -q "BEGIN CERTIFICATE" "$scratch/image/etc/ssl/certs/ca-certificates.crt" &&
+        echo "$bucket" >"$scratch/image/tmp/bucket.conf" && chroot "$scratch/image" /usr/bin/ringbus -t -c /tmp/bucket.conf &&
         serves "$scratch/image" 65532:65532 /usr/bin/nats-server -c /etc/ringbus/ringbus.conf
 }
 
 static_program() {
     "$(dirname "$0")/hardened.sh" "$packages"/ringbus-*-linux-* &&
+        echo "$bucket" >"$scratch/bucket.conf" &&
+        env "$packages"/ringbus-*-linux-* -t -c "$scratch/bucket.conf" 2>&1 | grep 'object_storage: the static program' &&
         unshare --net python3 "$(dirname "$0")/static.py" "$packages"/ringbus-*-linux-*
 }
 

@@ -5,6 +5,10 @@ prefix=$1
 export CC=musl-gcc CFLAGS="-O0 -fPIC -isystem$prefix/include" # a test needs no speed, and OpenSSL compiles in a third of the time
 mkdir -p "$prefix/include"
 ln -sf /usr/include/linux /usr/include/asm-generic /usr/include/x86_64-linux-gnu/asm "$prefix/include/"
+# Of libcurl the build needs only the headers.
+mkdir -p "$prefix/lib/pkgconfig"
+ln -sf /usr/include/x86_64-linux-gnu/curl "$prefix/include/"
+grep -E '^(Name|Description|Version):' /usr/lib/x86_64-linux-gnu/pkgconfig/libcurl.pc >"$prefix/lib/pkgconfig/libcurl.pc"
 jobs=-j$(nproc)
 
 for package in liburing zlib lz4 xxhash jansson libxcrypt libsodium openssl; do

@@ -4,7 +4,7 @@
 set -eu
 cd "$(dirname "$0")/../.."
 home=$PWD/build-platforms
-libraries='liburing-dev libssl-dev libcrypt-dev libsodium-dev libjansson-dev libxxhash-dev liblz4-dev zlib1g-dev'
+libraries='liburing-dev libssl-dev libcrypt-dev libsodium-dev libjansson-dev libxxhash-dev liblz4-dev zlib1g-dev libcurl4-openssl-dev'
 
 skip() {
     echo "SKIP all: needs $*"
@@ -73,7 +73,7 @@ conda() {
     prefix=$home/$1
     sysroot=$prefix/x86_64-conda-linux-gnu/sysroot
     shift
-    [ -d "$prefix" ] || micromamba create -q -y -p "$prefix" -c conda-forge "$@" liburing libxcrypt libsodium jansson xxhash lz4-c zlib
+    [ -d "$prefix" ] || micromamba create -q -y -p "$prefix" -c conda-forge "$@" liburing libxcrypt libsodium jansson xxhash lz4-c zlib libcurl
     micromamba list -p "$prefix"
     export CC="$prefix/bin/x86_64-conda-linux-gnu-gcc" PKG_CONFIG_LIBDIR="$prefix/lib/pkgconfig"
     export LDFLAGS="-Wl,--dynamic-linker=$sysroot/lib64/ld-linux-x86-64.so.2,--disable-new-dtags,-rpath,$prefix/lib:$sysroot/lib64"
@@ -141,7 +141,7 @@ glibc2.34) conda glibc2.34 gcc_impl_linux-64=11 sysroot_linux-64=2.34 openssl=3 
 musl)
     debian bookworm
     sed 's/^deb /deb-src /' "$system/etc/apt/sources.list" >"$system/etc/apt/sources.list.d/source.list"
-    apt_install musl-tools linux-libc-dev libc6-dev meson pkg-config dpkg-dev autoconf automake libtool
+    apt_install musl-tools libcurl4-openssl-dev linux-libc-dev libc6-dev meson pkg-config dpkg-dev autoconf automake libtool
     inside tests/platforms/musl_libraries.sh /opt/musl
     export CC=musl-gcc PKG_CONFIG_LIBDIR=/opt/musl/lib/pkgconfig CFLAGS=-isystem/opt/musl/include
     export LDFLAGS='-L/opt/musl/lib -Wl,-rpath,/opt/musl/lib' # Debian's xxhash.pc names /usr under any prefix
