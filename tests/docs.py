@@ -24,6 +24,7 @@ FOREIGN_FILES = {'dpdk-devbind.py'}
 BLOCKS = {
     'top level': ('%s', 'config_server.c', 'rb_top_options'),
     'jetstream': ('jetstream { %s }', 'config_jetstream.c', 'rb_jetstream_options'),
+    'object_storage': ('jetstream { object_storage { %s } }', 'config_bucket.c', 'bucket_options'),
     'jetstream of an account': ('accounts { A { jetstream { %s } } }', 'config_jetstream.c', 'account_js_options'),
     'cluster': ('cluster { %s }', 'config_cluster.c', 'cluster_options'),
     'leafnodes': ('leafnodes { %s }', 'config_leaf.c', 'leaf_options'),
@@ -107,7 +108,8 @@ def documented_options() -> dict[str, dict[str, str]]:
         'jetstream of an account': PAGES[ROOT / 'docs/configuration.md'].split('or a block with')[1].split('\n')[0],
         **{block: ' '.join(row[0] for row in rows(f'{block}.md', 'Options')) for block in ('cluster', 'mqtt')},
         **{block: ' '.join(row[0] for row in rows('configuration.md', heading))
-           for block, heading in (('leafnodes', 'Leaf nodes'), ('remote', 'Remotes of a leaf node'), ('gateway', 'Gateways'))},
+           for block, heading in (('leafnodes', 'Leaf nodes'), ('remote', 'Remotes of a leaf node'), ('gateway', 'Gateways'),
+                                  ('object_storage', 'Object storage'))},
         **{block: row[1] for row in top for block in names_in(row[0]) if block in ('tls', 'websocket', 'authorization', 'feature_flags')},
     }
     options = {block: dict.fromkeys(names_in(accepted.get(block, '')), 'accepted') for block in BLOCKS}
