@@ -6,7 +6,8 @@
  * 1. This cache is apart from that of the stores, so a replay pushes out no local message.
  * 2. Blocks are freed only in the home's turn, since readers borrow their messages until then.
  * 3. A block serves by its sequences, also when its object is rewritten: that had all messages which are left.
- * 4. A reader that goes from one block to the next doubles what is read ahead.
+ * 4. A reader that goes from one block to the next, and has to wait, doubles what is read ahead; up to what it reads in
+ *    AHEAD_NS, so that nothing is downloaded twice for a slow one.
  * 5. Only damage costs a message. For a missing object or a wrong key readers wait, as a wrong configuration looks the same.
  */
 #include "js/remote/remote_inside.h"
@@ -20,6 +21,7 @@
 #define CACHE_PARTS 8u                /* of the memory that is left */
 #define BLOCK_COST_LEAST (128u << 10) /* so that the cache has few blocks to search */
 #define AHEAD_MAX 48u
+#define AHEAD_NS (4 * (uint64_t)RB_SECOND_NS)
 #define IDLE_NS (10 * (uint64_t)RB_SECOND_NS)
 #define RETRY_NS_MAX (5 * (uint64_t)RB_SECOND_NS)
 #define OPENED_MAX 4u /* blocks of a stream in a turn */
@@ -32,10 +34,11 @@ struct cached_block {
     struct rb_js_object_name name; /* without its prefix */
     struct rb_js_block_place place;
     bool needs_key;
-    bool is_outage;    /* its last failure was not the object's */
-    bool is_read;      /* a reader has had a message of it */
-    bool has_followed; /* invariant 4 is done for it */
-    uint32_t ahead;    /* blocks that were read ahead of it */
+    bool is_outage;      /* its last failure was not the object's */
+    bool is_read;        /* a reader has had a message of it */
+    bool is_ahead;       /* it was read for a reader that comes from the block before */
+    uint64_t entered_ns; /* when such a reader first asked for it; 0: none has */
+    uint32_t ahead;      /* blocks that were read ahead of it */
     uint32_t failures;
     uint64_t cost; /* its part of js->remotes->block_bytes */
     uint64_t used_ns, retry_ns;
@@ -108,7 +111,8 @@ void rb_js_blocks_trim(struct rb_js *js, bool all)
         /* A block stays a moment for its reader, until that has gone on to the next. */
         const bool is_spent = (block->is_read && block->at + 1 >= block->count &&
                                block->link.prev != &block->call.stream->remote->blocks) ||
-                              js->now_ns >= block->used_ns + REMOTE_TICK_NS ||
+                              (js->now_ns >= block->used_ns + REMOTE_TICK_NS &&
+                               (block->is_read || remotes->is_starved)) ||
                               (block->is_read && remotes->is_starved);
         if (block->state != CACHED_LOADS &&
             ((is_over && is_spent) || js->now_ns >= block->used_ns + IDLE_NS)) {
@@ -329,7 +333,8 @@ static bool may_read_ahead(const struct rb_js *js)
 /* Invariant 4. */
 static void read_on(struct rb_js_stream *stream, struct cached_block *block)
 {
-    block->has_followed = true;
+    const uint64_t now_ns = js_of(stream)->now_ns;
+    block->entered_ns = now_ns;
     const struct cached_block *before = NULL;
     RB_LIST_EACH (const struct cached_block, other, &stream->remote->blocks, link) {
         if (other->is_read && other->place.last_seq < block->place.first_seq &&
@@ -339,18 +344,22 @@ static void read_on(struct rb_js_stream *stream, struct cached_block *block)
     }
     if (before != NULL && rb_js_messages_within(stream, before->place.last_seq + 1,
                                                 block->place.first_seq - 1) == 0) {
-        block->ahead = (uint32_t)rb_min(2 * before->ahead + 2, AHEAD_MAX);
+        const uint32_t wanted =
+            block->state == CACHED_LOADS ? 2 * before->ahead + 2 : before->ahead;
+        block->ahead = (uint32_t)rb_min(rb_min(wanted, AHEAD_MAX),
+                                        AHEAD_NS / (now_ns - before->entered_ns + 1));
     }
     uint64_t seq = block->place.last_seq;
     for (uint32_t i = 0; i < block->ahead && may_read_ahead(js_of(stream)); i++) {
         seq = rb_msgstore_next(stream->store, seq + 1);
         const struct rb_js_object *const object =
             seq != 0 && rb_msgremote_has(stream->store, seq) ? object_with(stream, seq) : NULL;
-        const struct cached_block *next = object == NULL ? NULL : find_block(stream->remote, seq);
+        struct cached_block *next = object == NULL ? NULL : find_block(stream->remote, seq);
         next = next == NULL && object != NULL ? begin_block(stream, object, seq) : next;
         if (next == NULL) {
             return;
         }
+        next->is_ahead = true;
         seq = next->place.last_seq;
     }
 }
@@ -456,7 +465,8 @@ enum rb_err rb_js_remote_get(void *owner, uint64_t seq, enum rb_msgstore_reading
     if (reading == RB_READS_AHEAD) {
         return RB_ERR_BUSY;
     }
-    if (!block->has_followed && (reading == RB_READS_ON || reading == RB_READS_BATCH)) {
+    if (block->entered_ns == 0 && (reading == RB_READS_ON || reading == RB_READS_BATCH ||
+                                   (reading == RB_READS_CACHE && block->is_ahead))) {
         read_on(stream, block);
     }
     use_block(stream, block);
