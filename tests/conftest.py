@@ -12,7 +12,7 @@ import pytest
 pytest.register_assert_rewrite("harness")  # before its first import
 sys.dont_write_bytecode = False  # rewriting takes seconds, so the workers share its result in __pycache__
 
-from harness import ROOT, TESTS, checks, compare, replicas, timing
+from harness import ROOT, TESTS, checks, compare, offloading, replicas, timing
 from harness import server as servers
 from run import PYTEST_PARTS
 
@@ -24,6 +24,7 @@ def pytest_addoption(parser):
     add("--part", choices=PYTEST_PARTS, help="only the tests of this part")
     add("--record", action="store_true", help="write what --server does to the recordings")
     add("--replicas", action="store_true", help="JetStream on three servers, each stream with a replica on all")
+    add("--offload", action="store_true", help="streams keep no message on the disk that a bucket can take")
     add("--addr", metavar="HOST:PORT", help="exchanges and monitor pages: a running server instead of --server")
     add("--seed", type=int, default=1, help="of random faults")
     add("--rounds", type=int, default=5, help="of random faults")
@@ -39,10 +40,12 @@ def pytest_configure(config):
         raise pytest.UsageError("--record writes shared files, so it cannot be used with -n")
     if options.oracle:
         os.environ["NATS_SERVER"] = options.oracle
-    if options.record or options.replicas:
+    if options.record or options.replicas or options.offload:
         timing.CHECKS, timing.GATE = "all", False
     if options.replicas:
         replicas.begin()
+    if options.offload:
+        offloading.begin()
     for name in ("CI", "BUILD_NUMBER"):  # with these pytest compares and prints the values of a failure whole, also megabytes
         os.environ.pop(name, None)
     checks.RECORD = options.record
@@ -67,7 +70,7 @@ def is_selected(item, options):
     if part not in PYTEST_PARTS:
         raise pytest.UsageError("%s: no suite of tests/run.py runs the part %r" % (item.nodeid, part))
     return (options.part in (None, part) and (not mark("live") or (servers.find_oracle() and not options.record))
-            and (mark("replicated") or not options.replicas) and timing.selects(bool(mark("timed")), bool(mark("bounded"))))
+            and (mark("replicated") or not (options.replicas or options.offload)) and timing.selects(bool(mark("timed")), bool(mark("bounded"))))
 
 
 def pytest_collection_modifyitems(config, items):

@@ -21,7 +21,7 @@ import re
 import signal
 import time
 
-from harness import checks, compare, replicas, timing, wire
+from harness import checks, compare, offloading, replicas, timing, wire
 from harness import server as servers
 
 CONFIG = 'server_name: one\njetstream { store_dir: "STORE", %s }\n%s\n'
@@ -46,7 +46,7 @@ ZERO_TIME = "0001-01-01T00:00:00Z"
 
 def masked(value, key=""):
     """A document without what differs by nature."""
-    value = replicas.masked(value)
+    value = replicas.masked(offloading.masked(value))
     if isinstance(value, dict):
         return {name: masked(one, name) for name, one in value.items()}
     if isinstance(value, (list, tuple)):
@@ -97,6 +97,7 @@ class Js:
     """JetStream's API, through a Client with an inbox of its own."""
 
     numbers = itertools.count(1)
+    has_published = False  # offloading.py
 
     def __init__(self, running, client=None, **login):
         """`client`: a new one, instead of one to the server `running`. A user's password is the name, unless it is given."""
@@ -118,6 +119,7 @@ class Js:
         self.client.send(data)
 
     def publish(self, subject, body=b"", headers=None, reply=""):
+        offloading.before_publish(self, subject)
         self.client.pub(subject, body, reply, headers)
 
     def subscribe(self, subject, queue=""):
@@ -169,7 +171,7 @@ class Js:
 
     def linger(self, seconds):
         """Gives time to nats-server or a cluster, which do not work in the order of the requests. One ringbus gets none."""
-        if not self.running.ringbus or replicas.is_on():
+        if not self.running.ringbus or replicas.is_on() or offloading.is_on():
             self.take(lambda one: False, seconds)
 
     def sync(self):
@@ -236,7 +238,7 @@ class Js:
 
     def raw(self, subject, body=b"", headers=None, seconds=ANSWER, prefix="$JS.API.", silent=False):
         """The answer as it came: a document, or what was no document."""
-        body = replicas.asked(subject, body)
+        body = offloading.asked(subject, replicas.asked(subject, body))
         body = json.dumps(body) if isinstance(body, (dict, list)) else body
         reply = self.request(prefix + subject, body, headers, seconds, silent)
         for _ in range(10): # nats-server fails while it removes the files of a stream that was deleted
@@ -247,7 +249,7 @@ class Js:
         if reply is None:
             return "nothing came"
         try:
-            return json.loads(reply.body)
+            return offloading.masked(json.loads(reply.body))
         except ValueError:
             return reply.record()
 

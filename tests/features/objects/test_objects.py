@@ -240,12 +240,11 @@ def test_damage_costs_one_block(server, js, mock):
 def test_lost_checkpoints_delete_nothing(binary, folder, mock):
     with server_of(binary, folder, mock) as server, Js(server) as js:
         js.stream("S", metadata={LOCAL: "128KB"})
-        fill(js, range(1, 6001))
+        fill(js, range(1, 2001), 25000)  # more than the log keeps
         wait_offloaded(js, 128 << 10)
-        wait_freed(folder)
     before = names(mock, "objects")
     for path in folder.rglob("?.ckpt"):
         path.write_bytes(bytes(path.stat().st_size))
     with server_of(binary, folder, mock) as server, Js(server) as js:
-        print(js.raw("STREAM.INFO.S"), server.log()); assert 0
+        assert "--export-store" in js.raw("STREAM.INFO.S")["error"]["description"]
     assert names(mock, "objects") == before
