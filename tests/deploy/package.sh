@@ -76,7 +76,7 @@ debian() {
     debootstrap --variant=minbase "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)" "$scratch/debian" &&
         mount -t proc proc "$scratch/debian/proc" && mount --bind /dev "$scratch/debian/dev" &&
         rm -f "$scratch/debian/etc/apt/sources.list" &&
-        cp -r /etc/apt/sources.list* /etc/apt/apt.conf.d "$scratch/debian/etc/apt/" &&
+        cp -R /etc/apt/sources.list* /etc/apt/apt.conf.d "$scratch/debian/etc/apt/" &&
         cp /etc/resolv.conf "$scratch/debian/etc/" &&
         chroot "$scratch/debian" apt-get update -q
 }

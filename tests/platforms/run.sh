@@ -49,7 +49,7 @@ compile() {
 
 # Puts nats-py, which is plain Python, where smoke.py finds it in the tree $1.
 add_client() {
-    cp -r build-tools/lib/python3*/site-packages/nats "$1/tests/platforms/"
+    cp -R build-tools/lib/python3*/site-packages/nats "$1/tests/platforms/"
 }
 
 # smoke PROGRAM: in $system.
@@ -98,7 +98,7 @@ boot() {
     program=$1 console=$2
     shift 2
     rm -rf "$guest/tests" "$guest.disk"
-    cp -r --parents tests/harness tests/platforms tests/support/stacks.sh "$guest"
+    cp -R --parents tests/harness tests/platforms tests/support/stacks.sh "$guest"
     add_client "$guest"
     cp "$program" "$guest/ringbus"
     cp tests/platforms/guest.sh "$guest/init"

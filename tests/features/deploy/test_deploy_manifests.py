@@ -58,7 +58,7 @@ def test_configurations(binary):
 
 def test_schemas():
     check_schema("check-jsonschema", "--builtin-schema", "vendor.compose-spec", os.path.join(DEPLOY, "compose.yaml"))
-    check_schema("kubernetes-validate", "--strict", "-k", "1.34", os.path.join(DEPLOY, "kubernetes.yaml"))
+    check_schema("kubernetes-validate", "--strict", "-k", "1.37", os.path.join(DEPLOY, "kubernetes.yaml"))
 
 
 @pytest.mark.parametrize("name", ["kubernetes.yaml", "helm-values.yaml"])
