@@ -17,6 +17,7 @@ import sys
 import tempfile
 import time
 
+from harness.tools import lacks
 from support import jobs
 from support.jobs import Job
 
@@ -81,10 +82,6 @@ LONG_LISTS = ("system", "streams")
 PLATFORMS = "debian12 debian13 package dpdk newest glibc2.34 musl arm64 linux6.1".split()
 
 
-def lacks(tool, what="Go 1.21 or later"):
-    return "" if shutil.which(tool) else "needs " + what
-
-
 def pytest(name, part, server, *words, env=None, workers=0, wrapper=(), may_be_empty=False):
     """The tests of tests/features that belong to `part`; `words` narrow them down."""
     assert part in PYTEST_PARTS
@@ -130,7 +127,7 @@ def corpus_of(target):
 
 def clients(server, build, env):
     return [Job("nats_c", [build + "/tests/interop/interop", server], env, summary=True),
-            Job("nats_js", ["node", "tests/interop/js/interop.mjs", server], env, summary=True, skip=lacks("node", "Node.js")),
+            Job("nats_js", ["node", "tests/interop/js/interop.mjs", server], env, summary=True, skip=lacks("node")),
             pytest("clients", "clients", server, env=env)]
 
 
@@ -325,7 +322,7 @@ SUITES = {
                                          pytest("processes", "limits", RELEASE, env=ALL, workers=3)]),
         "neighbours": (["release"], lambda: [simulator("neighbours", "simulated", "--seeds", "1..77", build="build"),
                                              simulator("neighbours", "moving", "--seeds", "90001..90077", build="build")]),
-        "costs": (["release"], lambda: [Job("requests", ["sh", "tests/costs/count.sh", "build"], skip=lacks("valgrind", "valgrind"))]),
+        "costs": (["release"], lambda: [Job("requests", ["sh", "tests/costs/count.sh", "build"], skip=lacks("valgrind"))]),
         "wide": (["release"], lambda: [simulator("wide", "small", "--seeds", "3..40", build="build"),
                                        simulator("wide", "128_servers", "--seed", "9000000", build="build")]),
         "keys": (["asan"], lambda: with_keys(1)),

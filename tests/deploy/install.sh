@@ -88,7 +88,11 @@ check "documents" documents
 check "manual page" manual
 check "C program, shared library by pkg-config" shared
 check "C program, static library by pkg-config" static
-check "C program by CMake" by_cmake
+if printf '4.4\n%s\n' "$(cmake --version | sed -n 's/^cmake version //p')" | sort -C -V; then
+    check "C program by CMake" by_cmake
+else
+    echo "SKIP C program by CMake: needs CMake 4.4 or later"
+fi
 check "subproject of meson from a git repository" subproject
 echo "$passed passed, $failed failed"
 [ "$failed" -eq 0 ]

@@ -4,7 +4,6 @@ import contextlib
 import os
 import pathlib
 import re
-import shutil
 import signal
 import subprocess
 import tempfile
@@ -13,6 +12,7 @@ from harness import ROOT, timing
 from harness import server as servers
 from harness.checks import Skipped
 from harness.ports import free_ports
+from harness.tools import lacks
 
 
 class Reader(contextlib.ExitStack):
@@ -21,8 +21,8 @@ class Reader(contextlib.ExitStack):
     def __init__(self, binary, page, *tools):
         super().__init__()
         for tool in tools:
-            if not shutil.which(tool):
-                raise Skipped("needs " + tool)
+            if reason := lacks(tool):
+                raise Skipped(reason)
         self.folder = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory(prefix="interop-guide-")))
         (self.folder / "ringbus").symlink_to(os.path.abspath(binary))
         self.env = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "NATS_", "NSC_", "NKEYS_"))}

@@ -1,12 +1,12 @@
 """The programs that drive each client library."""
 
 import pathlib
-import shutil
 import sys
 
 import pytest
 
 from harness import TESTS
+from harness.tools import lacks
 
 JS, PY = TESTS / "interop/js", TESTS / "interop/py"
 
@@ -22,7 +22,6 @@ def programs(options, library):
         "nats_go": (None, ["interop"]),
         "nats_tool": ([sys.executable, PY / "client_cli.py", "nats"], [sys.executable, PY / "client_js_cli.py", "nats"]),
     }
-    tool, what = {"nats_js": ("node", "Node.js"), "nats_go": ("interop", "Go"), "nats_tool": ("nats", "Go")}.get(library, ("sh", ""))
-    if shutil.which(tool) is None:
-        pytest.skip("needs " + what)
+    if reason := lacks({"nats_js": "node", "nats_go": "interop", "nats_tool": "nats"}.get(library, "sh")):
+        pytest.skip(reason)
     return commands[library]

@@ -2,13 +2,13 @@
 
 import os
 import re
-import shutil
 import subprocess
 import sys
 
 import pytest
 
 from harness import ROOT
+from harness.tools import lacks
 
 pytestmark = [pytest.mark.part("embed"), pytest.mark.timed]  # the gate has no time to compile these
 
@@ -32,8 +32,8 @@ def run(commands, folder, env, wanted=""):
 @pytest.fixture(scope="module")
 def with_go(build, tmp_path_factory):
     """The environment of an installed library, whose pkg-config file is the only one."""
-    if not shutil.which("go") or int(re.search(r"go1\.(\d+)", subprocess.getoutput("go version"))[1]) < 21:
-        pytest.skip("needs Go 1.21 or later")
+    if reason := lacks("go"):
+        pytest.skip(reason)
     root = tmp_path_factory.mktemp("installed")
     run("meson install -C . --no-rebuild", build, {"DESTDIR": str(root)})
     file, = root.glob("**/ringbus.pc")
@@ -68,6 +68,7 @@ def test_go_by_the_manual(with_go, repository, folder):
     assert "ringbus.git/packaging/go v0.0.0-" in (folder / "go.mod").read_text() and (folder / "data/jetstream").is_dir(), "go.mod pins no commit"
 
 
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="needs Python 3.15 or later, as the package does")
 @pytest.mark.parametrize("source", [".whl", "git+file"])
 def test_python_by_the_manual(source, build, repository, folder):
     if source == ".whl":
