@@ -1,4 +1,4 @@
-# Hosted CI: the gate on both supported releases of Debian (docs/testing.md).
+# Hosted CI: the gate with the project's toolchains, and with those of a bare Debian 12 and 13 (docs/testing.md).
 name: CI
 
 on:
@@ -18,11 +18,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        debian: ["12", "13"]
+        include:
+          - { name: latest, image: "gcc:16" }
+          - { name: debian-12, image: "debian:12" }
+          - { name: debian-13, image: "debian:13" }
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: debian:${{ matrix.debian }}
+      image: ${{ matrix.image }}
       # Docker's seccomp profile refuses io_uring. The gate keeps its stores in /dev/shm, and runs programs from there.
       options: --init --security-opt seccomp=unconfined --ulimit memlock=-1 --tmpfs /dev/shm:exec,size=5g
     steps:
@@ -31,13 +34,31 @@ jobs:
           apt-get update -q
           apt-get install -y -q --no-install-recommends ca-certificates git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false
+      - if: matrix.name == 'latest'
+        uses: actions/setup-go@v7
+        with:
+          go-version: "1.27"
+          cache: false
+      - if: matrix.name == 'latest'
+        uses: actions/setup-node@v7
+        with:
+          node-version: "26"
+      # actions/setup-python has no builds for Debian, on which the image of GCC is based.
+      - if: matrix.name == 'latest'
+        name: Install Python
+        run: |
+          apt-get install -y -q --no-install-recommends python3-venv
+          python3 -m venv /opt/uv
+          /opt/uv/bin/pip install -q uv
+          /opt/uv/bin/uv python install 3.15
+          dirname "$(/opt/uv/bin/uv python find --managed-python 3.15)" >>"$GITHUB_PATH"
       - run: .ci/run
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
-          name: logs-debian-${{ matrix.debian }}
+          name: logs-${{ matrix.name }}
           path: build-logs
