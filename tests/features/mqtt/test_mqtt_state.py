@@ -47,7 +47,7 @@ def test_backlog(stage, qos):
 @pytest.mark.parametrize("qos, connect", [(1, {}), (1, {"receive_max": 2}), (2, {})], ids=["unread", "unacknowledged", "qos2"])
 def test_consumer_waits_for_its_client(stage, qos, connect):
     """Most of a backlog stays in the stream, where no ack wait runs."""
-    node, count = stage.serve(), 1000
+    node, count = stage.serve('write_deadline: "10m"'), 1000  # the client reads nothing until all are published
     pub, slow = stage.client(), stage.session("slow", **connect).subscribe("a", qos)
     for number in range(count):
         pub.publish("a", str(number) + LARGE, qos)
