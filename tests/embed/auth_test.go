@@ -40,7 +40,7 @@ func TestLoginShowsOptionsNonceAndAddress(t *testing.T) {
 	if login.Options != wanted || login.Type != ringbus.Standard || login.RemoteAddr.String() != nc.LocalAddr() || login.ID != must(nc.GetClientID()) {
 		t.Fatalf("the login is %+v", login)
 	}
-	key, other := must(nkeys.CreateUser()), must(nkeys.CreateUser())
+	key, other := must(nkeys.CreateUser(nkeys.AlgEd25519)), must(nkeys.CreateUser(nkeys.AlgEd25519))
 	for _, signer := range []nkeys.KeyPair{key, other} {
 		var nonce string
 		connect(t, server, nats.InProcessServer(server), nats.Nkey(must(key.PublicKey()), func(given []byte) ([]byte, error) {
