@@ -54,6 +54,11 @@ struct rb_jetstream_options {
     bool simulated_staging;      /* the smallest messages count as large ones */
     uint32_t simulated_protocol; /* rb_js_feed_options.protocol */
     uint32_t simulated_homes;    /* that have such a disk, if they are more than the shards */
+    struct rb_jetstream_simulated_bucket {
+        struct rb_bucket *driver;    /* of a server without object_storage; NULL: none */
+        uint64_t upload_interval_ns; /* these two as in rb_js_settings */
+        uint32_t object_bytes;
+    } simulated_bucket;
 };
 /**
  * Makes or finds the directories, takes the lock, logs nats-server's block of lines. `error` holds

@@ -295,6 +295,7 @@ static void set_settings(struct rb_jetstream *jetstream)
 {
     const struct rb_config_jetstream *config = &jetstream->options.config->jetstream;
     const struct rb_config_bucket *const bucket = jetstream->options.config->lists->bucket;
+    const struct rb_jetstream_simulated_bucket simulated = jetstream->options.simulated_bucket;
     uint32_t shards = jetstream->options.shard_count;
     rb_assert(shards > 0);
     uint64_t cache = (uint64_t)memory_of_machine() / 16 / shards;
@@ -313,8 +314,10 @@ static void set_settings(struct rb_jetstream *jetstream)
         .version = RB_S(RB_NATS_VERSION),
         .stage_message_bytes = jetstream->options.simulated_staging ? 1 : 0,
         .stage_backlog_bytes = jetstream->options.simulated_staging ? 1 : 0,
-        .bucket = jetstream->bucket,
-        .upload_interval_ns = bucket == NULL ? 0 : bucket->upload_interval_ns,
+        .bucket = bucket == NULL ? simulated.driver : jetstream->bucket,
+        .upload_interval_ns =
+            bucket == NULL ? simulated.upload_interval_ns : bucket->upload_interval_ns,
+        .object_bytes = simulated.object_bytes,
         .index_bytes = config->max_index_bytes,
         .cache_bytes = cache < CACHE_BYTES_MIN   ? CACHE_BYTES_MIN
                        : cache > CACHE_BYTES_MAX ? CACHE_BYTES_MAX
