@@ -3,7 +3,7 @@
 
 #include "storage/disk/sim.h"
 
-#define DISK_COPY_FILES_MAX 80
+#define DISK_COPY_FILES_MAX 400
 
 struct disk_copy_file {
     char name[128];

@@ -33,7 +33,12 @@
     X(LOST_FILE, "lost file")                                                                      \
     X(OLD_BACKUP, "old backup")                                                                    \
     X(FLIP, "flipped bit")                                                                         \
-    X(DAMAGE, "damaged file")
+    X(DAMAGE, "damaged file")                                                                      \
+    X(SLOW_BUCKET, "slow bucket")                                                                  \
+    X(BUCKET_DOWN, "outage of the bucket")                                                         \
+    X(FAILING_BUCKET, "failing bucket")                                                            \
+    X(LOST_ANSWER, "lost answer of the bucket")                                                    \
+    X(LATE_WRITE, "late write to the bucket")
 
 #define SIM_FAULT_ENUM(id, name) FAULT_##id,
 /** To do FAULT_NONE to something is to heal it. */

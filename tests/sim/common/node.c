@@ -176,7 +176,8 @@ static bool start_jetstream(struct node *node)
                                             .simulated = true,
                                             .simulated_staging = node->seed_number % 2 == 0,
                                             .simulated_protocol = node->protocol,
-                                            .simulated_homes = count_homes(node) };
+                                            .simulated_homes = count_homes(node),
+                                            .simulated_bucket = node->bucket };
     return !node->config.jetstream.enabled ||
            rb_jetstream_create(&options, &node->jetstream, error) == RB_OK;
 }

@@ -10,6 +10,7 @@
 #include "seed.h"
 #include "server/config/config.h"
 #include "core/account/records.h"
+#include "server/jetstream/jetstream.h"
 #include "server/shard/mailbox.h"
 #include "server/shard/shard.h"
 #include "transport/sim/sim.h"
@@ -53,6 +54,7 @@ struct node {
     uint64_t paused_until_ns, start_ns;       /* while it is up, down */
     uint64_t stalled_until_ns[RB_SHARDS_MAX]; /* a single shard gets no turn */
     uint64_t behind_ns;                       /* of its wall clock */
+    struct rb_jetstream_simulated_bucket bucket;
 
     /* For hosts.h */
     struct sim_client *client; /* is reset when the server crashes; NULL: none */

@@ -21,10 +21,16 @@ struct seed {
     uint64_t faults[FAULT_COUNT]; /* how often each has happened */
 };
 
-/** True for the seeds whose disks are encrypted, in simulators that can do that. */
+/** True for the seeds whose streams keep old messages in a bucket, in simulators that can do that. */
+static inline bool seed_has_bucket(uint64_t number)
+{
+    return number / 1000000 == 7;
+}
+
+/** True for the seeds whose disks are encrypted, likewise. */
 static inline bool seed_has_keys(uint64_t number)
 {
-    return number / 1000000 == 1;
+    return number / 1000000 == 1 || (seed_has_bucket(number) && number % 3 == 0);
 }
 
 /** True for the seeds that use the settings in metadata (js/stream/metadata.h), likewise. */

@@ -3,7 +3,7 @@
  * 1. A sequence belongs to one message, and a message has one sequence, however often it was sent.
  * 2. No server acknowledges a message for a stream that was deleted in an earlier round, or whose
  *    only replica is lost.
- * 3. A read of an acknowledged sequence that gets an answer gets that message.
+ * 3. A read of an acknowledged sequence that gets an answer gets that message, unless a client removes it.
  * 4. A pull that began after an ack was confirmed does not get that message.
  */
 #include <stdio.h>
@@ -58,7 +58,8 @@ static void take_read(struct world *w, uint32_t index, uint32_t number, const ch
     (void)snprintf(subject, sizeof(subject), "\"subject\":\"s.%u.%u\"", index, number);
     if (has(body, subject)) {
         w->totals->read++;
-    } else if (has(body, "\"subject\":") || has(body, "\"err_code\":10037")) {
+    } else if (has(body, "\"subject\":") ||
+               (has(body, "\"err_code\":10037") && !w->streams[index].messages[number].removed)) {
         seed_fail(&w->seed, "a read of message %u of %s gets %.160s", number,
                   w->streams[index].name, body);
     }
@@ -117,7 +118,7 @@ static void take_answer(struct world *w, enum request kind, uint32_t index, uint
     case REQUEST_UPDATE:
         if (stream->state == STREAM_UPDATING && number == stream->replicas && has_config) {
             stream->state = STREAM_LIVE;
-            *(number == 1 ? &w->totals->shrunk : &w->totals->grown) += 1;
+            *(number == 1 ? &w->totals->shrunk : &w->totals->grown) += stream->scales;
         }
         break;
     case REQUEST_DELETE: /* "not found": an earlier request has deleted it */
@@ -141,6 +142,14 @@ static void take_answer(struct world *w, enum request kind, uint32_t index, uint
         break;
     case REQUEST_GET:
         take_read(w, index, number, reply->body);
+        break;
+    case REQUEST_REMOVE: /* "not found" likewise */
+        if (number == stream->removal_count && (success || has(reply->body, "no message found") ||
+                                                has(reply->body, "\"err_code\":10043"))) {
+            stream->removal = REMOVAL_NONE;
+            stream->removal_count++;
+            w->totals->removals++;
+        }
         break;
     case REQUEST_JOB:
         jobs_answer(w, index, number, reply);

@@ -16,6 +16,7 @@
 #include "js/meta/meta.h"
 #include "js/replica/replica.h"
 #include "js/stream/stream.h"
+#include "ringbus/msgremote.h"
 #include "server/jetstream/jetstream.h"
 #include "stream_moves.h"
 #include "world.h"
@@ -152,7 +153,8 @@ static const char *replica_unhealthy(const struct stream *stream, uint32_t serve
         return because("the replica of %s on n%u does not vote", stream->name, server);
     }
     rb_msgstore_state(replica->store, &state);
-    if (state.messages != stream->message_count || state.last_seq != stream->message_count) {
+    if (state.messages != stream->message_count - stream->removed_count ||
+        state.last_seq != stream->message_count) {
         return because("%s has %llu messages on n%u; %u were acknowledged", stream->name,
                        (unsigned long long)state.messages, server, stream->message_count);
     }
@@ -245,7 +247,7 @@ const char *check_unhealthy(struct world *w)
     if (why == NULL && versions_of(w) > 1u << RB_PROTOCOL_NEWEST) { /* rule 4 */
         return "a server or replica lacks the cluster's version";
     }
-    return why;
+    return why != NULL || w->bucket == NULL ? why : objects_unsettled(w);
 }
 
 /* ---- messages ---- */
@@ -260,6 +262,7 @@ static void check_message(struct world *w, uint32_t server, uint32_t index, uint
     char subject[32], body[BODY_BYTES_MAX + 1];
     uint64_t end_ns = w->now_ns + READ_NS;
     enum rb_err err;
+    w->totals->evicted += rb_msgremote_has(store, acked->seq);
     while ((err = rb_msgstore_get(store, acked->seq, &wait, &found)) == RB_ERR_BUSY &&
            w->now_ns < end_ns && !w->seed.failed) {
         w->servers[server].node.turn_ns = 0;
@@ -298,7 +301,9 @@ void check_replicas(struct world *w)
         for (uint32_t i = 0; i < w->server_count && stream->state == STREAM_LIVE; i++) {
             bool member = is_member(w, i, record_of(w, i, stream));
             for (uint32_t k = 0; member && k < stream->message_count && !w->seed.failed; k++) {
-                check_message(w, i, index, k);
+                if (!stream->messages[k].removed) {
+                    check_message(w, i, index, k);
+                }
             }
         }
     }

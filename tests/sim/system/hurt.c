@@ -92,6 +92,9 @@ void fault_reshard(struct world *w, uint32_t index)
 void faults_heal(struct world *w)
 {
     sim_links_heal(&w->hosts);
+    if (w->bucket != NULL) {
+        bucket_heal(w);
+    }
     for (uint32_t i = 0; i < w->server_count + (w->edge.link != EDGE_NONE); i++) {
         sim_host_fault(&w->hosts, i, FAULT_NONE, 0);
     }
@@ -102,6 +105,9 @@ void faults_heal(struct world *w)
 static void lose_only_replicas(struct world *w, uint32_t server, bool backup)
 {
     w->disk_lost_round = w->round;
+    if (w->bucket != NULL) {
+        objects_lose_disk(w, server, backup);
+    }
     for (uint32_t i = 0; i < w->stream_count; i++) {
         struct stream *stream = &w->streams[i];
         if (stream->state == STREAM_LIVE && check_only_replica(w, stream) == server) {
@@ -125,6 +131,9 @@ void fault_back_up(struct world *w, uint32_t server)
 {
     sim_host_back_up(&w->hosts, server);
     w->backup_count = w->stream_count;
+    if (w->bucket != NULL) {
+        objects_back_up(w);
+    }
 }
 
 void fault_clone(struct world *w, uint32_t server)

@@ -39,8 +39,22 @@ static void live(struct world *w, uint64_t ns, struct load load, bool faults)
         if (faults && w->edge.link != EDGE_NONE && seed_chance(&w->seed, FAULT_PERMILLE / 2)) {
             edge_fault(w);
         }
+        if (faults && w->bucket != NULL && seed_chance(&w->seed, FAULT_PERMILLE)) {
+            bucket_fault(w);
+        }
         workload_step(w);
         sim_hosts_run(&w->hosts, STEP_NS);
+    }
+}
+
+static void forget_deleted(struct world *w)
+{
+    for (uint32_t i = 0; i < w->stream_count; i++) {
+        struct stream *stream = &w->streams[i];
+        if (stream->state == STREAM_DELETED) {
+            stream->state = STREAM_GONE;
+            stream->closed_count = stream->message_count;
+        }
     }
 }
 
@@ -48,6 +62,10 @@ static void live(struct world *w, uint64_t ns, struct load load, bool faults)
 static void settle(struct world *w)
 {
     uint64_t begin_ns = w->now_ns, healthy_ns = w->now_ns;
+    /* Busy streams are moved, and the manifest that follows a move would make them busy for ever. */
+    for (uint32_t i = 0; w->bucket != NULL && i < w->server_count; i++) {
+        w->servers[i].node.streams_stay = true;
+    }
     while (w->now_ns < healthy_ns + STAYS_NS && !w->seed.failed) {
         live(w, 5 * STEP_NS, (struct load){ 0 }, false);
         const char *why = check_unhealthy(w);
@@ -60,13 +78,7 @@ static void settle(struct world *w)
         return;
     }
     check_replicas(w);
-    for (uint32_t i = 0; i < w->stream_count; i++) {
-        struct stream *stream = &w->streams[i];
-        if (stream->state == STREAM_DELETED) {
-            stream->state = STREAM_GONE;
-            stream->closed_count = stream->message_count;
-        }
-    }
+    forget_deleted(w);
     uint64_t took_ns = healthy_ns - begin_ns;
     w->totals->heal_ns = took_ns > w->totals->heal_ns ? took_ns : w->totals->heal_ns;
     seed_trace(&w->seed, "round %u ends: healthy after %llu ms", w->round, took_ns / MS);
@@ -255,6 +267,9 @@ static void renamed_server(struct world *w)
     if (has_only_replica(w, index)) {
         seed_fail(&w->seed, "n%u is not evacuated", index);
     }
+    if (w->bucket != NULL) {
+        objects_lose_disk(w, index, false);
+    }
     sim_host_take_down(&w->hosts, server->node.index, FAULT_STOP);
     live(w, ROUND_NS / 2, messages_only, false);
     if (index != 0) { /* the admin is a client of the first server */
@@ -416,6 +431,55 @@ static void slow_line(struct world *w)
     (void)heal(w);
 }
 
+/* ---- scenarios with a bucket ---- */
+
+/* Servers that stay up get further with their uploads, rewrites and deletions. */
+static void bucket_alone_fails(struct world *w)
+{
+    for (uint32_t i = 0; i < 12; i++) {
+        bucket_fault(w);
+        live(w, ROUND_NS / 4, everything, false);
+    }
+    (void)heal(w);
+}
+
+/* The bucket comes back to quiet streams with many objects to upload. */
+static void backlog(struct world *w)
+{
+    bucket_cut(w);
+    live(w, 3 * ROUND_NS, messages_only, false);
+    live(w, ROUND_NS, (struct load){ 0 }, false);
+    (void)heal(w);
+}
+
+/* Streams are deleted while their only replica is away, and their names are used again. No request waits on these links. */
+static void replaced_while_away(struct world *w)
+{
+    const uint32_t server = server_at_risk(w);
+    sim_host_take_down(&w->hosts, server, sim_fault_draw_end(&w->seed));
+    for (struct stream *stream = w->streams; stream < w->streams + w->stream_count; stream++) {
+        if (stream->state == STREAM_LIVE && stream->holders == 1u << server) {
+            workload_delete(w, stream);
+        }
+    }
+    live(w, 4 * ROUND_NS, (struct load){ 0 }, false);
+    forget_deleted(w);
+    for (uint32_t i = 0; i < 3; i++) {
+        workload_create(w, 1);
+    }
+    live(w, ROUND_NS, messages_only, false);
+    (void)heal(w);
+}
+
+static void finish_bucket(struct world *w)
+{
+    objects_await_late_writes(w);
+    settle(w);
+    if (w->totals->evicted == 0 || w->totals->downloads == 0) {
+        seed_fail(&w->seed, "no message was evicted and read from the bucket");
+    }
+}
+
 /* ---- the run ---- */
 
 /* A new group waits for no timer, though its servers have yet to connect their lanes. */
@@ -458,6 +522,10 @@ static void run(struct world *w, uint64_t number)
         drawn = number % REGROWTH_EVERY == REGROWTH_EVERY - 1 ? regrowth_on_backup : drawn;
         drawn = i == 0 && w->settings.on && number % 2 == 1 ? letter_in_doubt : drawn;
         drawn = i == 0 && number % RESHARD_EVERY == 0 ? other_shards : drawn;
+        /* A copy of a store must not share its prefix. */
+        drawn = w->bucket != NULL && drawn == clone_beside ? bucket_alone_fails : drawn;
+        drawn = w->bucket != NULL && i == 1 && number % 5 == 4 ? replaced_while_away : drawn;
+        drawn = w->bucket != NULL && i == 1 && number % 10 == 7 ? backlog : drawn;
         if (w->edge.link != EDGE_NONE) {
             drawn = with_edge[seed_below(&w->seed, sizeof(with_edge) / sizeof(with_edge[0]))];
         }
@@ -465,6 +533,9 @@ static void run(struct world *w, uint64_t number)
     }
     if (w->devices != NULL) {
         devices_end(w);
+    }
+    if (w->bucket != NULL) {
+        finish_bucket(w);
     }
     system_end(w);
 }
@@ -508,6 +579,9 @@ static void run_seed(struct world *w)
     if (number / 1000000 == 3 || (seed_has_upgrade(number) && number % 3 == 1)) {
         devices_begin(w);
     }
+    if (seed_has_bucket(number)) {
+        bucket_begin(w);
+    }
     system_begin(w);
     if (w->edge.link != EDGE_NONE) {
         edge_begin(w);
@@ -519,6 +593,9 @@ static void run_seed(struct world *w)
     }
     if (!w->seed.failed) {
         rb_sim_net_destroy(w->net);
+    }
+    if (w->bucket != NULL) {
+        bucket_end(w);
     }
 }
 

@@ -59,6 +59,7 @@ static bool clients_turn(struct world *w)
         copies_watch(w);
     }
     bool heard = client_turn(w, ADMIN, 0);
+    heard |= w->bucket != NULL && bucket_turn(w);
     heard |= w->devices != NULL && devices_turn(w);
     for (uint32_t host = 0; host <= w->server_count; host++) {
         heard |= client_turn(w, host, host);
@@ -113,14 +114,16 @@ static void configure(struct world *w, struct node *node, char config[CONFIG_BYT
                "server_name: %s\n"
                "jetstream { max_memory_store: 1GB, max_file_store: 1GB%s }\n"
                "accounts {\n"
-               "  %s { jetstream: enabled, users [{ user: user, password: secret }]%s }\n"
+               "  %s { jetstream: %s, users [{ user: user, password: secret }]%s }\n"
                "  SYS { users [{ user: admin, password: secret }] }\n"
                "}\n"
                "system_account: SYS\n"
                "cluster { name: sim, port: %u, pool_size: 1, ping_interval: 2s, ping_max: %u,"
                " routes [%s ] }\n",
-               server->name, keys, w->account, maps ? ", mappings { \"m.*\": \"u.$1\" }" : "",
-               ROUTE_PORT, seed_has_late_links(w->seed.number) ? 100u : 2u, routes);
+               server->name, keys, w->account,
+               w->bucket != NULL ? "{ max_remote: 1GB }" : "enabled",
+               maps ? ", mappings { \"m.*\": \"u.$1\" }" : "", ROUTE_PORT,
+               seed_has_late_links(w->seed.number) ? 100u : 2u, routes);
     if (w->edge.link != EDGE_NONE) {
         edge_configure(w, server, config);
     }

@@ -22,7 +22,8 @@ uint32_t workload_host(struct world *w)
 {
     uint32_t host = 0;
     for (uint32_t tries = 0; tries < 8; tries++) {
-        host = seed_below(&w->seed, w->server_count + (w->edge.link == EDGE_NONE));
+        host = seed_below(&w->seed,
+                          w->server_count + (w->edge.link == EDGE_NONE && w->bucket == NULL));
         if (w->servers[host].client.peer != NULL) {
             break;
         }
@@ -41,6 +42,16 @@ static void ask(struct world *w, const struct stream *stream, const char *api, e
 
 /* ---- streams and consumers ---- */
 
+/* The first stream keeps no message on its disks. */
+static void draw_local_limit(struct world *w, struct stream *stream)
+{
+    static const struct local_limit limits[] = { { "\"ringbus.local_age\":\"700ms\"", 0 },
+                                                 { "\"ringbus.local_bytes\":\"1\"", 0 },
+                                                 { "\"ringbus.local_bytes\":\"2000\"", 2000 },
+                                                 { "\"ringbus.local_bytes\":\"20000\"", 20000 } };
+    stream->local = &limits[seed_below(&w->seed, stream == w->streams ? 2 : 4)];
+}
+
 /* Sends the request that the stream's state waits for. */
 static void ask_change(struct world *w, struct stream *stream)
 {
@@ -48,8 +59,12 @@ static void ask_change(struct world *w, struct stream *stream)
     stream->asked_ns = w->now_ns;
     (void)snprintf(body, sizeof(body),
                    "{\"name\":\"%s\",\"num_replicas\":%u,\"subjects\":[\"s.%u.*\"],"
-                   "\"duplicate_window\":3600000000000}",
-                   stream->name, stream->replicas, index_of(w, stream));
+                   "\"duplicate_window\":3600000000000%s}",
+                   stream->name, stream->replicas, index_of(w, stream),
+                   w->bucket == NULL ? ""
+                                     : SIM_TEXT(",\"compression\":\"%s\",\"metadata\":{%s}",
+                                                index_of(w, stream) % 3 == 2 ? "s2" : "none",
+                                                stream->local == NULL ? "" : stream->local->json));
     if (stream->state == STREAM_CREATING) {
         ask(w, stream, "STREAM.CREATE", REQUEST_CREATE, 0, body);
     } else if (stream->state == STREAM_UPDATING) {
@@ -62,6 +77,12 @@ static void ask_change(struct world *w, struct stream *stream)
                        "\"ack_policy\":\"explicit\",\"ack_wait\":1000000000}}",
                        stream->name);
         ask(w, stream, "CONSUMER.CREATE", REQUEST_CONSUMER, 0, body);
+    } else if (stream->state == STREAM_LIVE && stream->removal != REMOVAL_NONE) {
+        const bool purges = stream->removal == REMOVAL_PURGE;
+        ask(w, stream, purges ? "STREAM.PURGE" : "STREAM.MSG.DELETE", REQUEST_REMOVE,
+            stream->removal_count,
+            SIM_TEXT("{\"seq\":%u%s}", stream->removal_seq + purges,
+                     stream->removal == REMOVAL_DELETE ? ",\"no_erase\":true" : ""));
     }
 }
 
@@ -90,6 +111,9 @@ static void create(struct world *w, uint32_t replicas, uint32_t live_max)
         if (!is_taken(w, stream->name)) {
             w->stream_count++;
             stream->replicas = replicas;
+            if (w->bucket != NULL && (stream == w->streams || seed_chance(&w->seed, 850))) {
+                draw_local_limit(w, stream);
+            }
             change(w, stream, STREAM_CREATING);
             return;
         }
@@ -101,8 +125,14 @@ void workload_create(struct world *w, uint32_t replicas)
     create(w, replicas, STREAMS_MAX);
 }
 
+void workload_delete(struct world *w, struct stream *stream)
+{
+    change(w, stream, STREAM_DELETING);
+}
+
 static void scale(struct world *w, struct stream *stream)
 {
+    stream->scales = true;
     stream->shrunk = stream->replicas == 3;
     stream->replicas = stream->shrunk ? 1 : 3;
     change(w, stream, STREAM_UPDATING);
@@ -137,6 +167,15 @@ static void change_some(struct world *w, struct stream *stream)
     } else if (w->load.updates && (w->load.regrows || !is_just_shrunk(w, stream)) &&
                seed_chance(&w->seed, stream->replicas == 1 ? 8 : 4)) {
         scale(w, stream);
+    } else if (w->load.updates && w->bucket != NULL &&
+               seed_chance(&w->seed, stream->local == NULL ? 20 : 3)) {
+        if (stream->local == NULL) {
+            draw_local_limit(w, stream);
+        } else {
+            stream->local = NULL;
+        }
+        stream->scales = false;
+        change(w, stream, STREAM_UPDATING);
     }
 }
 
@@ -195,6 +234,34 @@ static void read_back(struct world *w, const struct stream *stream)
     }
 }
 
+/* One removal at a time, of messages that the consumer has delivered. */
+static void remove_some(struct world *w, struct stream *stream)
+{
+    const enum removal removal =
+        SEED_PICK(&w->seed, REMOVAL_DELETE, REMOVAL_DELETE, REMOVAL_DELETE, REMOVAL_ERASE,
+                  REMOVAL_ERASE, REMOVAL_ERASE, REMOVAL_PURGE);
+    const bool purges = removal == REMOVAL_PURGE;
+    const uint32_t last =
+        1 + seed_below(&w->seed, purges ? stream->message_count / 2 + 1 : stream->message_count);
+    for (uint32_t seq = purges ? 1 : last; seq <= last; seq++) {
+        const uint32_t at = stream->at_seq[seq];
+        struct message *message = at == 0 ? NULL : &stream->messages[at - 1];
+        if (message == NULL || !message->acked || !message->delivered) {
+            break;
+        }
+        if (!message->removed) {
+            message->removed = true;
+            message->erased = removal == REMOVAL_ERASE;
+            stream->removed_count++;
+            stream->removal = removal;
+            stream->removal_seq = seq;
+        }
+    }
+    if (stream->removal != REMOVAL_NONE) {
+        ask_change(w, stream);
+    }
+}
+
 static void use(struct world *w, struct stream *stream)
 {
     uint32_t unacked = 0, undelivered = 0;
@@ -206,7 +273,14 @@ static void use(struct world *w, struct stream *stream)
             send_message(w, stream, i);
         }
     }
-    if (stream->has_consumer && (undelivered > 0 || w->load.publishes) &&
+    if (w->bucket != NULL && w->load.publishes && stream->state == STREAM_LIVE &&
+        stream->message_count > 0 && stream->removal == REMOVAL_NONE && seed_chance(&w->seed, 15)) {
+        remove_some(w, stream);
+    }
+    /* Every other consumer falls behind for a while, and then reads from the bucket. */
+    const bool rests = w->bucket != NULL && w->load.publishes && index_of(w, stream) % 2 == 0 &&
+                       w->now_ns / SECOND % 4 != 0;
+    if (stream->has_consumer && !rests && (undelivered > 0 || w->load.publishes) &&
         w->now_ns >= stream->pulled_ns + PULL_NS) {
         pull(w, stream);
     }
@@ -267,6 +341,9 @@ static const char *unfinished(const struct stream *stream)
         if (stream->has_consumer && !stream->messages[i].delivered) {
             return "has not delivered a message";
         }
+    }
+    if (stream->removal != REMOVAL_NONE) {
+        return "has not removed a message";
     }
     return stream->has_consumer ? NULL : "has no consumer";
 }

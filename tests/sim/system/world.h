@@ -28,7 +28,7 @@
 SWEEP_TOTALS(backups_noticed, clones_refused, conversions, snapshots, moves, created, grown, shrunk,
              deleted, lost_streams, acked, delivered, confirmed, read, compared, ordered, letters,
              fresh_gets, refused_gets, followed, arrivals, excused, refused, repeats, listings,
-             raised_in_faults, heal_ns);
+             raised_in_faults, objects, downloads, evicted, removals, heal_ns);
 
 struct server {
     struct node node;
@@ -45,6 +45,13 @@ struct message {
     uint32_t body_len;
     uint32_t confirmed_pull; /* pulls from this one on began after its ack was confirmed; 0: none */
     bool acked, delivered;
+    bool removed, erased; /* a client has asked for that */
+};
+
+/** A setting in a stream's metadata, and the bytes that it leaves on the disk at a quiet point. */
+struct local_limit {
+    const char *json;
+    uint64_t bytes;
 };
 
 /*  CREATING --> LIVE <--> UPDATING
@@ -74,12 +81,22 @@ struct stream {
     uint32_t changed_round;
     uint32_t
         closed_count; /* LOSS_WHOLE, GONE: messages from this one on must not be acknowledged */
-    bool has_consumer, shrunk;
+    bool has_consumer, shrunk, scales;
     uint64_t asked_ns, pulled_ns;
     uint32_t pull_sid, pull_host; /* of the last pull */
     uint32_t message_count;
     struct message messages[MESSAGES_MAX];
     uint32_t at_seq[MESSAGES_MAX + 1]; /* 1 + the number of the message; 0: not known */
+    /* In seeds with a bucket */
+    const struct local_limit *local; /* NULL: none */
+    uint32_t holders; /* a bit for each server that had it when it was last healthy */
+    enum removal {
+        REMOVAL_NONE,
+        REMOVAL_DELETE,
+        REMOVAL_ERASE,
+        REMOVAL_PURGE
+    } removal; /* unanswered */
+    uint32_t removal_seq, removal_count, removed_count;
 };
 
 /** What clients begin. They always repeat what has no answer. */
@@ -140,6 +157,7 @@ struct world {
     struct edge edge;
     struct devices *devices; /* NULL: the seed has no MQTT clients */
     struct uploads *uploads; /* NULL: their scenario does not run */
+    struct bucket *bucket;   /* NULL: the seed has none */
     struct stream streams[STREAMS_MAX];
     uint32_t stream_count, pull_count;
     struct totals *totals;
@@ -180,6 +198,7 @@ enum request {
     REQUEST_PUBLISH = 'p',
     REQUEST_ACK = 'a',
     REQUEST_GET = 'g',
+    REQUEST_REMOVE = 'm',
     REQUEST_JOB = 'j',    /* of jobs.c */
     REQUEST_VALUE = 'v',  /* of values.c */
     REQUEST_COPY = 'o',   /* of copies.c */
@@ -192,6 +211,7 @@ uint32_t workload_host(struct world *w);
 void workload_create(struct world *w, uint32_t replicas);
 /** Call before any other change of streams in the round. */
 void workload_scale_all(struct world *w, uint32_t replicas);
+void workload_delete(struct world *w, struct stream *stream);
 void workload_publish(struct world *w, struct stream *stream, uint32_t body_len);
 /** Writes the body of a message. */
 void workload_body(char *out, uint32_t number, uint32_t len);
@@ -244,6 +264,25 @@ static inline bool seed_has_upgrade(uint64_t number)
 {
     return number / 1000000 == 6;
 }
+
+/* bucket.c and objects.c (bucket.h) */
+void bucket_begin(struct world *w);
+void bucket_end(struct world *w);
+/** True if it has answered a request. */
+bool bucket_turn(struct world *w);
+/** Makes it slow, failing or unreachable, or heals it. */
+void bucket_fault(struct world *w);
+/** No server reaches it until it is healed. */
+void bucket_cut(struct world *w);
+void bucket_heal(struct world *w);
+/** Call when a server is backed up. */
+void objects_back_up(struct world *w);
+/** Call at the quiet point before a server loses its disks, or gets the backup. */
+void objects_lose_disk(struct world *w, uint32_t server, bool backup);
+/** What is not as it has to be in a cluster that is healthy otherwise; NULL: nothing. */
+const char *objects_unsettled(struct world *w);
+/** Runs until all late writes have landed, and their deletion is due. */
+void objects_await_late_writes(struct world *w);
 
 /* answers.c */
 /** Checks a message that the client of `host` got, and notes it. */
