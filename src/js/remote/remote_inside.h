@@ -55,6 +55,7 @@ struct remote_upload {
     uint64_t bytes_max;           /* of a tail's records */
     uint64_t erasure_count;
     bool is_urgent;                /* a rewrite for an erasure, which leaves out damaged messages */
+    bool has_failed;               /* one of its writes */
     uint64_t index;                /* of its last command */
     uint64_t planned_ns, retry_ns; /* monotonic */
     struct rb_msgstore_wait wait;

@@ -1,7 +1,8 @@
 /* upload.c - the leader builds objects of committed messages, and takes objects and manifests into the bucket.
  *
  * 1. A *tail* has the messages behind the last object. Tails are built one at a time, and listed in their order.
- * 2. A failed write is repeated with the same name and bytes, so one that arrives late does no harm.
+ * 2. A failed write may still arrive after its name was deleted. So that name stays planned (delete.c): the write is
+ *    repeated only to learn when the bucket is back, and then the upload begins anew.
  * 3. The stream's state tells whether a command has taken effect. When a tail's has not, all tails begin anew.
  */
 #include "js/remote/remote_inside.h"
@@ -374,6 +375,7 @@ static void take_answer(struct rb_js_uploader *uploader, struct remote_upload *u
     const uint64_t now_ns = js_of(uploader->stream)->now_ns;
     uploader->is_failing = upload->call.request.err != RB_OK;
     upload->step = uploader->is_failing ? UPLOAD_BUILT : UPLOAD_SENT;
+    upload->has_failed |= uploader->is_failing;
     upload->retry_ns = now_ns + REMOTE_TICK_NS;
     uploader->sent_ns = uploader->is_failing ? uploader->sent_ns : now_ns;
 }
@@ -417,10 +419,10 @@ static bool advance(struct rb_js_uploader *uploader, struct remote_upload *uploa
             upload->step = UPLOAD_PLANS;
         }
     }
-    if (upload->step == UPLOAD_SENT && upload->kind == UPLOAD_REWRITE &&
-        rb_msgpin_any(stream->store)) {
-        give_up(uploader,
-                upload); /* a backup may read removed messages of the objects that it replaces */
+    /* Invariant 2; and a backup may read removed messages of the objects that a rewrite replaces. */
+    if (upload->step == UPLOAD_SENT &&
+        (upload->has_failed || (upload->kind == UPLOAD_REWRITE && rb_msgpin_any(stream->store)))) {
+        give_up(uploader, upload);
         return false;
     }
     if (upload->step == UPLOAD_SENT && may_commit(uploader, upload) &&
