@@ -49,6 +49,19 @@ static struct remote_deleter *need_deleter(struct rb_js_uploader *uploader)
 
 /* ---- invariant 4 ---- */
 
+void rb_js_deletes_list(struct rb_js *js, struct remote_deletes *deletes, uint64_t history,
+                        uint8_t *bytes, uint32_t len, struct rb_js_stream *stream)
+{
+    char path[RB_BUCKET_NAME_MAX];
+    struct remote_call *const call = &deletes->calls[deletes->count++];
+    (void)snprintf(path, sizeof(path), "%s" RB_JS_MANIFESTS "%016" PRIx64 "/",
+                   js->settings->bucket->prefix, history);
+    *call =
+        (struct remote_call){ .stream = stream,
+                              .request = { .verb = RB_BUCKET_LIST, .bytes = bytes, .len = len } };
+    rb_js_remote_call(js, call, path);
+}
+
 static void begin_listing(struct rb_js_uploader *uploader)
 {
     struct rb_js *const js = js_of(uploader->stream);
@@ -58,16 +71,9 @@ static void begin_listing(struct rb_js_uploader *uploader)
         rb_js_delete_stop(uploader);
         return;
     }
-    char path[RB_BUCKET_NAME_MAX];
-    struct remote_call *const call = &deleter->deletes.calls[deleter->deletes.count++];
-    (void)snprintf(path, sizeof(path), "%s" RB_JS_MANIFESTS "%016" PRIx64 "/",
-                   js->settings->bucket->prefix, uploader->history);
     deleter->listing = listing;
-    *call = (struct remote_call){
-        .stream = uploader->stream,
-        .request = { .verb = RB_BUCKET_LIST, .bytes = listing, .len = LIST_BYTES }
-    };
-    rb_js_remote_call(js, call, path);
+    rb_js_deletes_list(js, &deleter->deletes, uploader->history, listing, LIST_BYTES,
+                       uploader->stream);
 }
 
 static bool is_known(const struct rb_js_objects *objects, const struct rb_js_object_name *name)

@@ -1,11 +1,12 @@
 /* garbage.c - a home deletes what a deleted stream has in the bucket.
  *
- *   READS the record, or WAITS for the drop --> DELETES all --later--> REPEATS the planned ones --> record removed
+ *   READS the record, or WAITS for the drop --> DELETES, in one or more passes --> record removed
  *
  * 1. The log's record has the names that the replica knew, so nothing is deleted by a listing. Each replica does that.
  * 2. The record is written before the stream's drop, and counts only when that is durable. A start that finds both the
  *    record and the stream removes the record.
- * 3. Manifests go first, so that none names a deleted object.
+ * 3. Manifests go first, so that none names a deleted object. While the bucket has one that the replica does not know,
+ *    the objects from before it stay: the replica has lagged, and another one deletes it; or the store is an old backup.
  */
 #include "js/remote/remote_inside.h"
 
@@ -13,8 +14,10 @@
 
 #define GARBAGE_VERSION 1u
 #define WORKING_MAX 4u /* of deleted streams, at a time */
+#define WARN_PASSES 6u /* that keep objects; the pause between them doubles */
+#define DOUBLINGS_MAX 12u
 
-enum garbage_step { GARBAGE_READS, GARBAGE_WAITS, GARBAGE_DELETES, GARBAGE_REPEATS };
+enum garbage_step { GARBAGE_READS, GARBAGE_WAITS, GARBAGE_DELETES };
 
 struct remote_garbage {
     struct rb_list link;
@@ -24,6 +27,12 @@ struct remote_garbage {
     struct rb_out record; /* version, then each name behind a byte: 1 if it was planned */
     size_t at, next_at;   /* in it: of the deletions under way, and behind them */
     bool has_planned;
+    uint32_t pass_count;
+    uint64_t pass_ns, final_ns; /* when this pass was due; from when no late write lands */
+    uint64_t kept_ns,
+        left_ns; /* this pass keeps the objects up to that time; those before it have left them */
+    bool has_listed;
+    char listing[4 * RB_BUCKET_NAME_MAX];
     struct remote_deletes *deletes; /* NULL: it does not work */
     struct rb_wal_read read;
     struct rb_wal_record found;
@@ -33,7 +42,8 @@ static struct remote_garbage *make_garbage(struct rb_js *js, uint64_t group, enu
 {
     struct remote_garbage *const garbage = rb_alloc_forced(js->budget, sizeof(*garbage));
     if (garbage != NULL) {
-        *garbage = (struct remote_garbage){ .step = step, .group = group, .at = 8 };
+        *garbage =
+            (struct remote_garbage){ .step = step, .group = group, .at = 8, .left_ns = UINT64_MAX };
         rb_list_append(&js->remotes->garbage, &garbage->link);
     }
     return garbage;
@@ -184,11 +194,32 @@ void rb_js_garbage_was_read(struct rb_js *js, struct rb_wal_read *read)
 
 /* ---- deleting ---- */
 
+/* Invariant 3. No object of a manifest has a later time than that. */
+static void note_manifests(struct remote_garbage *garbage, const struct rb_bucket_request *request)
+{
+    garbage->has_listed = true;
+    garbage->kept_ns = request->more ? UINT64_MAX - 1 : 0;
+    for (uint32_t at = 0; at < request->done_len;
+         at += (uint32_t)strlen(garbage->listing + at) + 1) {
+        struct rb_js_object_name name;
+        if (rb_js_manifest_name_of(garbage->listing + at, &name)) {
+            garbage->kept_ns = rb_max(garbage->kept_ns, name.time_ns);
+        }
+    }
+}
+
+static bool is_to_delete(const struct remote_garbage *garbage, const struct rb_js_object_name *name,
+                         bool is_planned)
+{
+    return name->is_manifest ? is_planned || garbage->pass_count == 0
+                             : name->time_ns > garbage->kept_ns &&
+                                   (is_planned || name->time_ns <= garbage->left_ns);
+}
+
 static void begin_deletions(struct rb_js *js, struct remote_garbage *garbage)
 {
     const struct rb_slice record = rb_out_slice(&garbage->record);
     struct rb_reader reader = rb_reader_over(record);
-    bool has_manifests = false;
     (void)rb_read_slice(&reader, garbage->at);
     garbage->next_at = garbage->at;
     while (garbage->deletes->count < REMOTE_DELETES_MAX) {
@@ -198,14 +229,17 @@ static void begin_deletions(struct rb_js *js, struct remote_garbage *garbage)
             garbage->next_at = record.len;
             return;
         }
-        if (has_manifests && !name.is_manifest) {
-            return; /* invariant 3 */
+        if (!name.is_manifest && !garbage->has_listed) { /* invariant 3 */
+            if (garbage->deletes->count == 0) {
+                rb_js_deletes_list(js, garbage->deletes, name.history, (uint8_t *)garbage->listing,
+                                   sizeof(garbage->listing), NULL);
+            }
+            return;
         }
         garbage->next_at = record.len - rb_reader_rest(&reader).len;
-        if (is_own_name(js, &name) && (is_planned || garbage->step == GARBAGE_DELETES)) {
+        if (is_own_name(js, &name) && is_to_delete(garbage, &name, is_planned)) {
             rb_js_deletes_add(js, garbage->deletes, &name, NULL);
             garbage->has_planned |= is_planned;
-            has_manifests = name.is_manifest;
         }
     }
 }
@@ -223,6 +257,10 @@ static bool delete_some(struct rb_js *js, struct remote_garbage *garbage)
     if (err == RB_ERR_BUSY) {
         return false;
     }
+    if (err == RB_OK && garbage->deletes->count > 0 &&
+        garbage->deletes->calls[0].request.verb == RB_BUCKET_LIST) {
+        note_manifests(garbage, &garbage->deletes->calls[0].request);
+    }
     garbage->at = err == RB_OK ? garbage->next_at : garbage->at;
     if (err != RB_OK || garbage->at >= garbage->record.len) {
         end_deleting(js, garbage);
@@ -232,6 +270,29 @@ static bool delete_some(struct rb_js *js, struct remote_garbage *garbage)
     garbage->deletes->count = 0;
     begin_deletions(js, garbage);
     return false;
+}
+
+/* False: another pass is due, for objects that it has kept, or for planned names that a late write may bring back. */
+static bool end_pass(struct rb_js *js, struct remote_garbage *garbage)
+{
+    const bool keeps = garbage->kept_ns != 0;
+    if (garbage->pass_count++ == 0) {
+        garbage->final_ns = js->now_ns + REMOTE_FINAL_NS;
+    }
+    if (keeps && garbage->pass_count == WARN_PASSES) {
+        rb_log_wrn(js->text_log,
+                   "JetStream keeps the objects of a deleted stream until the manifest \"%s\", "
+                   "which this store does not know, is removed: is it an old backup?",
+                   garbage->listing);
+    }
+    const bool repeats = garbage->has_planned && garbage->pass_ns < garbage->final_ns;
+    const uint64_t pause_ns = REMOTE_TICK_NS << rb_min(garbage->pass_count - 1, DOUBLINGS_MAX);
+    garbage->due_ns = garbage->pass_ns = rb_min(keeps ? js->now_ns + pause_ns : UINT64_MAX,
+                                                repeats ? garbage->final_ns : UINT64_MAX);
+    garbage->left_ns = rb_min(garbage->left_ns, garbage->kept_ns);
+    garbage->has_listed = !keeps;
+    garbage->at = 8;
+    return !keeps && !repeats;
 }
 
 /* True: it is done. */
@@ -246,15 +307,7 @@ static bool step_garbage(struct rb_js *js, struct remote_garbage *garbage)
     case GARBAGE_WAITS:
         return false;
     case GARBAGE_DELETES:
-        if (!delete_some(js, garbage)) {
-            return false;
-        }
-        garbage->step = GARBAGE_REPEATS;
-        garbage->due_ns = js->now_ns + REMOTE_FINAL_NS;
-        garbage->at = 8;
-        return !garbage->has_planned;
-    case GARBAGE_REPEATS:
-        return delete_some(js, garbage);
+        return delete_some(js, garbage) && end_pass(js, garbage);
     }
     return false;
 }

@@ -203,6 +203,9 @@ bool rb_js_manifest_step(struct rb_js_uploader *uploader);
 void rb_js_manifest_end(struct rb_js_uploader *uploader, bool committed);
 
 bool rb_js_prune_step(struct rb_js_uploader *uploader, bool ticks);
+/** Lists the manifests of `history` into `bytes`, as the only call of `deletes`. */
+void rb_js_deletes_list(struct rb_js *js, struct remote_deletes *deletes, uint64_t history,
+                        uint8_t *bytes, uint32_t len, struct rb_js_stream *stream);
 void rb_js_delete_step(struct rb_js_uploader *uploader, bool ticks);
 void rb_js_delete_stop(struct rb_js_uploader *uploader);
 bool rb_js_recall_step(struct rb_js_uploader *uploader);
