@@ -9,6 +9,7 @@
 #include "ringbus/msgstage.h"
 #include "storage/store/store_inside.h"
 
+#define STUB_SERIAL UINT64_MAX /* no file has it; an opening takes the next serial from the files */
 #define STUB_BYTES_MAX (1u << 30)
 #define EVICTIONS_MAX 16u /* segments in one call */
 #define LIMIT_PARTS 4u    /* segments within the local limit */
@@ -102,11 +103,9 @@ static bool evict_segment(struct rb_msgstore *store, uint32_t at)
     const uint32_t bytes = segment->live_bytes, count = segment->live_count;
     const bool is_new = stub == NULL || !stub->remote || stub->live_bytes > STUB_BYTES_MAX;
     if (is_new) {
-        if (rb_store_segment_create(store, store->next_serial, segment->first_seq, &stub) !=
-            RB_OK) {
+        if (rb_store_segment_create(store, STUB_SERIAL, segment->first_seq, &stub) != RB_OK) {
             return false;
         }
-        store->next_serial++;
         stub->remote = stub->missing = stub->sealed = true;
         stub->packs = false;
     }
