@@ -77,7 +77,7 @@ void rb_js_manifest_end(struct rb_js_uploader *uploader, bool committed)
     uploader->stream->remote->is_changed |= !committed;
     unpin(manifest);
     rb_js_upload_end(uploader, manifest->upload);
-    *manifest = (struct remote_manifest){ .due_ns = due_ns };
+    *manifest = (struct remote_manifest){ .last_seq = manifest->last_seq, .due_ns = due_ns };
 }
 
 static void put_item(const struct rb_js_stream *stream, struct remote_upload *upload,

@@ -77,7 +77,7 @@ struct remote_manifest {
     struct remote_upload *upload;
     struct rb_msgpin *runs; /* the stream at the manifest's time */
     struct rb_msgpin *tail; /* of that, what no object had; NULL: nothing, or it is read */
-    uint64_t last_seq;      /* that it covers */
+    uint64_t last_seq;      /* that it covers, or the last one did */
     uint64_t at;            /* the end of the last run; the next object */
     uint8_t consumer[RB_JS_NAME_MAX]; /* the last that it has */
     size_t consumer_len;

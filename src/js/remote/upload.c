@@ -438,6 +438,7 @@ static bool advance(struct rb_js_uploader *uploader, struct remote_upload *uploa
     } else if (upload->kind == UPLOAD_MANIFEST) {
         rb_js_manifest_end(uploader, true);
     } else {
+        stream->remote->is_changed |= upload->entry.last_seq > uploader->manifest.last_seq;
         rb_js_upload_end(uploader, upload);
     }
     return false;
