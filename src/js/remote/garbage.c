@@ -1,12 +1,13 @@
 /* garbage.c - a home deletes what a deleted stream has in the bucket.
  *
- *   READS the record, or WAITS for the drop --> DELETES, in one or more passes --> record removed
+ *   READS the record, or SCANS the log and WAITS for the drop --> DELETES, in one or more passes --> record removed
  *
  * 1. The log's record has the names that the replica knew, so nothing is deleted by a listing. Each replica does that.
  * 2. The record is written before the stream's drop, and counts only when that is durable. A start that finds both the
  *    record and the stream removes the record.
  * 3. Manifests go first, so that none names a deleted object. While the bucket has one that the replica does not know,
  *    the objects from before it stay: the replica has lagged, and another one deletes it; or the store is an old backup.
+ * 4. The names include those that entries of the log plan. A replica that has just started has applied none of these.
  */
 #include "js/remote/remote_inside.h"
 
@@ -15,9 +16,11 @@
 #define GARBAGE_VERSION 1u
 #define WORKING_MAX 4u /* of deleted streams, at a time */
 #define WARN_PASSES 6u /* that keep objects; the pause between them doubles */
+#define SCAN_BYTES (256u << 10)
+#define SCAN_RECORDS 64u
 #define DOUBLINGS_MAX 12u
 
-enum garbage_step { GARBAGE_READS, GARBAGE_WAITS, GARBAGE_DELETES };
+enum garbage_step { GARBAGE_READS, GARBAGE_SCANS, GARBAGE_WAITS, GARBAGE_DELETES };
 
 struct remote_garbage {
     struct rb_list link;
@@ -35,7 +38,9 @@ struct remote_garbage {
     char listing[4 * RB_BUCKET_NAME_MAX];
     struct remote_deletes *deletes; /* NULL: it does not work */
     struct rb_wal_read read;
-    struct rb_wal_record found;
+    struct rb_wal_record found[SCAN_RECORDS];
+    uint64_t index;           /* to scan next; 0: the scan has ended */
+    struct rb_out scanned[2]; /* its objects and its manifests, as in the record */
 };
 
 static struct remote_garbage *make_garbage(struct rb_js *js, uint64_t group, enum garbage_step step)
@@ -72,6 +77,8 @@ static void free_garbage(struct rb_js *js, struct remote_garbage *garbage)
     end_deleting(js, garbage);
     end_read(js, garbage);
     rb_out_deinit(&garbage->record);
+    rb_out_deinit(&garbage->scanned[0]);
+    rb_out_deinit(&garbage->scanned[1]);
     rb_list_remove(&garbage->link);
     rb_free(js->budget, garbage, sizeof(*garbage));
 }
@@ -85,10 +92,10 @@ void rb_js_garbage_free(struct rb_js *js)
 
 /* ---- the record ---- */
 
-static void put_name(struct rb_out *out, const struct rb_js_object *object, bool is_planned)
+static void put_name(struct rb_out *out, const struct rb_js_object_name *name, bool is_planned)
 {
     rb_out_add(out, &(uint8_t){ is_planned }, 1);
-    rb_js_object_name_put(out, &object->entry.name);
+    rb_js_object_name_put(out, name);
 }
 
 static void put_names(struct rb_out *out, const struct rb_js_objects *objects, bool manifests)
@@ -97,34 +104,105 @@ static void put_names(struct rb_out *out, const struct rb_js_objects *objects, b
     for (uint32_t i = 0; i < 2; i++) {
         RB_LIST_EACH (const struct rb_js_object, object, lists[i], link) {
             if (object->entry.name.is_manifest == manifests) {
-                put_name(out, object, i == 0);
+                put_name(out, &object->entry.name, i == 0);
             }
         }
     }
     if (manifests && objects->manifest != NULL) {
-        put_name(out, objects->manifest, false);
+        put_name(out, &objects->manifest->entry.name, false);
     }
     for (uint32_t i = 0; !manifests && i < objects->count; i++) {
-        put_name(out, objects->listed[i], false);
+        put_name(out, &objects->listed[i]->entry.name, false);
     }
+}
+
+/* Invariant 4. True: it goes on. It ends with the first entry that cannot be read. */
+static bool scan_log(struct rb_js *js, struct remote_garbage *garbage)
+{
+    struct rb_wal_read *const read = &garbage->read;
+    enum rb_err err = RB_ERR_INVALID;
+    if (garbage->index == 0 || read->bytes != NULL) {
+        return garbage->index != 0;
+    }
+    for (uint32_t len = SCAN_BYTES; err == RB_ERR_INVALID && len <= 4 * RB_WAL_BODY_MAX; len *= 2) {
+        *read = (struct rb_wal_read){ .owner = garbage,
+                                      .tag = RB_JS_READ_GARBAGE,
+                                      .bytes = rb_disk_alloc(js->disk, len),
+                                      .len = len,
+                                      .records = garbage->found,
+                                      .record_max = SCAN_RECORDS };
+        err = read->bytes == NULL
+                  ? RB_ERR_MEMORY
+                  : rb_wal_read_entries(js->log, read, garbage->group, garbage->index);
+        if (err != RB_OK) {
+            end_read(js, garbage);
+        }
+    }
+    garbage->index = err == RB_OK || err == RB_ERR_FULL ? garbage->index : 0;
+    return garbage->index != 0;
+}
+
+static void take_plans(struct remote_garbage *garbage)
+{
+    const struct rb_wal_read *const read = &garbage->read;
+    for (uint32_t i = 0; read->err == RB_OK && i < read->record_count; i++, garbage->index++) {
+        struct rb_command command;
+        struct rb_js_object_name name;
+        if (read->records[i].type == RB_COMMAND_OBJECTS &&
+            rb_command_decode(RB_COMMAND_OBJECTS, read->records[i].body, &command) == RB_OK &&
+            command.objects.verb == RB_OBJECTS_PLAN) {
+            struct rb_reader reader = rb_reader_over(command.objects.entries);
+            if (rb_js_object_name_get(&reader, &name)) {
+                put_name(&garbage->scanned[name.is_manifest], &name, true);
+            }
+        }
+    }
+    garbage->index = read->err == RB_OK || read->err == RB_ERR_STALE ? garbage->index : 0;
+}
+
+/* NULL: memory refused. */
+static struct remote_garbage *need_garbage(const struct rb_js_stream *stream)
+{
+    struct rb_js *const js = js_of(stream);
+    const uint64_t group = stream->group.options.id;
+    RB_LIST_EACH (struct remote_garbage, garbage, &js->remotes->garbage, link) {
+        if (garbage->group == group && garbage->step == GARBAGE_SCANS) {
+            return garbage;
+        }
+    }
+    struct rb_wal_group_info info;
+    struct remote_garbage *const garbage = make_garbage(js, group, GARBAGE_SCANS);
+    if (garbage != NULL && js->settings->bucket != NULL && rb_wal_group(js->log, group, &info)) {
+        garbage->index = rb_max(stream->group.applied, info.base) + 1;
+    }
+    return garbage;
 }
 
 enum rb_err rb_js_garbage_add(struct rb_js_stream *stream)
 {
     struct rb_js *const js = js_of(stream);
-    if (rb_js_objects_are_empty(objects_of(stream))) {
+    struct remote_garbage *const garbage = need_garbage(stream);
+    if (garbage == NULL || scan_log(js, garbage)) {
+        return garbage == NULL ? RB_OK : RB_ERR_FULL;
+    }
+    if (rb_js_objects_are_empty(objects_of(stream)) &&
+        garbage->scanned[0].len + garbage->scanned[1].len == 0) {
+        free_garbage(js, garbage);
         return RB_OK;
     }
-    struct rb_out record = { 0 }; /* outside the budget, since a deletion must work at any limit */
-    rb_js_put_number(&record, GARBAGE_VERSION);
-    put_names(&record, objects_of(stream), true);
-    put_names(&record, objects_of(stream), false);
-    const uint64_t group = stream->group.options.id;
-    const enum rb_err err = record.failed ? RB_ERR_MEMORY
-                            : record.len > RB_WAL_BODY_MAX
+    struct rb_out *const record =
+        &garbage->record; /* outside the budget, since a deletion must work at any limit */
+    record->len = 0;
+    rb_js_put_number(record, GARBAGE_VERSION);
+    put_names(record, objects_of(stream), true);
+    rb_out_put(record, rb_out_slice(&garbage->scanned[1]));
+    put_names(record, objects_of(stream), false);
+    rb_out_put(record, rb_out_slice(&garbage->scanned[0]));
+    const enum rb_err err = record->failed ? RB_ERR_MEMORY
+                            : record->len > RB_WAL_BODY_MAX
                                 ? RB_ERR_LIMIT
-                                : rb_js_states_put(js, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE, group,
-                                                   rb_out_slice(&record));
+                                : rb_js_states_put(js, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE,
+                                                   garbage->group, rb_out_slice(record));
     if (err != RB_OK && err != RB_ERR_FULL) {
         rb_log_wrn(js->text_log,
                    RB_JS_STREAM_TEXT
@@ -132,13 +210,7 @@ enum rb_err rb_js_garbage_add(struct rb_js_stream *stream)
                    "the bucket: %s",
                    RB_JS_STREAM_ARGS(stream), rb_err_text(err));
     }
-    struct remote_garbage *const garbage =
-        err == RB_ERR_FULL ? NULL : make_garbage(js, group, GARBAGE_WAITS);
-    if (garbage == NULL) {
-        rb_out_deinit(&record);
-    } else {
-        garbage->record = record;
-    }
+    garbage->step = err == RB_ERR_FULL ? GARBAGE_SCANS : GARBAGE_WAITS;
     return err == RB_ERR_FULL ? err : RB_OK;
 }
 
@@ -169,7 +241,7 @@ static void begin_read(struct rb_js *js, struct remote_garbage *garbage)
                                   .tag = RB_JS_READ_GARBAGE,
                                   .bytes = rb_disk_alloc(js->disk, len),
                                   .len = len,
-                                  .records = &garbage->found,
+                                  .records = garbage->found,
                                   .record_max = 1 };
     if (read->bytes == NULL || rb_wal_read_state(js->log, read, RB_JS_HOME_GROUP,
                                                  RB_JS_STATE_GARBAGE, garbage->group) != RB_OK) {
@@ -181,8 +253,10 @@ static void begin_read(struct rb_js *js, struct remote_garbage *garbage)
 void rb_js_garbage_was_read(struct rb_js *js, struct rb_wal_read *read)
 {
     struct remote_garbage *const garbage = read->owner;
-    const struct rb_slice body = read->err == RB_OK ? garbage->found.body : rb_slice_of(NULL, 0);
-    if (body.len >= 8 && rb_get_le64(body.ptr) == GARBAGE_VERSION) {
+    const struct rb_slice body = read->err == RB_OK ? garbage->found[0].body : rb_slice_of(NULL, 0);
+    if (garbage->step == GARBAGE_SCANS) {
+        take_plans(garbage);
+    } else if (body.len >= 8 && rb_get_le64(body.ptr) == GARBAGE_VERSION) {
         rb_out_put(&garbage->record, body);
         garbage->step = GARBAGE_DELETES;
     } else if (read->err != RB_ERR_STALE) {
@@ -304,6 +378,7 @@ static bool step_garbage(struct rb_js *js, struct remote_garbage *garbage)
             begin_read(js, garbage);
         }
         return false;
+    case GARBAGE_SCANS:
     case GARBAGE_WAITS:
         return false;
     case GARBAGE_DELETES:
