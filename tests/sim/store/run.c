@@ -163,12 +163,18 @@ static void work(struct run *r)
         if (r->mends) {
             run_mend_turn(r);
         }
+        if (seed_has_bucket(r->seed.number)) {
+            run_remote_turn(r, s);
+        }
         run_wipe_turn(s);
         tidy_now_and_then(r, s);
         r->totals->spills += rb_msgstore_home_spills(r->rig.home);
         if (!any_lost(r)) {
             run_check_owed(r);
         }
+    }
+    if (seed_has_bucket(r->seed.number)) {
+        run_remote_end(r);
     }
     if (!r->seed.failed && !r->stores[STORES - 1].memory) {
         rb_unreachable("the last store is in memory");
@@ -281,6 +287,7 @@ static void draw_plan(struct run *r, uint64_t seed)
     r->floods = seed % 20 == 3;
     r->pages_leave = r->pages_leave || r->floods;
     o->index_cache_bytes = r->floods ? 1 + (seed / 20 % 3) * 65536 : 0;
+    o->get_remote = run_remote_get;
     o->segment_bytes = (64 + seed_below(&r->seed, 4) * 64) << 10;
     o->cache_bytes = 1 + seed_below(&r->seed, seed_chance(&r->seed, 500) ? 60000 : 2000000);
     o->behind_bytes = seed_chance(&r->seed, 300) ? 100000 + seed_below(&r->seed, 300000) : 4000000;

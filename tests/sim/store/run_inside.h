@@ -40,6 +40,7 @@ struct subject_store {
         erased_from[ERASED_MAX]; /* first checkpoint without it; UINT64_MAX: a crash undid that */
     uint32_t erased_count;
     bool flipped;
+    bool is_bucket_slow; /* run_remote.c */
     uint32_t damages;
     uint32_t owed_since;
     const struct rb_msgstore *offered; /* run_mend.c */
@@ -74,7 +75,7 @@ struct pending_get {
 
 SWEEP_TOTALS(sessions, appends, removes, gets, loads, checkpoints, checkpoint_errors, damages,
              corrupt, scans, pressure, destroyed, moved_back, page_loads, page_fetches, page_drops,
-             spills, lost, copies, mended, wiped);
+             spills, lost, copies, mended, wiped, remote_gets, put_back);
 
 struct run {
     struct store_rig rig;
@@ -149,6 +150,14 @@ void run_wipe_turn(struct subject_store *s);
 void run_wipe_opened(struct subject_store *s, uint64_t index);
 /** Without faults: ends all wipes, and looks for erased messages in the files. */
 void run_wipe_check(struct run *r, struct subject_store *s);
+
+/* run_remote.c */
+/** rb_msgstore_home_options.get_remote. */
+enum rb_err run_remote_get(void *owner, uint64_t seq, enum rb_msgstore_reading reading,
+                           struct rb_message *ret_message);
+void run_remote_turn(struct run *r, struct subject_store *s);
+/** From now on readers need not wait for the bucket. */
+void run_remote_end(struct run *r);
 
 /* run_open.c */
 void run_compare_state(struct subject_store *s);
