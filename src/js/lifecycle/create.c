@@ -154,7 +154,7 @@ void rb_js_stream_remove_replica(struct rb_js_stream *stream, bool all, struct r
     if (all && stream->group_origin.len > 0 && rb_js_stream_leads(stream)) {
         rb_js_stream_advise_deleted(stream);
     }
-    stream->life->frees_bucket = all;
+    stream->life->frees_bucket |= all;
     change->next = stream->life->waiting;
     stream->life->waiting = change;
     rb_js_stream_drop(stream);

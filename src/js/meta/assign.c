@@ -482,6 +482,7 @@ static uint64_t carry_out(struct rb_js_duty *duty)
         return follow_rescue(duty, stream, listed);
     }
     if (stream != NULL && rb_js_assignment_drops(duty->assignment, self, stream->created_ns)) {
+        stream->life->frees_bucket |= stream->created_ns != doc->created;
         return let_go(duty, stream, stream->created_ns == doc->created ? why : deleted);
     }
     if (stream != NULL && rb_js_listed_no_more(stream)) {
