@@ -208,9 +208,9 @@ static enum rb_err read_message(struct rb_js_uploader *uploader, struct remote_u
         rb_msgpin_destroy(*pin);
         *pin = NULL;
     }
-    /* A damaged object stays as it is, since somebody may put a good copy in its place. */
+    /* A rewrite keeps the old object: it may have the message whole, or somebody may put a good copy in its place. */
     if (err == RB_ERR_CORRUPT && !rb_msgstore_lost(store) &&
-        (is_pinned || !rb_msgremote_has(store, seq) || upload->is_urgent)) {
+        (upload->kind == UPLOAD_TAIL || upload->is_urgent)) {
         *ret_message = (struct rb_message){ .seq = is_pinned ? ret_message->seq : seq };
         err = RB_OK;
     }
