@@ -206,6 +206,9 @@ static void begin_checkpoint(struct rb_js_stream *stream)
 /* A checkpoint would hide from the next start that messages are missing. */
 static bool waits_for_snapshot(const struct rb_js_stream *stream)
 {
+    if (rb_js_remote_is_forgotten(stream)) {
+        return true; /* as a leader it would then drop their objects */
+    }
     return stream->replicated && stream->group_origin.len > 0 && rb_msgstore_lacks(stream->store) &&
            (stream->group.replica == NULL || rb_js_group_status(&stream->group).damaged);
 }
