@@ -169,6 +169,8 @@ def simulations(build):
     yield from with_keys(0, build)
     yield from with_moves(90000, 1, build)
     yield from balanced(0, build)
+    yield simulator("system", "system_bucket", "--seeds", "7000001..7000002", build=build)
+    yield simulator("store", "store_bucket", "--seeds", "7000001..7000015", build=build)
     for name, (_, seeds, _) in SIMULATORS.items():
         yield simulator(name, name, "--seeds", seeds, build=build)
     # The seeds of "accounts" are in the list of "node".
@@ -216,6 +218,9 @@ def new_seeds():
     yield simulator("system", "system_late_links", "--seeds", "5100000..5100011")
     yield simulator("system", "system_uploads_moving", "--seeds", "5090000..5090011")
     yield simulator("system", "system_leads", "--seeds", "5200000..5200011")
+    yield simulator("system", "system_bucket", "--seeds", "7000007..7000066")
+    yield simulator("system", "system_bucket_moving", "--seeds", "7090000..7090011")
+    yield simulator("store", "store_bucket", "--seeds", "7000016..7000150")
     for name, (_, _, seeds) in SIMULATORS.items():
         yield simulator(name, name, "--seeds", seeds)
         if name != "accounts":  # a timed run of "node" has both kinds
