@@ -26,8 +26,8 @@ from collections.abc import Iterator
 from typing import Any
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(ROOT / "tests"))
-from support import s3
+sys.path.append(str(ROOT / "tests/support"))
+import s3
 
 DELAY_S = 0.03
 MIB = 1 << 20

@@ -12,6 +12,7 @@
 
 #include "json/doc.h"
 #include "js/replica/replica.h"
+#include "js/stream/metadata.h"
 #include "ringbus/check.h"
 
 #define TAGS_MAX 32u /* that are named in an error */

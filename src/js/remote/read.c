@@ -28,7 +28,7 @@
 
 enum cached_state { CACHED_LOADS, CACHED_READY, CACHED_FAILED, CACHED_DAMAGED };
 
-struct cached_block {
+struct loaded_block {
     struct rb_list link, home_link; /* in remote->blocks; in js->remotes->blocks */
     enum cached_state state;
     struct rb_js_object_name name; /* without its prefix */
@@ -59,7 +59,7 @@ static uint64_t cache_bytes_of(const struct rb_js *js)
     return rb_max(rb_min(CACHE_BYTES, left / CACHE_PARTS), CACHE_BYTES_LEAST);
 }
 
-static void give_bytes(struct rb_js *js, struct cached_block *block)
+static void give_bytes(struct rb_js *js, struct loaded_block *block)
 {
     if (block->bytes != NULL) {
         rb_block_give(block->bytes, block->place.bytes);
@@ -68,7 +68,7 @@ static void give_bytes(struct rb_js *js, struct cached_block *block)
     }
 }
 
-static void count_cost(struct rb_js *js, struct cached_block *block)
+static void count_cost(struct rb_js *js, struct loaded_block *block)
 {
     const uint64_t bytes = (block->bytes == NULL ? 0 : block->place.bytes) + block->unpacked.cap +
                            (uint64_t)block->cap * sizeof(*block->offsets);
@@ -76,7 +76,7 @@ static void count_cost(struct rb_js *js, struct cached_block *block)
     block->cost = rb_max(bytes, BLOCK_COST_LEAST);
 }
 
-static void free_block(struct rb_js *js, struct cached_block *block)
+static void free_block(struct rb_js *js, struct loaded_block *block)
 {
     rb_js_remote_cancel(js, &block->call);
     rb_list_remove(&block->link);
@@ -89,7 +89,7 @@ static void free_block(struct rb_js *js, struct cached_block *block)
 }
 
 /* Invariant 2. */
-static void discard_block(struct rb_js *js, struct cached_block *block)
+static void discard_block(struct rb_js *js, struct loaded_block *block)
 {
     rb_js_remote_cancel(js, &block->call);
     block->call.stream = NULL;
@@ -102,7 +102,7 @@ void rb_js_blocks_trim(struct rb_js *js, bool all)
 {
     struct rb_js_remotes *const remotes = js->remotes;
     const uint64_t most = cache_bytes_of(js);
-    RB_LIST_EACH_SAFE (struct cached_block, block, &remotes->blocks, home_link) {
+    RB_LIST_EACH_SAFE (struct loaded_block, block, &remotes->blocks, home_link) {
         if (all || block->call.stream == NULL) {
             free_block(js, block);
             continue;
@@ -123,7 +123,7 @@ void rb_js_blocks_trim(struct rb_js *js, bool all)
     }
     if (remotes->is_starved && remotes->block_bytes < most) {
         remotes->is_starved = false;
-        RB_LIST_EACH (struct rb_js_remote, remote, &remotes->all, link) {
+        RB_LIST_EACH (struct rb_js_bucket_user, remote, &remotes->all, link) {
             if (remote->is_starved) {
                 rb_js_remote_wake(remote->stream);
             }
@@ -133,7 +133,7 @@ void rb_js_blocks_trim(struct rb_js *js, bool all)
 
 void rb_js_reads_stop(struct rb_js_stream *stream)
 {
-    RB_LIST_EACH_SAFE (struct cached_block, block, &stream->remote->blocks, link) {
+    RB_LIST_EACH_SAFE (struct loaded_block, block, &stream->remote->blocks, link) {
         discard_block(js_of(stream), block);
     }
 }
@@ -157,7 +157,7 @@ static const struct rb_js_object *object_with(const struct rb_js_stream *stream,
 }
 
 /* False: memory refused. */
-static bool request_block(struct rb_js *js, struct cached_block *block,
+static bool request_block(struct rb_js *js, struct loaded_block *block,
                           const struct rb_js_object *object)
 {
     char path[RB_BUCKET_NAME_MAX];
@@ -179,11 +179,11 @@ static bool request_block(struct rb_js *js, struct cached_block *block,
 }
 
 /* NULL: memory refused. */
-static struct cached_block *begin_block(struct rb_js_stream *stream,
+static struct loaded_block *begin_block(struct rb_js_stream *stream,
                                         const struct rb_js_object *object, uint64_t seq)
 {
     struct rb_js *const js = js_of(stream);
-    struct cached_block *const block = rb_alloc(js->budget, sizeof(*block));
+    struct loaded_block *const block = rb_alloc(js->budget, sizeof(*block));
     if (block == NULL) {
         return NULL;
     }
@@ -203,7 +203,7 @@ static struct cached_block *begin_block(struct rb_js_stream *stream,
     return block;
 }
 
-static enum rb_err index_records(struct rb_js *js, struct cached_block *block)
+static enum rb_err index_records(struct rb_js *js, struct loaded_block *block)
 {
     struct rb_slice rest = block->records;
     uint64_t seq = 0;
@@ -221,7 +221,7 @@ static enum rb_err index_records(struct rb_js *js, struct cached_block *block)
     return RB_OK;
 }
 
-static enum rb_err open_block(struct rb_js *js, struct cached_block *block)
+static enum rb_err open_block(struct rb_js *js, struct loaded_block *block)
 {
     const struct rb_bucket_request *const request = &block->call.request;
     if (request->err != RB_OK) {
@@ -238,7 +238,7 @@ static enum rb_err open_block(struct rb_js *js, struct cached_block *block)
     return err == RB_OK ? index_records(js, block) : err;
 }
 
-static void report_unreadable(struct rb_js_stream *stream, const struct cached_block *block,
+static void report_unreadable(struct rb_js_stream *stream, const struct loaded_block *block,
                               const struct rb_js_object *object, enum rb_err err)
 {
     char path[RB_BUCKET_NAME_MAX];
@@ -256,10 +256,10 @@ static void report_unreadable(struct rb_js_stream *stream, const struct cached_b
                                               : "was written by a newer version");
 }
 
-static void take_block(struct rb_js_stream *stream, struct cached_block *block)
+static void take_block(struct rb_js_stream *stream, struct loaded_block *block)
 {
     struct rb_js *const js = js_of(stream);
-    struct rb_js_remote *const remote = stream->remote;
+    struct rb_js_bucket_user *const remote = stream->remote;
     const struct rb_js_object *const object = object_with(stream, block->place.first_seq);
     const enum rb_err err = open_block(js, block);
     block->used_ns = js->now_ns;
@@ -293,9 +293,9 @@ static void take_block(struct rb_js_stream *stream, struct cached_block *block)
 
 bool rb_js_reads_step(struct rb_js_stream *stream, bool ticks)
 {
-    struct rb_js_remote *const remote = stream->remote;
+    struct rb_js_bucket_user *const remote = stream->remote;
     uint32_t count = 0;
-    RB_LIST_EACH_SAFE (struct cached_block, block, &remote->blocks, link) {
+    RB_LIST_EACH_SAFE (struct loaded_block, block, &remote->blocks, link) {
         if (block->state == CACHED_LOADS && !block->call.in_flight && count++ < OPENED_MAX) {
             take_block(stream, block);
         }
@@ -315,9 +315,9 @@ bool rb_js_reads_step(struct rb_js_stream *stream, bool ticks)
 
 /* ---- reading ---- */
 
-static struct cached_block *find_block(const struct rb_js_remote *remote, uint64_t seq)
+static struct loaded_block *find_block(const struct rb_js_bucket_user *remote, uint64_t seq)
 {
-    RB_LIST_EACH (struct cached_block, block, &remote->blocks, link) {
+    RB_LIST_EACH (struct loaded_block, block, &remote->blocks, link) {
         if (seq >= block->place.first_seq && seq <= block->place.last_seq) {
             return block;
         }
@@ -331,12 +331,12 @@ static bool may_read_ahead(const struct rb_js *js)
 }
 
 /* Invariant 4. */
-static void read_on(struct rb_js_stream *stream, struct cached_block *block)
+static void read_on(struct rb_js_stream *stream, struct loaded_block *block)
 {
     const uint64_t now_ns = js_of(stream)->now_ns;
     block->entered_ns = now_ns;
-    const struct cached_block *before = NULL;
-    RB_LIST_EACH (const struct cached_block, other, &stream->remote->blocks, link) {
+    const struct loaded_block *before = NULL;
+    RB_LIST_EACH (const struct loaded_block, other, &stream->remote->blocks, link) {
         if (other->is_read && other->place.last_seq < block->place.first_seq &&
             (before == NULL || other->place.last_seq > before->place.last_seq)) {
             before = other;
@@ -354,7 +354,7 @@ static void read_on(struct rb_js_stream *stream, struct cached_block *block)
         seq = rb_msgstore_next(stream->store, seq + 1);
         const struct rb_js_object *const object =
             seq != 0 && rb_msgremote_has(stream->store, seq) ? object_with(stream, seq) : NULL;
-        struct cached_block *next = object == NULL ? NULL : find_block(stream->remote, seq);
+        struct loaded_block *next = object == NULL ? NULL : find_block(stream->remote, seq);
         next = next == NULL && object != NULL ? begin_block(stream, object, seq) : next;
         if (next == NULL) {
             return;
@@ -364,12 +364,12 @@ static void read_on(struct rb_js_stream *stream, struct cached_block *block)
     }
 }
 
-static uint64_t seq_at(const struct cached_block *block, uint32_t at)
+static uint64_t seq_at(const struct loaded_block *block, uint32_t at)
 {
     return rb_get_le64(block->records.ptr + block->offsets[at]);
 }
 
-static enum rb_err read_record(struct cached_block *block, uint64_t seq,
+static enum rb_err read_record(struct loaded_block *block, uint64_t seq,
                                struct rb_message *ret_message)
 {
     uint32_t low = block->at + 1;
@@ -394,7 +394,7 @@ static enum rb_err read_record(struct cached_block *block, uint64_t seq,
     return rb_js_record_take(&rest, ret_message) ? RB_OK : RB_ERR_CORRUPT;
 }
 
-static void use_block(struct rb_js_stream *stream, struct cached_block *block)
+static void use_block(struct rb_js_stream *stream, struct loaded_block *block)
 {
     struct rb_js *const js = js_of(stream);
     if (block->used_ns != js->now_ns || stream->remote->blocks.next != &block->link) {
@@ -417,7 +417,7 @@ static enum rb_err fail_reader(const struct rb_js *js, enum rb_msgstore_reading 
 
 /* Begins to load the block of `seq`, or again the failed `*block`. */
 static enum rb_err load_block(struct rb_js_stream *stream, uint64_t seq,
-                              enum rb_msgstore_reading reading, struct cached_block **block)
+                              enum rb_msgstore_reading reading, struct loaded_block **block)
 {
     struct rb_js *const js = js_of(stream);
     const struct rb_js_object *const object = object_with(stream, seq);
@@ -451,7 +451,7 @@ enum rb_err rb_js_remote_get(void *owner, uint64_t seq, enum rb_msgstore_reading
     if (stream == NULL) {
         return RB_ERR_CORRUPT;
     }
-    struct cached_block *block = find_block(stream->remote, seq);
+    struct loaded_block *block = find_block(stream->remote, seq);
     if (block == NULL || block->state == CACHED_FAILED) {
         rb_js_remote_review(stream);
         const enum rb_err err = reading == RB_READS_CACHE ? RB_ERR_BUSY

@@ -1,6 +1,7 @@
 /* collect_js.c - copies the state of a shard's JetStream for monitoring, in slices. */
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/steps.h"
 #include "js/meta/assignment.h"
 #include "js/remote/remote.h"
