@@ -27,6 +27,7 @@
 #include "js/leader/leader.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta.h"
+#include "js/remote/remote.h"
 #include "js/stream/stream.h"
 #include "js/takeover/takeover.h"
 #include "ringbus/check.h"
@@ -439,7 +440,13 @@ static bool recover_own(struct rb_js *js)
 static bool has_retired(struct rb_js *js)
 {
     const struct rb_js_homes *homes = js->homes;
-    if (!homes->options.clustered || !rb_js_home_retires(homes, js->options.home)) {
+    if (!rb_js_home_retires(homes, js->options.home)) {
+        return true;
+    }
+    if (!rb_js_garbage_give_away(js)) {
+        return false;
+    }
+    if (!homes->options.clustered) {
         return true;
     }
     RB_JS_EACH_STREAM (stream, js) {

@@ -8,6 +8,7 @@
  * 3. Manifests go first, so that none names a deleted object. While the bucket has one that the replica does not know,
  *    the objects from before it stay: the replica has lagged, and another one deletes it; or the store is an old backup.
  * 4. The names include those that entries of the log plan. A replica that has just started has applied none of these.
+ * 5. A home that retires gives each record to home 0 (LEAVES), and waits until it is durable there (ARRIVES, ARRIVED).
  */
 #include "js/remote/remote_inside.h"
 
@@ -20,7 +21,15 @@
 #define SCAN_RECORDS 64u
 #define DOUBLINGS_MAX 12u
 
-enum garbage_step { GARBAGE_READS, GARBAGE_SCANS, GARBAGE_WAITS, GARBAGE_DELETES };
+enum garbage_step {
+    GARBAGE_READS,
+    GARBAGE_SCANS,
+    GARBAGE_WAITS,
+    GARBAGE_DELETES,
+    GARBAGE_LEAVES,
+    GARBAGE_ARRIVES,
+    GARBAGE_ARRIVED
+};
 
 struct remote_garbage {
     struct rb_list link;
@@ -41,6 +50,7 @@ struct remote_garbage {
     struct rb_wal_record found[SCAN_RECORDS];
     uint64_t index;           /* to scan next; 0: the scan has ended */
     struct rb_out scanned[2]; /* its objects and its manifests, as in the record */
+    struct rb_js_call reply;  /* to the home that it arrives from */
 };
 
 static struct remote_garbage *make_garbage(struct rb_js *js, uint64_t group, enum garbage_step step)
@@ -266,6 +276,65 @@ void rb_js_garbage_was_read(struct rb_js *js, struct rb_wal_read *read)
     end_read(js, garbage);
 }
 
+/* ---- invariant 5 ---- */
+
+static void on_arrived(struct rb_js *js, struct rb_js_call *call)
+{
+    RB_LIST_EACH_SAFE (struct remote_garbage, garbage, &js->remotes->garbage, link) {
+        if (garbage->group == call->number) {
+            rb_js_states_queue_removal(js, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE, garbage->group);
+            free_garbage(js, garbage);
+        }
+    }
+}
+
+static void on_garbage(struct rb_js *js, struct rb_js_call *call)
+{
+    const struct rb_js_call reply = { .take = on_arrived,
+                                      .to = call->from,
+                                      .number = call->number };
+    struct remote_garbage *const garbage = make_garbage(js, 0, GARBAGE_ARRIVES);
+    if (garbage == NULL) {
+        (void)rb_js_call_send(js, &reply);
+        return;
+    }
+    garbage->reply = reply;
+    rb_out_put(&garbage->record, call->body);
+}
+
+/* A record that the log refuses is still carried out in this run. */
+static void arrive(struct rb_js *js, struct remote_garbage *garbage)
+{
+    if (garbage->step == GARBAGE_ARRIVES) {
+        enum rb_err err =
+            garbage->group == 0 ? rb_js_states_next_group(js, &garbage->group) : RB_OK;
+        if (err == RB_OK) {
+            err = rb_js_states_put(js, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE, garbage->group,
+                                   rb_out_slice(&garbage->record));
+        }
+        garbage->step = err == RB_ERR_FULL ? GARBAGE_ARRIVES : GARBAGE_ARRIVED;
+    }
+    if (garbage->step == GARBAGE_ARRIVED && rb_js_states_durable(js) != RB_ERR_BUSY &&
+        rb_js_call_send(js, &garbage->reply)) {
+        garbage->step = GARBAGE_DELETES;
+    }
+}
+
+bool rb_js_garbage_give_away(struct rb_js *js)
+{
+    RB_LIST_EACH (struct remote_garbage, garbage, &js->remotes->garbage, link) {
+        const struct rb_js_call call = { .take = on_garbage,
+                                         .number = garbage->group,
+                                         .body = rb_out_slice(&garbage->record) };
+        if (garbage->step == GARBAGE_READS && garbage->read.bytes == NULL) {
+            begin_read(js, garbage);
+        } else if (garbage->step == GARBAGE_DELETES && rb_js_call_send(js, &call)) {
+            garbage->step = GARBAGE_LEAVES;
+        }
+    }
+    return rb_list_empty(&js->remotes->garbage);
+}
+
 /* ---- deleting ---- */
 
 /* Invariant 3. No object of a manifest has a later time than that. */
@@ -380,6 +449,9 @@ static bool step_garbage(struct rb_js *js, struct remote_garbage *garbage)
         return false;
     case GARBAGE_SCANS:
     case GARBAGE_WAITS:
+    case GARBAGE_LEAVES:
+    case GARBAGE_ARRIVES:
+    case GARBAGE_ARRIVED:
         return false;
     case GARBAGE_DELETES:
         return delete_some(js, garbage) && end_pass(js, garbage);
@@ -396,11 +468,13 @@ void rb_js_garbage_dropped(struct rb_js *js, uint64_t group)
 
 void rb_js_garbage_step(struct rb_js *js)
 {
-    if (js->settings->bucket == NULL || !js->ready_to_serve || js->close_begun) {
+    if (js->close_begun) {
         return;
     }
     RB_LIST_EACH_SAFE (struct remote_garbage, garbage, &js->remotes->garbage, link) {
-        if (js->now_ns >= garbage->due_ns && step_garbage(js, garbage)) {
+        arrive(js, garbage);
+        if (js->settings->bucket != NULL && js->ready_to_serve && js->now_ns >= garbage->due_ns &&
+            step_garbage(js, garbage)) {
             rb_js_states_queue_removal(js, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE, garbage->group);
             free_garbage(js, garbage);
         }

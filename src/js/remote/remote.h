@@ -115,4 +115,6 @@ RB_MUST_CHECK enum rb_err rb_js_garbage_add(struct rb_js_stream *stream);
 void rb_js_garbage_dropped(struct rb_js *js, uint64_t group);
 /** Call when the log is open, before any stream is loaded. */
 void rb_js_garbage_find(struct rb_js *js);
+/** For a home that retires, once all have recovered. False: call again in the next turn. */
+bool rb_js_garbage_give_away(struct rb_js *js);
 void rb_js_garbage_was_read(struct rb_js *js, struct rb_wal_read *read);

@@ -66,9 +66,10 @@ def test_by_age(js):
 @pytest.mark.parametrize("size", [1000, 900000])
 def test_a_get_takes_one_request(js, mock, size):
     offloaded(js, 4000000 // size, size, allow_direct=True)
-    for seq, get in ((2, lambda: js.message("S", 2)["data"]), (4000000 // size, lambda: js.request("$JS.API.DIRECT.GET.S", json.dumps({"seq": seq})).body.decode())):
+    for seq, is_direct in ((2, False), (4000000 // size, True)):
         mock.reset_counts()
-        assert get() == body_of(seq, size)
+        body = js.request("$JS.API.DIRECT.GET.S", json.dumps({"seq": seq})).body.decode() if is_direct else js.message("S", seq)["data"]
+        assert body == body_of(seq, size)
         assert mock.counts["GET"] <= 1 and mock.sent_bytes <= size + (1 << 20)
 
 
@@ -171,6 +172,36 @@ def test_a_deletion_outlasts_an_outage_and_a_kill(server, js, mock):
     restart(server)
     mock.down = False
     until("the deletion", lambda: names(mock, "objects") == [stranger] and not names(mock, "manifests"))
+
+
+def test_deletions_outlast_their_shards(binary, folder, mock):
+    with server_of(binary, folder, mock, more="shards: 32\nbalance_shards: false") as server, Js(server) as js:
+        for name in "ABCDEFGH":
+            js.stream(name, subjects=[name], metadata=NONE_LOCAL)
+            js.request(name, "old")
+            wait_offloaded(js, stream=name)
+        mock.down = True
+        for name in "ABCDEFGH":
+            assert js.raw("STREAM.DELETE." + name)["success"]
+    assert len({path.parent for path in folder.rglob("streams")}) == 32 and len(names(mock, "objects")) >= 8
+    with server_of(binary, folder, mock, more="shards: 1") as server:
+        until("one home", lambda: len(list(folder.rglob("streams"))) == 1, not_yet=FileNotFoundError)
+        server.stop(signal.SIGKILL)
+        mock.down = False
+        server.start()
+        until("the deletions", lambda: not names(mock, "objects") and not names(mock, "manifests"))
+
+
+def test_a_mirror_waits_for_the_bucket(js, mock):
+    offloaded(js, 3000)
+    fault = mock.fail("AccessDenied", math.inf)
+    js.stream("M", subjects=[], mirror={"name": "S"}, metadata=NONE_LOCAL)
+    assert error_of(js.raw("STREAM.MSG.GET.S", {"seq": 1}, seconds=timing.LIMIT))
+    assert buckets.info(js, "M")["state"]["messages"] == 0
+    fault.count = 0
+    until("the mirror", lambda: buckets.info(js, "M")["state"]["messages"] == 3000)
+    wait_offloaded(js, stream="M")
+    assert buckets.replay(js, 3000, "M") == [(seq, body_of(seq)) for seq in range(1, 3001)]
 
 
 def test_an_upload_without_a_command_is_deleted(server, js, mock):
