@@ -30,6 +30,7 @@ fuzz_targets = {
   'gojson': [lib_proto, dep_jansson],
   's2': lib_proto,
   'archive': lib_js,
+  'objects': lib_js,
   'natsstore': [lib_js, dep_jansson],
   'js_doc': lib_js,
   'js_api': js_rigs,

@@ -25,6 +25,7 @@ unit_files = {
     'transport_uring', 'uring_bulk', 'uring_refused'],
   'js/doc': ['js_config', 'js_doc', 'js_errors'],
   'js/archive': ['js_archive', 's2'],
+  'js/bucket': ['js_bucket'],
   'js/group': ['js_command', 'js_group'],
   'js/replica': ['js_frame', 'js_relay', 'js_replica'],
   'js/stream': ['js_barrier', 'js_stream'],
