@@ -70,7 +70,8 @@ def is_selected(item, options):
     if part not in PYTEST_PARTS:
         raise pytest.UsageError("%s: no suite of tests/run.py runs the part %r" % (item.nodeid, part))
     return (options.part in (None, part) and (not mark("live") or (servers.find_oracle() and not options.record))
-            and (mark("replicated") or not (options.replicas or options.offload)) and timing.selects(bool(mark("timed")), bool(mark("bounded"))))
+            and (mark("replicated") or not (options.replicas or options.offload))
+            and not (options.offload and item.originalname in offloading.LEFT_OUT) and timing.selects(bool(mark("timed")), bool(mark("bounded"))))
 
 
 def pytest_collection_modifyitems(config, items):

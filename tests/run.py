@@ -332,6 +332,7 @@ SUITES = {
                                        simulator("wide", "128_servers", "--seed", "9000000", build="build")]),
         "keys": (["asan"], lambda: with_keys(1)),
         "kept": (["asan"], lambda: kept_seeds(LONG_LISTS, "build-asan")),
+        "offload": (["checks"], lambda: [pytest("scenarios", "interop", CHECKS, "--offload", "features/jetstream", workers=3)]),
         "deploy": (["release"], lambda: [*meson_tests("build", "deploy", ALL), pytest("manuals", "deploy", RELEASE, env=ALL)]),
         "embed": (["shipped"], lambda: [pytest("embed", "embed", RELEASE, env=with_nats_server())]),
         "epoll": (["release"], epoll),

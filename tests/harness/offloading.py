@@ -12,8 +12,11 @@ from harness import server as servers
 from support import s3
 
 KEY = "ringbus.local_bytes"
-# Scenarios that count or watch the requests to the API, of which the waits are some; or that need a request to follow at once.
-LEFT_OUT = ()
+LEFT_OUT = (
+    "test_consumer_life", "test_stream_life",  # they compare the account's counts of requests, of which the waits are some
+    "test_a_higher_limit_does_not_count",  # it writes its own configuration
+    "test_overflow",  # it needs a delivery without the bucket's delay
+)
 _bucket = []
 
 
