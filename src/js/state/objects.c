@@ -3,6 +3,7 @@
 
 #include "base/number.h"
 #include "js/state/state_inside.h"
+#include "js/states.h"
 #include "ringbus/msgremote.h"
 
 #define OBJECTS_MAGIC UINT64_C(0x3130424F534A4252) /* "RBJSOB01" */
@@ -279,6 +280,11 @@ void rb_js_recall_apply(struct rb_js_stream *stream, const struct rb_command_rec
     }
     struct rb_slice records = command->records;
     for (struct rb_message message; rb_js_record_take(&records, &message);) {
+        /* The leader may have read it just before an erasure, whose wipe of the log need not cover this entry. */
+        if (objects->erasure_count > 0 &&
+            rb_msgstore_next(stream->store, message.seq) != message.seq) {
+            stream->account->js->states->wipe_due = true;
+        }
         const enum rb_err err = rb_msgremote_put_back(stream->store, &message);
         if (err == RB_ERR_MEMORY) {
             rb_js_stream_go_offline(stream, "memory was refused for a message from the bucket");
