@@ -18,8 +18,7 @@
 static bool has_tail_room(const struct rb_js_uploader *uploader)
 {
     const struct rb_js_stream *const stream = uploader->stream;
-    return rb_js_offloads(&stream->local) && rb_js_remote_room(stream) > 0 &&
-           stream->remote->troubles[RB_JS_TROUBLE_LIMIT] == NULL;
+    return rb_js_offloads(&stream->local) && rb_js_remote_room(stream) > 0 && !is_held_up(uploader);
 }
 
 static bool has_long_tail(const struct rb_js_uploader *uploader)

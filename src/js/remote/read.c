@@ -386,7 +386,7 @@ static enum rb_err read_record(struct loaded_block *block, uint64_t seq,
     }
     block->is_read = true;
     if (low == block->count || seq_at(block, low) != seq) {
-        return RB_ERR_CORRUPT; /* it was damaged on the disk when its object was made */
+        return RB_ERR_CORRUPT; /* it was damaged when an erasure had its object rewritten */
     }
     block->at = low;
     struct rb_slice rest = rb_slice_of(block->records.ptr + block->offsets[low],

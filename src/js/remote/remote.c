@@ -195,8 +195,7 @@ static void pace_publishers(struct rb_js_uploader *uploader, bool ticks)
         uploader->sent_ns = now_ns; /* the stall counts from here */
     }
     stream->awaits_uploads = is_tight && rb_js_offloads(&stream->local) && !uploader->is_failing &&
-                             now_ns < uploader->sent_ns + STALL_NS &&
-                             stream->remote->troubles[RB_JS_TROUBLE_LIMIT] == NULL;
+                             now_ns < uploader->sent_ns + STALL_NS && !is_held_up(uploader);
     if (is_tight && rb_msgstore_holds_dead_files(stream->store)) {
         stream->wants_checkpoints = true;
         rb_js_stream_step_later(stream);
@@ -249,6 +248,7 @@ void rb_js_remote_resign(struct rb_js_stream *stream)
     stream->remote->uploader = NULL;
     stream->awaits_uploads = false;
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_LIMIT);
+    rb_js_trouble_clear(stream, RB_JS_TROUBLE_DAMAGE);
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_RECALL);
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_FOREIGN);
 }

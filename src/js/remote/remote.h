@@ -16,6 +16,7 @@
 enum rb_js_trouble {
     RB_JS_TROUBLE_NO_BUCKET, /* the server has no object storage */
     RB_JS_TROUBLE_LIMIT,     /* the account's max_remote is used up */
+    RB_JS_TROUBLE_DAMAGE,    /* a message on the disk cannot be read */
     RB_JS_TROUBLE_OBJECT,    /* one is missing, damaged, or has another key */
     RB_JS_TROUBLE_RECALL,    /* messages cannot come back */
     RB_JS_TROUBLE_FOREIGN,   /* a manifest that the stream does not know */

@@ -93,12 +93,13 @@ struct rb_js_uploader {
     uint64_t abandoned_index; /* no later command is of an upload that has ended */
     /* upload.c */
     struct rb_list uploads;
-    struct rb_out spare; /* the memory of the last body */
-    int64_t taken_bytes; /* of those appended to the store: what tails have taken */
-    uint64_t sent_ns;    /* when an object last arrived */
-    uint64_t resume_ns;  /* no tail begins before then */
-    bool hurries;        /* the local limit waits for a tail that is not full */
-    bool is_failing;     /* its last write has failed */
+    struct rb_out spare;  /* the memory of the last body */
+    int64_t taken_bytes;  /* of those appended to the store: what tails have taken */
+    uint64_t sent_ns;     /* when an object last arrived */
+    uint64_t resume_ns;   /* no tail begins before then */
+    uint64_t damaged_seq; /* before which tails end; 0: none */
+    bool hurries;         /* the local limit waits for a tail that is not full */
+    bool is_failing;      /* its last write has failed */
     struct remote_manifest manifest;
     /* prune.c */
     uint64_t prune_index;           /* of its last DROP */
@@ -142,6 +143,12 @@ static inline uint64_t interval_of(const struct rb_js *js)
 static inline uint64_t object_bytes_of(const struct rb_js *js)
 {
     return rb_or_default(js->settings->object_bytes, 14u << 20);
+}
+/** True if the account's limit or damage keeps the tail on the disk. */
+static inline bool is_held_up(const struct rb_js_uploader *uploader)
+{
+    return uploader->stream->remote->troubles[RB_JS_TROUBLE_LIMIT] != NULL ||
+           uploader->damaged_seq != 0;
 }
 /** True if the leader's command at `index` was applied or refused. */
 static inline bool is_settled(const struct rb_js_stream *stream, uint64_t index)

@@ -4,8 +4,11 @@
  * 2. A failed write may still arrive after its name was deleted. So that name stays planned (delete.c): the write is
  *    repeated only to learn when the bucket is back, and then the upload begins anew.
  * 3. The stream's state tells whether a command has taken effect. When a tail's has not, all tails begin anew.
+ * 4. Tails end before a damaged message, because the disk may give it again, and an eviction would remove that chance.
  */
 #include "js/remote/remote_inside.h"
+
+#include <inttypes.h>
 
 #include "js/stream/tiers.h"
 
@@ -208,13 +211,38 @@ static enum rb_err read_message(struct rb_js_uploader *uploader, struct remote_u
         rb_msgpin_destroy(*pin);
         *pin = NULL;
     }
-    /* A rewrite keeps the old object: it may have the message whole, or somebody may put a good copy in its place. */
-    if (err == RB_ERR_CORRUPT && !rb_msgstore_lost(store) &&
-        (upload->kind == UPLOAD_TAIL || upload->is_urgent)) {
-        *ret_message = (struct rb_message){ .seq = is_pinned ? ret_message->seq : seq };
-        err = RB_OK;
+    if (rb_msgstore_lost(store)) {
+        return RB_ERR_IO;
     }
-    return rb_msgstore_lost(store) ? RB_ERR_IO : err;
+    if (err == RB_ERR_CORRUPT) {
+        *ret_message = (struct rb_message){ .seq = is_pinned ? ret_message->seq : seq };
+    }
+    /* Any other rewrite keeps the old object: it may have the message whole, or somebody may put a good copy in its place. */
+    return err == RB_ERR_CORRUPT && upload->is_urgent && rb_msgremote_has(store, seq) ? RB_OK : err;
+}
+
+/* Invariant 4. */
+static void stop_at_damage(struct rb_js_uploader *uploader, uint64_t seq)
+{
+    rb_js_trouble_set(
+        uploader->stream, RB_JS_TROUBLE_DAMAGE,
+        "its messages from %" PRIu64 " on stay on the disk, since that one is damaged", seq);
+    uploader->damaged_seq = seq;
+    uploader->resume_ns = js_of(uploader->stream)->now_ns + LIMITED_NS;
+    if (uploader->manifest.tail != NULL) {
+        rb_js_manifest_end(uploader, false);
+    }
+}
+
+static void review_damage(struct rb_js_uploader *uploader)
+{
+    struct rb_js_stream *const stream = uploader->stream;
+    const uint64_t seq = uploader->damaged_seq;
+    if (seq != 0 && (!rb_js_offloads(&stream->local) || rb_js_built_seq(uploader) >= seq ||
+                     rb_msgstore_next(stream->store, seq) != seq)) {
+        uploader->damaged_seq = 0;
+        rb_js_trouble_clear(stream, RB_JS_TROUBLE_DAMAGE);
+    }
 }
 
 static void report_limit(struct rb_js_stream *stream)
@@ -276,7 +304,9 @@ static bool build(struct rb_js_uploader *uploader, struct remote_upload *upload)
         if (err == RB_ERR_BUSY) {
             return false;
         }
-        if (err != RB_OK && err != RB_ERR_MISSING) {
+        if (err == RB_ERR_CORRUPT && upload->kind == UPLOAD_TAIL) {
+            stop_at_damage(uploader, message.seq);
+        } else if (err != RB_OK && err != RB_ERR_MISSING) {
             give_up(uploader, upload);
             return false;
         }
@@ -308,7 +338,7 @@ static void begin_tail(struct rb_js_uploader *uploader)
     }
     /* A manifest begins only while no tail is being built. */
     const bool is_wanted =
-        uploader->manifest.tail != NULL ||
+        uploader->manifest.tail != NULL || uploader->damaged_seq != 0 ||
         (rb_js_offloads(&stream->local) && !rb_js_manifest_can_begin(uploader) &&
          rb_js_tail_bytes(uploader) >= (uploader->hurries ? 1 : object_bytes_of(js)));
     if (!is_wanted) {
@@ -460,6 +490,7 @@ bool rb_js_uploads_step(struct rb_js_uploader *uploader)
     while (!advance_all(uploader)) {
         again = true;
     }
+    review_damage(uploader);
     begin_tail(uploader);
     for (enum upload_kind kind = UPLOAD_TAIL; kind <= UPLOAD_REWRITE; kind++) {
         struct remote_upload *const upload = rb_js_last_upload(uploader, kind);

@@ -268,6 +268,31 @@ def test_damage_costs_one_block(server, js, mock):
     assert js.message("S", 510)["data"] == body_of(510)
 
 
+@pytest.mark.parametrize("remedy", ["repair", "delete"])
+def test_damage_on_the_disk_stays_there(server, folder, remedy):
+    with Js(server) as js:
+        js.stream("S")
+        fill(js, range(1, 1001))
+    server.stop()
+    segment, = folder.rglob("*.seg")
+    segment.write_bytes(segment.read_bytes().replace(b"<500>", b"<bad>"))
+    server.start()
+    with Js(server) as js:
+        assert not error_of(update(js, metadata=NONE_LOCAL))
+        server.wait_log("its messages from 500 on stay on the disk, since that one is damaged")
+        until("the messages before it", lambda: usage(js)["lag_messages"] == 501 and "manifest" in usage(js))
+        if remedy == "delete":
+            assert js.raw("STREAM.MSG.DELETE.S", {"seq": 500, "no_erase": True})["success"]
+            wait_offloaded(js)
+    server.stop()
+    if remedy == "repair":
+        segment.write_bytes(segment.read_bytes().replace(b"<bad>", b"<500>"))
+    server.start()
+    with Js(server) as js:
+        wait_offloaded(js)
+        expect_messages(js, [seq for seq in range(1, 1001) if seq != 500 or remedy == "repair"])
+
+
 def test_lost_checkpoints_delete_nothing(binary, folder, mock):
     with server_of(binary, folder, mock) as server, Js(server) as js:
         js.stream("S", metadata={LOCAL: "128KB"})
