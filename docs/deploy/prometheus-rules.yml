@@ -62,10 +62,6 @@ groups:
       - alert: RingbusObjectsUnreadable
         expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="objects_unreadable"})
         annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} cannot read old messages"}
-      - alert: RingbusObjectsHeldUp
-        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="objects_held_up"})
-        for: 5m
-        annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} cannot upload, recall or delete objects"}
       - alert: RingbusOriginDead
         expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="origin_dead"})
         for: 2m
@@ -125,3 +121,7 @@ groups:
         expr: max by (job, severity, instance) (ringbus_finding{kind="few_replicas"})
         for: 1h
         annotations: {summary: "{{ $labels.instance }} has less than half of its share of replicas"}
+      - alert: RingbusObjectsHeldUp
+        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="objects_held_up"})
+        for: 5m
+        annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} cannot upload, recall or delete objects"}

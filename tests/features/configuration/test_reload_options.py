@@ -305,7 +305,7 @@ TABLES = {
         "object_storage": Change({**BUCKET, "endpoint": "https://<nobody>"}, refusal="object_storage")}),
     ("bucket", "bucket_options"): ("bucket", ("jetstream", "object_storage"), {
         "endpoint": "http://<nobody>", "bucket": "other", "prefix": "p", "region": "r", "ca_file": "<certs>/ca.pem", "key": "k",
-        "addressing": Change("virtual", scene="named_bucket"),
+        "addressing": Change("virtual", scene="named_bucket"), "upload_interval": "1m",
         **dict.fromkeys(("access_key", "secret_key", "session_token"),
                         Change("new", shown_by="configuration/test_object_storage.py::test_renewed_credentials"))}),
     ("jetstream", "limit_options"): ("plain", ("jetstream", "limits"), {
