@@ -106,7 +106,10 @@ def test_on_and_off(server, js, mock):
 
 def test_off_is_refused_without_space(binary, folder, mock):
     with server_of(binary, folder, mock, "max_file_store: 2M") as server, Js(server) as js:
-        offloaded(js, 5000, max_bytes=1 << 30)
+        offloaded(js, max_bytes=1 << 30)
+        for first in range(1001, 5001, 1000):
+            fill(js, range(first, first + 1000))
+            wait_offloaded(js)
         assert "insufficient storage resources to bring back" in update(js, metadata={}, max_bytes=-1)["error"]["description"]
         expect_messages(js, range(1, 5001))
 
@@ -295,9 +298,9 @@ def test_damage_on_the_disk_stays_there(server, folder, remedy):
 
 def test_lost_checkpoints_delete_nothing(binary, folder, mock):
     with server_of(binary, folder, mock) as server, Js(server) as js:
-        js.stream("S", metadata={LOCAL: "128KB"})
+        js.stream("S", metadata={LOCAL: "8MB"})
         fill(js, range(1, 2001), 25000)  # more than the log keeps
-        wait_offloaded(js, 128 << 10)
+        wait_offloaded(js, 8 << 20)
     before = names(mock, "objects")
     for path in folder.rglob("?.ckpt"):
         path.write_bytes(bytes(path.stat().st_size))

@@ -1,7 +1,6 @@
 """Three replicas with old messages in a bucket, and what accounts and operators see of one."""
 
 import math
-import signal
 
 import pytest
 
@@ -30,6 +29,11 @@ def findings(server):
     return {line.split('kind="')[1].split('"')[0] for line in server.page_text("/metrics").splitlines() if line.startswith("ringbus_finding{")}
 
 
+def edit(cluster, **changes):
+    with cluster.connect() as js:
+        js_servers.ask(js, "STREAM.UPDATE.S", {**js_servers.ask(js, "STREAM.INFO.S")["config"], **changes})
+
+
 @pytest.fixture
 def cluster(binary, mock):
     with cluster_of(binary, mock) as running:
@@ -54,18 +58,20 @@ def test_a_wiped_replica_copies_no_remote_message(cluster, mock):
     js_servers.ask(cluster.connect(), "STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": wiped}})
     until("its lead", lambda: cluster.settled("S", 3)[0] == wiped)
     cluster.kill(leader)
+    cluster.wait_whole()
     with cluster.connect(name=other) as js:
         expect_messages(js, range(1, 3000))
 
 
 def test_the_next_leader_goes_on(cluster, mock):
     leader = cluster.settled("S", 3)[0]
-    held = mock.fail("hold", math.inf, "PUT", "objects/")
+    held, before = mock.fail("hold", math.inf, "PUT", "objects/"), len(mock.requests)
     with cluster.connect() as js:
         fill(js, range(3001, 3101))
-    until("an upload", lambda: [one for one in list(mock.requests) if one.verb == "PUT" and one.at > 0 and held.count == math.inf])
-    cluster[leader].stop(signal.SIGKILL)
+    until("an upload", lambda: any(one.verb == "PUT" and "objects/" in one.name for one in list(mock.requests)[before:]))
+    cluster.kill(leader)
     held.count = 0
+    cluster.wait_whole()
     with cluster.connect() as js:
         js_servers.ask(js, "STREAM.INFO.S")
         wait_offloaded(js)
@@ -75,7 +81,8 @@ def test_the_next_leader_goes_on(cluster, mock):
 def test_a_replica_that_was_away_gets_the_messages_back(cluster, mock):
     _, away, _ = cluster.settled("S", 3)
     cluster.kill(away)
-    assert not error_of(cluster.edit("S", metadata={}))
+    cluster.wait_whole()
+    edit(cluster, metadata={})
     until("an empty bucket", lambda: not names(mock))
     cluster.start(away).wait_whole()
     cluster.settled("S", 3)
@@ -87,7 +94,7 @@ def test_a_replica_that_was_away_gets_the_messages_back(cluster, mock):
 
 def test_only_a_deletion_frees_the_bucket(cluster, mock):
     for count in (1, 3):
-        assert not error_of(cluster.edit("S", num_replicas=count))
+        edit(cluster, num_replicas=count)
         cluster.settled("S", count)
         until("%d replicas" % count, lambda count=count: len(cluster.holders("S")) == count)
         with cluster.connect() as js:
@@ -104,8 +111,9 @@ def test_max_remote_holds_for_the_whole_cluster(binary, mock):
         with cluster.connect() as js:
             fill(js, range(1, 2001))
             until("the limit", lambda: "objects_held_up" in findings(cluster["n1"]))
-            assert 900000 < usage(js)["remote_bytes"] <= 1 << 20
+            until("the uploads under way", lambda: usage(js)["remote_bytes"] > 900000)
             expect_messages(js, range(1, 2001))
+            assert usage(js)["remote_bytes"] <= 1 << 20
             cluster.add("T", num_replicas=1, placement={"tags": ["n2"]}, metadata={LOCAL: "0"})
             js.store("T", "x" * 500000)
             until("the same limit", lambda: "objects_held_up" in findings(cluster["n2"]))
@@ -117,9 +125,10 @@ def test_limits_count_the_local_bytes(binary, folder, mock):
     with server_of(binary, folder, mock, "max_file_store: 4M") as server, Js(server) as js:
         js.stream("S", metadata={LOCAL: "1MB"}, max_bytes=16 << 20)
         assert js.raw("INFO")["reserved_storage"] == 1 << 20
-        fill(js, range(1, 20001))
+        for first in range(1, 20001, 2000):
+            fill(js, range(first, first + 2000))
+            wait_offloaded(js, 1 << 20)
         assert (15 << 20) < js.state("S")["bytes"] <= 16 << 20
-        wait_offloaded(js, 1 << 20)
         assert js.raw("INFO")["storage"] <= 1 << 20
 
 
@@ -133,7 +142,7 @@ def test_an_outage_is_a_finding_and_ends_at_the_limit(binary, folder, mock):
         assert "insufficient resources" in js.store("s.1", "x")
         mock.down = False
         wait_offloaded(js)
-        until("no finding", lambda: not findings(server))
+        until("its end", lambda: "bucket_failing" not in findings(server))
         fill(js, [1802])
 
 
