@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "ringbus/slice.h"
 
 static inline uint64_t rb_min(uint64_t a, uint64_t b)
@@ -42,6 +43,21 @@ static inline size_t rb_read_size_unit(struct rb_slice text, int64_t *ret_factor
         *ret_factor *= binary ? 1024 : 1000;
     }
     return 1u + binary + (second == 'i' && third == 'b');
+}
+
+/** Reads a whole number that may have such a unit. False: `text` is anything else, or too much. */
+static inline bool rb_parse_size(struct rb_slice text, int64_t *ret_size)
+{
+    size_t digits = 0;
+    while (digits < text.len && rb_is_digit(text.ptr[digits])) {
+        digits++;
+    }
+    const struct rb_slice unit = rb_slice_of(text.ptr + digits, text.len - digits);
+    int64_t factor;
+    uint64_t number;
+    return rb_read_size_unit(unit, &factor) == unit.len &&
+           rb_slice_decimal(rb_slice_of(text.ptr, digits), 18, &number) &&
+           !__builtin_mul_overflow(number, factor, ret_size);
 }
 
 /** Spreads each bit over all. Stored checksums depend on it. Source: Steele, SplitMix64. */

@@ -1,7 +1,6 @@
 /* rates.c - reads limits from the tags of a JWT, such as "ringbus.max_publish_rate:1000". */
 #include "jwt/jwt_inside.h"
 
-#include "base/ascii.h"
 #include "base/number.h"
 
 #define TAG_PREFIX "ringbus."
@@ -14,16 +13,7 @@ static bool read_amount(struct rb_slice text, int64_t *ret_amount)
         *ret_amount = -1;
         return true;
     }
-    size_t digits = 0;
-    while (digits < text.len && rb_is_digit(text.ptr[digits])) {
-        digits++;
-    }
-    const struct rb_slice unit = rb_slice_of(text.ptr + digits, text.len - digits);
-    int64_t factor;
-    uint64_t number;
-    return rb_read_size_unit(unit, &factor) == unit.len &&
-           rb_slice_decimal(rb_slice_of(text.ptr, digits), 18, &number) &&
-           !__builtin_mul_overflow(number, factor, ret_amount);
+    return rb_parse_size(text, ret_amount);
 }
 
 static bool read_rate(struct rb_slice text, uint64_t *ret_rate)

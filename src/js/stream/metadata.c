@@ -1,7 +1,6 @@
 /* metadata.c - reads and checks the settings in metadata (metadata.h). */
 #include "js/stream/metadata.h"
 
-#include "base/ascii.h"
 #include "base/duration.h"
 #include "base/number.h"
 #include "js/stream/rules.h"
@@ -41,24 +40,6 @@ static bool is_local_limit(const struct rb_doc_pair *pair)
     return is_key(pair, RB_JS_LOCAL_BYTES) || is_key(pair, RB_JS_LOCAL_AGE);
 }
 
-/* A number with a unit as in the server's configuration. */
-static bool parse_size(struct rb_slice text, uint64_t *ret_bytes)
-{
-    size_t digits = 0;
-    while (digits < text.len && rb_is_digit(text.ptr[digits])) {
-        digits++;
-    }
-    const struct rb_slice unit = rb_slice_of(text.ptr + digits, text.len - digits);
-    uint64_t number;
-    int64_t factor;
-    if (!rb_slice_decimal(rb_slice_of(text.ptr, digits), 18, &number) ||
-        rb_read_size_unit(unit, &factor) != unit.len || number > (uint64_t)(INT64_MAX / factor)) {
-        return false;
-    }
-    *ret_bytes = number * (uint64_t)factor;
-    return true;
-}
-
 static const char *read_local_limit(const struct rb_js_stream_config *config,
                                     const struct rb_doc_pair *pair,
                                     struct rb_js_local_limits *local)
@@ -70,7 +51,12 @@ static const char *read_local_limit(const struct rb_js_stream_config *config,
         return " needs limits retention";
     }
     if (is_key(pair, RB_JS_LOCAL_BYTES)) {
-        return parse_size(pair->value, &local->bytes) ? NULL : " must be a size, such as 10GB";
+        int64_t bytes;
+        if (!rb_parse_size(pair->value, &bytes)) {
+            return " must be a size, such as 10GB";
+        }
+        local->bytes = (uint64_t)bytes;
+        return NULL;
     }
     int64_t age_ns;
     if (!rb_duration_parse(pair->value, &age_ns) || age_ns <= 0) {
