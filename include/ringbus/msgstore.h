@@ -93,7 +93,7 @@ struct rb_msgstore_home_options {
      * and those that readers needed. 0: index_bytes if that is given, else 16 MiB.
      */
     uint64_t index_cache_bytes;
-    bool never_compacts; /* for a home that is only read */
+    bool inspects; /* the home is only read: stores verify their whole index, and never compact */
     /**
      * Gets a remote message from the store's owner, and may ask the store's index. RB_ERR_BUSY: rb_msgremote_wake()
      * follows. RB_ERR_MEMORY: ask again in the next poll. NULL: such messages read as damaged.

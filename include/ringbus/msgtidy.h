@@ -15,8 +15,10 @@ struct rb_msgstore;
 uint64_t rb_msgtidy_segment_bytes(const struct rb_msgstore *store);
 /** What its index takes in a checkpoint, at most. */
 uint64_t rb_msgtidy_index_bytes(const struct rb_msgstore *store);
+/** The part of that which its messages need. */
+uint64_t rb_msgtidy_index_used_bytes(const struct rb_msgstore *store);
 
-/** How checkpoints write the pages of the index. A view is always plain. */
+/** How checkpoints write the pages of the index. A view is plain, unless the store has remote messages. */
 enum rb_msgtidy_form {
     RB_MSGTIDY_PLAIN, /* as release 0.4.0 reads them */
     RB_MSGTIDY_FAST,  /* packed pages stay; changed ones are not packed, if the index has several */

@@ -228,6 +228,15 @@ bool rb_index_remove(struct rb_index *index, uint64_t seq)
     return true;
 }
 
+void rb_index_erase(struct rb_index *index, uint64_t seq)
+{
+    RB_PAGES_ENTER(&index->pages)
+    rb_sequences_erase(&index->pages, &index->table, seq);
+    if (index->heir != NULL) {
+        rb_index_erase(index->heir, seq);
+    }
+}
+
 bool rb_index_find(const struct rb_index *index, uint64_t seq, struct rb_index_message *ret_message)
 {
     RB_PAGES_ENTER(&index->pages, false)

@@ -149,6 +149,8 @@ void rb_index_skip(struct rb_index *index, uint64_t seq);
 /** Counts a message of that time as appended and removed. */
 void rb_index_newest(struct rb_index *index, uint64_t time_us);
 bool rb_index_remove(struct rb_index *index, uint64_t seq);
+/** Zeroes what the table still has of a removed message. */
+void rb_index_erase(struct rb_index *index, uint64_t seq);
 /**
  * Removes all messages but the newest `keep`, in a time that depends on `keep` alone.
  * rb_index_sweep frees the memory. An error: nothing happened.
@@ -270,6 +272,10 @@ RB_MUST_CHECK enum rb_err rb_index_load_begin_partly(struct rb_budget *budget, u
                                                      uint32_t first, struct rb_index **ret_index);
 /** Checks a page, and keeps it if it is no bulk page and the home has room. False: invalid. */
 RB_MUST_CHECK bool rb_index_load_away(struct rb_index *index, uint32_t page, const uint8_t *bytes);
+/** True if each frame of a page, given without the zeroes at its end, has large blocks. */
+bool rb_index_is_full_bulk(struct rb_slice page);
+/** In place of load_away, for such a page; loading needs nothing of it. */
+void rb_index_load_unread(struct rb_index *index, uint32_t page);
 RB_MUST_CHECK enum rb_err rb_index_load_end(struct rb_index *index);
 /**
  * Call after load_end and one freeze: marks the page as changed after the freeze to which the other

@@ -114,6 +114,12 @@ bool rb_index_load_away(struct rb_index *index, uint32_t page, const uint8_t *by
     return rb_pages_load_away(&index->pages, page, bytes);
 }
 
+void rb_index_load_unread(struct rb_index *index, uint32_t page)
+{
+    rb_assert(page > 0 && page < index->loaded_from);
+    rb_pages_leave_away(&index->pages, page);
+}
+
 void rb_index_load_changed(struct rb_index *index, uint32_t page)
 {
     rb_assert(page < index->pages.page_count);

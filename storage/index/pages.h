@@ -265,6 +265,8 @@ const uint8_t *rb_pages_frozen_page(const struct rb_pages *pages, uint32_t page)
  */
 RB_MUST_CHECK enum rb_err rb_pages_load_begin(struct rb_pages *pages, struct rb_budget *budget,
                                               uint32_t page_count, uint32_t first);
+/** Notes that a page which has no memory yet stays on disk. */
+void rb_pages_leave_away(struct rb_pages *pages, uint32_t page);
 /** As rb_index_load_away. False: its frames are invalid. */
 RB_MUST_CHECK bool rb_pages_load_away(struct rb_pages *pages, uint32_t page, const uint8_t *bytes);
 /**

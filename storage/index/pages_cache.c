@@ -14,9 +14,8 @@
  */
 #include "storage/index/pages_inside.h"
 
-#define BULK_BYTES 2040u /* smallest block of a bulk page */
-#define LOOKS_MAX 256u   /* entries in a call */
-#define DROPS_MAX 32u    /* of which so many may drop their page, some 10 us each */
+#define LOOKS_MAX 256u /* entries in a call */
+#define DROPS_MAX 32u  /* of which so many may drop their page, some 10 us each */
 
 struct cached {
     struct rb_list link;
@@ -24,16 +23,27 @@ struct cached {
     uint32_t page;
 };
 
-bool rb_pages_is_bulk(const uint8_t *bytes)
+static bool has_bulk_frames(const uint8_t *bytes, bool allows_free)
 {
     for (size_t at = 0; at < RB_PAGE_BYTES; at += RB_PAGES_FRAME_BYTES) {
-        uint32_t class_plus = ((const struct rb_pages_frame *)(bytes + at))->class_plus;
-        if (class_plus > RB_PAGES_CLASSES ||
-            (class_plus > 0 && rb_pages_class_bytes[class_plus - 1] < BULK_BYTES)) {
+        const uint32_t class_plus = ((const struct rb_pages_frame *)(bytes + at))->class_plus;
+        if (class_plus == 0 ? !allows_free
+                            : class_plus > RB_PAGES_CLASSES ||
+                                  rb_pages_class_bytes[class_plus - 1] < PAGES_BULK_BYTES) {
             return false;
         }
     }
     return true;
+}
+
+bool rb_pages_is_bulk(const uint8_t *bytes)
+{
+    return has_bulk_frames(bytes, true);
+}
+
+bool rb_index_is_full_bulk(struct rb_slice page)
+{
+    return page.len > RB_PAGE_BYTES - RB_PAGES_FRAME_BYTES && has_bulk_frames(page.ptr, false);
 }
 
 static bool may_leave(const struct rb_pages *pages, uint32_t page)

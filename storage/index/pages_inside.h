@@ -5,6 +5,7 @@
 #include "storage/index/pages.h"
 
 #define PAGES_MAGIC UINT64_C(0x3158444953424752) /* "RGBSIDX1" */
+#define PAGES_BULK_BYTES 2040u                   /* smallest block of a bulk page */
 #define PAGES_UNITS (RB_PAGES_FRAME_BYTES / 8)
 
 /** For each size class: bytes of a block, blocks in a frame. */
@@ -38,8 +39,6 @@ static inline bool pages_is_hole(const struct rb_pages *pages, uint32_t page)
 /** Allocates and frees memory for a copy of a page. */
 uint8_t *rb_pages_copy_take(struct rb_pages *pages);
 void rb_pages_copy_give(struct rb_pages *pages, uint8_t *copy);
-/** Notes that a page which has no memory yet stays on disk. */
-void rb_pages_leave_away(struct rb_pages *pages, uint32_t page);
 /** One turn of a clock: marks a page that may leave as idle, or drops an idle one (true). */
 bool rb_pages_pass(struct rb_pages *pages, uint32_t page);
 

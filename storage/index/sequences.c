@@ -13,12 +13,15 @@
  *    the messages within the setback.
  * 4. Notes follow the high halves in one block, so that releases which do not know them keep and
  *    free them with those.
+ * 5. A removed entry keeps its bytes, because zeroes among regular entries would make a packed page
+ *    several times as long. Zeroes are shorter once the block is sparse.
  */
 #include "storage/index/sequences.h"
 
 #include <string.h>
 
 #define BASE_BELOW_US (UINT64_C(1) << 31)
+#define SPARSE_COUNT 8u /* messages of a block */
 #define HIGH_BYTES (RB_SEQUENCES_BLOCK * sizeof(uint32_t))
 
 _Static_assert(sizeof(struct rb_sequences_block) == RB_PAGES_BLOCK_MAX, "a block fills its frame");
@@ -129,11 +132,36 @@ uint32_t rb_sequences_note(const struct rb_pages *pages, const struct rb_sequenc
 {
     const struct rb_sequences_block *const block =
         find_block(pages, table, seq / RB_SEQUENCES_BLOCK);
-    if (block == NULL || !has_notes(pages, block)) {
+    if (block == NULL || !has_notes(pages, block) || !is_live(block, seq % RB_SEQUENCES_BLOCK)) {
         return 0;
     }
     const uint32_t *const high = rb_pages_at(pages, block->time_high);
     return high[RB_SEQUENCES_BLOCK + seq % RB_SEQUENCES_BLOCK];
+}
+
+/* Zeroes the removed entries among those from `at` on and before `end`. */
+static void zero_removed(struct rb_pages *pages, uint32_t handle, uint32_t at, uint32_t end)
+{
+    struct rb_sequences_block *const block = rb_pages_edit(pages, handle);
+    uint32_t *const high = has_notes(pages, block) ? rb_pages_edit(pages, block->time_high) : NULL;
+    for (; at < end; at++) {
+        if (is_live(block, at)) {
+            continue;
+        }
+        block->entries[at] = (struct rb_sequences_entry){ 0 };
+        if (high != NULL) {
+            high[RB_SEQUENCES_BLOCK + at] = 0;
+        }
+    }
+}
+
+void rb_sequences_erase(struct rb_pages *pages, const struct rb_sequences *table, uint64_t seq)
+{
+    const uint32_t handle = find_handle(pages, table, seq / RB_SEQUENCES_BLOCK);
+    const uint32_t at = (uint32_t)(seq % RB_SEQUENCES_BLOCK);
+    if (handle != 0) {
+        zero_removed(pages, handle, at, at + 1);
+    }
 }
 
 bool rb_sequences_remove(struct rb_pages *pages, struct rb_sequences *table, uint64_t seq)
@@ -150,9 +178,10 @@ bool rb_sequences_remove(struct rb_pages *pages, struct rb_sequences *table, uin
     }
     struct rb_sequences_block *block = rb_pages_edit(pages, found.child);
     block->live[at / 64] &= ~(UINT64_C(1) << (at % 64));
-    block->entries[at] = (struct rb_sequences_entry){ 0 };
-    if (has_notes(pages, block)) { /* nothing may stay of an erased message */
-        ((uint32_t *)rb_pages_edit(pages, block->time_high))[RB_SEQUENCES_BLOCK + at] = 0;
+    if (found.child == table->tail || found.count <= SPARSE_COUNT) { /* invariant 5 */
+        zero_removed(pages, found.child, at, at + 1);
+    } else if (found.count == SPARSE_COUNT + 1) {
+        zero_removed(pages, found.child, 0, RB_SEQUENCES_BLOCK);
     }
     rb_runs_add(pages, &path, UINT32_MAX);
     table->count--;

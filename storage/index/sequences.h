@@ -10,7 +10,7 @@
  * subject. */
 struct rb_sequences_entry {
     uint32_t place;
-    uint32_t leaf; /* 0: no message */
+    uint32_t leaf;
     uint32_t bytes;
     uint32_t time_low; /* microseconds since the block's base, low half */
 };
@@ -49,6 +49,8 @@ uint32_t rb_sequences_note(const struct rb_pages *pages, const struct rb_sequenc
                            uint64_t seq);
 /** Removes a message; false: it does not exist. */
 bool rb_sequences_remove(struct rb_pages *pages, struct rb_sequences *table, uint64_t seq);
+/** As rb_index_erase. */
+void rb_sequences_erase(struct rb_pages *pages, const struct rb_sequences *table, uint64_t seq);
 /** Finds a message; borrowed until the next change; NULL: it does not exist. */
 const struct rb_sequences_entry *rb_sequences_find(const struct rb_pages *pages,
                                                    const struct rb_sequences *table, uint64_t seq);

@@ -23,6 +23,7 @@
 #define FLAG_UNWIPED 8u
 #define FLAG_ERASED 16u
 #define FLAG_SPARSE 32u
+#define PAGE_FULL_BULK 0x8000u
 #define SEGMENT_PACKS 1u
 #define SEGMENT_EXPOSED 2u
 #define SEGMENT_REMOTE 4u
@@ -268,7 +269,7 @@ void rb_checkpoint_write_page(struct rb_writer *writer, const struct checkpoint_
 {
     rb_write_u32(writer, page->len);
     rb_write_u16(writer, page->hole_blocks);
-    rb_write_u16(writer, page->packed_blocks);
+    rb_write_u16(writer, page->packed_blocks | (page->is_full_bulk ? PAGE_FULL_BULK : 0));
     rb_write_u64(writer, page->checksum);
 }
 
@@ -301,8 +302,10 @@ void rb_checkpoint_set_holes(struct rb_slice *table, uint32_t hole_bytes)
 enum rb_err rb_checkpoint_read_page(struct rb_reader *reader, struct checkpoint_page *ret_page)
 {
     ret_page->len = rb_read_u32(reader);
-    ret_page->hole_blocks = (uint16_t)rb_min(rb_read_u16(reader), CHECKPOINT_PAGE_BLOCKS);
-    ret_page->packed_blocks = rb_read_u16(reader);
+    ret_page->hole_blocks = (uint8_t)rb_min(rb_read_u16(reader), CHECKPOINT_PAGE_BLOCKS);
+    const uint32_t form = rb_read_u16(reader);
+    ret_page->packed_blocks = (uint8_t)rb_min(form & ~PAGE_FULL_BULK, CHECKPOINT_PAGE_BLOCKS);
+    ret_page->is_full_bulk = (form & PAGE_FULL_BULK) != 0;
     ret_page->checksum = rb_read_u64(reader);
     return rb_reader_ok(reader) && ret_page->len <= RB_PAGE_BYTES && ret_page->len % 8 == 0
                ? RB_OK

@@ -74,7 +74,8 @@ struct checkpoint_mark {
 struct checkpoint_page {
     uint32_t len; /* without the zeroes at its end; a multiple of 8 */
     /* of 4096 bytes: never written in this file; what the page needs, 0: packing was not tried */
-    uint16_t hole_blocks, packed_blocks;
+    uint8_t hole_blocks, packed_blocks;
+    bool is_full_bulk; /* rb_index_is_full_bulk(); only a table with stubs says so */
     uint64_t checksum;
 };
 

@@ -387,7 +387,7 @@ static bool move_some(struct rb_msgstore *store)
 
 bool rb_store_compact_step(struct rb_msgstore *store)
 {
-    const bool again = !store->home->options.never_compacts && !store->halted && move_some(store);
+    const bool again = !store->home->options.inspects && !store->halted && move_some(store);
     const uint64_t bytes = store->moving == NULL || store->memory ? 0 : store->moving->live_bytes;
     store->home->moving_bytes += bytes - store->moving_bytes;
     store->moving_bytes = bytes;

@@ -112,6 +112,9 @@ static void remove_found(struct rb_msgstore *store, const struct rb_index_messag
         return;
     }
     store->changes++;
+    if (erase) {
+        rb_index_erase(store->index, entry->seq);
+    }
     if (segment == NULL) {
         return; /* a checkpoint that was forged */
     }

@@ -217,7 +217,7 @@ static enum rb_err begin(struct rb_msgstore *store, uint64_t index, struct rb_sl
                                             .page_count = rb_index_frozen_pages(store->index) };
     w->viewing = viewing;
     w->wipe_step = viewing || store->keeps_places ? WIPE_NONE : store->wipe.step;
-    w->header.sparse = !viewing && store->form != RB_MSGTIDY_PLAIN;
+    w->header.sparse = store->form != RB_MSGTIDY_PLAIN && (!viewing || store->remote_bytes > 0);
     w->packs_pages =
         w->header.sparse && (store->form == RB_MSGTIDY_PACKED || w->header.page_count == 1);
     w->header.erased = store->wipe.ever;
@@ -309,6 +309,7 @@ static void finish(struct rb_msgstore *store, struct store_writing *w)
         w->file = NULL;
     }
     if (w->viewing) {
+        slot->page_count = good ? w->header.page_count : 0;
         rb_store_slot_count(store->home, slot);
         store->writing = NULL;
         rb_store_view_written(store, &w->header, w->listed, w->err);

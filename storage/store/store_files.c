@@ -73,6 +73,7 @@ enum rb_err rb_store_read_names(struct rb_msgstore *store)
     }
     o->views[0].there = has_name(o, rb_store_slot_names[0]);
     o->views[1].there = has_name(o, rb_store_slot_names[1]);
+    o->reads_all = store->home->options.inspects || has_name(o, STORE_VERIFY_NAME);
     return RB_OK;
 }
 
@@ -240,10 +241,12 @@ enum rb_err rb_store_next_aside(struct rb_msgstore *store)
         rb_store_file_name(store, store->name_to, to);
         return rb_disk_rename(store->home->disk, &store->op, store->name, store->name_to);
     }
-    const char *view = rb_store_slot_names[STORE_VIEW_SLOT];
-    if (o->aside == 2 + o->serial_count && has_name(o, view)) { /* of an earlier life */
-        rb_store_file_name(store, store->name, view);
-        return rb_disk_remove(store->home->disk, &store->op, store->name);
+    const char *const leftovers[] = { rb_store_slot_names[STORE_VIEW_SLOT], STORE_VERIFY_NAME };
+    for (uint32_t at; (at = o->aside - 2 - o->serial_count) < 2; o->aside++) {
+        if (has_name(o, leftovers[at])) {
+            rb_store_file_name(store, store->name, leftovers[at]);
+            return rb_disk_remove(store->home->disk, &store->op, store->name);
+        }
     }
     return RB_ERR_MISSING;
 }

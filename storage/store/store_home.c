@@ -131,8 +131,10 @@ static void store_completed(struct rb_msgstore *store, struct rb_disk_op *op)
         rb_store_end_done(store, op);
     } else if (store->state == STORE_OPENING) {
         rb_store_open_done(store, op);
-    } else {
+    } else if (!store->notes_loss) {
         rb_store_checkpoint_done(store, op);
+    } else if (op->err == RB_OK) {
+        rb_disk_close(store->home->disk, op->file);
     }
 }
 
@@ -344,7 +346,7 @@ static bool step(struct rb_msgstore *store)
     case STORE_READY: {
         if (rb_index_lost(store->index)) { /* a lost index allows nothing else */
             rb_store_stage_fail(store);
-            return rb_store_checkpoint_step(store);
+            return rb_store_checkpoint_step(store) || rb_store_note_loss(store);
         }
         bool again = rb_store_erase_step(store);
         again = rb_store_clear_step(store) || again;
@@ -541,7 +543,7 @@ void rb_msgstore_home_stats(const struct rb_msgstore_home *home,
         .behind_bytes = home->behind_bytes,
         .index_bytes = home->index.bytes,
         .disk_bytes = home->disk_bytes,
-        .index_growth_bytes = home->slot_hole_bytes / 2,
+        .index_growth_bytes = home->slot_growth_bytes,
         .index_away_bytes = rb_store_away_bytes(home),
         .index_room_bytes = rb_store_room_bytes(home),
         .moving_bytes = home->moving_bytes,

@@ -16,6 +16,7 @@
  * 3. A page with a damaged copy counts as changed, so the next checkpoints write it again.
  * 4. The budget cannot refuse a page that a call needs. So the limits follow what is left of it:
  *    changed pages are spilled early, and all pages give way before file streams are refused.
+ * 5. An opening may leave pages unread (store_pages.c). So a lost store leaves a file that has the next one read all.
  */
 #include <string.h>
 
@@ -91,7 +92,22 @@ enum rb_err rb_store_read_page(void *ctx, uint32_t page, uint8_t *bytes, bool *r
                                   : "neither checkpoint has it");
     rb_index_lose(store->index);
     rb_store_tell(store, TELL_LOST);
+    rb_store_wake(store);
     return RB_ERR_CORRUPT;
+}
+
+/* Invariant 5. */
+bool rb_store_note_loss(struct rb_msgstore *store)
+{
+    if (store->notes_loss || store->memory || store->writing != NULL || store->founding != NULL) {
+        return false;
+    }
+    rb_store_file_name(store, store->name, STORE_VERIFY_NAME);
+    const enum rb_err err =
+        rb_disk_open(store->home->disk, &store->op, store->name, RB_DISK_CREATE);
+    store->notes_loss = err == RB_OK;
+    store->op_count += store->notes_loss;
+    return err == RB_ERR_FULL;
 }
 
 void rb_msgstore_charge(struct rb_msgstore *store, uint32_t *steps)

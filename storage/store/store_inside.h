@@ -201,8 +201,9 @@ struct store_slot {
     /* pages older than this freeze are valid even while the file is overwritten; 0: none */
     uint64_t kept;
     uint64_t file_bytes;
-    uint64_t disk_bytes, hole_bytes; /* its parts, as the home counts them */
-    uint64_t waste_bytes;            /* what a cut at cut_page frees; 0: none is worth it */
+    uint64_t disk_bytes;   /* without its holes, as the home counts it */
+    uint64_t growth_bytes; /* by which removals may fill those */
+    uint64_t waste_bytes;  /* what a cut at cut_page frees; 0: none is worth it */
     uint32_t cut_page;
     bool cut_wanted; /* by its next checkpoint */
     bool sparse;     /* it may have packed pages */
@@ -282,11 +283,12 @@ struct rb_msgstore {
     uint64_t carried_bytes;  /* its other memory, while it has no home */
     bool halted;             /* rb_msgmove_halt() */
     bool subjects, memory;
-    bool packs;     /* new blocks are compressed */
-    bool as_memory; /* rb_msgstore_count_as_memory() */
-    bool lacks;     /* rb_msgstore_lacks() */
-    bool scanned;   /* its index was built from the segments */
-    bool stages;    /* rb_msgstage_want() */
+    bool packs;      /* new blocks are compressed */
+    bool as_memory;  /* rb_msgstore_count_as_memory() */
+    bool lacks;      /* rb_msgstore_lacks() */
+    bool scanned;    /* its index was built from the segments */
+    bool notes_loss; /* it has begun to create STORE_VERIFY_NAME */
+    bool stages;     /* rb_msgstage_want() */
     /* slots that are known to have a checkpoint with the flag of msgstage.h; known to have none */
     uint8_t staged_slots, unstaged_slots;
     bool keeps_places; /* rb_msgstage_keep() */
@@ -397,7 +399,7 @@ struct rb_msgstore_home {
     uint32_t work_given; /* bytes that compaction may move in this turn */
     uint32_t work_bytes; /* what is left of them */
     uint32_t pack_bytes; /* bytes that may still be compressed in this turn */
-    uint64_t behind_bytes, moving_bytes, disk_bytes, slot_hole_bytes;
+    uint64_t behind_bytes, moving_bytes, disk_bytes, slot_growth_bytes;
     uint64_t cache_max, behind_max; /* those of the options, as far as the budget allows now */
     uint32_t store_count;
     uint32_t relieve_count;     /* stores that the clock has yet to visit, since the limit fell */
@@ -819,6 +821,7 @@ void rb_store_slot_uncount(struct rb_msgstore_home *home, struct store_slot *slo
 /* ---- store_index.c ---- */
 
 extern const char *const rb_store_slot_names[3];
+#define STORE_VERIFY_NAME "verify" /* an empty file: the next opening reads every page */
 /** Unpacks what was read for a page, in its RB_PAGE_BYTES. False: that is not the page of `entry`. */
 bool rb_store_check_page(const struct rb_msgstore *store, uint32_t page,
                          const struct checkpoint_page *entry, uint8_t *bytes, size_t read_bytes);
@@ -842,6 +845,8 @@ void rb_store_limit_index(struct rb_msgstore_home *home);
 uint64_t rb_store_away_bytes(const struct rb_msgstore_home *home);
 /** By how much changed pages may grow before the home spills them. */
 uint64_t rb_store_room_bytes(const struct rb_msgstore_home *home);
+/** Creates STORE_VERIFY_NAME for a store whose index is lost. True: call again. */
+bool rb_store_note_loss(struct rb_msgstore *store);
 /** For opening an index with so many pages: the first page to keep in memory; 0: all. */
 uint32_t rb_store_first_page(const struct rb_msgstore_home *home, uint32_t page_count);
 

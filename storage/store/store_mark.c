@@ -20,29 +20,43 @@
 
 #include "storage/store/store_opening.h"
 
-/* Replaces the newest checkpoint's `entry` by that of the other table. False: it describes another content. */
-static bool take_entry(const struct slot_view *other, uint32_t page, struct checkpoint_page *entry)
+/* Invariants 1 and 2. */
+static bool is_other_known(const struct store_opening *o)
+{
+    const struct checkpoint_header *const newest = &o->views[o->chosen].header;
+    const struct slot_view *const other = &o->views[1 - o->chosen];
+    return newest->marks && !other->damaged &&
+           (other->marked ? o->mark.seed == newest->seed && o->mark.newest == newest->table_checksum
+                          : other->valid && other->first_holds);
+}
+
+static bool read_other_entry(const struct slot_view *other, uint32_t page,
+                             struct checkpoint_page *ret_entry)
 {
     if (page >= other->header.page_count) {
-        entry->hole_blocks = 0;
         return false;
     }
-    const struct checkpoint_page newest = *entry;
     struct rb_reader reader = rb_reader_over(rb_slice_of(
         other->table + (size_t)page * CHECKPOINT_PAGE_ENTRY_BYTES, CHECKPOINT_PAGE_ENTRY_BYTES));
-    return rb_checkpoint_read_page(&reader, entry) == RB_OK && entry->len == newest.len &&
-           entry->checksum == newest.checksum;
+    return rb_checkpoint_read_page(&reader, ret_entry) == RB_OK;
+}
+
+bool rb_store_other_has(const struct store_opening *o, uint32_t page,
+                        const struct checkpoint_page *entry)
+{
+    const struct slot_view *const other = &o->views[1 - o->chosen];
+    struct checkpoint_page copy;
+    return is_other_known(o) &&
+           (other->marked ? !rb_checkpoint_marked(&o->mark, page)
+                          : read_other_entry(other, page, &copy) && copy.len == entry->len &&
+                                copy.checksum == entry->checksum);
 }
 
 enum rb_err rb_store_know_other(struct rb_msgstore *store)
 {
     const struct store_opening *o = store->opening;
-    const struct slot_view *newest = &o->views[o->chosen];
     const struct slot_view *other = &o->views[1 - o->chosen];
-    bool marked = other->marked && o->mark.seed == newest->header.seed &&
-                  o->mark.newest == newest->header.table_checksum;
-    bool whole = !other->marked && other->valid && other->first_holds;
-    if (!newest->header.marks || other->damaged || (!marked && !whole)) {
+    if (!is_other_known(o)) {
         return RB_OK;
     }
     struct store_slot *from = &store->slots[o->chosen];
@@ -51,15 +65,17 @@ enum rb_err rb_store_know_other(struct rb_msgstore *store)
     if (slot->pages == NULL) {
         return RB_ERR_MEMORY;
     }
-    memcpy(slot->pages, from->pages, from->page_count * sizeof(*slot->pages));
     slot->page_count = slot->page_cap = from->page_count;
     slot->freeze = from->freeze - 1;
     for (uint32_t page = 0; page < from->page_count; page++) {
-        const bool overwritten = marked && rb_checkpoint_marked(&o->mark, page);
-        if (overwritten) {
-            slot->pages[page].hole_blocks = 0;
+        struct checkpoint_page *const entry = &slot->pages[page];
+        const bool is_shared = rb_store_other_has(o, page, &from->pages[page]);
+        *entry = from->pages[page];
+        if (other->marked ? !is_shared : !read_other_entry(other, page, entry)) {
+            entry->hole_blocks = 0;
         }
-        if (overwritten || (!marked && !take_entry(other, page, &slot->pages[page]))) {
+        entry->is_full_bulk = from->pages[page].is_full_bulk;
+        if (!is_shared) {
             rb_index_load_changed(store->index, page);
         }
     }

@@ -280,6 +280,7 @@ static enum rb_err choose(struct rb_msgstore *store)
         &store->budget, count, rb_store_first_page(store->home, count), &o->index);
     if (begun == RB_OK) {
         rb_index_join(o->index, &store->home->index, rb_store_read_page, store);
+        rb_store_skip_pages(o);
     }
     return begun;
 }

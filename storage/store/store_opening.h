@@ -74,7 +74,8 @@ struct store_opening {
     uint8_t *used;
     uint32_t serial_count;
     int slot, chosen;
-    bool doubt; /* damage was found: no file is removed */
+    bool doubt;     /* damage was found: no file is removed */
+    bool reads_all; /* pages of the index, to find damage */
     struct slot_view views[2];
     uint8_t *block;
     struct checkpoint_mark mark; /* of the last file read that has one */
@@ -107,8 +108,13 @@ RB_MUST_CHECK enum rb_err rb_store_keep_others(struct rb_msgstore *store,
  * as well (store_mark.c).
  */
 RB_MUST_CHECK enum rb_err rb_store_know_other(struct rb_msgstore *store);
+/** True if that is so for this page, whose entry in the chosen checkpoint is `entry`. */
+bool rb_store_other_has(const struct store_opening *o, uint32_t page,
+                        const struct checkpoint_page *entry);
 /** Starts to rename the next file in doubt. RB_ERR_MISSING: there are no more. */
 RB_MUST_CHECK enum rb_err rb_store_next_aside(struct rb_msgstore *store);
+/** Call before the first read of pages: chooses those that stay unread. */
+void rb_store_skip_pages(struct store_opening *o);
 /** Starts reads of pages; true: some could not be started, or memory is short (opening->err). */
 bool rb_store_read_pages(struct rb_msgstore *store);
 /** Log index and blob of a checkpoint. */

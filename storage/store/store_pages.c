@@ -1,12 +1,29 @@
 /* store_pages.c - reads the pages of a checkpoint, many at a time, into an index.
  *
  * 1. A failed read is repeated up to eight times; a page with a wrong checksum ends the loading.
+ * 2. A store with remote messages may have far more pages than its disk has messages. It leaves full bulk pages unread
+ *    if both files have them, since either copy then repairs the other when the page is needed.
  */
 #include <string.h>
 
+#include "base/number.h"
 #include "storage/store/store_opening.h"
 
 #define READ_PIECE_PAGES (STORE_PIECE_BYTES / RB_PAGE_BYTES)
+
+/* Invariant 2. Until a page is read, only an unread one counts as full bulk. */
+void rb_store_skip_pages(struct store_opening *o)
+{
+    for (uint32_t page = 0; page < o->views[o->chosen].header.page_count; page++) {
+        struct checkpoint_page *const entry = &o->pages[page];
+        entry->is_full_bulk = entry->is_full_bulk && !o->reads_all &&
+                              rb_index_load_page(o->index, page) == NULL &&
+                              rb_store_other_has(o, page, entry);
+        if (entry->is_full_bulk) {
+            rb_index_load_unread(o->index, page);
+        }
+    }
+}
 
 static uint32_t run_bytes(const struct store_opening *o, uint32_t first, uint32_t count)
 {
@@ -31,6 +48,7 @@ static bool read_piece(struct rb_msgstore *store, struct store_piece *piece)
 static void take_page(struct store_opening *o, uint32_t page, uint8_t *bytes, uint32_t len)
 {
     uint8_t *to = rb_index_load_page(o->index, page);
+    o->pages[page].is_full_bulk = rb_index_is_full_bulk(rb_slice_of(bytes, len));
     if (to != NULL) {
         memcpy(to, bytes, len); /* the rest is zero, and takes no memory while it is untouched */
         return;
@@ -43,10 +61,18 @@ static void take_page(struct store_opening *o, uint32_t page, uint8_t *bytes, ui
 static bool read_run(struct rb_msgstore *store, struct store_piece *piece)
 {
     struct store_opening *o = store->opening;
-    uint32_t left = o->views[o->chosen].header.page_count - o->page;
-    uint32_t count = left < READ_PIECE_PAGES ? left : READ_PIECE_PAGES;
+    const uint32_t most =
+        (uint32_t)rb_min(o->views[o->chosen].header.page_count - o->page, READ_PIECE_PAGES);
+    uint32_t count = 0;
+    while (count < most && !o->pages[o->page + count].is_full_bulk) {
+        count++;
+    }
+    if (count == 0) {
+        o->page++;
+        return false;
+    }
     if (piece->bytes == NULL) {
-        piece->cap = count * RB_PAGE_BYTES; /* no later run has more pages */
+        piece->cap = most * RB_PAGE_BYTES; /* no later run has more pages */
         piece->bytes = rb_store_take_aligned(store->home, piece->cap);
     }
     if (piece->bytes == NULL) {

@@ -142,14 +142,16 @@ static uint32_t shape_page(struct rb_msgstore *store, struct store_writing *w, u
     struct checkpoint_page *const entry = &store->slots[w->slot].pages[number];
     const bool last = number + 1 == w->header.page_count;
     const uint32_t hole_blocks = last ? CHECKPOINT_PAGE_BLOCKS : entry->hole_blocks;
-    *entry = (struct checkpoint_page){ .len = len,
-                                       .checksum = rb_checkpoint_page_checksum(
-                                           store->seed, number, rb_slice_of(bytes, len)) };
+    *entry = (struct checkpoint_page){
+        .len = len,
+        .is_full_bulk = rb_index_is_full_bulk(rb_slice_of(bytes, len)),
+        .checksum = rb_checkpoint_page_checksum(store->seed, number, rb_slice_of(bytes, len))
+    };
     if (w->packs_pages) {
         len = rb_checkpoint_pack(bytes, len, store->home->page_scratch);
-        entry->packed_blocks = (uint16_t)(rb_disk_pad(len) / RB_DISK_ALIGN);
+        entry->packed_blocks = (uint8_t)(rb_disk_pad(len) / RB_DISK_ALIGN);
         entry->hole_blocks =
-            (uint16_t)rb_min(hole_blocks, CHECKPOINT_PAGE_BLOCKS - entry->packed_blocks);
+            (uint8_t)rb_min(hole_blocks, CHECKPOINT_PAGE_BLOCKS - entry->packed_blocks);
     } else if (w->wipe_step == WIPE_SLOTS && !last) {
         len = RB_PAGE_BYTES;
     }
@@ -240,7 +242,9 @@ void rb_store_complete_table(struct rb_msgstore *store, struct store_writing *w)
         if (!h->sparse) {
             slot->pages[i].hole_blocks = slot->pages[i].packed_blocks = 0;
         }
-        rb_checkpoint_write_page(&writer, &slot->pages[i]);
+        struct checkpoint_page entry = slot->pages[i];
+        entry.is_full_bulk = entry.is_full_bulk && h->remote;
+        rb_checkpoint_write_page(&writer, &entry);
     }
     struct rb_slice segments = rb_slice_of(writer.at, w->table_len - rb_writer_len(&writer));
     /* holes are known after the data was written */

@@ -86,7 +86,7 @@ static enum rb_err list_files(struct store_view *view, const struct checkpoint_h
         return RB_ERR_MEMORY;
     }
     view->file_count = count;
-    view->files[0].bytes = header->table_offset + rb_disk_pad((size_t)header->table_bytes);
+    view->files[0].bytes = rb_disk_pad(header->table_offset + header->table_bytes);
     for (uint32_t i = 0, file = 1; file < count; i++) {
         struct store_segment *segment = listed[i];
         if (!segment->remote) {
@@ -213,7 +213,7 @@ static void release(struct rb_msgstore *store)
     }
     struct store_slot *slot = &store->slots[STORE_VIEW_SLOT];
     rb_store_slot_uncount(store->home, slot);
-    slot->file_bytes = 0;
+    slot->file_bytes = slot->page_count = 0;
 }
 
 void rb_store_view_free(struct rb_msgstore *store, bool live)

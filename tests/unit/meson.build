@@ -10,7 +10,7 @@ unit_files = {
   'storage/index': ['index', 'index_edges', 'index_images', 'postings'],
   'storage/store': ['frames', 'msgstore', 'msgstore_blob', 'msgstore_cache', 'msgstore_clear', 'msgstore_contract',
     'msgstore_damage', 'msgstore_grow', 'msgstore_index', 'msgstore_index_cache', 'msgstore_mark', 'msgstore_mend',
-    'msgstore_packed', 'msgstore_pin', 'msgstore_rest', 'msgstore_sparse', 'msgstore_view'],
+    'msgstore_packed', 'msgstore_pin', 'msgstore_remote', 'msgstore_rest', 'msgstore_sparse', 'msgstore_view'],
   'proto': ['connect', 'encode', 'header', 'http', 'node_hash', 'parse', 'proxy', 'route_encode', 'route_info', 'route_parse',
     's2_pack', 'subject', 'subject_set', 'trace_header', 'transform', 'ws', 'ws_deflate', 'ws_dial', 'ws_upgrade'],
   'auth': ['auth', 'auth_callback', 'creds', 'nkey', 'password', 'tlsmap'],

@@ -524,7 +524,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
         .cache_bytes = js->settings->cache_bytes == 0 ? CACHE_BYTES : js->settings->cache_bytes,
         .segment_bytes = js->settings->segment_bytes,
         .index_bytes = js->settings->index_bytes,
-        .never_compacts = js->homes->options.inspects,
+        .inspects = js->homes->options.inspects,
         .get_remote = rb_js_remote_get,
     };
     enum rb_err err = rb_msgstore_home_create(&stores, &js->store_home);

@@ -207,7 +207,7 @@ static void begin_checkpoint(struct rb_js_stream *stream)
 static bool waits_for_snapshot(const struct rb_js_stream *stream)
 {
     if (rb_js_remote_is_forgotten(stream)) {
-        return true; /* as a leader it would then drop their objects */
+        return true; /* after that start the replica could lead, and would drop their objects */
     }
     return stream->replicated && stream->group_origin.len > 0 && rb_msgstore_lacks(stream->store) &&
            (stream->group.replica == NULL || rb_js_group_status(&stream->group).damaged);

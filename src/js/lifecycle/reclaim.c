@@ -11,6 +11,7 @@
  *    once, and many streams with a message now and then cost two checkpoints a second in the long run.
  * 4. The log's reserve for a full disk grows with the stores, since more of them need more deletes.
  * 5. A busy home spends no time on packing indexes, unless the disk is short of room. It does that when it is calm.
+ *    A stream with a local limit always packs its index, which is most of what it has on the disk.
  */
 #include "js/lifecycle/reclaim.h"
 
@@ -124,7 +125,8 @@ static bool is_short_of_room(const struct rb_js_stream *stream)
 /* Invariant 5. */
 void rb_js_reclaim_choose_form(const struct rb_js_stream *stream, bool hurries)
 {
-    const bool fast = (hurries || stream->account->js->reclaim->busy) && !is_short_of_room(stream);
+    const bool fast = (hurries || stream->account->js->reclaim->busy) &&
+                      !rb_js_offloads(&stream->local) && !is_short_of_room(stream);
     rb_msgtidy_set_form(stream->store, !may_pack(stream) ? RB_MSGTIDY_PLAIN
                                        : fast            ? RB_MSGTIDY_FAST
                                                          : RB_MSGTIDY_PACKED);

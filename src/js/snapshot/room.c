@@ -27,10 +27,12 @@ static uint64_t view_bytes(const struct rb_js_stream *stream)
                : rb_msgtidy_segment_bytes(stream->store) + rb_js_checkpoint_size(stream);
 }
 
-/* The files of a compressed stream have holes, so only their pieces show what they take. */
+/* Compressed segments have holes, and so has the index of a stream with a local limit. Only their pieces show what
+ * they take. */
 static bool has_known_size(const struct rb_js_stream *stream)
 {
-    return !stream->account->hidden && stream->config->compression == RB_JS_COMPRESSION_NONE;
+    return !stream->account->hidden && stream->config->compression == RB_JS_COMPRESSION_NONE &&
+           !rb_js_offloads(&stream->local);
 }
 
 void rb_js_room_ask(const struct rb_js_stream *stream, struct frame *frame, uint8_t rest[8])
