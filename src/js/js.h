@@ -87,7 +87,8 @@ struct rb_js_settings {
     uint32_t segment_bytes;        /* 0: 32 MiB */
     struct rb_bucket *bucket;      /* NULL: the server has no object storage */
     uint64_t upload_interval_ns;   /* 0: 30 s */
-    /* These three are for simulators, whose streams are small. */
+    /* These four are for simulators, whose streams are small. */
+    uint32_t stream_index_bytes;  /* at which a stream refuses messages; 0: 30 GiB */
     uint32_t object_bytes;        /* of a full object's records; 0: 14 MiB */
     uint32_t stage_message_bytes; /* lifecycle/staging.c; 0: 32 KiB */
     uint32_t stage_backlog_bytes; /* 0: 2 MiB */

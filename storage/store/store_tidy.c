@@ -82,6 +82,12 @@ uint64_t rb_msgtidy_index_bytes(const struct rb_msgstore *store)
     return used_bytes + free_bytes;
 }
 
+uint64_t rb_msgtidy_index_used_bytes(const struct rb_msgstore *store)
+{
+    uint64_t free_bytes;
+    return rb_index_used_bytes(store->index, &free_bytes);
+}
+
 uint64_t rb_msgtidy_segment_bytes(const struct rb_msgstore *store)
 {
     uint64_t bytes = 0;

@@ -13,9 +13,18 @@
 #define CONFIG_COPIES 4u
 #define CAPTURE_BYTES UINT64_C(512) /* for a subject of a stream, beside its text */
 #define SOURCE_BYTES (UINT64_C(8) << 10)
+/* An index can address 32 GiB. The rest is for commands in progress, and for replicas that lay theirs out differently. */
+#define INDEX_BYTES_MAX (UINT64_C(30) << 30)
 #define FULL_NS UINT64_C(5000000000)
 #define READERS_BYTES                                                                              \
     (UINT64_C(64) << 10) /* a stream with less in consumers can be read on any disk */
+
+static bool has_full_index(const struct rb_js_stream *stream)
+{
+    return stream->store != NULL &&
+           rb_msgtidy_index_used_bytes(stream->store) >=
+               rb_or_default(stream->account->js->settings->stream_index_bytes, INDEX_BYTES_MAX);
+}
 
 enum rb_err rb_js_growth_check(const struct rb_js_stream *stream, enum rb_growth growth,
                                enum rb_js_urgency urgency, uint64_t more_bytes)
@@ -27,6 +36,9 @@ enum rb_err rb_js_growth_check(const struct rb_js_stream *stream, enum rb_growth
         rb_js_space_left(js, reads ? RB_JS_URGENT : urgency) <= more_bytes) {
         return RB_ERR_SPACE;
     }
+    if (growth == RB_GROWTH_MESSAGES && urgency == RB_JS_ORDINARY && has_full_index(stream)) {
+        return RB_ERR_MEMORY;
+    }
     return rb_js_has_memory(js, urgency, stream->in_memory && growth == RB_GROWTH_MESSAGES,
                             rb_js_state_bytes(stream) + more_bytes)
                ? RB_OK
@@ -34,7 +46,7 @@ enum rb_err rb_js_growth_check(const struct rb_js_stream *stream, enum rb_growth
 }
 
 static enum rb_err report_refusal(const struct rb_js_account *account, struct rb_slice name,
-                                  enum rb_growth growth, enum rb_err err)
+                                  enum rb_growth growth, enum rb_err err, const char *detail)
 {
     struct rb_js *const js = account->js;
     if (err == RB_ERR_SPACE || err == RB_ERR_MEMORY) {
@@ -42,7 +54,7 @@ static enum rb_err report_refusal(const struct rb_js_account *account, struct rb
         rb_shortage_report(rb_budget_shortages(js->budget), js->now_ns,
                            err == RB_ERR_SPACE ? RB_RESOURCE_DISK : RB_RESOURCE_MEMORY, growth,
                            "stream \"%.*s\" of account \"%.*s\"%s", RB_S_ARG(name),
-                           RB_S_ARG(account->ledger->name), inodes ? " (inodes)" : "");
+                           RB_S_ARG(account->ledger->name), inodes ? " (inodes)" : detail);
     }
     if (err == RB_ERR_SPACE &&
         js->now_ns >= atomic_exchange(&js->shared->resources.full_until_ns, js->now_ns + FULL_NS)) {
@@ -54,7 +66,9 @@ static enum rb_err report_refusal(const struct rb_js_account *account, struct rb
 enum rb_err rb_js_growth_report(const struct rb_js_stream *stream, enum rb_growth growth,
                                 enum rb_err err)
 {
-    return report_refusal(stream->account, stream->name, growth, err);
+    const bool is_full = err == RB_ERR_MEMORY && has_full_index(stream);
+    return report_refusal(stream->account, stream->name, growth, err,
+                          is_full ? " (its index is full: remove messages)" : "");
 }
 
 bool rb_js_growth_admit_request(const struct rb_js_stream *stream, uint64_t own_bytes)
@@ -86,7 +100,7 @@ enum rb_err rb_js_growth_admit_stream(const struct rb_js_account *account, struc
     const enum rb_err err = !in_memory && full                            ? RB_ERR_SPACE
                             : rb_js_has_memory_for_stream(js, urgency, 0) ? RB_OK
                                                                           : RB_ERR_MEMORY;
-    return report_refusal(account, name, RB_GROWTH_STREAMS, err);
+    return report_refusal(account, name, RB_GROWTH_STREAMS, err, "");
 }
 
 /* About what the long lists of a configuration take on the stream's leader. */
@@ -115,7 +129,7 @@ bool rb_js_growth_admit_config(const struct rb_js_account *account,
         rb_js_has_memory_for_stream(account->js, RB_JS_ORDINARY, bytes)) {
         return true;
     }
-    (void)report_refusal(account, config->name, RB_GROWTH_STREAMS, RB_ERR_MEMORY);
+    (void)report_refusal(account, config->name, RB_GROWTH_STREAMS, RB_ERR_MEMORY, "");
     return rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
 }
 

@@ -327,3 +327,19 @@ TEST(an_account_that_lacked_memory_resumes)
     js_rig_expect(rig, "$JS.API.STREAM.NAMES", NULL, "", "\"total\":0");
     assert_true(js_rig_js_account(rig)->enabled);
 }
+
+TEST(a_stream_with_a_full_index_refuses_messages_until_some_go)
+{
+    struct js_rig *const rig = *state;
+    rig->settings.stream_index_bytes = 128u << 10;
+    make(rig, "S", "");
+    for (uint32_t i = 0; i < 20; i++) {
+        fill(rig, "S", 500, 1);
+    }
+    const uint64_t count = state_of(rig).messages;
+    assert_in_range(count, 4000, 7000);
+    js_rig_expect(rig, "S.0", NULL, "x", "10023");
+    rb_msgstore_purge_below(js_rig_stream(rig, "S")->store, count);
+    fill(rig, "S", 1, 1);
+    assert_int_equal(state_of(rig).messages, 2);
+}
