@@ -180,11 +180,18 @@ static void reply_fits(const struct rb_js_asker *asker, struct rb_slice which, b
     config.consumer_limits.inactive_threshold = (int64_t)rb_read_u64(&in);
     config.consumer_limits.max_ack_pending = (int64_t)rb_read_u64(&in);
     struct rb_js_stream *stream = rb_js_stream_find(asker->account, rb_reader_rest(&in));
-    if (rb_reader_ok(&in) && stream != NULL && stream->phase == RB_JS_STREAM_SERVING &&
-        rb_js_stream_leads(stream)) {
-        (void)(rb_js_stream_consumers_fit(stream, &config, &error) && recalls &&
-               rb_js_remote_fits_back(stream, &error));
-        (void)rb_js_gather_reply(asker, rb_slice_text(error.text));
+    if (!rb_reader_ok(&in) || stream == NULL || stream->phase != RB_JS_STREAM_SERVING) {
+        return;
+    }
+    const bool leads = rb_js_stream_leads(stream);
+    if ((!leads || rb_js_stream_consumers_fit(stream, &config, &error)) && recalls) {
+        (void)rb_js_remote_fits_back(stream, &error);
+    }
+    uint8_t answer[1 + sizeof(error.text)] = { leads };
+    const size_t len = strlen(error.text);
+    memcpy(answer + 1, error.text, len);
+    if (leads || recalls) {
+        (void)rb_js_gather_reply(asker, rb_slice_of(answer + !recalls, len + recalls));
     }
 }
 

@@ -477,12 +477,32 @@ static bool take_violators(struct rb_js_request *request, struct rb_slice answer
     return true;
 }
 
+/* Every replica needs room for the messages that come back. */
+static bool take_room(struct rb_js_request *request, struct rb_slice answer)
+{
+    struct rb_js_validation *const v = request->state;
+    struct rb_reader in = rb_reader_over(answer);
+    const bool leads = rb_read_u8(&in) != 0;
+    const struct rb_slice why = rb_reader_rest(&in);
+    v->leader = leads ? rb_js_gather_sender(request) : v->leader;
+    if (why.len > 0) {
+        rb_js_error_format(&v->error, RB_JS_E_STREAM_UPDATE, "%.*s", RB_S_ARG(why));
+    }
+    return why.len > 0;
+}
+
+/* A follower that is away does not hold the update up. */
+static bool has_leader_answered(struct rb_js_request *request)
+{
+    return ((const struct rb_js_validation *)request->state)->leader != 0;
+}
+
 static void have_compared(struct rb_js_request *request, bool complete)
 {
     struct rb_js_validation *v = request->state;
     v->assignment = rb_js_assignment_find(request->account, request->name);
     if (v->assignment == NULL || v->assignment->version != v->version ||
-        (!complete && v->compares) || !rb_js_meta_leads(request->js)) {
+        (v->leader == 0 && v->error.code == 0 && v->compares) || !rb_js_meta_leads(request->js)) {
         refuse(v, RB_JS_E_UNAVAILABLE); /* the stream has no leader, or has changed meanwhile */
     }
     if (v->error.code != 0) {
@@ -508,7 +528,8 @@ static enum rb_err ask_leader(struct rb_js_validation *v)
                                                   .servers = &v->doc.members,
                                                   .wait_ns = v->compares ? FITS_NS : PROBE_NS,
                                                   .again_ns = FITS_NS / 4,
-                                                  .take = take_violators,
+                                                  .take = recalls(v) ? take_room : take_violators,
+                                                  .is_hopeless = has_leader_answered,
                                                   .done = have_compared };
     v->request->state = v;
     v->version = v->assignment->version;

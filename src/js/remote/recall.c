@@ -17,8 +17,9 @@ bool rb_js_remote_fits_back(const struct rb_js_stream *stream, struct rb_js_erro
     return bytes <= room ||
            rb_js_error_format(error, RB_JS_E_STREAM_UPDATE,
                               "insufficient storage resources to bring back %" PRIu64
-                              " bytes from object storage: %" PRIu64 " are available",
-                              bytes, room);
+                              " bytes from object storage: %" PRIu64
+                              " are available on server %.*s",
+                              bytes, room, RB_S_ARG(js_of(stream)->settings->server_name));
 }
 
 /* Reads the messages behind *through_seq, and moves that on. RB_ERR_MISSING: those were the last. */
