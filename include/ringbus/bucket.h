@@ -5,6 +5,7 @@
  * 2. No call waits for the network. Any thread may call.
  * 3. The driver repeats a request that may succeed later, with back-off, and begins no attempt after RB_BUCKET_TRY_NS.
  * 4. A write or a deletion that has failed or was cancelled may have taken effect, or may do so within RB_BUCKET_LATE_NS.
+ *    So may an earlier attempt of a write that has succeeded with `may_recur`.
  */
 #pragma once
 
@@ -50,6 +51,7 @@ struct rb_bucket_request {
     enum rb_err err;
     uint32_t done_len;           /* of a GET or LIST */
     bool more;                   /* of a LIST: further names follow */
+    bool may_recur;              /* of a PUT: rule 4 */
     char why[RB_BUCKET_WHY_MAX]; /* of an error, for people: printable, and without credentials */
 
     void *driver; /* the driver's */

@@ -202,6 +202,14 @@ static struct rb_s3_outcome judge_page(struct rb_s3_job *job, struct rb_s3_page 
                                    .again = job->token != NULL };
 }
 
+/* 502 and 504 come from a proxy that has given up waiting. */
+bool rb_s3_is_in_doubt(const struct rb_s3_job *job)
+{
+    const struct rb_s3_attempt *const attempt = &job->attempt;
+    return job->verb == RB_BUCKET_PUT && attempt->upload_offset == job->len &&
+           (attempt->status < 200 || attempt->status == 502 || attempt->status == 504);
+}
+
 struct rb_s3_outcome rb_s3_judge(struct rb_s3_job *job, CURLcode code)
 {
     const struct rb_s3_attempt *const attempt = &job->attempt;

@@ -79,6 +79,7 @@ static size_t give_body(char *out, size_t size, size_t cap, void *ctx)
 static int rewind_body(void *ctx, curl_off_t offset, int origin)
 {
     struct rb_s3_job *const job = ctx;
+    job->may_recur |= rb_s3_is_in_doubt(job);
     job->attempt.upload_offset = 0;
     return offset == 0 && origin == SEEK_SET ? CURL_SEEKFUNC_OK : CURL_SEEKFUNC_FAIL;
 }

@@ -105,6 +105,7 @@ static void end_job(struct rb_s3_job *job, enum rb_err err, const char *why)
         shard = job->request->shard;
         job->request->done_len = err == RB_OK ? job->done_len : 0;
         job->request->more = job->more;
+        job->request->may_recur = job->may_recur;
         end_request(job->request, err, why);
     }
     pthread_mutex_unlock(&s3->lock);
@@ -134,6 +135,7 @@ static void finish_attempt(struct rb_s3_job *job, CURLcode code)
     if (outcome.err != RB_OK) {
         job->next_ns = now_ns + back_off_ns(job, outcome.slow_down);
         job->failure_count++;
+        job->may_recur |= rb_s3_is_in_doubt(job);
         outcome.again &= job->next_ns < job->deadline_ns;
     }
     if (job->is_trial) {

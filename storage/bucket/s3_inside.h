@@ -64,7 +64,7 @@ struct rb_s3_job {
     char digest[RB_BASE64_LEN(16) + 1]; /* empty until all is hashed */
 
     uint32_t done_len;
-    bool more;
+    bool more, may_recur;
     char why[RB_BUCKET_WHY_MAX];
     char *token; /* of a list's next page; NULL: the first */
     char after[];
@@ -151,6 +151,8 @@ void rb_s3_attempt_end(struct rb_s3_job *job);
 /* reply.c */
 size_t rb_s3_take_header(char *line, size_t size, size_t len, void *ctx);
 size_t rb_s3_take_body(char *bytes, size_t size, size_t len, void *ctx);
+/** True if the attempt has sent a whole upload, and the bucket itself has not answered. */
+bool rb_s3_is_in_doubt(const struct rb_s3_job *job);
 /** Judges a finished attempt, and sets the job's results. */
 struct rb_s3_outcome rb_s3_judge(struct rb_s3_job *job, CURLcode code);
 

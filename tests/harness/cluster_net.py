@@ -90,6 +90,14 @@ def mac(number, other):
     return "02:00:00:00:%02x:%02x" % (number, other)
 
 
+def faked_clock():
+    """Variables with which libfaketime changes a program's time of day, and nothing else."""
+    found = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+    if not found:
+        raise Skipped("libfaketime is not installed")
+    return ["LD_PRELOAD=" + found[0], "DONT_FAKE_MONOTONIC=1", "FAKETIME_FORCE_MONOTONIC_FIX=0"]
+
+
 class Net:
     """The namespaces of servers 1 to `count`, and their cables."""
 
@@ -256,15 +264,11 @@ accounts {
 
     def set_clock(self, offset):
         """The time of day, such as "+1d". The first call counts from the next start, later ones within a second."""
-        found = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
-        if not found:
-            raise Skipped("libfaketime is not installed")
         path = os.path.join(self.folder, "clock")
         with open(path + ".new", "w", encoding="ascii") as file:
             file.write(offset + "\n")
         os.replace(path + ".new", path)
-        self.environment = ["LD_PRELOAD=" + found[0], "FAKETIME_TIMESTAMP_FILE=" + path, "FAKETIME_CACHE_DURATION=1",
-                            "DONT_FAKE_MONOTONIC=1", "FAKETIME_FORCE_MONOTONIC_FIX=0"]
+        self.environment = [*faked_clock(), "FAKETIME_TIMESTAMP_FILE=" + path, "FAKETIME_CACHE_DURATION=1"]
 
     def keep_log(self):
         with open(os.path.join(self.folder, "log"), "w", encoding="utf-8") as file:

@@ -89,6 +89,7 @@ struct remote_manifest {
 struct rb_js_uploader {
     struct rb_js_stream *stream;
     uint64_t history;
+    uint64_t named_ns;        /* the time in its last name */
     uint64_t index;           /* of its last command */
     uint64_t abandoned_index; /* no later command is of an upload that has ended */
     /* upload.c */

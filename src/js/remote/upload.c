@@ -2,9 +2,12 @@
  *
  * 1. A *tail* has the messages behind the last object. Tails are built one at a time, and listed in their order.
  * 2. A failed write may still arrive after its name was deleted. So that name stays planned (delete.c): the write is
- *    repeated only to learn when the bucket is back, and then the upload begins anew.
+ *    repeated only to learn when the bucket is back, and then the upload begins anew. The same holds for one attempt
+ *    of a write that has succeeded.
  * 3. The stream's state tells whether a command has taken effect. When a tail's has not, all tails begin anew.
  * 4. Tails end before a damaged message, because the disk may give it again, and an eviction would remove that chance.
+ * 5. The times of a history's names never go back, whatever the leaders' clocks say, since deletions and the export
+ *    compare them.
  */
 #include "js/remote/remote_inside.h"
 
@@ -33,11 +36,12 @@ struct remote_upload *rb_js_upload_begin(struct rb_js_uploader *uploader, enum u
         return NULL;
     }
     const struct rb_js_objects *const objects = objects_of(stream);
+    uploader->named_ns = rb_max(js->wall_ns, rb_max(uploader->named_ns, objects->named_ns) + 1);
     *upload = (struct remote_upload){
         .kind = kind,
         .entry = { .name = { .prefix = rb_slice_text(js->settings->bucket->prefix),
                              .history = uploader->history,
-                             .time_ns = js->wall_ns,
+                             .time_ns = uploader->named_ns, /* invariant 5 */
                              .term = (uint32_t)stream->group.term,
                              .is_manifest = kind == UPLOAD_MANIFEST },
                    .is_encrypted = js->settings->bucket->has_key },
@@ -405,9 +409,11 @@ static void take_answer(struct rb_js_uploader *uploader, struct remote_upload *u
     const uint64_t now_ns = js_of(uploader->stream)->now_ns;
     uploader->is_failing = upload->call.request.err != RB_OK;
     upload->step = uploader->is_failing ? UPLOAD_BUILT : UPLOAD_SENT;
-    upload->has_failed |= uploader->is_failing;
+    upload->has_failed |= uploader->is_failing || upload->call.request.may_recur;
     upload->retry_ns = now_ns + REMOTE_TICK_NS;
-    uploader->sent_ns = uploader->is_failing ? uploader->sent_ns : now_ns;
+    if (!uploader->is_failing) {
+        uploader->sent_ns = now_ns;
+    }
 }
 
 /* Invariant 1. */

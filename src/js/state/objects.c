@@ -36,7 +36,9 @@ static struct rb_js_object *make_object(struct rb_js_stream *stream, struct rb_s
         object->len = (uint32_t)bytes.len;
         memcpy(object->bytes, bytes.ptr, bytes.len);
         (void)read_entry(rb_slice_of(object->bytes, bytes.len), &object->entry);
-        stream->state->objects.saved_bytes += OBJECT_SAVED_BYTES + bytes.len;
+        struct rb_js_objects *const objects = &stream->state->objects;
+        objects->saved_bytes += OBJECT_SAVED_BYTES + bytes.len;
+        objects->named_ns = rb_max(objects->named_ns, object->entry.name.time_ns);
     }
     return object;
 }

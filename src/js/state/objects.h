@@ -33,6 +33,7 @@ struct rb_js_objects {
     struct rb_list dropped;        /* manifests first, then objects in the order of their drops */
     struct rb_js_object *manifest; /* NULL: there is none */
     uint64_t manifest_index;       /* of the last MANIFEST */
+    uint64_t named_ns;             /* the latest time in a name; in no checkpoint */
     uint64_t erasure_count;
     uint64_t recalled_seq; /* every replica has the messages up to here on its disk */
     uint64_t bytes;        /* of the listed objects */

@@ -219,6 +219,15 @@ def test_an_upload_without_a_command_is_deleted(server, js, mock):
     until("the deletion", lambda: orphan not in mock.objects and holding(mock, "<10>"))
 
 
+def test_a_name_that_may_be_written_again_is_not_listed(js, mock):
+    """The attempt without an answer may still arrive, after the object is deleted."""
+    mock.fail("lose", verb="PUT", name="objects/")
+    offloaded(js, 1)
+    written = [one.name for one in list(mock.requests) if one.verb == "PUT" and "objects/" in one.name]
+    assert written[0] == written[1] != written[2]
+    until("the deletion", lambda: names(mock, "objects") == [written[2]])
+
+
 def test_encryption(binary, folder, mock):
     with server_of(binary, folder, mock) as server, Js(server) as js:
         offloaded(js)

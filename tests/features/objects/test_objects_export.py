@@ -5,10 +5,13 @@ import math
 import shutil
 import signal
 
+import pytest
+
 from features.jetstream.test_js_stores import restore, run
 from harness import buckets
 from harness.buckets import LOCAL, expect_messages, fill, holding, names, server_of, wait_manifest, wait_offloaded
 from harness.checks import until
+from harness.cluster_net import faked_clock
 from harness.jetstream import Js
 from harness.server import Server
 
@@ -22,6 +25,10 @@ def export(binary, folder, mock, source="bucket:", code=0, **options):
 def plain_server(binary, folder):
     shutil.rmtree(folder / "plain", ignore_errors=True)
     return Server(binary, config='jetstream { store_dir: "%s" }' % (folder / "plain"))
+
+
+def time_of(name):
+    return name.split("/")[-1].split("-")[0]
 
 
 def lost_server(binary, folder, mock, **options):
@@ -102,15 +109,21 @@ def test_a_manifest_has_each_key_while_they_change(binary, folder, mock):
     assert json.loads((folder / "out/$G/S/backup.json").read_text())["state"]["last_seq"] > 500
 
 
-def test_an_old_backup_deletes_nothing_that_a_newer_manifest_has(binary, folder, mock):
-    with server_of(binary, folder / "store", mock) as server, Js(server) as js:
+@pytest.mark.parametrize("ahead_s", [0, pytest.param(600, marks=pytest.mark.part("crash"))], ids=["one_clock", "first_clock_ahead"])
+def test_an_old_backup_deletes_nothing_that_a_newer_manifest_has(binary, folder, mock, ahead_s):
+    first = server_of(binary, folder / "store", mock)
+    if ahead_s:
+        first.launcher = ("env", *faked_clock(), "FAKETIME=+%d" % ahead_s)
+    with first as server, Js(server) as js:
         js.stream("S", metadata={LOCAL: "0"})
         fill(js, range(1, 101))
         wait_offloaded(js)
     shutil.copytree(folder / "store", folder / "old")
     with server_of(binary, folder / "store", mock) as server, Js(server) as js:
         fill(js, range(101, 201))
-        newer = wait_manifest(mock, js)
+        wait_offloaded(js)
+        until("a manifest of all", lambda: max(map(time_of, names(mock, "manifests")), default="") >= min(map(time_of, holding(mock, "<200>"))))
+    newer = names(mock, "manifests")[-1]
     before = names(mock, "objects")
     with server_of(binary, folder / "old", mock) as server, Js(server) as js:
         server.wait_log('it does not know the manifest "%s"' % newer)

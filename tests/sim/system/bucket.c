@@ -1,7 +1,7 @@
 /* bucket.c - the driver behind ringbus/bucket.h, in virtual time, and its faults.
  *
  * A request takes effect at one moment, and is answered at a later one. A write or deletion that fails or is cancelled has
- * no effect, or has had it, or has it up to RB_BUCKET_LATE_NS later.
+ * no effect, or has had it, or has it up to RB_BUCKET_LATE_NS later. So has an earlier attempt of a write that succeeds.
  */
 #include "bucket.h"
 
@@ -114,7 +114,7 @@ static enum rb_err submit(struct rb_bucket *head, struct rb_bucket_request *requ
     const struct bucket_driver *driver = RB_CONTAINER(head, struct bucket_driver, head);
     struct world *w = driver->world;
     struct bucket *bucket = w->bucket;
-    bucket->flights = sim_grow(bucket->flights, &bucket->flight_cap, bucket->flight_count + 1,
+    bucket->flights = sim_grow(bucket->flights, &bucket->flight_cap, bucket->flight_count + 2,
                                sizeof(*bucket->flights));
     struct flight *flight = &bucket->flights[bucket->flight_count++];
     *flight = (struct flight){ .request = request, .verb = request->verb, .host = driver->host };
@@ -141,6 +141,14 @@ static enum rb_err submit(struct rb_bucket *head, struct rb_bucket_request *requ
         flight->answer_ns +=
             seed_below(&w->seed, SEED_PICK(&w->seed, 1, 1, 1000, RB_BUCKET_TRY_NS / MS)) * MS;
         leave_in_doubt(w, flight);
+    }
+    request->may_recur =
+        request->verb == RB_BUCKET_PUT && seed_maybe(&w->seed, bucket->fail_permille);
+    if (request->may_recur) {
+        struct flight *earlier = &bucket->flights[bucket->flight_count++];
+        *earlier = *flight;
+        earlier->request = NULL;
+        leave_in_doubt(w, earlier);
     }
     return RB_OK;
 }
