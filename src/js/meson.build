@@ -25,7 +25,7 @@ libraries += {'src/js': {
       'listen.c', 'mqtt_fence.c', 'propose.c', 'puback.c', 'republish.c', 'schedules.c', 'timer.c', 'uploads.c'],
     'source': ['source.c', 'source_compare.c', 'source_history.c', 'source_listen.c', 'source_message.c', 'source_request.c',
       'source_set.c'],
-    'remote': ['delete.c', 'garbage.c', 'manifest.c', 'prune.c', 'read.c', 'recall.c', 'remote.c', 'upload.c'],
+    'remote': ['delete.c', 'garbage.c', 'hot.c', 'manifest.c', 'prune.c', 'read.c', 'recall.c', 'remote.c', 'upload.c', 'verify.c'],
     'lifecycle': ['apply.c', 'checkpoint.c', 'create.c', 'grow.c', 'lifecycle.c', 'outline.c', 'reclaim.c', 'replace.c', 'replicated.c', 'role.c',
       'spill.c', 'staging.c', 'steps.c', 'transit.c', 'update.c', 'version.c'],
     'snapshot': ['files.c', 'frame.c', 'install.c', 'receive.c', 'repair.c', 'room.c', 'send.c', 'snapshots.c'],

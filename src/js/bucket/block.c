@@ -168,3 +168,11 @@ enum rb_err rb_js_block_open(const struct rb_js_stored_block *block, struct rb_o
     }
     return err;
 }
+
+const char *rb_js_why_unreadable(enum rb_err err)
+{
+    return err == RB_ERR_MISSING       ? "is missing"
+           : err == RB_ERR_DENIED      ? "is encrypted with another key"
+           : err == RB_ERR_UNSUPPORTED ? "was written by a newer version"
+                                       : "is damaged";
+}

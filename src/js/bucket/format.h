@@ -105,6 +105,8 @@ struct rb_js_stored_block {
  */
 RB_MUST_CHECK enum rb_err rb_js_block_open(const struct rb_js_stored_block *block,
                                            struct rb_out *unpacked, struct rb_slice *ret_content);
+/** For those errors and RB_ERR_MISSING: what follows an object's name in a report. */
+const char *rb_js_why_unreadable(enum rb_err err);
 
 /* ---- items of a manifest (items.c): one HEAD, the RUNs, the CONSUMERs, the OBJECTs, one END ---- */
 

@@ -481,7 +481,7 @@ static void init_parts(struct rb_js_home *home)
     rb_js_barriers_init(js->barriers);
     rb_js_leaders_init(js->leaders, js->budget);
     rb_js_staging_init(js);
-    rb_js_remotes_init(js->remotes);
+    rb_js_remotes_init(js);
     rb_js_reclaim_init(js);
     rb_js_migrations_init(js);
     rb_js_assigning_init(js->assigning, js->wall_ns);

@@ -2,10 +2,11 @@
  *
  *   dropped:    it has no message any more, or every replica has them again
  *   rewritten:  it may have an erased message; it is less than half full; it has another prefix, or lacks the
- *               encryption; it is one of several small ones in a row
+ *               encryption; it is one of several small ones in a row; it is missing, and the only replica has its messages
  *
  * 1. The oldest object usually empties by itself, so it is rewritten for its size only when that has stopped.
  * 2. Small objects are merged only if none is half of the result, so a message is rewritten a few times at most.
+ * 3. A leader with another bucket must not move objects there. So only an erasure has it rewrite one that it cannot read.
  */
 #include "js/remote/remote_inside.h"
 
@@ -85,6 +86,16 @@ static bool clean_exposed(struct rb_js_uploader *uploader)
     return false;
 }
 
+/* True: it has begun with that. */
+static bool replace_missing(struct rb_js_uploader *uploader)
+{
+    const struct rb_js_stream *const stream = uploader->stream;
+    const struct rb_js_objects *const objects = objects_of(stream);
+    const uint32_t at = rb_js_objects_find(objects, stream->remote->verified_seq + 1);
+    return stream->remote->lacks_object && stream->config->num_replicas <= 1 &&
+           at < objects->count && begin_rewrite(uploader, at, at + 1);
+}
+
 /* Invariant 1. */
 static bool is_sparse(struct rb_js_uploader *uploader, uint32_t at, uint64_t live)
 {
@@ -134,12 +145,17 @@ static bool look_at_object(struct rb_js_uploader *uploader, uint32_t at)
         }
         propose_drop(uploader, at, to);
     } else {
-        to = rb_js_offloads(&stream->local) ? find_small_run(stream, at) : at;
-        const bool is_due = to > at || is_sparse(uploader, at, live) ||
-                            !is_own_name(js, &object->entry.name) ||
-                            (js->settings->bucket->has_key && !object->entry.is_encrypted);
+        to = find_small_run(stream, at);
+        const bool is_due =
+            rb_js_offloads(&stream->local) &&
+            (to > at || is_sparse(uploader, at, live) || !is_own_name(js, &object->entry.name) ||
+             (js->settings->bucket->has_key && !object->entry.is_encrypted));
         to = to > at ? to : at + 1;
-        if (!is_due || !rb_js_offloads(&stream->local)) {
+        /* Invariant 3. The next scan looks again. */
+        const bool waits =
+            is_due && objects->listed[to - 1]->entry.last_seq > stream->remote->verified_seq;
+        uploader->scanned_sum = waits ? 0 : uploader->scanned_sum;
+        if (!is_due || waits) {
             uploader->scan_seq = object->entry.last_seq + 1;
             return true;
         }
@@ -186,5 +202,6 @@ bool rb_js_prune_step(struct rb_js_uploader *uploader, bool ticks)
         rb_js_last_upload(uploader, UPLOAD_REWRITE) != NULL || rb_js_manifest_is_due(uploader)) {
         return false;
     }
-    return !drop_ends(uploader) && !clean_exposed(uploader) && scan_objects(uploader, ticks);
+    return !drop_ends(uploader) && !clean_exposed(uploader) && !replace_missing(uploader) &&
+           scan_objects(uploader, ticks);
 }

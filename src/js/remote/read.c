@@ -1,4 +1,4 @@
-/* read.c - reads remote messages: one request for each block, into a cache of the home.
+/* read.c - reads the blocks of remote messages into a cache of the home.
  *
  *   LOADS --verified--> READY       LOADS --fails--> FAILED --a reader asks after the back-off--> LOADS
  *     `--damaged twice--> DAMAGED
@@ -7,7 +7,7 @@
  * 2. Blocks are freed only in the home's turn, since readers borrow their messages until then.
  * 3. A block serves by its sequences, also when its object is rewritten: that had all messages which are left.
  * 4. A reader that goes from one block to the next, and has to wait, doubles what is read ahead; up to what it reads in
- *    AHEAD_NS, so that nothing is downloaded twice for a slow one.
+ *    AHEAD_NS, so that nothing is downloaded twice for a slow one. Far ahead, one request gets several blocks.
  * 5. Only damage costs a message. For a missing object or a wrong key readers wait, as a wrong configuration looks the same.
  */
 #include "js/remote/remote_inside.h"
@@ -20,7 +20,11 @@
 #define CACHE_BYTES_LEAST (UINT64_C(4) << 20)
 #define CACHE_PARTS 8u                /* of the memory that is left */
 #define BLOCK_COST_LEAST (128u << 10) /* so that the cache has few blocks to search */
-#define AHEAD_MAX 48u
+#define AHEAD_MAX 64u
+#define AHEAD_REQUESTS 8u /* among which the blocks ahead are divided */
+#define RUN_BLOCKS_MAX (AHEAD_MAX / AHEAD_REQUESTS)
+#define RUN_BYTES_MAX (4u << 20)
+#define HOT_CACHE_PARTS 4u /* hot.c has that much beside the blocks */
 #define AHEAD_NS (4 * (uint64_t)RB_SECOND_NS)
 #define IDLE_NS (10 * (uint64_t)RB_SECOND_NS)
 #define RETRY_NS_MAX (5 * (uint64_t)RB_SECOND_NS)
@@ -28,8 +32,15 @@
 
 enum cached_state { CACHED_LOADS, CACHED_READY, CACHED_FAILED, CACHED_DAMAGED };
 
+/** The request for blocks that follow each other in an object, and its bytes. */
+struct block_download {
+    struct remote_call call;
+    uint32_t block_count; /* that still need it */
+};
+
 struct loaded_block {
     struct rb_list link, home_link; /* in remote->blocks; in js->remotes->blocks */
+    struct rb_js_stream *stream;    /* NULL: the block is to be freed */
     enum cached_state state;
     struct rb_js_object_name name; /* without its prefix */
     struct rb_js_block_place place;
@@ -37,16 +48,16 @@ struct loaded_block {
     bool is_outage;      /* its last failure was not the object's */
     bool is_read;        /* a reader has had a message of it */
     bool is_ahead;       /* it was read for a reader that comes from the block before */
-    uint64_t entered_ns; /* when such a reader first asked for it; 0: none has */
+    bool is_for_gets;    /* a single get has asked for it */
+    uint64_t entered_ns; /* when a reader in order first asked for it; 0: none has */
     uint32_t ahead;      /* blocks that were read ahead of it */
     uint32_t failures;
     uint64_t cost; /* its part of js->remotes->block_bytes */
     uint64_t used_ns, retry_ns;
-    uint8_t *bytes; /* place.bytes; NULL: given back */
+    struct block_download *download; /* NULL: it needs none */
     struct rb_out unpacked;
     struct rb_slice records;
     uint32_t *offsets, count, cap, at; /* of the records; `at`: the last one read */
-    struct remote_call call;           /* call.stream NULL: the block is to be freed */
 };
 
 /* ---- memory ---- */
@@ -59,30 +70,36 @@ static uint64_t cache_bytes_of(const struct rb_js *js)
     return rb_max(rb_min(CACHE_BYTES, left / CACHE_PARTS), CACHE_BYTES_LEAST);
 }
 
-static void give_bytes(struct rb_js *js, struct loaded_block *block)
-{
-    if (block->bytes != NULL) {
-        rb_block_give(block->bytes, block->place.bytes);
-        rb_budget_give(js->budget, block->place.bytes);
-        block->bytes = NULL;
-    }
-}
-
 static void count_cost(struct rb_js *js, struct loaded_block *block)
 {
-    const uint64_t bytes = (block->bytes == NULL ? 0 : block->place.bytes) + block->unpacked.cap +
-                           (uint64_t)block->cap * sizeof(*block->offsets);
-    js->remotes->block_bytes += rb_max(bytes, BLOCK_COST_LEAST) - block->cost;
-    block->cost = rb_max(bytes, BLOCK_COST_LEAST);
+    const uint64_t counted = block->download == NULL ? 0 : block->place.bytes; /* with that */
+    const uint64_t bytes = block->unpacked.cap + (uint64_t)block->cap * sizeof(*block->offsets);
+    const uint64_t cost = rb_max(counted + bytes, BLOCK_COST_LEAST) - counted;
+    js->remotes->block_bytes += cost - block->cost;
+    block->cost = cost;
+}
+
+static void leave_download(struct rb_js *js, struct loaded_block *block)
+{
+    struct block_download *const download = block->download;
+    block->download = NULL;
+    count_cost(js, block);
+    if (download != NULL && --download->block_count == 0) {
+        const struct rb_bucket_request *const request = &download->call.request;
+        rb_js_remote_cancel(js, &download->call);
+        rb_block_give(request->bytes, request->len);
+        rb_budget_give(js->budget, request->len);
+        js->remotes->block_bytes -= request->len;
+        rb_free(js->budget, download, sizeof(*download));
+    }
 }
 
 static void free_block(struct rb_js *js, struct loaded_block *block)
 {
-    rb_js_remote_cancel(js, &block->call);
+    leave_download(js, block);
     rb_list_remove(&block->link);
     rb_list_remove(&block->home_link);
     js->remotes->block_bytes -= block->cost;
-    give_bytes(js, block);
     rb_out_deinit(&block->unpacked);
     rb_free(js->budget, block->offsets, block->cap * sizeof(*block->offsets));
     rb_free(js->budget, block, sizeof(*block));
@@ -91,8 +108,10 @@ static void free_block(struct rb_js *js, struct loaded_block *block)
 /* Invariant 2. */
 static void discard_block(struct rb_js *js, struct loaded_block *block)
 {
-    rb_js_remote_cancel(js, &block->call);
-    block->call.stream = NULL;
+    if (block->state == CACHED_LOADS) {
+        leave_download(js, block);
+    }
+    block->stream = NULL;
     rb_list_remove(&block->link);
     rb_list_remove(&block->home_link);
     rb_list_prepend(&js->remotes->blocks, &block->home_link);
@@ -102,15 +121,16 @@ void rb_js_blocks_trim(struct rb_js *js, bool all)
 {
     struct rb_js_remotes *const remotes = js->remotes;
     const uint64_t most = cache_bytes_of(js);
+    rb_js_hot_trim(js, all ? 0 : most / HOT_CACHE_PARTS);
     RB_LIST_EACH_SAFE (struct loaded_block, block, &remotes->blocks, home_link) {
-        if (all || block->call.stream == NULL) {
+        if (all || block->stream == NULL) {
             free_block(js, block);
             continue;
         }
         const bool is_over = remotes->block_bytes > most / 2;
         /* A block stays a moment for its reader, until that has gone on to the next. */
         const bool is_spent = (block->is_read && block->at + 1 >= block->count &&
-                               block->link.prev != &block->call.stream->remote->blocks) ||
+                               block->link.prev != &block->stream->remote->blocks) ||
                               (js->now_ns >= block->used_ns + REMOTE_TICK_NS &&
                                (block->is_read || remotes->is_starved)) ||
                               (block->is_read && remotes->is_starved);
@@ -133,20 +153,13 @@ void rb_js_blocks_trim(struct rb_js *js, bool all)
 
 void rb_js_reads_stop(struct rb_js_stream *stream)
 {
+    stream->remote->hot_id = 0;
     RB_LIST_EACH_SAFE (struct loaded_block, block, &stream->remote->blocks, link) {
         discard_block(js_of(stream), block);
     }
 }
 
 /* ---- loading ---- */
-
-static bool is_same_object(const struct rb_js_object_name *unprefixed,
-                           const struct rb_js_object *object)
-{
-    struct rb_js_object_name name = object->entry.name;
-    name.prefix = unprefixed->prefix;
-    return rb_js_object_name_equal(unprefixed, &name);
-}
 
 static const struct rb_js_object *object_with(const struct rb_js_stream *stream, uint64_t seq)
 {
@@ -156,51 +169,67 @@ static const struct rb_js_object *object_with(const struct rb_js_stream *stream,
                                                                               : NULL;
 }
 
-/* False: memory refused. */
-static bool request_block(struct rb_js *js, struct loaded_block *block,
-                          const struct rb_js_object *object)
+/* The blocks follow each other in the object. False: memory refused. */
+static bool request_blocks(struct rb_js *js, struct loaded_block *const *blocks, uint32_t count,
+                           const struct rb_js_object *object)
 {
     char path[RB_BUCKET_NAME_MAX];
-    if (block->bytes == NULL && rb_budget_take(js->budget, block->place.bytes)) {
-        block->bytes = rb_block_take(block->place.bytes);
-        rb_budget_give(js->budget, block->bytes == NULL ? block->place.bytes : 0);
-    }
-    if (block->bytes == NULL) {
+    const struct rb_js_block_place *const last = &blocks[count - 1]->place;
+    const uint32_t offset = blocks[0]->place.offset, len = last->offset + last->bytes - offset;
+    if (!rb_budget_take(js->budget, len)) {
         return false;
     }
-    count_cost(js, block);
-    block->state = CACHED_LOADS;
-    block->call.request = (struct rb_bucket_request){ .verb = RB_BUCKET_GET,
-                                                      .bytes = block->bytes,
-                                                      .offset = block->place.offset,
-                                                      .len = block->place.bytes };
-    rb_js_remote_call(js, &block->call, rb_js_object_path(&object->entry.name, path));
+    struct block_download *const download = rb_alloc(js->budget, sizeof(*download));
+    uint8_t *const bytes = download == NULL ? NULL : rb_block_take(len);
+    if (bytes == NULL) {
+        rb_free(js->budget, download, download == NULL ? 0 : sizeof(*download));
+        rb_budget_give(js->budget, len);
+        return false;
+    }
+    *download = (struct block_download){
+        .call = { .stream = blocks[0]->stream,
+                  .request = { .verb = RB_BUCKET_GET,
+                               .bytes = bytes,
+                               .offset = offset,
+                               .len = len } },
+        .block_count = count,
+    };
+    js->remotes->block_bytes += len;
+    for (uint32_t i = 0; i < count; i++) {
+        blocks[i]->state = CACHED_LOADS;
+        blocks[i]->download = download;
+        count_cost(js, blocks[i]);
+    }
+    rb_js_remote_call(js, &download->call, rb_js_object_path(&object->entry.name, path));
     return true;
 }
 
-/* NULL: memory refused. */
-static struct loaded_block *begin_block(struct rb_js_stream *stream,
-                                        const struct rb_js_object *object, uint64_t seq)
+/* Returns the first of them; NULL: memory refused. */
+static struct loaded_block *begin_blocks(struct rb_js_stream *stream,
+                                         const struct rb_js_object *object,
+                                         const struct rb_js_block_place *places, uint32_t count)
 {
     struct rb_js *const js = js_of(stream);
-    struct loaded_block *const block = rb_alloc(js->budget, sizeof(*block));
-    if (block == NULL) {
-        return NULL;
+    struct loaded_block *blocks[RUN_BLOCKS_MAX];
+    uint32_t made = 0;
+    for (; made < count && (blocks[made] = rb_alloc(js->budget, sizeof(**blocks))) != NULL;
+         made++) {
+        *blocks[made] = (struct loaded_block){ .stream = stream,
+                                               .name = without_prefix(&object->entry.name),
+                                               .place = places[made],
+                                               .needs_key = object->entry.is_encrypted,
+                                               .used_ns = js->now_ns,
+                                               .unpacked.budget = js->budget };
+        rb_list_append(&stream->remote->blocks, &blocks[made]->link);
+        rb_list_append(&js->remotes->blocks, &blocks[made]->home_link);
     }
-    block->name = object->entry.name;
-    block->name.prefix = rb_slice_of(NULL, 0);
-    block->place = rb_js_block_place_of(&object->entry, seq);
-    block->needs_key = object->entry.is_encrypted;
-    block->used_ns = js->now_ns;
-    block->unpacked.budget = js->budget;
-    block->call.stream = stream;
-    rb_list_append(&stream->remote->blocks, &block->link);
-    rb_list_append(&js->remotes->blocks, &block->home_link);
-    if (!request_block(js, block, object)) {
-        free_block(js, block);
-        return NULL;
+    if (made > 0 && request_blocks(js, blocks, made, object)) {
+        return blocks[0];
     }
-    return block;
+    while (made > 0) {
+        free_block(js, blocks[--made]);
+    }
+    return NULL;
 }
 
 static enum rb_err index_records(struct rb_js *js, struct loaded_block *block)
@@ -221,20 +250,29 @@ static enum rb_err index_records(struct rb_js *js, struct loaded_block *block)
     return RB_OK;
 }
 
-static enum rb_err open_block(struct rb_js *js, struct loaded_block *block)
+enum rb_err rb_js_downloaded_block_open(const struct rb_bucket_request *request,
+                                        struct rb_js_stored_block block, struct rb_out *unpacked,
+                                        struct rb_slice *ret_content)
 {
-    const struct rb_bucket_request *const request = &block->call.request;
     if (request->err != RB_OK) {
         return request->err == RB_ERR_MISSING ? RB_ERR_MISSING : RB_ERR_IO;
     }
+    const uint64_t at = rb_min(block.offset - request->offset, request->done_len);
+    block.bytes = request->bytes + at;
+    block.len = (uint32_t)rb_min(block.len, request->done_len - at);
+    return rb_js_block_open(&block, unpacked, ret_content);
+}
+
+static enum rb_err open_block(struct rb_js *js, struct loaded_block *block)
+{
     const struct rb_js_stored_block stored = { .name = &block->name,
                                                .offset = block->place.offset,
-                                               .bytes = block->bytes,
-                                               .len = request->done_len,
+                                               .len = block->place.bytes,
                                                .key = key_of(js),
                                                .needs_key = block->needs_key };
     rb_out_deinit(&block->unpacked);
-    const enum rb_err err = rb_js_block_open(&stored, &block->unpacked, &block->records);
+    const enum rb_err err = rb_js_downloaded_block_open(&block->download->call.request, stored,
+                                                        &block->unpacked, &block->records);
     return err == RB_OK ? index_records(js, block) : err;
 }
 
@@ -249,11 +287,7 @@ static void report_unreadable(struct rb_js_stream *stream, const struct loaded_b
                       "messages %" PRIu64 " to %" PRIu64 " cannot be read: object \"%s\" %s",
                       stream->remote->unreadable_seq,
                       is_damaged ? block->place.last_seq : object->entry.last_seq,
-                      rb_js_object_path(&object->entry.name, path),
-                      is_damaged              ? "is damaged"
-                      : err == RB_ERR_MISSING ? "is missing"
-                      : err == RB_ERR_DENIED  ? "is encrypted with another key"
-                                              : "was written by a newer version");
+                      rb_js_object_path(&object->entry.name, path), rb_js_why_unreadable(err));
 }
 
 static void take_block(struct rb_js_stream *stream, struct loaded_block *block)
@@ -266,7 +300,7 @@ static void take_block(struct rb_js_stream *stream, struct loaded_block *block)
     if (err == RB_OK) {
         block->state = CACHED_READY;
         if (block->unpacked.len > 0) {
-            give_bytes(js, block);
+            leave_download(js, block);
         }
         count_cost(js, block);
         if (remote->unreadable_seq == block->place.first_seq) {
@@ -278,14 +312,14 @@ static void take_block(struct rb_js_stream *stream, struct loaded_block *block)
         discard_block(js, block); /* its readers find the object that has replaced it */
         return;
     }
-    block->is_outage = err == RB_ERR_IO || err == RB_ERR_MEMORY;
-    if (block->failures++ == 0 && !block->is_outage && request_block(js, block, object)) {
+    leave_download(js, block);
+    const bool repeats = block->failures++ == 0 && !is_outage(err);
+    if (repeats && request_blocks(js, &block, 1, object)) {
         return;
     }
-    block->state = err == RB_ERR_CORRUPT ? CACHED_DAMAGED : CACHED_FAILED;
+    block->is_outage = repeats || is_outage(err);
+    block->state = err == RB_ERR_CORRUPT && !repeats ? CACHED_DAMAGED : CACHED_FAILED;
     block->retry_ns = js->now_ns + rb_min(block->failures * REMOTE_TICK_NS / 2, RETRY_NS_MAX);
-    give_bytes(js, block);
-    count_cost(js, block);
     if (!block->is_outage) {
         report_unreadable(stream, block, object, err);
     }
@@ -296,7 +330,8 @@ bool rb_js_reads_step(struct rb_js_stream *stream, bool ticks)
     struct rb_js_bucket_user *const remote = stream->remote;
     uint32_t count = 0;
     RB_LIST_EACH_SAFE (struct loaded_block, block, &remote->blocks, link) {
-        if (block->state == CACHED_LOADS && !block->call.in_flight && count++ < OPENED_MAX) {
+        if (block->state == CACHED_LOADS && !block->download->call.in_flight &&
+            count++ < OPENED_MAX) {
             take_block(stream, block);
         }
     }
@@ -325,9 +360,40 @@ static struct loaded_block *find_block(const struct rb_js_bucket_user *remote, u
     return NULL;
 }
 
-static bool may_read_ahead(const struct rb_js *js)
+static bool may_read_ahead(const struct rb_js *js, uint64_t more_bytes)
 {
-    return js->remotes->block_bytes < cache_bytes_of(js) / 4 * 3;
+    return js->remotes->block_bytes + more_bytes < cache_bytes_of(js) / 4 * 3;
+}
+
+/* The first message behind `seq`; 0: it is not remote. */
+static uint64_t next_remote(const struct rb_js_stream *stream, uint64_t seq)
+{
+    seq = rb_msgstore_next(stream->store, seq + 1);
+    return seq != 0 && rb_msgremote_has(stream->store, seq) ? seq : 0;
+}
+
+/* Begins to load the block of `seq`, and up to `count_max` with those that directly follow it. NULL: it cannot. */
+static struct loaded_block *begin_run(struct rb_js_stream *stream, uint64_t seq, uint32_t count_max)
+{
+    const struct rb_js_object *const object = object_with(stream, seq);
+    if (object == NULL) {
+        return NULL;
+    }
+    struct rb_js_block_place places[RUN_BLOCKS_MAX] = { rb_js_block_place_of(&object->entry, seq) };
+    uint32_t count = 1;
+    for (uint64_t bytes = places[0].bytes; count < count_max; count++) {
+        seq = next_remote(stream, places[count - 1].last_seq);
+        if (seq == 0 || seq > object->entry.last_seq || find_block(stream->remote, seq) != NULL) {
+            break;
+        }
+        places[count] = rb_js_block_place_of(&object->entry, seq);
+        const bool follows = places[count].offset == places[0].offset + bytes;
+        bytes += places[count].bytes;
+        if (!follows || bytes > RUN_BYTES_MAX || !may_read_ahead(js_of(stream), bytes)) {
+            break;
+        }
+    }
+    return begin_blocks(stream, object, places, count);
 }
 
 /* Invariant 4. */
@@ -350,12 +416,11 @@ static void read_on(struct rb_js_stream *stream, struct loaded_block *block)
                                         AHEAD_NS / (now_ns - before->entered_ns + 1));
     }
     uint64_t seq = block->place.last_seq;
-    for (uint32_t i = 0; i < block->ahead && may_read_ahead(js_of(stream)); i++) {
-        seq = rb_msgstore_next(stream->store, seq + 1);
-        const struct rb_js_object *const object =
-            seq != 0 && rb_msgremote_has(stream->store, seq) ? object_with(stream, seq) : NULL;
-        struct loaded_block *next = object == NULL ? NULL : find_block(stream->remote, seq);
-        next = next == NULL && object != NULL ? begin_block(stream, object, seq) : next;
+    for (uint32_t i = 0; i < block->ahead && (seq = next_remote(stream, seq)) != 0; i++) {
+        struct loaded_block *next = find_block(stream->remote, seq);
+        if (next == NULL && may_read_ahead(js_of(stream), 0)) {
+            next = begin_run(stream, seq, block->ahead / AHEAD_REQUESTS);
+        }
         if (next == NULL) {
             return;
         }
@@ -408,9 +473,9 @@ static void use_block(struct rb_js_stream *stream, struct loaded_block *block)
 
 /* For a reader that cannot have its message now. An inspection gives it up, unless that is for an outage. */
 static enum rb_err fail_reader(const struct rb_js *js, enum rb_msgstore_reading reading,
-                               bool is_outage)
+                               bool for_outage)
 {
-    return js->homes->options.inspects && !is_outage              ? RB_ERR_CORRUPT
+    return js->homes->options.inspects && !for_outage             ? RB_ERR_CORRUPT
            : reading == RB_READS_BATCH || reading == RB_READS_ONE ? RB_ERR_IO
                                                                   : RB_ERR_BUSY;
 }
@@ -425,21 +490,21 @@ static enum rb_err load_block(struct rb_js_stream *stream, uint64_t seq,
         return RB_ERR_CORRUPT;
     }
     if (*block != NULL && is_same_object(&(*block)->name, object)) {
-        return js->now_ns < (*block)->retry_ns     ? fail_reader(js, reading, (*block)->is_outage)
-               : request_block(js, *block, object) ? RB_OK
-                                                   : RB_ERR_BUSY;
+        return js->now_ns < (*block)->retry_ns ? fail_reader(js, reading, (*block)->is_outage)
+               : request_blocks(js, block, 1, object) ? RB_OK
+                                                      : RB_ERR_BUSY;
     }
     if (*block != NULL) {
         discard_block(js, *block);
     }
-    if (reading == RB_READS_AHEAD && !may_read_ahead(js)) {
+    if (reading == RB_READS_AHEAD && !may_read_ahead(js, 0)) {
         return RB_ERR_BUSY;
     }
     if (js->remotes->block_bytes >= cache_bytes_of(js)) {
         js->remotes->is_starved = stream->remote->is_starved = true;
         return RB_ERR_BUSY;
     }
-    *block = begin_block(stream, object, seq);
+    *block = begin_run(stream, seq, 1);
     return *block == NULL ? RB_ERR_BUSY : RB_OK; /* the next tick wakes its reader */
 }
 
@@ -450,6 +515,10 @@ enum rb_err rb_js_remote_get(void *owner, uint64_t seq, enum rb_msgstore_reading
         owner == NULL ? NULL : ((struct rb_js_store_owner *)owner)->stream;
     if (stream == NULL) {
         return RB_ERR_CORRUPT;
+    }
+    if ((reading == RB_READS_ONE || reading == RB_READS_CACHE) &&
+        rb_js_hot_get(stream, seq, ret_message)) {
+        return RB_OK;
     }
     struct loaded_block *block = find_block(stream->remote, seq);
     if (block == NULL || block->state == CACHED_FAILED) {
@@ -470,7 +539,14 @@ enum rb_err rb_js_remote_get(void *owner, uint64_t seq, enum rb_msgstore_reading
         read_on(stream, block);
     }
     use_block(stream, block);
-    return block->state == CACHED_READY     ? read_record(block, seq, ret_message)
-           : block->state == CACHED_DAMAGED ? RB_ERR_CORRUPT
-                                            : RB_ERR_BUSY;
+    const enum rb_err err = block->state == CACHED_READY     ? read_record(block, seq, ret_message)
+                            : block->state == CACHED_DAMAGED ? RB_ERR_CORRUPT
+                                                             : RB_ERR_BUSY;
+    /* A direct get first asks only the cache. */
+    block->is_for_gets |= reading == RB_READS_ONE;
+    if (err == RB_OK &&
+        (reading == RB_READS_ONE || (block->is_for_gets && block->entered_ns == 0))) {
+        rb_js_hot_keep(stream, ret_message);
+    }
+    return err;
 }

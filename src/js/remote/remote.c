@@ -170,8 +170,8 @@ static uint64_t excess_bytes(const struct rb_js_stream *stream)
 /* True: there may be more. */
 static bool evict(struct rb_js_stream *stream)
 {
-    const struct rb_msgremote_limits limits = { rb_js_uploaded_seq(objects_of(stream)),
-                                                stream->local.bytes, oldest_local_ns(stream) };
+    const struct rb_msgremote_limits limits = { stream->remote->verified_seq, stream->local.bytes,
+                                                oldest_local_ns(stream) };
     const bool more = rb_msgremote_evict(stream->store, &limits);
     rb_js_stream_count(stream);
     return more;
@@ -195,7 +195,8 @@ static void pace_publishers(struct rb_js_uploader *uploader, bool ticks)
         uploader->sent_ns = now_ns; /* the stall counts from here */
     }
     stream->awaits_uploads = is_tight && rb_js_offloads(&stream->local) && !uploader->is_failing &&
-                             now_ns < uploader->sent_ns + STALL_NS && !is_held_up(uploader);
+                             now_ns < uploader->sent_ns + STALL_NS && !is_held_up(uploader) &&
+                             stream->remote->troubles[RB_JS_TROUBLE_EVICTION] == NULL;
     if (is_tight && rb_msgstore_holds_dead_files(stream->store)) {
         stream->wants_checkpoints = true;
         rb_js_stream_step_later(stream);
@@ -225,6 +226,8 @@ void rb_js_remote_review(struct rb_js_stream *stream)
     if (!stream->uses_bucket && !rb_list_empty(&stream->link) &&
         (rb_js_offloads(&stream->local) || !rb_js_objects_are_empty(objects_of(stream)))) {
         stream->uses_bucket = true;
+        stream->remote->served_ns =
+            rb_or_default(stream->remote->served_ns, js_of(stream)->wall_ns);
         rb_list_append(&js_of(stream)->remotes->all, &stream->remote->link);
     }
     rb_js_remote_wake(stream);
@@ -257,6 +260,8 @@ void rb_js_remote_stop(struct rb_js_stream *stream)
 {
     rb_js_remote_resign(stream);
     rb_js_reads_stop(stream);
+    rb_js_verify_stop(stream);
+    stream->remote->verified_seq = 0;
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_NO_BUCKET);
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_OBJECT);
     rb_list_remove(&stream->remote->link);
@@ -358,6 +363,7 @@ static bool step_stream(struct rb_js_stream *stream)
     if (rb_js_group_suspended(&stream->group)) {
         return true; /* a command is half applied */
     }
+    again |= rb_js_verify_step(stream);
     if ((ticks || remote->evicts) && rb_js_offloads(&stream->local)) {
         remote->evicts = evict(stream);
         again |= remote->evicts;
@@ -367,8 +373,10 @@ static bool step_stream(struct rb_js_stream *stream)
 
 /* ---- the home ---- */
 
-void rb_js_remotes_init(struct rb_js_remotes *remotes)
+void rb_js_remotes_init(struct rb_js *js)
 {
+    struct rb_js_remotes *const remotes = js->remotes;
+    rb_js_hot_init(js);
     rb_list_init(&remotes->all);
     rb_list_init(&remotes->ready);
     rb_list_init(&remotes->calls);
@@ -385,7 +393,7 @@ void rb_js_remotes_deinit(struct rb_js *js)
 static bool is_unused(const struct rb_js_remotes *remotes)
 {
     return rb_list_empty(&remotes->all) && rb_list_empty(&remotes->garbage) &&
-           rb_list_empty(&remotes->blocks);
+           rb_list_empty(&remotes->blocks) && remotes->hot.map.count == 0;
 }
 
 static bool has_ended(const struct remote_call *call)

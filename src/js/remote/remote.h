@@ -1,11 +1,12 @@
 /* remote.h - a stream keeps its old messages in a bucket (docs/internals/objects.md).
  *
- * Each replica evicts what the list of objects covers, and reads it from the bucket (read.c). The leader uploads
- * (upload.c, manifest.c), rewrites and drops objects (prune.c), deletes them (delete.c), and brings messages back
- * (recall.c). The home deletes the objects of deleted streams (garbage.c).
+ * Each replica evicts what the list of objects covers (verify.c), and reads it from the bucket (read.c, hot.c). The
+ * leader uploads (upload.c, manifest.c), rewrites and drops objects (prune.c), deletes them (delete.c), and brings
+ * messages back (recall.c). The home deletes the objects of deleted streams (garbage.c).
  */
 #pragma once
 
+#include "base/map.h"
 #include "js/state/state.h"
 #include "ringbus/msgremote.h"
 
@@ -18,6 +19,7 @@ enum rb_js_trouble {
     RB_JS_TROUBLE_LIMIT,     /* the account's max_remote is used up */
     RB_JS_TROUBLE_DAMAGE,    /* a message on the disk cannot be read */
     RB_JS_TROUBLE_OBJECT,    /* one is missing, damaged, or has another key */
+    RB_JS_TROUBLE_EVICTION,  /* likewise, and the disk still has its messages */
     RB_JS_TROUBLE_RECALL,    /* messages cannot come back */
     RB_JS_TROUBLE_FOREIGN,   /* a manifest that the stream does not know */
     RB_JS_TROUBLES
@@ -38,6 +40,21 @@ struct rb_js_bucket_user {
     char *troubles[RB_JS_TROUBLES];      /* their texts; NULL: none */
     struct rb_js_object_name unreadable; /* of RB_JS_TROUBLE_OBJECT, without its prefix */
     uint64_t unreadable_seq;
+    uint64_t hot_id; /* hot.c; 0: it has no messages there */
+    /* verify.c */
+    struct rb_js_probe *probe; /* of the object behind verified_seq; NULL: none */
+    uint64_t verified_seq;     /* the replica may evict the messages up to here */
+    uint64_t verified_term;    /* 1 + that of a leader whose objects it can read; 0: none */
+    uint64_t served_ns;        /* wall time at which the stream first used the bucket here */
+    bool lacks_object;         /* the probe's is missing */
+};
+
+/** hot.c. The arrays are by whether a message was read again. */
+struct rb_js_hot {
+    struct rb_map map;
+    struct rb_list lists[2];
+    uint64_t bytes[2], bytes_max;
+    uint64_t last_id;
 };
 
 /** Of a home. */
@@ -46,6 +63,7 @@ struct rb_js_remotes {
     struct rb_list calls;   /* requests in flight */
     struct rb_list blocks;  /* read.c: the longest unused one first */
     struct rb_list garbage; /* garbage.c */
+    struct rb_js_hot hot;
     uint64_t block_bytes;
     uint32_t upload_counts[2]; /* of objects, and of manifests */
     uint32_t garbage_count;    /* that is being deleted */
@@ -55,7 +73,7 @@ struct rb_js_remotes {
 
 /* The home */
 
-void rb_js_remotes_init(struct rb_js_remotes *remotes);
+void rb_js_remotes_init(struct rb_js *js);
 /** Call when its streams are freed. */
 void rb_js_remotes_deinit(struct rb_js *js);
 /** Call right after the poll of the stores, since it frees what readers have borrowed. */

@@ -135,6 +135,23 @@ static inline bool is_own_name(const struct rb_js *js, const struct rb_js_object
 {
     return rb_slice_equal(name->prefix, rb_slice_text(js->settings->bucket->prefix));
 }
+static inline struct rb_js_object_name without_prefix(const struct rb_js_object_name *name)
+{
+    struct rb_js_object_name copy = *name;
+    copy.prefix = rb_slice_of(NULL, 0);
+    return copy;
+}
+static inline bool is_same_object(const struct rb_js_object_name *unprefixed,
+                                  const struct rb_js_object *object)
+{
+    const struct rb_js_object_name name = without_prefix(&object->entry.name);
+    return rb_js_object_name_equal(unprefixed, &name);
+}
+/** True if that error of rb_js_downloaded_block_open() is not the object's. */
+static inline bool is_outage(enum rb_err err)
+{
+    return err == RB_ERR_IO || err == RB_ERR_MEMORY;
+}
 /** The time within which a leader begins to upload a change. */
 static inline uint64_t interval_of(const struct rb_js *js)
 {
@@ -183,6 +200,27 @@ bool rb_js_reads_step(struct rb_js_stream *stream, bool ticks);
 void rb_js_reads_stop(struct rb_js_stream *stream);
 /** Frees blocks; with `all`, the home ends. */
 void rb_js_blocks_trim(struct rb_js *js, bool all);
+
+/** Opens the block at block.offset, of at most block.len bytes, that `request` has read. Also RB_ERR_MISSING, RB_ERR_IO. */
+RB_MUST_CHECK enum rb_err rb_js_downloaded_block_open(const struct rb_bucket_request *request,
+                                                      struct rb_js_stored_block block,
+                                                      struct rb_out *unpacked,
+                                                      struct rb_slice *ret_content);
+
+/* hot.c */
+void rb_js_hot_init(struct rb_js *js);
+/** The message is borrowed until the home's next turn. */
+bool rb_js_hot_get(const struct rb_js_stream *stream, uint64_t seq, struct rb_message *ret_message);
+/** Copies a message that is not there yet, if it has room. */
+void rb_js_hot_keep(const struct rb_js_stream *stream, const struct rb_message *message);
+void rb_js_hot_trim(struct rb_js *js, uint64_t bytes_max);
+
+/* verify.c */
+/** Moves remote->verified_seq on. True: again in the next turn. */
+bool rb_js_verify_step(struct rb_js_stream *stream);
+/** Call when this server has written or read that name. */
+void rb_js_verify_note(struct rb_js_stream *stream, const struct rb_js_object_name *name);
+void rb_js_verify_stop(struct rb_js_stream *stream);
 
 /* upload.c */
 /** NULL: no memory, or the home has too many. */

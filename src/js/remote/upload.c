@@ -413,6 +413,7 @@ static void take_answer(struct rb_js_uploader *uploader, struct remote_upload *u
     upload->retry_ns = now_ns + REMOTE_TICK_NS;
     if (!uploader->is_failing) {
         uploader->sent_ns = now_ns;
+        rb_js_verify_note(uploader->stream, &upload->entry.name);
     }
 }
 

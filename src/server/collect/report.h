@@ -102,7 +102,7 @@ struct rb_report_replica {
     bool late;    /* it lacks entries that were committed a second ago */
     uint64_t lag; /* committed entries that it lacks */
 };
-#define RB_REPORT_TROUBLES 6
+#define RB_REPORT_TROUBLES 7
 /**
  * One stream; `config` and `state` are JSON objects, `origins` members of one; empty when they were
  * not requested.

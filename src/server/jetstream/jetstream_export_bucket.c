@@ -143,14 +143,6 @@ static enum rb_err next_item(struct bucket_export *own, struct block_cursor *cur
     return RB_OK;
 }
 
-static const char *why_unreadable(enum rb_err err)
-{
-    return err == RB_ERR_MISSING       ? "is missing"
-           : err == RB_ERR_DENIED      ? "is encrypted with another key"
-           : err == RB_ERR_UNSUPPORTED ? "was written by a newer version"
-                                       : "is damaged";
-}
-
 static bool ends_export(enum rb_err err)
 {
     return err == RB_ERR_IO || err == RB_ERR_MEMORY;
@@ -285,7 +277,7 @@ static enum rb_err copy_object(struct bucket_export *own, struct manifest_export
         rb_log_err(&own->export->report,
                    "object \"%s\" with messages %" PRIu64 " to %" PRIu64 " %s",
                    rb_js_object_path(&entry->name, path), entry->first_seq, entry->last_seq,
-                   why_unreadable(damage));
+                   rb_js_why_unreadable(damage));
     }
     close_cursor(&cursor);
     return err;
@@ -349,7 +341,7 @@ static enum rb_err export_manifest(struct bucket_export *own, const char *path,
     if (err == RB_OK) {
         err = write_backup(own, &manifest);
     } else if (!ends_export(err)) {
-        rb_log_err(&own->export->report, "manifest \"%s\" %s", path, why_unreadable(err));
+        rb_log_err(&own->export->report, "manifest \"%s\" %s", path, rb_js_why_unreadable(err));
     }
     close_cursor(&manifest.items);
     close_cursor(&manifest.runs);

@@ -150,6 +150,9 @@ static void find_bucket_troubles(const struct rb_report_js_item *place,
         [RB_JS_TROUBLE_DAMAGE] = { RB_FINDING_OBJECTS_HELD_UP, "damage",
                                    "Repair the disk or put the file back, and restart; or delete "
                                    "that message." },
+        [RB_JS_TROUBLE_EVICTION] = { RB_FINDING_OBJECTS_HELD_UP, "object",
+                                     "Give all servers the same bucket and key, and copy the "
+                                     "object there; or remove those messages from the stream." },
         [RB_JS_TROUBLE_RECALL] = { RB_FINDING_OBJECTS_HELD_UP, "recall",
                                    "Remove the cause, or give the stream a local limit again." },
         [RB_JS_TROUBLE_FOREIGN] = { RB_FINDING_OBJECTS_HELD_UP, "manifest",

@@ -33,6 +33,16 @@ def offloaded(js, count=1000, size=1000, **config):
     return wait_offloaded(js)
 
 
+def one_object(js, mock, count):
+    """The name of the object that has all messages."""
+    js.stream("S")
+    fill(js, range(1, count + 1))
+    assert not error_of(update(js, metadata=NONE_LOCAL))
+    wait_offloaded(js)
+    name, = names(mock, "objects")
+    return name
+
+
 def wait_freed(folder):
     until("freed files", lambda: sum(path.stat().st_blocks * 512 for path in folder.rglob("*.seg")) < 1 << 20, not_yet=FileNotFoundError)
 
@@ -71,6 +81,37 @@ def test_a_get_takes_one_request(js, mock, size):
         body = js.request("$JS.API.DIRECT.GET.S", json.dumps({"seq": seq})).body.decode() if is_direct else js.message("S", seq)["data"]
         assert body == body_of(seq, size)
         assert mock.counts["GET"] <= 1 and mock.sent_bytes <= size + (1 << 20)
+
+
+@pytest.mark.parametrize("is_direct", [False, True], ids=["api", "direct"])
+def test_hot_keys_need_no_further_download(server, js, mock, is_direct):
+    """The stream has more blocks than the cache, and each has two of the keys."""
+    def get(seq):
+        return js.request("$JS.API.DIRECT.GET.S", json.dumps({"seq": seq})).body.decode() if is_direct else js.message("S", seq)["data"]
+
+    count, size, keys = 2800, 25000, range(1, 2800, 10)
+    offloaded(js, count, size, allow_direct=True)
+    assert all(get(seq) == body_of(seq, size) for seq in 2 * list(keys))
+    expect_messages(js, range(1, count + 1), size)
+    mock.fail("AccessDenied", math.inf, "GET")
+    assert all(get(seq) == body_of(seq, size) for seq in keys)
+    assert js.raw("STREAM.MSG.DELETE.S", {"seq": 1, "no_erase": True})["success"]
+    assert error_of(js.raw("STREAM.MSG.GET.S", {"seq": 1})) == 10037
+
+
+@pytest.mark.timed
+def test_a_replay_gets_several_blocks_with_a_request(js, mock):
+    """Damage in one of those costs only that block."""
+    offloaded(js, 1200, 50000)
+    name, = holding(mock, "<1000>")
+    mock.damage(name, mock.objects[name].index(b"<1000>"))
+    mock.delay = 0.2
+    js.consumer("S", "C", ack_policy="none")
+    pull = js.begin("S", "C", {"batch": 1200})
+    seqs = [int(one.reply.split(".")[5]) for one in js.collect(pull, 1190, timing.LIMIT)]
+    assert seqs == sorted(set(seqs)) and 1000 not in seqs and all(abs(seq - 1000) < 10 for seq in set(range(1, seqs[-1])) - set(seqs))
+    ranges = [one.headers["range"].removeprefix("bytes=").split("-") for one in list(mock.requests) if "range" in one.headers]
+    assert max(int(last) - int(first) for first, last in ranges) > 1 << 20
 
 
 def test_compression(js, mock):
@@ -255,11 +296,7 @@ def test_readers_wait_for_the_bucket(js, mock):
 
 
 def test_a_missing_object_is_named_and_awaited(server, js, mock):
-    js.stream("S")
-    fill(js, range(1, 101))
-    assert not error_of(update(js, metadata=NONE_LOCAL))
-    wait_offloaded(js)
-    name, = names(mock, "objects")
+    name = one_object(js, mock, 100)
     kept = mock.objects.pop(name)
     js.consumer("S", "C", ack_policy="none")
     pull = js.begin("S", "C", {"batch": 100})
@@ -269,15 +306,45 @@ def test_a_missing_object_is_named_and_awaited(server, js, mock):
 
 
 def test_damage_costs_one_block(server, js, mock):
-    js.stream("S")
-    fill(js, range(1, 1001))
-    assert not error_of(update(js, metadata=NONE_LOCAL))
-    wait_offloaded(js)
-    name, = names(mock, "objects")
+    name = one_object(js, mock, 1000)
     mock.damage(name, 100)
     assert js.raw("STREAM.MSG.GET.S", {"seq": 1})["error"]["description"] == "message is damaged"
     server.wait_log('messages 1 to 509 cannot be read: object "%s" is damaged' % name)
     assert js.message("S", 510)["data"] == body_of(510)
+
+
+def test_a_missing_object_is_uploaded_again_from_the_disk(server, mock):
+    with Js(server) as js:
+        js.stream("S", metadata={LOCAL: "1GB"})
+        fill(js, range(1, 101))
+        buckets.wait_manifest(mock, js)
+    server.stop()
+    lost, *_ = names(mock, "objects")
+    del mock.objects[lost]
+    server.start()
+    with Js(server) as js:
+        assert not error_of(update(js, metadata=NONE_LOCAL))
+        server.wait_log('its messages from 1 on stay on this server\'s disk: object "%s" is missing' % lost)
+        wait_offloaded(js)
+        expect_messages(js, range(1, 101))
+
+
+def test_a_rewrite_keeps_the_object_of_a_message_that_is_damaged_on_the_disk(server, folder, mock):
+    with Js(server) as js:
+        js.stream("S")
+        fill(js, range(1, 1001))
+        assert not error_of(update(js, metadata={LOCAL: "1GB"}))
+        buckets.wait_manifest(mock, js)
+    server.stop()
+    segment, = folder.rglob("*.seg")
+    segment.write_bytes(segment.read_bytes().replace(b"<900>", b"<bad>"))
+    server.start()
+    with Js(server) as js:
+        assert js.raw("STREAM.PURGE.S", {"seq": 601})["purged"] == 600
+        server.wait_log("is damaged")
+        assert not error_of(update(js, metadata=NONE_LOCAL))
+        wait_offloaded(js)
+        expect_messages(js, range(601, 1001))
 
 
 @pytest.mark.parametrize("remedy", ["repair", "delete"])

@@ -10,14 +10,18 @@ from harness.checks import until
 from harness.clusters import Cluster
 from harness.jetstream import Js
 from harness.js_servers import error_of
+from harness.operators import OperatorSite
 from harness.server import Server
+from harness.tokens import JETSTREAM
+from support import s3
 
 NAMES = ["n1", "n2", "n3"]
 
 
-def cluster_of(binary, mock, max_remote="1G"):
-    configs = [js_servers.config(name, buckets.block(mock)).replace("APP { jetstream: enabled", "APP { jetstream { max_remote: %s }" % max_remote)
-               for name in NAMES]
+def cluster_of(binary, mock, max_remote="1G", last=""):
+    """`last`: the options of the last server's jetstream block, if they are not those of the others."""
+    configs = [js_servers.config(name, last if last and name == NAMES[-1] else buckets.block(mock))
+               .replace("APP { jetstream: enabled", "APP { jetstream { max_remote: %s }" % max_remote) for name in NAMES]
     return Cluster([binary] * 3, configs, names=NAMES, shards=2)
 
 
@@ -32,6 +36,12 @@ def findings(server):
 def edit(cluster, **changes):
     with cluster.connect() as js:
         js_servers.ask(js, "STREAM.UPDATE.S", {**js_servers.ask(js, "STREAM.INFO.S")["config"], **changes})
+
+
+def lead(cluster, name):
+    if cluster.settled("S", 3)[0] != name:
+        js_servers.ask(cluster.connect(), "STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": name}})
+    until("its lead", lambda: cluster.settled("S", 3)[0] == name)
 
 
 @pytest.fixture
@@ -55,8 +65,7 @@ def test_a_wiped_replica_copies_no_remote_message(cluster, mock):
     cluster.start(wiped).wait_whole()
     cluster.settled("S", 3)
     until("its copy", lambda: cluster.holders("S").get(wiped) == 2999 and local_bytes(cluster[wiped]) == [0])
-    js_servers.ask(cluster.connect(), "STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": wiped}})
-    until("its lead", lambda: cluster.settled("S", 3)[0] == wiped)
+    lead(cluster, wiped)
     cluster.kill(leader)
     cluster.wait_whole()
     with cluster.connect(name=other) as js:
@@ -86,10 +95,42 @@ def test_a_replica_that_was_away_gets_the_messages_back(cluster, mock):
     until("an empty bucket", lambda: not names(mock))
     cluster.start(away).wait_whole()
     cluster.settled("S", 3)
-    js_servers.ask(cluster.connect(), "STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": away}})
-    until("its lead", lambda: cluster.settled("S", 3)[0] == away)
+    lead(cluster, away)
     with cluster.connect() as js:
         expect_messages(js, range(1, 3001))
+
+
+@pytest.mark.parametrize("mistake", ["bucket", "key"])
+def test_a_replica_that_cannot_read_the_objects_keeps_its_messages(binary, mock, mistake):
+    with s3.Mock() as other, cluster_of(binary, mock, last=buckets.block(other) if mistake == "bucket" else buckets.block(mock, key="own")) as cluster:
+        writer, reader = ("n1", "n3") if mistake == "bucket" else ("n3", "n1")
+        cluster.start().wait_whole()
+        cluster.add("S", subjects=["s.>"])
+        with cluster.connect() as js:
+            fill(js, range(1, 1001))
+        lead(cluster, writer)
+        edit(cluster, metadata={LOCAL: "0"})
+        until("the eviction", lambda: local_bytes(cluster[writer]) == [0])
+        cluster[reader].wait_log("is missing" if mistake == "bucket" else "is encrypted with another key")
+        until("the finding", lambda: "objects_held_up" in findings(cluster[reader]))
+        lead(cluster, reader)
+        with cluster.connect() as js:
+            expect_messages(js, range(1, 1001))
+        if mistake == "bucket":
+            other.objects |= dict(mock.objects)
+            until("its eviction", lambda: local_bytes(cluster[reader]) == [0] and "objects_held_up" not in findings(cluster[reader]))
+
+
+def test_off_is_refused_if_a_follower_lacks_the_space(binary, mock):
+    with cluster_of(binary, mock, last="max_file_store: 2M, " + buckets.block(mock)) as cluster:
+        cluster.start().wait_whole()
+        cluster.add("S", subjects=["s.>"], metadata={LOCAL: "0"})
+        lead(cluster, "n1")
+        with cluster.connect() as js:
+            for first in range(1, 3001, 1000):
+                fill(js, range(first, first + 1000))
+                until("evictions", lambda: all(local_bytes(node) == [0] for node in cluster.nodes))
+            assert "are available on server n3" in update(js, metadata={})["error"]["description"]
 
 
 def test_only_a_deletion_frees_the_bucket(cluster, mock):
@@ -119,6 +160,29 @@ def test_max_remote_holds_for_the_whole_cluster(binary, mock):
             until("the same limit", lambda: "objects_held_up" in findings(cluster["n2"]))
             cluster.done("STREAM.DELETE.S")
             wait_offloaded(js, stream="T")
+
+
+def test_a_reload_raises_max_remote(binary, folder, mock):
+    accounts = "accounts { A { jetstream { max_remote: 10KB }, users: [{user: a, password: a}] } }\nno_auth_user: a"
+    with server_of(binary, folder, mock, more=accounts) as server, Js(server) as js:
+        js.stream("S", metadata={LOCAL: "0"})
+        fill(js, range(1, 101))
+        server.wait_log("the account's max_remote of 10240 bytes is used up")
+        assert "Reloaded" in server.reload(server.config.replace("10KB", "1MB"))
+        wait_offloaded(js)
+
+
+def test_max_remote_is_a_tag_in_operator_mode(binary, mock):
+    with OperatorSite() as site:
+        account = site.account(limits=JETSTREAM)
+        node = site.serve(binary, account, text=site.jetstream("one").replace("{", "{ %s," % buckets.block(mock), 1))
+        client = site.client(node, account)
+        config = {"name": "S", "subjects": ["s"], "metadata": {LOCAL: "0"}}
+        assert "max_remote" in client.ask("$JS.API.STREAM.CREATE.S", config)["error"]["description"]
+        site.push(node, account.change(tags=["ringbus.max_remote:1mb"]))
+        until("the stream", lambda: "config" in client.ask("$JS.API.STREAM.CREATE.S", config))
+        assert client.ask("s", {"old": True})["seq"] == 1
+        until("the upload", lambda: holding(mock, '"old"'))
 
 
 def test_limits_count_the_local_bytes(binary, folder, mock):
