@@ -17,7 +17,10 @@
 
 #define TAILS_MAX 4u
 #define HOME_UPLOADS_MAX 8u /* beside as many manifests */
-#define SLICE_BYTES (2u << 20)
+#define SLICE_BYTES                                                                                \
+    (128u << 10) /* short, since acknowledgements and writes of the log wait for it */
+#define BEHIND_SLICE_BYTES (2u << 20) /* once the tail is longer than BEHIND_OBJECTS */
+#define BEHIND_OBJECTS 2u
 #define MEMORY_PARTS 8u      /* of the memory that is left, for one object */
 #define STEP_MESSAGES 8u     /* that count as a step */
 #define STORE_RECORD_MORE 18 /* a record of a store takes about so much more */
@@ -298,7 +301,10 @@ static bool build(struct rb_js_uploader *uploader, struct remote_upload *upload)
 {
     struct rb_js_stream *const stream = uploader->stream;
     struct rb_js_object_entry *const entry = &upload->entry;
-    const uint64_t end_bytes = (uint64_t)entry->plain_bytes + SLICE_BYTES;
+    const bool is_behind =
+        rb_js_tail_bytes(uploader) > BEHIND_OBJECTS * object_bytes_of(js_of(stream));
+    const uint64_t end_bytes =
+        (uint64_t)entry->plain_bytes + (is_behind ? BEHIND_SLICE_BYTES : SLICE_BYTES);
     uint32_t steps = js_of(stream)->core->chores.turn_steps / 2 + 1;
     for (; steps > 0 && entry->plain_bytes < end_bytes; steps -= steps > 0) {
         struct rb_message message;
