@@ -23,6 +23,7 @@ KINDS: dict[str, tuple[int, Callable[[int], tuple[int, int]]]] = {
     "1,000 subjects in turn, one size": (1000, lambda at: (at % 1000, 100)),
     "10,000 subjects in turn, one size": (10_000, lambda at: (at % 10_000, 100)),
     "1,000 subjects and 100 sizes at random": (1000, lambda _: (random.randrange(1000), random.randrange(50, 150))),
+    "10,000 subjects at random, one size": (10_000, lambda _: (random.randrange(10_000), 100)),
 }
 
 
