@@ -191,10 +191,10 @@ static size_t seal(struct rb_tls_records *records, enum tls_record_type type, st
     out[1] = out[2] = 3;
     out[3] = (uint8_t)(body_len >> 8);
     out[4] = (uint8_t)body_len;
-    if (explicit_len > 0) {
-        put_big_endian(at, half->sequence);
-    }
-    make_nonce(records, half, at, nonce);
+    uint8_t explicit[sizeof(half->sequence)];
+    put_big_endian(explicit, half->sequence);
+    memcpy(at, explicit, explicit_len);
+    make_nonce(records, half, explicit, nonce);
     at += explicit_len;
     size_t covered_len = make_covered(records, half, out, plain.len, covered);
     bool ok = EVP_EncryptInit_ex(half->cipher, NULL, NULL, NULL, nonce) == 1 &&
