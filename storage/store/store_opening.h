@@ -108,7 +108,7 @@ RB_MUST_CHECK enum rb_err rb_store_keep_others(struct rb_msgstore *store,
  * as well (store_mark.c).
  */
 RB_MUST_CHECK enum rb_err rb_store_know_other(struct rb_msgstore *store);
-/** True if that is so for this page, whose entry in the chosen checkpoint is `entry`. */
+/** True if the other checkpoint has this page, whose entry in the chosen checkpoint is `entry`. */
 bool rb_store_other_has(const struct store_opening *o, uint32_t page,
                         const struct checkpoint_page *entry);
 /** Starts to rename the next file in doubt. RB_ERR_MISSING: there are no more. */

@@ -190,8 +190,10 @@ static void reply_fits(const struct rb_js_asker *asker, struct rb_slice which, b
     uint8_t answer[1 + sizeof(error.text)] = { leads };
     const size_t len = strlen(error.text);
     memcpy(answer + 1, error.text, len);
-    if (leads || recalls) {
-        (void)rb_js_gather_reply(asker, rb_slice_of(answer + !recalls, len + recalls));
+    if (recalls) {
+        (void)rb_js_gather_reply(asker, rb_slice_of(answer, 1 + len));
+    } else if (leads) {
+        (void)rb_js_gather_reply(asker, rb_slice_of(answer + 1, len));
     }
 }
 

@@ -98,8 +98,8 @@ static void take_listing(struct rb_js_uploader *uploader)
         at += (uint32_t)strlen(path) + 1;
     }
     uploader->has_listed = true;
-    uploader->named_ns =
-        rb_max(uploader->named_ns, uploader->foreign_ns); /* so it deletes its own */
+    /* The leader deletes only names that are newer than those of foreign manifests. */
+    uploader->named_ns = rb_max(uploader->named_ns, uploader->foreign_ns);
     if (newest != NULL) {
         rb_js_trouble_set(
             uploader->stream, RB_JS_TROUBLE_FOREIGN,

@@ -17,8 +17,8 @@
 
 #define TAILS_MAX 4u
 #define HOME_UPLOADS_MAX 8u /* beside as many manifests */
-#define SLICE_BYTES                                                                                \
-    (128u << 10) /* short, since acknowledgements and writes of the log wait for it */
+/* Short, since acknowledgements and writes of the log wait for a slice. */
+#define SLICE_BYTES (128u << 10)
 #define BEHIND_SLICE_BYTES (2u << 20) /* once the tail is longer than BEHIND_OBJECTS */
 #define BEHIND_OBJECTS 2u
 #define MEMORY_PARTS 8u      /* of the memory that is left, for one object */
