@@ -10,11 +10,13 @@
  */
 #pragma once
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "base/list.h"
+#include "base/log_batch.h"
 #include "base/wheel.h"
 #include "core/core.h"
 #include "core/deliver/deliver.h"
@@ -112,6 +114,13 @@ struct rb_js_meta_lead {
 };
 #define RB_JS_META_GIVES_NS UINT64_C(2000000000)
 
+/** The lines about leaders that wait (control/lead_log.c). Zeroed, it is ready. */
+struct rb_js_lead_log {
+    pthread_mutex_t lock;
+    struct rb_log_limit limit;
+    struct rb_log_batch batch;
+};
+
 /** Counters that all shards of a node share; any thread reads and adds. */
 struct rb_js_shared {
     _Atomic int64_t memory, storage;                   /* bytes in use, whole server */
@@ -121,6 +130,7 @@ struct rb_js_shared {
     _Atomic uint32_t batches, fast_batches;
     _Atomic uint64_t lead_moves[RB_JS_LEAD_REASONS], lead_moved_ns; /* given away; the last */
     struct rb_js_meta_lead meta_lead;
+    struct rb_js_lead_log lead_log;
     struct rb_js_resources resources;
     _Atomic uint64_t first_account; /* hash of the first name that has had JetStream here */
     _Atomic bool has_neighbours;    /* another one has, too */
@@ -289,6 +299,7 @@ struct rb_js {
     struct rb_js_pools pools;        /* commands, ids, answers */
     struct rb_log_limit still_limit; /* of brake.c's warning */
     struct rb_log_limit letter_limit;
+    struct rb_timer lead_log_timer;
     char failure[768]; /* why it cannot start */
     struct rb_js_stats stats;
     struct rb_js_api_hooks api;
@@ -308,6 +319,7 @@ enum rb_js_timer {
     RB_JS_TIMER_ERASURE,
     RB_JS_TIMER_RECLAIM,
     RB_JS_TIMER_TOMBSTONE,
+    RB_JS_TIMER_LEAD_LOG,
 };
 
 /** read->tag of the log's reads for meta/identity.c. */

@@ -40,7 +40,7 @@ libraries += {'src/js': {
     'takeover': ['compare.c', 'exchange.c', 'home.c', 'import.c', 'marker.c', 'pipe.c', 'prepare.c', 'progress.c', 'servers.c',
       'takeover.c'],
     'control': ['admit.c', 'applied.c', 'forward.c', 'gather.c', 'gather_list.c', 'gather_reply.c', 'handoff.c', 'lead_advisories.c',
-      'leaders.c', 'meta_rescue.c', 'pause.c', 'pass_on.c', 'responder.c', 'upgrade.c', 'usage.c', 'validate.c', 'validate_members.c', 'validate_rescue.c'],
+      'lead_log.c', 'leaders.c', 'meta_rescue.c', 'pause.c', 'pass_on.c', 'responder.c', 'upgrade.c', 'usage.c', 'validate.c', 'validate_members.c', 'validate_rescue.c'],
     'api': ['api.c', 'api_account.c', 'api_consumer.c', 'api_info.c', 'api_list.c', 'api_message.c', 'api_pace.c', 'api_stream.c', 'direct.c',
       'direct_confirm.c', 'direct_listen.c', 'direct_multi.c', 'endpoints.c', 'follow.c'],
     'home': ['accounts.c', 'arrive.c', 'close.c', 'copy.c', 'erasure.c', 'hold.c', 'js.c', 'migrate.c', 'migrate_steps.c', 'move.c',

@@ -16,7 +16,7 @@ libraries += {'src/server': {
       'config_imports.c', 'config_jetstream.c', 'config_leaf.c', 'config_leaf_remote.c', 'config_link.c', 'config_mapping.c',
       'config_mqtt.c', 'config_ocsp.c', 'config_operator.c', 'config_resolver.c', 'config_seal.c', 'config_server.c', 'config_share.c',
       'config_tls.c', 'config_transport.c', 'config_users.c', 'config_values.c', 'config_websocket.c', 'differences.c', 'option.c',
-      'route_url.c'],
+      'route_url.c', 'suggest.c'],
     'grammar': ['conf.c', 'conf_chars.c', 'conf_digest.c', 'conf_errors.c', 'conf_number.c', 'conf_outside.c', 'conf_scan.c',
       'conf_text.c', 'conf_tree.c'],
     'node': ['accounts.c', 'advertise.c', 'driver.c', 'lameduck.c', 'node.c', 'node_ask.c', 'node_descriptors.c', 'node_memory.c', 'node_ocsp.c',

@@ -85,6 +85,10 @@ static void advise_domain(struct rb_js *js)
 
 void rb_js_lead_changed(struct rb_js_stream *stream, struct rb_js_consumer *consumer, bool leads)
 {
+    if (consumer == NULL && !stream->account->hidden && !stream->account->js->closing &&
+        stream->replicated && has_others(stream)) {
+        rb_js_lead_log_add(stream, leads);
+    }
     if (leads && stream->account->hidden) {
         advise_domain(stream->account->js);
     } else if (leads && has_others(stream) && !awaits_restore(stream)) {

@@ -291,6 +291,9 @@ static void free_stream(struct rb_js_stream *stream)
 void rb_js_destroy(struct rb_js *js)
 {
     rb_assert(rb_js_closed(js) || js->store_home == NULL);
+    if (rb_timer_armed(&js->lead_log_timer)) {
+        rb_js_lead_log_flush(js);
+    }
     rb_js_migrations_abandon(js);
     rb_js_recover_deinit(js);
     rb_js_meta_end(js);

@@ -205,6 +205,9 @@ static void on_timer(struct rb_js *js, struct rb_timer *timer)
     case RB_JS_TIMER_STREAM:
         rb_js_stream_timer(alarm->owner, timer);
         break;
+    case RB_JS_TIMER_LEAD_LOG:
+        rb_js_lead_log_flush(js);
+        break;
     case RB_JS_TIMER_UPKEEP:
         rb_js_upkeep_timer(js);
         break;
@@ -485,6 +488,7 @@ static void init_parts(struct rb_js_home *home)
     rb_js_reclaim_init(js);
     rb_js_migrations_init(js);
     rb_js_assigning_init(js->assigning, js->wall_ns);
+    rb_timer_init(&js->lead_log_timer, RB_JS_TIMER_LEAD_LOG);
     rb_timer_init(&home->upkeep, RB_JS_TIMER_UPKEEP);
     rb_timer_init(&home->erasure.timer, RB_JS_TIMER_ERASURE);
 }

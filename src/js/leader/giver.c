@@ -399,3 +399,10 @@ enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
     leader->reason = err == RB_OK ? reason : former;
     return err;
 }
+
+enum rb_js_lead_reason rb_js_stream_lead_reason(const struct rb_js_stream *stream)
+{
+    return rb_js_leaves(stream->account->js) ? RB_JS_LEAD_LEAVING
+           : stream->leader != NULL          ? stream->leader->reason
+                                             : RB_JS_LEAD_FORCED;
+}

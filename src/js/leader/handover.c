@@ -306,7 +306,7 @@ void rb_js_handover_begin(struct rb_js_stream *stream)
                          js->now_ns < stream->handover->until_ns;
     if (planned) {
         js->shared->lead_moved_ns = js->now_ns;
-        js->shared->lead_moves[rb_js_leaves(js) ? RB_JS_LEAD_LEAVING : stream->leader->reason]++;
+        js->shared->lead_moves[rb_js_stream_lead_reason(stream)]++;
     }
     if ((alone || planned) && need_handover(stream) != NULL) {
         stream->consumers_rest = false;

@@ -131,6 +131,8 @@ bool rb_js_handover_keeps_reads(const struct rb_js_stream *stream);
 /** As rb_js_replica_move(), for a stream that leads. A move of the balancer is given up unless it needs no refusal. */
 RB_MUST_CHECK enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
                                                  enum rb_js_lead_reason reason);
+/** Why the stream gives its lead away, if it does. */
+enum rb_js_lead_reason rb_js_stream_lead_reason(const struct rb_js_stream *stream);
 /** The hook prepare() of struct rb_js_replica_hooks. */
 bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir);
 /** Ends the replica's part as a giver and as an heir. */

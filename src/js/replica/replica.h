@@ -143,6 +143,14 @@ struct rb_js_franchise {
 void rb_js_replica_limit(struct rb_js_group *group, const struct rb_js_franchise *franchise);
 /** The lead goes to this node; 0: to the member that is best off. */
 RB_MUST_CHECK enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node);
+/** What a replica knows of a change of leader, for the log. */
+struct rb_js_lead_change {
+    uint64_t former;       /* the node of the leader before the present one; 0: not known */
+    bool former_lost_link; /* its connections had ended */
+    uint64_t heir;         /* the node to which this replica has just offered the lead; 0: none */
+    const char *fault;     /* why this replica cannot lead; NULL: it can */
+};
+struct rb_js_lead_change rb_js_replica_lead_change(const struct rb_js_group *group);
 /** True if prepare() would be asked, all members vote and answer, and that on `node` wants leads and is current. */
 bool rb_js_replica_is_fit(const struct rb_js_group *group, uint64_t node);
 /** After prepare(): the log takes no further entry before the transfer. Returns the index of its last one. */

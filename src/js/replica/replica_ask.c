@@ -282,6 +282,25 @@ enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node)
     return withdraws ? withdraw_for(r, node) : transfer(group, node);
 }
 
+struct rb_js_lead_change rb_js_replica_lead_change(const struct rb_js_group *group)
+{
+    const struct rb_js_replica *const r = group->replica;
+    if (r == NULL) {
+        return (struct rb_js_lead_change){ .former = 0 };
+    }
+    const struct rb_js_peers *const p = r->peers;
+    return (struct rb_js_lead_change){
+        .former = r->former,
+        .former_lost_link = r->former_lost_link,
+        .heir = p->now_ns < r->offered_ns + 2 * p->options.election_ns ? r->offered_to : 0,
+        .fault = p->disk.writes != RB_JS_DISK_WORKS ? "writes to its disk hang or fail"
+                 : p->disk.space != RB_JS_DISK_FREE || group->no_space ? "its disk is full"
+                 : r->damage.in_state || r->damage.hole != 0           ? "its replica is damaged"
+                 : !replica_runs(r)                                    ? "its replica has stopped"
+                                                                       : NULL,
+    };
+}
+
 bool rb_js_replica_is_fit(const struct rb_js_group *group, uint64_t node)
 {
     const struct rb_js_replica *const r = group->replica;

@@ -189,12 +189,15 @@ struct rb_js_replica {
     uint64_t heir_latest_ns;       /* then also if the owner is not ready */
     bool sealed;                   /* rb_js_replica_seal() */
     uint64_t given_ns, given_term; /* of the last transfer to this replica */
-    struct rb_raft_id returned;    /* to be made a learner */
-    struct rb_list removed;        /* own commands that the next leader removed */
-    struct rb_list covered;        /* own commands that a snapshot has replaced */
-    struct rb_list reads;          /* struct rb_js_read */
-    struct rb_list follower_reads; /* those that the leader is asked about */
-    uint32_t learner_count;        /* to be promoted, or behind */
+    uint64_t former;               /* as in struct rb_js_lead_change, like the next one */
+    bool former_lost_link;
+    uint64_t offered_to, offered_ns;         /* of the last transfer by this replica */
+    struct rb_raft_id returned;              /* to be made a learner */
+    struct rb_list removed;                  /* own commands that the next leader removed */
+    struct rb_list covered;                  /* own commands that a snapshot has replaced */
+    struct rb_list reads;                    /* struct rb_js_read */
+    struct rb_list follower_reads;           /* those that the leader is asked about */
+    uint32_t learner_count;                  /* to be promoted, or behind */
     const struct rb_js_franchise *franchise; /* NULL: all learners become voters */
     uint64_t explain_ns;   /* replica_watch.c: when the owner is told why nobody leads */
     uint64_t blocked_pass; /* peers_send.c: its entries are being read */

@@ -110,6 +110,12 @@ static void set_role(struct rb_js_replica *r, const struct rb_raft_effects *effe
     } else if (effects->entries == &effects->own_entry) {
         r->own_index = effects->first_index;
     }
+    if (r->leader.node != 0 && r->leader.node != effects->leader.node) {
+        r->former = r->leader.node;
+    }
+    if (effects->leader.node != 0 && effects->role != RB_RAFT_LEADER) {
+        r->former_lost_link = false;
+    }
     r->role = effects->role;
     r->leader = effects->leader;
     r->peers->sums_due = true;
@@ -181,6 +187,11 @@ enum rb_err rb_js_replica_decide(struct rb_js_replica *r, struct rb_raft_event e
     enum rb_err err = rb_raft_step(r->raft, &event, effects);
     if (err != RB_OK) {
         return err;
+    }
+    r->former_lost_link |= event.kind == RB_RAFT_GONE;
+    if (event.kind == RB_RAFT_TRANSFER) {
+        r->offered_to = event.member.id.node;
+        r->offered_ns = event.now_ns;
     }
     r->term = r->group->term = effects->term;
     r->vote = effects->vote;

@@ -431,7 +431,8 @@ static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *er
     if (json_object_size(takeover->folders) == 0 && rb_natsstore_differences(store) == 0) {
         (void)(takeover->folders == NULL
                    ? RB_NATSSTORE_FAIL(error, "%s", takeover->refusal)
-                   : RB_NATSSTORE_FAIL(error, "there is no stream of nats-server in \"%s\"",
+                   : RB_NATSSTORE_FAIL(error,
+                                       "there is no store of ringbus or nats-server in \"%s\"",
                                        store->directory));
         return RB_JS_CHECK_REFUSED;
     }

@@ -15,6 +15,7 @@
 #include "ringbus/check.h"
 #include "json/syntax.h"
 #include "server/config/args_inside.h"
+#include "server/config/suggest.h"
 
 enum flag_kind { KIND_BOOL, KIND_INT, KIND_TEXT };
 
@@ -114,7 +115,8 @@ static const char usage_text[] =
     "        --test_reload <file>         With -t: can a server that runs with the one reload this "
     "one?\n"
     "                                     Exit code 3: it must be restarted\n"
-    "    -m, --http_port <port>           Port of the monitor, on the loopback addresses only\n"
+    "    -m, --http_port <port>           Port of the monitor, on the loopback addresses only.\n"
+    "                                     The dashboard is http://127.0.0.1:<port>/dashboard\n"
     "    -ms, --https_port <port>         The same with TLS\n"
     "        --ports_file_dir <dir>       Write the ports in use to a file in this directory\n"
     "    -sl, --signal <cmd>[=<target>]   Send stop, quit, term, reopen, ldm or reload to a "
@@ -237,6 +239,18 @@ static const struct spelling *find_spelling(const char *name, size_t len)
     return NULL;
 }
 
+static bool unknown_flag(struct rb_args *args, struct rb_slice name)
+{
+    struct rb_suggestion suggestion = { .given = name };
+    char hint[RB_SUGGESTION_TEXT_MAX];
+    for (size_t i = 0; i < sizeof(spellings) / sizeof(spellings[0]); i++) {
+        rb_suggestion_offer(&suggestion, spellings[i].name);
+    }
+    return bad_flag(args, "flag provided but not defined: -%.*s%s",
+                    (int)(name.len < 128 ? name.len : 128), (const char *)name.ptr,
+                    rb_suggestion_text(&suggestion, "--", hint));
+}
+
 /**
  * Reads an integer of base 10, or of the base that its prefix 0x, 0o, 0b or 0 gives. Returns NULL,
  * or the error.
@@ -316,8 +330,7 @@ static bool parse_flags(struct rb_args *args, int argc, char *const *argv)
         const char *value = name[len] == '=' ? name + len + 1 : NULL;
         const struct spelling *spelling = find_spelling(name, len);
         if (spelling == NULL) {
-            return bad_flag(args, "flag provided but not defined: -%.*s",
-                            (int)(len < 128 ? len : 128), name);
+            return unknown_flag(args, rb_slice_of(name, len));
         }
         if (spelling->kind != KIND_BOOL && value == NULL) {
             if (at + 1 == argc) {

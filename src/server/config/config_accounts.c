@@ -315,8 +315,9 @@ static bool read_trace_map(struct rb_load *load, const struct rb_conf_entry *ent
         } else if (!e->is_variable) {
             return rb_load_error(load, e,
                                  "Unknown field \"%.*s\" parsing account message trace map/struct "
-                                 "\"%.*s\"",
-                                 RB_KEY(e), RB_KEY(entry));
+                                 "\"%.*s\"%s",
+                                 RB_KEY(e), RB_KEY(entry),
+                                 rb_load_suggest(load, e, NULL, "dest sampling"));
         }
     }
     return true;

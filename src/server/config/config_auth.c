@@ -220,7 +220,7 @@ static void read_proxy(struct rb_load *load, const struct rb_conf_entry *entry,
         struct rb_slice key;
         has_key |= !e->is_variable;
         if (!rb_load_is_key(e, "key public_key")) {
-            rb_load_unknown(load, e);
+            rb_load_unknown(load, e, NULL, "key public_key");
         } else if (rb_load_slice(load, e, &key)) {
             if (!rb_nkey_is_any_public(key)) {
                 rb_load_error(load, e, "invalid proxy key \"%.*s\"%s",

@@ -158,7 +158,7 @@ static void set_leaf_authorization(struct rb_load *load, const struct rb_conf_en
                 options->auth_timeout_ns = (uint64_t)ns;
             }
         } else if (!rb_load_option(load, e, user_options, &single)) {
-            rb_load_unknown(load, e);
+            rb_load_unknown(load, e, user_options, "users nkey timeout");
         }
     }
     options->account = single.account;

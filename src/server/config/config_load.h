@@ -15,6 +15,7 @@
 #include "jwt/token.h"
 #include "ringbus/mem.h"
 #include "server/config/option.h"
+#include "server/config/suggest.h"
 #include "server/grammar/conf.h"
 #include "server/config/config.h"
 
@@ -70,6 +71,7 @@ struct rb_load {
     bool store_dir_named;
     bool closed;     /* files named in the text are not opened */
     bool mutual_tls; /* the tls block being read is one of routes or gateways */
+    char suggestion[RB_SUGGESTION_TEXT_MAX];
 };
 
 /** The key as the file spells it, for "%.*s". */
@@ -85,7 +87,12 @@ void rb_load_refuse(struct rb_load *load, const struct rb_conf_entry *entry);
 void rb_load_no_effect(struct rb_load *load, const struct rb_conf_entry *entry, const char *why);
 /** The same for an option that only tunes nats-server. */
 void rb_load_tuning(struct rb_load *load, const struct rb_conf_entry *entry);
-void rb_load_unknown(struct rb_load *load, const struct rb_conf_entry *entry);
+/** Reports an unknown key, unless it is a variable. The known ones are those of `options`, which may be NULL, and `names`. */
+void rb_load_unknown(struct rb_load *load, const struct rb_conf_entry *entry,
+                     const struct rb_option *options, const char *names);
+/** For other errors about an unknown key: returns their end, which suggests a known one. Valid until the next call. */
+const char *rb_load_suggest(struct rb_load *load, const struct rb_conf_entry *entry,
+                            const struct rb_option *options, const char *names);
 
 #define RB_SHOWN_MAX 64
 /** Formats a value of the wrong form for error texts. */

@@ -48,7 +48,8 @@ static bool read_target(struct rb_load *load, const struct rb_conf_entry *told_a
         } else if (rb_load_is_key(e, "cluster")) {
             fine &= rb_load_slice(load, e, &target->cluster);
         } else if (!e->is_variable) {
-            rb_load_error(load, e, "Unknown field \"%.*s\" for mapping destination", RB_KEY(e));
+            rb_load_error(load, e, "Unknown field \"%.*s\" for mapping destination%s", RB_KEY(e),
+                          rb_load_suggest(load, e, NULL, "destination dest weight cluster"));
             fine = false;
         }
     }

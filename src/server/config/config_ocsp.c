@@ -15,7 +15,8 @@ static bool read_ocsp_block(struct rb_load *load, const struct rb_conf_entry *en
     }
     RB_CONF_EACH (e, entry->value) {
         if (!rb_load_option(load, e, options, base) && !e->is_variable) {
-            rb_load_error(load, e, "%s, unknown field [\"%.*s\"]", words, RB_KEY(e));
+            rb_load_error(load, e, "%s, unknown field [\"%.*s\"]%s", words, RB_KEY(e),
+                          rb_load_suggest(load, e, options, ""));
         }
     }
     return true;

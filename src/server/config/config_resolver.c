@@ -141,8 +141,8 @@ static void read_resolver_block(struct rb_load *load, const struct rb_conf_entry
     RB_CONF_EACH (e, entry->value) {
         /* nats-server passes over other keys here, so files in use have some. */
         if (!rb_load_option(load, e, resolver_options, &block) && !e->is_variable) {
-            rb_load_warning(load, e, "unknown field \"%.*s\" of the resolver has no effect",
-                            RB_KEY(e));
+            rb_load_warning(load, e, "unknown field \"%.*s\" of the resolver has no effect%s",
+                            RB_KEY(e), rb_load_suggest(load, e, resolver_options, ""));
         }
     }
     bool cache = strcasecmp(block.type, "cache") == 0;

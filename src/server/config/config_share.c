@@ -168,7 +168,7 @@ static void read_latency(struct rb_load *load, const struct rb_conf_entry *entry
             } else if (rb_load_is_key(e, "sampling")) {
                 read_sampling(load, e, export);
             } else {
-                rb_load_unknown(load, e);
+                rb_load_unknown(load, e, NULL, "subject sampling");
             }
         }
     } else {
@@ -219,7 +219,9 @@ static void read_export_field(struct rb_load *load, const struct rb_conf_entry *
     } else if (rb_load_is_key(e, "account_token_position")) {
         read_token_position(load, e, export);
     } else if (!response && !threshold && !rb_load_is_key(e, "latency allow_trace")) {
-        rb_load_unknown(load, e);
+        rb_load_unknown(load, e, NULL,
+                        "stream service accounts account_token_position "
+                        "response_type response_threshold latency allow_trace");
     } else if (!export->service) {
         rb_load_error(load, e, "Detected %s directive on non-service",
                       rb_load_is_key(e, "latency")       ? "latency"
@@ -344,7 +346,7 @@ static bool read_source(struct rb_load *load, const struct rb_conf_entry *entry,
         } else if (rb_load_is_key(e, "subject")) {
             (void)rb_load_slice(load, e, &import->subject);
         } else {
-            rb_load_unknown(load, e);
+            rb_load_unknown(load, e, NULL, "account subject");
         }
     }
     if (account.len == 0 || import->subject.len == 0) {
@@ -383,7 +385,7 @@ static void read_import_field(struct rb_load *load, const struct rb_conf_entry *
         }
         (void)rb_load_bool(load, e, &import->allow_trace);
     } else {
-        rb_load_unknown(load, e);
+        rb_load_unknown(load, e, NULL, "stream service to prefix share allow_trace");
         return;
     }
     if (import->to.len > 0 && import->prefix.len > 0) {

@@ -248,9 +248,9 @@ static bool read_pair(struct rb_load *load, const struct rb_conf_entry *entry,
         bool is_cert = rb_load_is_key(e, "cert_file");
         if (!is_cert && !rb_load_is_key(e, "key_file")) {
             if (!e->is_variable) {
-                return rb_load_error(load, e,
-                                     "error parsing certificates config: unknown field \"%.*s\"",
-                                     RB_KEY(e));
+                return rb_load_error(
+                    load, e, "error parsing certificates config: unknown field \"%.*s\"%s",
+                    RB_KEY(e), rb_load_suggest(load, e, NULL, "cert_file key_file"));
             }
         } else if (!rb_load_slice(load, e, &text)) {
             return false;
@@ -453,7 +453,8 @@ void rb_load_tls(struct rb_load *load, const struct rb_conf_entry *entry,
     }
     RB_CONF_EACH (e, entry->value) {
         if (!is_tls_key(e) && !e->is_variable) {
-            rb_load_error(load, e, "error parsing tls config, unknown field \"%.*s\"", RB_KEY(e));
+            rb_load_error(load, e, "error parsing tls config, unknown field \"%.*s\"%s", RB_KEY(e),
+                          rb_load_suggest(load, e, tls_options, ""));
         }
     }
     if (load->errors.count > errors) {

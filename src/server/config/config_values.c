@@ -121,12 +121,28 @@ void rb_load_tuning(struct rb_load *load, const struct rb_conf_entry *entry)
     rb_load_no_effect(load, entry, "it only tunes nats-server");
 }
 
-void rb_load_unknown(struct rb_load *load, const struct rb_conf_entry *entry)
+const char *rb_load_suggest(struct rb_load *load, const struct rb_conf_entry *entry,
+                            const struct rb_option *options, const char *names)
+{
+    struct rb_suggestion suggestion = { .given = entry->key };
+    if (load->errors.left_out + load->warnings.left_out > 0) {
+        return ""; /* a file may have a million unknown keys */
+    }
+    rb_suggestion_offer(&suggestion, names);
+    for (; options != NULL && options->names != NULL; options++) {
+        rb_suggestion_offer(&suggestion, options->names);
+    }
+    return rb_suggestion_text(&suggestion, "", load->suggestion);
+}
+
+void rb_load_unknown(struct rb_load *load, const struct rb_conf_entry *entry,
+                     const struct rb_option *options, const char *names)
 {
     if (!entry->is_variable) {
         uint8_t shown[128];
         size_t len = rb_format_quoted(shown, sizeof(shown), entry->key);
-        rb_load_error(load, entry, "unknown field \"%.*s\"", (int)len, (const char *)shown);
+        rb_load_error(load, entry, "unknown field \"%.*s\"%s", (int)len, (const char *)shown,
+                      rb_load_suggest(load, entry, options, names));
     }
 }
 
@@ -367,7 +383,8 @@ bool rb_load_duration(struct rb_load *load, const struct rb_conf_entry *entry, u
         }
     } else {
         rb_load_warning(load, entry,
-                        "invalid use of field \"%.*s\": %.*s should be converted to a duration",
+                        "invalid use of field \"%.*s\": %.*s should be converted to a duration"
+                        "; put it in quotes with its unit, as in \"2m\"",
                         RB_KEY(entry), RB_KEY(entry));
         if (!rb_load_int(load, entry, &seconds)) {
             return false;
@@ -568,7 +585,8 @@ bool rb_load_storage(struct rb_load *load, const struct rb_conf_entry *entry, co
     }
     const char *wrong = read_suffixed(value->text, ret_bytes, problem);
     if (wrong != NULL) {
-        rb_load_error(load, entry, "%s %s", name, wrong);
+        rb_load_error(load, entry, "%s %s%s", name, wrong,
+                      wrong == problem ? "; write a size as in 10GB, without quotes" : "");
     }
     return wrong == NULL;
 }

@@ -56,7 +56,7 @@ void rb_load_listener_login(struct rb_load *load, const struct rb_conf_entry *en
         if (rb_load_is_key(e, "timeout")) {
             (void)rb_load_timeout(load, e, what, true, &login->timeout_ns);
         } else if (!rb_load_option(load, e, options, login)) {
-            rb_load_unknown(load, e);
+            rb_load_unknown(load, e, options, "timeout");
         }
     }
     if ((login->user.len > 0 || login->pass.len > 0) && login->token.len > 0) {

@@ -197,7 +197,8 @@ void rb_load_fields(struct rb_load *load, const struct rb_conf_value *map,
 {
     RB_CONF_EACH (e, map) {
         if (!rb_load_option(load, e, options, base) && !e->is_variable) {
-            rb_load_error(load, e, "Unknown field \"%.*s\" %s", RB_KEY(e), words);
+            rb_load_error(load, e, "Unknown field \"%.*s\" %s%s", RB_KEY(e), words,
+                          rb_load_suggest(load, e, options, ""));
         }
     }
 }
@@ -207,7 +208,7 @@ void rb_load_options(struct rb_load *load, const struct rb_conf_value *map,
 {
     RB_CONF_EACH (entry, map) {
         if (!rb_load_option(load, entry, options, base)) {
-            rb_load_unknown(load, entry);
+            rb_load_unknown(load, entry, options, "");
         }
     }
 }

@@ -155,6 +155,7 @@ static const struct rb_conf_value *parse_map(struct rb_conf_parser *p,
         return NULL;
     }
     struct rb_conf_scope scope = { outer, map };
+    const uint32_t first_line = p->line;
     rb_conf_advance(p);
     for (;;) {
         rb_conf_skip_spaces_and_comments(p);
@@ -162,7 +163,8 @@ static const struct rb_conf_value *parse_map(struct rb_conf_parser *p,
             break;
         }
         if (rb_conf_peek(p) == RB_CONF_AT_END) {
-            rb_conf_fail_parse(p, "Unexpected EOF processing map.");
+            rb_conf_fail_parse(p, "Unexpected EOF processing map. The { of line %u has no }.",
+                               first_line);
             return NULL;
         }
         if (!parse_pair_or_include(p, true, &scope)) {

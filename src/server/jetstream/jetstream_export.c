@@ -334,6 +334,18 @@ static int read_store(const struct rb_config *config, const char *directory,
     return reading->finding_count > 0;
 }
 
+static bool can_read(const char *directory, char error[RB_JETSTREAM_ERROR_MAX])
+{
+    DIR *const opened = opendir(directory);
+    if (opened == NULL) {
+        (void)snprintf(error, RB_JETSTREAM_ERROR_MAX, "cannot read the store \"%.300s\": %s",
+                       directory, strerror(errno));
+        return false;
+    }
+    (void)closedir(opened);
+    return true;
+}
+
 int rb_jetstream_check_store(const struct rb_config *config, const char *directory, FILE *out,
                              char error[RB_JETSTREAM_ERROR_MAX])
 {
@@ -341,7 +353,13 @@ int rb_jetstream_check_store(const struct rb_config *config, const char *directo
     char store[PATH_MAX];
     bool foreign;
     const bool own = rb_inspection_find(directory, store, &foreign);
+    if (!can_read(store, error)) {
+        return 1;
+    }
     const int code = own ? read_store(config, store, &reading, error) : 0;
+    if (code == 0 && !foreign && own) {
+        (void)fputs("No damage found\n", out);
+    }
     return code == 0 && (foreign || !own)
                ? rb_jetstream_check_foreign(config, directory, out, error)
                : code;

@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <ftw.h>
 #include <limits.h>
 #include <stdarg.h>
@@ -42,11 +43,33 @@ __attribute__((format(printf, 3, 4))) static enum rb_err refuse(char *error, enu
 
 /* Directories */
 
+/* mkdir() of the first `len` bytes of `path` was denied. True, with `error`: the user may not even enter the directory
+ * above, so that the store may well exist. */
+static bool refuse_access(const char *path, size_t len, char *error)
+{
+    char above[PATH_MAX];
+    struct stat found;
+    (void)snprintf(above, sizeof(above), "%.*s", (int)len, path);
+    const char *const name = dirname(above);
+    const bool closed = stat(name, &found) == 0 && faccessat(AT_FDCWD, name, X_OK, AT_EACCESS) != 0;
+    if (closed) {
+        (void)refuse(error, RB_ERR_IO,
+                     "cannot enter \"%.300s\": permission denied; it belongs to uid %u, and this "
+                     "server runs as uid %u",
+                     name, (unsigned)found.st_uid, (unsigned)geteuid());
+    }
+    errno = EACCES;
+    return closed;
+}
+
 static enum rb_err make_directories(const char *path, char *error)
 {
     struct stat found;
     size_t len;
     if (!rb_folders_make(path, DIRECTORY_MODE, &len)) {
+        if (errno == EACCES && refuse_access(path, len, error)) {
+            return RB_ERR_IO;
+        }
         return refuse(error, RB_ERR_IO, "could not create storage directory - mkdir %.*s: %s",
                       (int)len, path, strerror(errno));
     }

@@ -556,6 +556,8 @@ static void say_where(struct rb_monitor *monitor)
                    both);
     }
     rb_log_inf(monitor->options.log, "Starting %s monitor on 127.0.0.1:%u", scheme, monitor->port);
+    rb_log_inf(monitor->options.log, "The dashboard is at %s://127.0.0.1:%u%s/dashboard", scheme,
+               monitor->port, monitor->base);
 }
 
 /* The thread */

@@ -136,8 +136,10 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
         return false;
     }
     case RB_ARGS_BAD_FLAG:
+        /* The error follows the usage, so that it stays on the screen. */
+        (void)fputs(output + strlen(output) + 1, stdout);
+        (void)fflush(stdout);
         print_lines(RB_LOG_ERR, output);
-        (void)fputs(output + strlen(output) + 1, stdout); /* the usage */
         return false;
     }
     return false;

@@ -314,6 +314,8 @@ static enum rb_err start_monitor(struct rb_running *running, const struct rb_con
     struct rb_tls_context *tls;
     bool secure = config->https_port != 0;
     if (config->http_port == 0 && !secure) {
+        rb_log_inf(running->log, "The dashboard is off: http_port 8222 (-m 8222) opens it at "
+                                 "http://127.0.0.1:8222/dashboard");
         return RB_OK;
     }
     struct rb_monitor_options options = { .log = running->log,
@@ -453,7 +455,9 @@ enum rb_err rb_running_start(const struct rb_start_options *options,
     running->options = *options;
     running->log = options->log;
     (void)snprintf(running->program, sizeof(running->program), "%s", options->program);
-    rb_log_inf(running->log, "Starting nats-server");
+    /* Installed under nats-server's name, it keeps the line that scripts look for. */
+    rb_log_inf(running->log, "Starting %s",
+               strcmp(options->program, "nats-server") == 0 ? "nats-server" : "ringbus");
     rb_log_inf(running->log, "  Version:  " RB_NATS_VERSION " (ringbus " RB_VERSION ")");
     enum rb_err err = write_pid(options->config, error);
     if (err == RB_OK) {

@@ -21,6 +21,8 @@ PARSE_PLACE = re.compile(r" \(t\.conf:\d+:\d+\)$")
 KINDS = {"true or false": "bool", "a whole number": "int64", "a fraction": "float64", "a date": "time.Time", "a text": "string",
          "a list": "[]interface {}", "a block": "map[string]interface {}"}
 WRONG_KIND = re.compile(r'"[^"]*" takes (%s), not (%s)(; [a-z ]+ quotes)?$' % (("|".join(KINDS),) * 2))
+# What ringbus adds to nats-server's words.
+HINT = re.compile(r'; did you mean "\w+"\?$|; put it in quotes with its unit, .*|; write a size as in .*| The { of line \d+ has no }\.')
 ORACLE_TRIES = 20
 DIGEST = re.compile(r"is valid \((sha256:[0-9a-f]{64})\)")
 
@@ -49,7 +51,7 @@ def as_go_says(line):
 def same_lines(ours, theirs):
     if len(ours) != len(theirs):
         return False
-    left = [as_go_says(PARSE_PLACE.sub("", line)) for line in ours]
+    left = [as_go_says(HINT.sub("", PARSE_PLACE.sub("", line))) for line in ours]
     for line in theirs:
         match = [mine for mine in left if mine == line or
                  (not PLACE.match(line) and PLACE.sub("", mine) == line)]
@@ -118,3 +120,28 @@ def test_file(text, binary, oracle, with_certificate, answers):
     assert differs or key_of(text) in answers, "nothing is recorded for it"
     problem = compare(text, ours, answers.get(key_of(text)))
     assert problem is None, "%r\n%s" % (text, problem)
+
+
+@pytest.mark.parametrize("text, said", [
+    ("max_paylod: 1", 'unknown field "max_paylod"; did you mean "max_payload"?'),
+    ("PROT: 1", 'did you mean "port"?'),
+    ("jetstream { stroe_dir: x }", 'did you mean "store_dir"?'),
+    ("tls { certfile: x }", 'did you mean "cert_file"?'),
+    ("accounts { A { users: [{ user: a, pasword: b }] } }", 'did you mean "password"?'),
+    ("accounts { A { exports: [{ stream: a, acounts: [] }] } }", 'did you mean "accounts"?'),
+    ("leafnodes { authorization { timout: 1 } }", 'did you mean "timeout"?'),
+    ("ocsp { mod: always }", 'did you mean "mode"?'),
+    ("elephant: 1", 'unknown field "elephant"\n'),
+    ("x" * 5000 + ": 1", "unknown field"),
+    ('jetstream { max_file: "10GB" }', "write a size as in 10GB, without quotes"),
+    ("ping_interval: 2m", 'put it in quotes with its unit, as in "2m"'),
+    ("port: 1\naccounts {\n A {\n }\n\n", "The { of line 2 has no }."),
+], ids=lambda value: value[:20])
+def test_hints(binary, tmp_path, text, said):
+    (tmp_path / "t.conf").write_text(text)
+    assert said in servers.try_config(binary, "t.conf", tmp_path)[1]
+
+
+def test_unknown_flag(binary):
+    done = subprocess.run([binary, "--stor_dir", "x"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+    assert done.stdout.endswith('flag provided but not defined: -stor_dir; did you mean "--store_dir"?\n'), "the error does not follow the usage"

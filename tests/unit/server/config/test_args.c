@@ -414,7 +414,7 @@ TEST(warnings_pass_but_not_in_check_mode)
     snprintf(
         wanted, sizeof(wanted),
         "%s:1:0: invalid use of field \"ping_interval\": ping_interval should be converted to a "
-        "duration\n",
+        "duration; put it in quotes with its unit, as in \"2m\"\n",
         path);
     assert_string_equal(output, wanted);
     assert_int_equal(parse_with_file("ringbus", "-t"), RB_ARGS_EXIT_FAIL);

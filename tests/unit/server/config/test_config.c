@@ -152,15 +152,16 @@ TEST(bare_seconds_warn)
     rb_config_defaults(&config);
     assert_int_equal(rb_config_load_text(&config, "t.conf", RB_S("\n write_deadline: 5"), error),
                      RB_OK);
-    assert_string_equal(error,
-                        "t.conf:2:2: invalid use of field \"write_deadline\": write_deadline "
-                        "should be converted to a duration");
+    assert_string_equal(
+        error, "t.conf:2:2: invalid use of field \"write_deadline\": write_deadline "
+               "should be converted to a duration; put it in quotes with its unit, as in \"2m\"");
     assert_int_equal(config.write_deadline_ns, 5 * SECOND_NS);
     rb_config_deinit(&config);
     /* warnings come before errors */
     expect_error("foo: 1\nping_interval: true",
                  "t.conf:2:1: invalid use of field \"ping_interval\": ping_interval should be "
-                 "converted to a duration\nt.conf:1:0: unknown field \"foo\"\n"
+                 "converted to a duration; put it in quotes with its unit, as in "
+                 "\"2m\"\nt.conf:1:0: unknown field \"foo\"\n"
                  "t.conf:2:1: \"ping_interval\" takes a whole number, not true or false");
 }
 

@@ -324,7 +324,7 @@ TEST(log_and_facts)
     options.log = see;
     options.log_ctx = seen;
     struct rb_server *server = start_with(&options);
-    assert_true(was_seen(seen, "3 Starting nats-server\n"));
+    assert_true(was_seen(seen, "3 Starting ringbus\n"));
     assert_true(was_seen(seen, "3 Server is ready\n"));
     assert_true(was_seen(seen, "2 log of the configuration not opened"));
     assert_true(was_seen(seen, "2 config:2:1: invalid use of field \"ping_interval\""));
