@@ -568,7 +568,7 @@ while [ $round -lt "$rounds" ]; do
     round=$((round + 1))
     for scenario in $scenarios; do
         case $scenario in
-        hub_all|*js_space_*) [ $round -eq 1 ] || continue ;;
+        hub_all|*js_space_*|cluster_js_failover) [ $round -eq 1 ] || continue ;;
         esac
         echo "round $round of $rounds: $scenario" >&2
         case $scenario in
