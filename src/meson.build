@@ -4,7 +4,8 @@
 # No publish or delivery passes these rooms. Where the others have -O2, they have -O1, which compiles in 0.7 of the time.
 cold_rooms = ['auth', 'jwt', 'storage-bucket', 'cluster-members', 'js-snapshot', 'js-meta', 'js-request', 'js-backup', 'js-natsstore',
               'js-takeover', 'js-control', 'server-text', 'server-http', 'server-grammar', 'server-config', 'server-collect',
-              'server-ocsp', 'server-node', 'server-monitor', 'server-resolver', 'server-system', 'server-process']
+              'server-ocsp', 'server-node', 'server-monitor', 'server-resolver', 'server-system', 'server-diagnose',
+              'server-process']
 
 all_objects = []
 foreach folder, library : libraries

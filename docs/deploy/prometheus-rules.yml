@@ -39,7 +39,7 @@ groups:
       - alert: RingbusServerOffline
         expr: max by (job, severity, about) (ringbus_finding{kind="server_offline"})
         for: 2m
-        annotations: {summary: "server {{ $labels.about }} is away"}
+        annotations: {summary: "server {{ $labels.about }} is down"}
       - alert: RingbusStreamOffline
         expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="stream_offline"})
         for: 1m
@@ -113,6 +113,10 @@ groups:
         expr: max by (job, severity, account, stream_name, consumer_name) (ringbus_finding{kind="consumer_stuck"})
         for: 5m
         annotations: {summary: "consumer {{ $labels.consumer_name }} of stream {{ $labels.stream_name }} of {{ $labels.account }} stands still"}
+      - alert: RingbusConsumerFallingBehind
+        expr: max by (job, severity, account, stream_name, consumer_name) (ringbus_finding{kind="consumer_falling_behind"})
+        for: 10m
+        annotations: {summary: "consumer {{ $labels.consumer_name }} of stream {{ $labels.stream_name }} of {{ $labels.account }} falls ever further behind"}
       - alert: RingbusVersionHeldBack
         expr: max by (job, severity, about) (ringbus_finding{kind="version_held_back"})
         for: 1h

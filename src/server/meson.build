@@ -1,7 +1,7 @@
 # The dashboard's page as bytes.
 dashboard_html = custom_target('dashboard_html',
   input: ['monitor/page/embed.py', 'monitor/page/page.html'], output: 'dashboard_html.c',
-  depend_files: files('monitor/page/cluster.js', 'monitor/page/findings.js', 'monitor/page/main.js', 'monitor/page/servers.js',
+  depend_files: files('monitor/page/accounts.js', 'monitor/page/charts.js', 'monitor/page/cluster.js', 'monitor/page/findings.js', 'monitor/page/main.js', 'monitor/page/servers.js',
     'monitor/page/style.css', 'monitor/page/views.js', 'monitor/page/widgets.js'),
   command: [find_program('python3'), '@INPUT0@', '@INPUT1@', '@OUTPUT@', 'rb_dashboard_html'])
 
@@ -26,8 +26,8 @@ libraries += {'src/server': {
     'jetstream': ['jetstream.c', 'jetstream_bucket.c', 'jetstream_cluster.c', 'jetstream_export.c', 'jetstream_export_bucket.c', 'jetstream_homes.c', 'jetstream_inspect.c',
       'jetstream_keys.c', 'jetstream_store.c', 'jetstream_takeover.c', 'jetstream_volume.c'],
     'shard': ['balance.c', 'closed.c', 'conn_moves.c', 'mailbox.c', 'plan.c', 'records.c', 'shard.c', 'trim.c'],
-    'collect': ['collect.c', 'collect_gateways.c', 'collect_js.c', 'collect_routes.c', 'report.c'],
-    'monitor': ['count_subs.c', 'dashboard.c', 'dashboard_conns.c', 'dashboard_js.c', 'dashboard_streams.c', 'docs.c',
+    'collect': ['collect.c', 'collect_gateways.c', 'collect_js.c', 'collect_routes.c', 'report.c', 'trends.c'],
+    'monitor': ['count_subs.c', 'dashboard.c', 'dashboard_accounts.c', 'dashboard_conns.c', 'dashboard_js.c', 'dashboard_streams.c', 'docs.c',
       'docs_accounts.c', 'docs_connz.c', 'docs_health.c', 'docs_js.c', 'docs_links.c', 'docs_options.c', 'docs_process.c',
       'docs_subs.c', 'docs_varz.c', 'findings.c', 'findings_js.c', 'history.c', 'http_host.c', 'http_server.c', 'metrics_findings.c',
       'metrics_balance.c', 'metrics_bucket.c', 'metrics_js.c', 'metrics_links.c', 'metrics_replicas.c', 'metrics_routes.c', 'metrics_text.c',
@@ -36,6 +36,7 @@ libraries += {'src/server': {
       'writer.c'],
     'system': ['ask_peers.c', 'claims.c', 'events.c', 'events_docs.c', 'events_services.c', 'far_conns.c', 'filter.c', 'services.c',
       'services_answer.c', 'subscribers.c'],
+    'diagnose': ['answer.c', 'bug_report.c', 'diagnose.c', 'finding_log.c', 'inspector.c', 'print.c'],
     'process': ['embed_config.c', 'files.c', 'logfile.c', 'logout.c', 'ringbus.c', 'sdnotify.c', 'signal_target.c', 'start.c',
       'switches.c', 'syslog.c', 'watchdog.c'],
   },

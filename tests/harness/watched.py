@@ -15,7 +15,7 @@ CONFIG = """
 jetstream { store_dir: "STORE/%d", max_mem: 64M, max_file: 1G }
 accounts {
   $SYS { users: [{user: admin, password: pw}] }
-  '%s' { jetstream: enabled, users: [{user: '%s', password: a}] }
+  '%s' { jetstream: %s, users: [{user: '%s', password: a}] }
 }
 """
 
@@ -40,8 +40,8 @@ PLAIN = Names()
 class Watched:
     """`nodes` are the servers, `js` is a client on the first one."""
 
-    def __init__(self, binaries, names=PLAIN):
-        texts = [CONFIG % (at, names.account, names.user) for at in range(len(binaries))]
+    def __init__(self, binaries, names=PLAIN, limits="enabled"):
+        texts = [CONFIG % (at, names.account, limits, names.user) for at in range(len(binaries))]
         self.cluster = Cluster(binaries, texts, "" if len(binaries) > 1 else None, names=names.servers, shards=2)
         self.names, self.nodes = names, self.cluster.nodes
 

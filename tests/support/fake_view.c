@@ -382,6 +382,7 @@ static void fill_streams(const struct fake_view *fake, struct rb_report *report,
 {
     struct rb_report_stream *streams = rb_report_take(report, 2 * sizeof(*streams));
     streams[0] = (struct rb_report_stream){ .name = RB_S("ORDERS"),
+                                            .served = true,
                                             .created_ns = FAKE_NOW_NS - 9 * S,
                                             .messages = 3,
                                             .bytes = 76,
@@ -395,7 +396,7 @@ static void fill_streams(const struct fake_view *fake, struct rb_report *report,
     streams[0].from[0] =
         (struct rb_report_origin){ .name = RB_S("SPARE"), .lag = 4, .active_ns = -1 };
     streams[0].from_count = 1;
-    streams[1] = (struct rb_report_stream){ .name = RB_S("SPARE") };
+    streams[1] = (struct rb_report_stream){ .name = RB_S("SPARE"), .served = true };
     for (uint32_t i = 0; i < 2; i++) {
         streams[i].leads = true;
         streams[i].leader = RB_S("fake <1>");

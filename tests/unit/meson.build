@@ -49,7 +49,7 @@ unit_files = {
   'server/shard': ['apart', 'conn_moves', 'costs', 'mailbox', 'plan', 'together'],
   'server/jetstream': ['jetstream'],
   'server/node': ['advertise', 'driver', 'node', 'node_moves', 'route_tls'],
-  'server/monitor': ['docs', 'docs_options', 'history', 'http_server', 'metrics_text', 'monitor', 'probe'],
+  'server/monitor': ['docs', 'docs_options', 'history', 'http_server', 'metrics_text', 'monitor', 'probe', 'trends'],
   'server/system': ['filter', 'system'],
   'server/process': ['embed', 'embed_config', 'embed_options', 'embed_pipes', 'files', 'logfile', 'sdnotify', 'signal_target',
     'switches', 'watchdog'],

@@ -251,46 +251,73 @@ bool rb_discovery_founders(struct rb_members *members, void (*visit)(void *ctx, 
     return complete;
 }
 
-/* Appends one finding, if it fits. `addr` NULL: it is about the whole route. */
-static void say(char *out, size_t cap, const struct target *target, const struct rb_addr *addr,
-                const char *why)
+/* `addr` NULL: it is about the whole route. */
+static void give_missing(const struct rb_members *members, const struct target *target,
+                         const struct target_addr *addr, const char *why, rb_missing_visit *visit,
+                         void *ctx)
 {
-    char place[RB_ENDPOINT_TEXT_MAX];
+    const struct target_addr *const known =
+        addr == NULL && target->count == 1 ? target->addrs : addr;
+    struct rb_missing_route missing = { .server = "" };
     struct rb_endpoint at = rb_endpoint_of(target->host, target->port);
-    at.addr = addr == NULL ? at.addr : *addr;
-    size_t len = strlen(out);
-    int more = snprintf(out + len, cap - len, "%sroute %s: %s", len > 0 ? "; " : "",
-                        rb_endpoint_format(&at, place), why);
-    if (len > 0 && (size_t)more >= cap - len) {
-        out[len] = '\0';
+    at.addr = addr == NULL ? at.addr : addr->addr;
+    (void)rb_endpoint_format(&at, missing.place);
+    (void)snprintf(missing.why, sizeof(missing.why), "%s", why);
+    if (known != NULL && !is_self(members, &known->end) && !is_shared(members, known)) {
+        memcpy(missing.server, known->end.name, sizeof(missing.server));
     }
+    visit(ctx, &missing);
 }
 
-void rb_discovery_missing(struct rb_members *members, char *out, size_t cap)
+void rb_discovery_each_missing(struct rb_members *members, rb_missing_visit *visit, void *ctx)
 {
-    out[0] = '\0';
     pthread_mutex_lock(&members->lock);
     for (uint32_t i = 0; i < members->target_count; i++) {
         const struct target *target = &members->targets[i];
         struct discovery_result verdict = assess(members, target);
-        size_t len = strlen(out);
+        bool given = false;
         if (target->why[0] != '\0') {
-            say(out, cap, target, NULL, target->why);
+            give_missing(members, target, NULL, target->why, visit, ctx);
             continue;
         }
         for (uint32_t k = 0; k < target->count; k++) {
             const struct target_addr *addr = &target->addrs[k];
             bool spare = addr->end.id[0] == '\0' && (verdict.complete || verdict.alone);
             if (addr->why[0] != '\0' && !spare) {
-                say(out, cap, target, &addr->addr, addr->why);
+                give_missing(members, target, addr, addr->why, visit, ctx);
+                given = true;
             }
         }
-        if (!verdict.complete && out[len] == '\0') {
-            say(out, cap, target, NULL,
-                verdict.alone       ? "it has led to no other server than this one"
-                : target->count > 0 ? "it is being dialled"
-                                    : "the name is being looked up");
+        if (!verdict.complete && !given) {
+            give_missing(members, target, NULL,
+                         verdict.alone       ? "it has led to no other server than this one"
+                         : target->count > 0 ? "it is being dialled"
+                                             : "the name is being looked up",
+                         visit, ctx);
         }
     }
     pthread_mutex_unlock(&members->lock);
+}
+
+struct missing_text {
+    char *out;
+    size_t cap;
+};
+
+/* Appends one route, if it fits. */
+static void say_missing(void *ctx, const struct rb_missing_route *missing)
+{
+    const struct missing_text *const text = ctx;
+    const size_t len = strlen(text->out);
+    const int more = snprintf(text->out + len, text->cap - len, "%sroute %s: %s",
+                              len > 0 ? "; " : "", missing->place, missing->why);
+    if (len > 0 && (size_t)more >= text->cap - len) {
+        text->out[len] = '\0';
+    }
+}
+
+void rb_discovery_missing(struct rb_members *members, char *out, size_t cap)
+{
+    out[0] = '\0';
+    rb_discovery_each_missing(members, say_missing, &(struct missing_text){ out, cap });
 }

@@ -41,3 +41,12 @@ bool rb_discovery_founders(struct rb_members *members, void (*visit)(void *ctx, 
                            void *ctx);
 /** Writes which routes are missing and why, as far as that fits; "": none. Without passwords. */
 void rb_discovery_missing(struct rb_members *members, char *out, size_t cap);
+
+/** An address of a configured route that has no connection. */
+struct rb_missing_route {
+    char server[RB_MEMBER_TEXT_MAX]; /* to which it has led last; empty: none, or several */
+    char place[RB_ENDPOINT_TEXT_MAX], why[RB_WHY_MAX];
+};
+typedef void rb_missing_visit(void *ctx, const struct rb_missing_route *missing);
+/** The same routes, one by one. `visit` runs under the lock of `members`. */
+void rb_discovery_each_missing(struct rb_members *members, rb_missing_visit *visit, void *ctx);

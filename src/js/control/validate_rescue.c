@@ -155,7 +155,7 @@ static bool refuse_absent(struct rb_js_validation *v, uint64_t node)
     struct rb_slice name =
         server != NULL ? rb_slice_text(server->name) : rb_slice_of(&node, sizeof(node));
     rb_js_error_format(&v->error, RB_JS_E_RESCUE,
-                       "server \"%.*s\" is away, and may have newer messages: start it, or remove "
+                       "server \"%.*s\" is down, and may have newer messages: start it, or remove "
                        "it from the cluster",
                        RB_S_ARG(name));
     return false;
@@ -228,7 +228,7 @@ static const char *reason_of(const struct rescue_inquiry *inquiry, const struct 
         return NULL;
     }
     if (v->doc.leaving.count == 1 && dismissed_of(inquiry, best).len > 0) {
-        return "the other one of two replicas is away, and is to leave";
+        return "the other one of two replicas is down, and is to leave";
     }
     if (!is_accounted_for(v->request->js, &v->servers, &v->doc.leaving)) {
         return NULL;

@@ -139,12 +139,17 @@ struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, s
     return rb_slice_text(why_now(consumer));
 }
 
+/* The sessions of MQTT clients that are disconnected keep their messages by design. */
+static bool rests(const struct rb_js_consumer *consumer)
+{
+    return consumer->leader->paused || consumer->stream->traits.mqtt;
+}
+
 static uint64_t still_ns(const struct rb_js_consumer *consumer)
 {
     const struct rb_js_consumer_leader *leader = consumer->leader;
     const struct rb_js *js = rb_js_consumer_js(consumer);
-    /* The sessions of MQTT clients that are away keep their messages by design. */
-    if (leader->paused || leader->resume_ns > js->now_ns || consumer->stream->traits.mqtt) {
+    if (rests(consumer) || leader->resume_ns > js->now_ns) {
         return 0;
     }
     uint64_t moved_ns =
@@ -163,6 +168,7 @@ struct rb_js_consumer_health rb_js_consumer_health(const struct rb_js_consumer *
         rb_js_unacked_find(&consumer->applied.unacked, consumer->leader->repeated_seq);
     const bool repeats = worst != NULL && worst->count > 2; /* a reset begins the counts anew */
     return (struct rb_js_consumer_health){ .still_ns = still_ns(consumer),
+                                           .rests = rests(consumer),
                                            .redelivery_count = consumer->leader->redelivery_count,
                                            .repeated_count = consumer->applied.unacked.again,
                                            .worst_seq = repeats ? worst->seq : 0,

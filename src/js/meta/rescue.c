@@ -122,7 +122,7 @@ static void name_lacking(const struct rb_js_meta *meta, uint64_t node, struct rb
     } else {
         rb_out_printf(out, ", peer %.8s", (const char *)&node);
     }
-    rb_out_put(out, facts_of(meta, node) == NULL ? RB_S(" is away") : RB_S(" has lost its store"));
+    rb_out_put(out, facts_of(meta, node) == NULL ? RB_S(" is down") : RB_S(" has lost its store"));
 }
 
 /* True if another server says that it leads; it adds many new servers one by one. */
@@ -232,7 +232,7 @@ static void found(struct rb_js_meta *meta, const struct rb_js_stream *stream)
     js->env->entropy(js->env->ctx, &step, sizeof(step));
     rb_log_wrn(
         js->text_log,
-        "JetStream cluster: rescued with the records of this server; %u servers that are away "
+        "JetStream cluster: rescued with the records of this server; %u servers that are down "
         "are removed",
         rescue->lost_count);
     join(meta, (meta->identity.cluster + 1 + step % STEP_MAX) | RB_JS_META_BIT, &self);

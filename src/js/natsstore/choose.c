@@ -317,7 +317,7 @@ json_t *rb_natsstore_choose(struct rb_natsstore *store, const json_t *manifests,
     RB_NATSSTORE_EACH (key, stream, json_object_get(store->manifest, "streams")) {
         if (json_object_get(streams, key) == NULL && rb_natsstore_flag(stream, "files")) {
             rb_natsstore_say_obsolete(store, rb_natsstore_about(stream),
-                                      "the cluster deleted it while this server was away");
+                                      "the cluster deleted it while this server was down");
         }
     }
     return chosen;

@@ -64,6 +64,8 @@ const struct rb_js_source_config *rb_js_source_watch(const struct rb_js_stream *
 /** Of a stream that leads: says why the n-th source, or the mirror, copies nothing; empty: it works. */
 struct rb_slice rb_js_source_why(const struct rb_js_stream *stream, uint32_t n, char *out,
                                  size_t cap);
+/** False if the origin has answered that it does not exist, or this stream refuses its messages. */
+bool rb_js_source_may_be_cut_off(const struct rb_js_stream *stream, uint32_t n);
 /** Writes the n-th source, or the mirror, as in stream info: {..}. */
 void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, uint32_t n);
 

@@ -423,6 +423,12 @@ struct rb_slice rb_js_source_why(const struct rb_js_stream *stream, uint32_t n, 
     return rb_slice_text(out);
 }
 
+bool rb_js_source_may_be_cut_off(const struct rb_js_stream *stream, uint32_t n)
+{
+    const struct rb_js_source *const source = find(stream, rb_js_nth_source(stream->config, n));
+    return source != NULL && !source->blocked && source->error.code != RB_JS_E_NO_STREAM;
+}
+
 void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, uint32_t n)
 {
     const struct rb_js_source_config *config = rb_js_nth_source(stream->config, n);

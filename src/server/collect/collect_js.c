@@ -8,6 +8,7 @@
 #include "js/request/documents.h"
 #include "js/source/source.h"
 #include "js/replica/replica.h"
+#include "js/stream/tiers.h"
 #include "server/jetstream/jetstream.h"
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
@@ -105,6 +106,7 @@ static void copy_origins(struct rb_report *report, const struct rb_js_stream *st
         if (to->leads) {
             char why[64];
             from->why = rb_report_text(report, rb_js_source_why(stream, i, why, sizeof(why)));
+            from->unreachable = rb_js_source_may_be_cut_off(stream, i);
         }
         if (config->external != NULL) {
             from->api = rb_report_text(report, config->external->api);
@@ -210,6 +212,7 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
     if (stream->phase != RB_JS_STREAM_SERVING) {
         return;
     }
+    to->served = true;
     const uint64_t missing = rb_msgstore_missing(stream->store);
     if (missing > 0 && to->why.len == 0) {
         char text[64];
@@ -244,6 +247,27 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
     }
 }
 
+static void copy_quotas(struct rb_report *report, const struct rb_js_account *account,
+                        struct rb_report_js_account *to)
+{
+    const uint32_t count = account->tiers != NULL ? RB_JS_TIERS
+                           : account->limits.max_memory >= 0 || account->limits.max_storage >= 0
+                               ? 1
+                               : 0;
+    to->quotas = count == 0 ? NULL : rb_report_take(report, count * sizeof(*to->quotas));
+    for (uint32_t replicas = 1; to->quotas != NULL && replicas <= count; replicas++) {
+        if (rb_js_has_limits(account, replicas)) {
+            to->quotas[to->quota_count++] = (struct rb_report_quota){
+                .replicas = account->tiers != NULL ? replicas : 0,
+                .bytes = { rb_js_bytes_used(account, replicas, false),
+                           rb_js_bytes_used(account, replicas, true) },
+                .max_bytes = { rb_js_bytes_limit(account, replicas, false),
+                               rb_js_bytes_limit(account, replicas, true) },
+            };
+        }
+    }
+}
+
 static void copy_js_account(struct rb_report *report, struct rb_js_account *account)
 {
     struct rb_report_js_account *to = rb_report_add_js_account(report);
@@ -260,6 +284,7 @@ static void copy_js_account(struct rb_report *report, struct rb_js_account *acco
         .api_total = account->ledger->api_total,
         .api_errors = account->ledger->api_errors,
     };
+    copy_quotas(report, account, to);
 }
 
 static void note_failure(struct rb_report *report, const struct rb_js *js)
@@ -490,6 +515,7 @@ static void step_assignment(struct rb_report *report, struct rb_js_collect *coll
     if (report->request.js_absent && collect->js->meta != NULL &&
         is_absent(collect->js, assignment)) {
         copy_absent(report, assignment);
+        report->js_accounts[collect->account_at].absent_count++;
     } else if (report->request.js_streams && is_missing(collect->js, assignment)) {
         struct rb_report_stream *to = add_stream(report, collect);
         if (to != NULL) {

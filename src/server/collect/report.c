@@ -190,6 +190,7 @@ static void merge(struct rb_report *report, struct rb_report_js_account *parts, 
     for (uint32_t i = 1; i < count; i++) {
         parts->led_streams += parts[i].led_streams;
         parts->led_consumers += parts[i].led_consumers;
+        parts->absent_count += parts[i].absent_count;
         total += parts[i].listed_count;
     }
     struct rb_report_stream *streams =
@@ -286,4 +287,40 @@ void rb_report_finish(struct rb_report *report)
     if (report->interest_count > 0) {
         qsort(report->interests, report->interest_count, sizeof(*report->interests), by_interest);
     }
+}
+
+void rb_report_each_stream(const struct rb_report *report,
+                           void (*visit)(void *ctx, const struct rb_report_js_item *place),
+                           void *ctx)
+{
+    for (uint32_t i = 0; report != NULL && i < report->js_account_count; i++) {
+        const struct rb_report_js_account *account = &report->js_accounts[i];
+        for (uint32_t k = 0; k < account->listed_count; k++) {
+            visit(ctx, &(struct rb_report_js_item){ account->name, account->label,
+                                                    &account->streams[k] });
+        }
+    }
+    for (uint32_t i = 0; report != NULL && i < report->absent_count; i++) {
+        const struct rb_report_absent *absent = &report->absents[i];
+        visit(ctx, &(struct rb_report_js_item){ absent->account, absent->label, &absent->stream });
+    }
+}
+
+uint64_t rb_report_deliveries(const struct rb_report_stream *stream)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < stream->listed_count; i++) {
+        count += stream->consumers[i].direct ? 0 : stream->consumers[i].delivered_consumer_seq;
+    }
+    return count;
+}
+
+bool rb_report_lacks_server(const struct rb_report_stream *stream)
+{
+    for (uint32_t i = 0; i < stream->replica_count; i++) {
+        if (stream->replicas[i].offline) {
+            return true;
+        }
+    }
+    return false;
 }

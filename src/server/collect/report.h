@@ -94,6 +94,7 @@ struct rb_report_origin {
     uint64_t lag;
     int64_t active_ns;   /* time since its last sign of life; -1: never */
     struct rb_slice why; /* on the leader: reason why nothing is copied; else empty */
+    bool unreachable;    /* that reason may be a link or a server that is down */
 };
 /** A server that has a replica of a stream. Only the stream's leader knows `current` and `lag`. */
 struct rb_report_replica {
@@ -118,6 +119,7 @@ struct rb_report_stream {
     bool leads;           /* this server; always true outside a cluster */
     struct rb_slice why;  /* reason why it is not served, or takes no messages; else empty */
     bool offline, absent; /* absent: see rb_report_absent */
+    bool served;          /* false: its figures are not known here */
     bool damaged;         /* it is served, and `why` says what it lacks */
     uint64_t created_ns, messages, bytes, first_seq, last_seq, consumer_count, subject_count;
     int64_t max_messages, max_bytes; /* -1: no limit */
@@ -136,12 +138,20 @@ struct rb_report_stream {
     struct rb_report_consumer *consumers;
     uint32_t listed_count; /* of `consumers` */
 };
+/** An account's limits of bytes, and what counts against them in the whole cluster; the index is "in memory". */
+struct rb_report_quota {
+    uint32_t replicas;              /* of the tier; 0: the account has no tiers */
+    int64_t bytes[2], max_bytes[2]; /* -1: no limit */
+};
 /** JetStream of one account. */
 struct rb_report_js_account {
     struct rb_slice name, label; /* label: rb_account_label() */
     int64_t memory, storage, max_memory, max_storage;
     uint64_t api_total, api_errors;
     uint64_t led_streams, led_consumers;
+    uint64_t absent_count; /* its part of rb_report.absents */
+    struct rb_report_quota *quotas;
+    uint32_t quota_count;             /* 0: it has no such limit */
     struct rb_report_stream *streams; /* only when asked for */
     uint32_t listed_count;            /* of `streams` */
 };
@@ -229,6 +239,22 @@ struct rb_report {
     } urls, ws_urls; /* of all servers of the cluster; empty: there are no others */
     bool incomplete; /* memory was refused */
 };
+
+/** A stream of a report, and perhaps one of its consumers. */
+struct rb_report_js_item {
+    struct rb_slice account, label;
+    const struct rb_report_stream *stream;
+    const struct rb_report_consumer *consumer;
+};
+
+/** Calls `visit` for each stream of the report, the absent ones too. `report` may be NULL. */
+void rb_report_each_stream(const struct rb_report *report,
+                           void (*visit)(void *ctx, const struct rb_report_js_item *place),
+                           void *ctx);
+/** True if the server of one of its replicas is down. */
+bool rb_report_lacks_server(const struct rb_report_stream *stream);
+/** The deliveries of the stream's listed consumers, without those of mirrors and sources. */
+uint64_t rb_report_deliveries(const struct rb_report_stream *stream);
 
 /** The connections of /connz: those of `conns`, then the leaf nodes. */
 static inline uint32_t rb_report_conn_count(const struct rb_report *report)

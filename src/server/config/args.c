@@ -17,7 +17,12 @@
 #include "server/config/args_inside.h"
 #include "server/config/suggest.h"
 
-enum flag_kind { KIND_BOOL, KIND_INT, KIND_TEXT };
+enum flag_kind {
+    KIND_BOOL,
+    KIND_INT,
+    KIND_TEXT,
+    KIND_OPTIONAL /* a text, unless a flag follows */
+};
 
 struct spelling {
     const char *name;
@@ -98,6 +103,7 @@ static const struct spelling spellings[] = {
     { "profile", FLAG_PROFILE, KIND_INT },
     { "sl", FLAG_SIGNAL, KIND_TEXT },
     { "signal", FLAG_SIGNAL, KIND_TEXT },
+    { "diagnose", FLAG_DIAGNOSE, KIND_OPTIONAL },
 };
 
 static const char usage_text[] =
@@ -123,6 +129,13 @@ static const char usage_text[] =
     "running\n"
     "                                     server: a pid, a pid file, or the first digits of a pid\n"
     "                                     and *; without a target the only one that runs\n"
+    "        --diagnose [<file>]          Print the findings of the servers that run here, with "
+    "their\n"
+    "                                     remedies; -n, -p, -m, -c or -P selects one. With a "
+    "file,\n"
+    "                                     also write a bug report. Exit code 1: there are "
+    "findings;\n"
+    "                                     2: it could not ask or write\n"
     "\n"
     "Logging Options:\n"
     "    -l, --log <file>                 Log to a file (default: standard error)\n"
@@ -332,6 +345,9 @@ static bool parse_flags(struct rb_args *args, int argc, char *const *argv)
         if (spelling == NULL) {
             return unknown_flag(args, rb_slice_of(name, len));
         }
+        if (spelling->kind == KIND_OPTIONAL && value == NULL) {
+            value = at + 1 < argc && argv[at + 1][0] != '-' ? argv[++at] : "";
+        }
         if (spelling->kind != KIND_BOOL && value == NULL) {
             if (at + 1 == argc) {
                 return bad_flag(args, "flag needs an argument: -%s", spelling->name);
@@ -361,6 +377,27 @@ static enum rb_args_action show_version(struct rb_args *args)
                  "ringbus: v" RB_VERSION " (compatible with nats-server v" RB_NATS_VERSION ")\n");
     }
     return RB_ARGS_EXIT_OK;
+}
+
+static const char *text_given(const struct rb_args *args, enum rb_flag flag)
+{
+    return args->given[flag].present ? args->given[flag].text : "";
+}
+
+/* It reads no file: the one of -c may be broken, or closed to this user. */
+static enum rb_args_action select_diagnosed(struct rb_args *args, struct rb_config *config)
+{
+    const enum rb_flag monitor =
+        args->given[FLAG_HTTPS_PORT].present ? FLAG_HTTPS_PORT : FLAG_HTTP_PORT;
+    const int64_t port = args->given[FLAG_PORT].number, http_port = args->given[monitor].number;
+    /* A port out of range selects no server. */
+    config->port = port >= 0 && port <= UINT16_MAX ? (int32_t)port : -2;
+    config->http_port = http_port >= 0 && http_port <= UINT16_MAX ? (int32_t)http_port : -2;
+    snprintf(config->server_name, sizeof(config->server_name), "%s", text_given(args, FLAG_NAME));
+    snprintf(config->config_file, sizeof(config->config_file), "%s", text_given(args, FLAG_CONFIG));
+    snprintf(config->pid_file, sizeof(config->pid_file), "%s", text_given(args, FLAG_PID));
+    snprintf(args->output, args->output_cap, "%s", text_given(args, FLAG_DIAGNOSE));
+    return RB_ARGS_DIAGNOSE;
 }
 
 enum rb_args_action rb_args_parse(struct rb_config *config, int argc, char *const *argv,
@@ -396,5 +433,6 @@ enum rb_args_action rb_args_parse(struct rb_config *config, int argc, char *cons
         snprintf(output, output_cap, "%s", signal->text);
         return RB_ARGS_SIGNAL;
     }
-    return rb_args_configure(&args, config);
+    return args.given[FLAG_DIAGNOSE].present ? select_diagnosed(&args, config)
+                                             : rb_args_configure(&args, config);
 }

@@ -353,6 +353,8 @@ enum rb_args_action {
     RB_ARGS_SIGNAL,
     RB_ARGS_CHECK_STORE,  /* `output` is the directory of --check-store */
     RB_ARGS_EXPORT_STORE, /* the same of --export-store; its target follows the NUL */
+    /** `output` is the file of --diagnose, or empty. The configuration has only the flags that select a server; its ports are 0 without one. */
+    RB_ARGS_DIAGNOSE,
     /**
      * As nats-server: prints `output` to stderr, then the string after its NUL (usage, or empty) to
      * stdout, exit 0.

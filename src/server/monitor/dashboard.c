@@ -9,7 +9,7 @@
 #include "server/monitor/dashboard_inside.h"
 
 #define TOP_SHOWN 20
-#define FINDINGS_SHOWN 20 /* of each kind; "finding_counts" has all */
+#define FINDINGS_SHOWN 20 /* of each kind, and as many effects; "finding_counts" has all */
 
 /* The page as bytes, made when building; see meson.build. */
 extern const unsigned char rb_dashboard_html[];
@@ -179,7 +179,7 @@ static void set_shards(const struct rb_monitor_view *view, struct rb_out *json)
 
 struct finding_listing {
     const struct rb_dashboard *page;
-    uint64_t counts[RB_FINDING_KINDS];
+    uint64_t counts[RB_FINDING_KINDS][2]; /* by is_effect */
 };
 
 static void add_finding(void *ctx, const struct rb_finding *finding)
@@ -191,7 +191,7 @@ static void add_finding(void *ctx, const struct rb_finding *finding)
                            rb_slice_equal(finding->stream, rb_slice_text(options->stream)) &&
                            rb_slice_equal(finding->account, rb_slice_text(options->account)) &&
                            rb_slice_equal(finding->consumer, rb_slice_text(options->consumer));
-    if (listing->counts[finding->kind]++ >= FINDINGS_SHOWN && !is_viewed) {
+    if (listing->counts[finding->kind][finding->is_effect]++ >= FINDINGS_SHOWN && !is_viewed) {
         return;
     }
     rb_json_object(json);
@@ -205,6 +205,8 @@ static void add_finding(void *ctx, const struct rb_finding *finding)
     rb_json_set_string(json, "about", finding->about);
     rb_json_set_text(json, "cause", finding->cause);
     rb_json_set_text(json, "advice", finding->advice);
+    rb_json_opt_text(json, "caused_by",
+                     finding->is_effect ? rb_finding_name(finding->caused_by) : "");
     rb_json_object_end(json);
 }
 
@@ -216,7 +218,13 @@ static void set_findings(const struct rb_dashboard *page)
     rb_json_array_end(page->json);
     rb_json_set_object(page->json, "finding_counts");
     for (enum rb_finding_kind kind = 0; kind < RB_FINDING_KINDS; kind++) {
-        rb_json_opt_uint(page->json, rb_finding_name(kind), listing.counts[kind]);
+        rb_json_opt_uint(page->json, rb_finding_name(kind),
+                         listing.counts[kind][false] + listing.counts[kind][true]);
+    }
+    rb_json_object_end(page->json);
+    rb_json_set_object(page->json, "effect_counts");
+    for (enum rb_finding_kind kind = 0; kind < RB_FINDING_KINDS; kind++) {
+        rb_json_opt_uint(page->json, rb_finding_name(kind), listing.counts[kind][true]);
     }
     rb_json_object_end(page->json);
 }
@@ -267,6 +275,7 @@ enum {
     NEEDS_ROUTES = 8,
     NEEDS_CID = 16,
     NEEDS_STREAM = 32,
+    NEEDS_ACCOUNTS = 64,
 };
 
 static const struct dashboard_view {
@@ -280,6 +289,7 @@ static const struct dashboard_view {
     { "stream", rb_dashboard_stream, NEEDS_STREAM },
     { "consumers", rb_dashboard_consumers, 0 },
     { "consumer", rb_dashboard_consumer, NEEDS_STREAM },
+    { "accounts", rb_dashboard_accounts, NEEDS_ACCOUNTS },
     { "connections", rb_dashboard_connections, NEEDS_OPEN },
     { "connection", rb_dashboard_connection,
       OF_ONE_SERVER | NEEDS_OPEN | NEEDS_CLOSED | NEEDS_CID },
@@ -333,6 +343,7 @@ void rb_dashboard_plan(const struct rb_monitor_view *view, const struct rb_doc_o
     rb_findings_plan(view, !options->for_peer, request);
     request->conns = ((flags & NEEDS_OPEN) != 0 ? RB_CONNS_OPEN : 0) |
                      ((flags & NEEDS_CLOSED) != 0 ? RB_CONNS_CLOSED : 0);
+    request->accounts = (flags & NEEDS_ACCOUNTS) != 0;
     request->leafs = request->conns != 0;
     request->routes = (flags & NEEDS_ROUTES) != 0 && view->cluster_name[0] != '\0';
     request->conn_subs = (flags & NEEDS_CID) != 0;

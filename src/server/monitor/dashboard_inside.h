@@ -17,7 +17,12 @@ void rb_dashboard_glance(const struct rb_monitor_view *view, bool tables, struct
 /** "replicas"; nothing outside a cluster. */
 void rb_dashboard_replicas(const struct rb_report_stream *stream, struct rb_out *json);
 
+/* dashboard_accounts.c */
+bool rb_dashboard_accounts(const struct rb_dashboard *page);
+
 /* dashboard_streams.c */
+/** True if this server is the one of its cluster that lists the stream. */
+bool rb_dashboard_lists(const struct rb_monitor_view *view, const struct rb_report_stream *stream);
 bool rb_dashboard_streams(const struct rb_dashboard *page);
 bool rb_dashboard_consumers(const struct rb_dashboard *page);
 bool rb_dashboard_stream(const struct rb_dashboard *page);

@@ -21,6 +21,7 @@ struct js_glance {
     struct table streams, consumers;
     /* Sums over what this server leads, also over what no table shows. */
     uint64_t led_streams, led_consumers, led_messages, pending, ack_pending, stalled;
+    uint64_t unserved; /* streams that it lists and nobody leads, which those sums lack */
 };
 
 static bool is_above(const struct row *a, const struct row *b)
@@ -52,26 +53,17 @@ static struct rb_slice reason(const struct rb_monitor_view *view,
     return own.len > 0 ? own : rb_slice_text(fault->cause);
 }
 
-static bool has_offline_replica(const struct rb_report_stream *stream)
-{
-    for (uint32_t i = 0; i < stream->replica_count; i++) {
-        if (stream->replicas[i].offline) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void look_at(void *ctx, const struct rb_report_js_item *place)
 {
     struct js_glance *glance = ctx;
     const struct rb_report_stream *stream = place->stream;
     struct rb_fault fault;
-    offer(&glance->streams,
-          (struct row){ *place,
-                        reason(glance->view, place, &fault).len > 0 || has_offline_replica(stream),
-                        stream->bytes });
+    offer(&glance->streams, (struct row){ *place,
+                                          reason(glance->view, place, &fault).len > 0 ||
+                                              rb_report_lacks_server(stream),
+                                          stream->bytes });
     if (!stream->leads) { /* only the leader knows what a consumer has to deliver */
+        glance->unserved += rb_dashboard_lists(glance->view, stream);
         return;
     }
     glance->led_streams++;
@@ -119,9 +111,10 @@ static void add_row(const struct rb_monitor_view *view, const struct rb_report_j
     rb_json_set_string(json, "account", place->account);
     rb_json_set_string(json, "stream", place->stream->name);
     if (place->consumer == NULL) {
-        rb_json_set_uint(json, "messages", place->stream->messages);
-        rb_json_set_uint(json, "bytes", place->stream->bytes);
-        rb_json_set_uint(json, "consumers", place->stream->consumer_count);
+        const bool known = place->stream->served;
+        rb_json_set_figure(json, "messages", known, place->stream->messages);
+        rb_json_set_figure(json, "bytes", known, place->stream->bytes);
+        rb_json_set_figure(json, "consumers", known, place->stream->consumer_count);
         rb_json_set_string(json, "leader", place->stream->leader);
         rb_dashboard_replicas(place->stream, json);
     } else {
@@ -184,6 +177,7 @@ void rb_dashboard_glance(const struct rb_monitor_view *view, bool tables, struct
     rb_json_set_uint(json, "led_streams", glance.led_streams);
     rb_json_set_uint(json, "led_consumers", glance.led_consumers);
     rb_json_set_uint(json, "led_messages", glance.led_messages);
+    rb_json_set_uint(json, "unserved_streams", glance.unserved);
     rb_json_opt_string(json, "failure",
                        view->report->js_failure.len == 0 && rb_view_disk_full(view)
                            ? RB_S("no space left on the disk")

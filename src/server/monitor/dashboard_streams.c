@@ -5,8 +5,7 @@
  */
 #include "server/monitor/dashboard_inside.h"
 
-static bool is_listed_here(const struct rb_monitor_view *view,
-                           const struct rb_report_stream *stream)
+bool rb_dashboard_lists(const struct rb_monitor_view *view, const struct rb_report_stream *stream)
 {
     const struct rb_report_replica *first = NULL;
     bool has_leader = false;
@@ -34,14 +33,14 @@ static void add_place(const struct rb_monitor_view *view, const struct rb_report
     rb_row_text(row, "fault", rb_slice_text(row->fault.cause));
 }
 
-/* "n1, n2 (away), n3"; what does not fit is left out. */
+/* "n1, n2 (down), n3"; what does not fit is left out. */
 static struct rb_slice name_replicas(const struct rb_report_stream *stream, struct rb_row *row)
 {
     struct rb_out text = rb_out_over(row->text, sizeof(row->text));
     for (uint32_t i = 0; i < stream->replica_count; i++) {
         const struct rb_report_replica *replica = &stream->replicas[i];
         rb_out_printf(&text, "%s%.*s%s", i > 0 ? ", " : "", RB_S_ARG(replica->server),
-                      replica->offline ? " (away)"
+                      replica->offline ? " (down)"
                       : replica->late  ? " (behind)"
                                        : "");
     }
@@ -52,10 +51,7 @@ static void fill_stream(const struct rb_monitor_view *view, const union rb_table
                         struct rb_row *row)
 {
     const struct rb_report_stream *stream = item->place.stream;
-    uint64_t delivered = 0;
-    for (uint32_t i = 0; i < stream->listed_count; i++) {
-        delivered += stream->consumers[i].direct ? 0 : stream->consumers[i].delivered_consumer_seq;
-    }
+    const bool known = stream->served;
     rb_row_text(row, "name", stream->name);
     add_place(view, &item->place, row);
     if (stream->offline) { /* other replicas may be served, and have a row of their own */
@@ -63,29 +59,31 @@ static void fill_stream(const struct rb_monitor_view *view, const union rb_table
     }
     rb_row_text(row, "replicas", name_replicas(stream, row));
     rb_row_text(row, "storage", stream->in_memory ? RB_S("memory") : RB_S("file"));
-    rb_row_number(row, "messages", stream->messages);
-    rb_row_number(row, "bytes", stream->bytes);
-    rb_row_number(row, "local_bytes", stream->uses_bucket ? stream->local_bytes : stream->bytes);
-    rb_row_number(row, "remote_bytes", stream->remote_bytes);
-    rb_row_number(row, "upload_lag", stream->upload_lag_messages);
-    rb_row_number(row, "consumers", stream->consumer_count);
-    rb_row_number(row, "last_seq", stream->last_seq);
-    rb_row_number(row, "delivered", delivered);
+    rb_row_figure(row, "messages", known, stream->messages);
+    rb_row_figure(row, "bytes", known, stream->bytes);
+    rb_row_figure(row, "local_bytes", known,
+                  stream->uses_bucket ? stream->local_bytes : stream->bytes);
+    rb_row_figure(row, "remote_bytes", known, stream->remote_bytes);
+    rb_row_figure(row, "upload_lag", known, stream->upload_lag_messages);
+    rb_row_figure(row, "consumers", known, stream->consumer_count);
+    rb_row_figure(row, "last_seq", known, stream->last_seq);
+    rb_row_figure(row, "delivered", known, rb_report_deliveries(stream));
 }
 
 static void fill_consumer(const struct rb_monitor_view *view, const union rb_table_item *item,
                           struct rb_row *row)
 {
     const struct rb_report_consumer *consumer = item->place.consumer;
+    const bool leads = item->place.stream->leads;
     rb_row_text(row, "name", consumer->name);
     rb_row_text(row, "stream", item->place.stream->name);
     add_place(view, &item->place, row);
     rb_row_identify(row, consumer->name);
-    rb_row_number(row, "pending", consumer->pending);
+    rb_row_figure(row, "pending", leads, consumer->pending);
     rb_row_number(row, "ack_pending", consumer->ack_pending);
     rb_row_number(row, "redelivered", consumer->redelivered);
-    rb_row_number(row, "redeliveries", consumer->health.redelivery_count);
-    rb_row_number(row, "waiting", consumer->waiting);
+    rb_row_figure(row, "redeliveries", leads, consumer->health.redelivery_count);
+    rb_row_figure(row, "waiting", leads, consumer->waiting);
     rb_row_number(row, "delivered", consumer->delivered_consumer_seq);
     rb_row_number(row, "ack_floor", consumer->floor_consumer_seq);
 }
@@ -94,7 +92,7 @@ static void fill_consumer(const struct rb_monitor_view *view, const union rb_tab
 
 static void offer_stream(void *table, const struct rb_report_js_item *place)
 {
-    if (is_listed_here(((struct rb_table *)table)->view, place->stream)) {
+    if (rb_dashboard_lists(((struct rb_table *)table)->view, place->stream)) {
         rb_table_offer(table, (union rb_table_item){ .place = *place });
     }
 }
@@ -102,7 +100,7 @@ static void offer_stream(void *table, const struct rb_report_js_item *place)
 static void offer_consumers(void *table, const struct rb_report_js_item *place)
 {
     union rb_table_item item = { .place = *place };
-    const uint32_t count = is_listed_here(((struct rb_table *)table)->view, place->stream)
+    const uint32_t count = rb_dashboard_lists(((struct rb_table *)table)->view, place->stream)
                                ? place->stream->listed_count
                                : 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -160,6 +158,7 @@ static void begin_detail(const struct rb_dashboard *page, rb_row_fill *fill,
     rb_json_key(page->json, "row");
     rb_row_write(page->view, fill, (union rb_table_item){ .place = *place }, page->json);
     rb_dashboard_replicas(place->stream, page->json);
+    rb_trends_write(page->view->trends, place, page->view->now_ns, page->json);
 }
 
 bool rb_dashboard_stream(const struct rb_dashboard *page)

@@ -28,7 +28,7 @@ static const struct {
                                      "good, read operations.md and run: nats server cluster "
                                      "rescue" },
     [RB_FINDING_SERVER_OFFLINE] = { "server_offline",
-                                    "Start the server, or mend its network. If it is gone for "
+                                    "Start the server, or repair its network. If it is gone for "
                                     "good, run: nats server cluster peer-remove" },
     [RB_FINDING_STREAM_OFFLINE] = { "stream_offline", "Remove the cause and restart the server; "
                                                       "operations.md says how for each cause." },
@@ -79,6 +79,11 @@ static const struct {
     [RB_FINDING_CONSUMER_STUCK] = { "consumer_stuck",
                                     "Start its workers, or find out why they take no messages. "
                                     "Delete it if nobody needs it." },
+    [RB_FINDING_CONSUMER_FALLING_BEHIND] = { "consumer_falling_behind",
+                                             "Add workers, make them faster, or raise "
+                                             "max_ack_pending. "
+                                             "The stream's limits may remove messages before the "
+                                             "consumer gets them." },
     [RB_FINDING_VERSION_HELD_BACK] = { "version_held_back",
                                        "Upgrade and start that server, or remove it: nats server "
                                        "cluster "
@@ -125,14 +130,63 @@ static bool has_outbound(const struct rb_report *report, const char *cluster)
     return found;
 }
 
+static bool is_offline(const struct rb_jetstream_meta *meta, const char *name)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < meta->other_count; i++) {
+        found |= !meta->others[i].online && strcmp(meta->others[i].name, name) == 0;
+    }
+    return found;
+}
+
+/* NULL: no missing route is known to lead to that server. */
+static const struct rb_missing_route *lost_route_to(const struct rb_monitor_view *view,
+                                                    const char *name)
+{
+    for (uint32_t i = 0; i < view->lost_route_count; i++) {
+        if (strcmp(view->lost_routes[i].server, name) == 0) {
+            return &view->lost_routes[i];
+        }
+    }
+    return NULL;
+}
+
+/* The finding about a server that is down has its route. A route that has never had a connection may lead to one, too. */
+static void find_missing_routes(const struct rb_monitor_view *view,
+                                const struct rb_finding_sink *sink)
+{
+    const struct rb_jetstream_meta *const meta = &view->jetstream.meta;
+    char routes[RB_FINDING_CAUSE_MAX] = "";
+    uint32_t count = 0, candidate_count = 0;
+    bool any_named = false;
+    for (uint32_t i = 0; i < view->lost_route_count; i++) {
+        const struct rb_missing_route *const route = &view->lost_routes[i];
+        const bool named = route->server[0] != '\0';
+        const size_t len = strlen(routes);
+        if (!is_offline(meta, route->server)) {
+            (void)snprintf(routes + len, sizeof(routes) - len, "%s%s%s%s: %s",
+                           count++ > 0 ? "; nor to " : "", route->server, named ? " at " : "",
+                           route->place, route->why);
+            any_named |= named;
+        }
+    }
+    for (uint32_t i = 0; i < meta->other_count; i++) {
+        candidate_count +=
+            !meta->others[i].online && lost_route_to(view, meta->others[i].name) == NULL;
+    }
+    if (count > 0) {
+        rb_finding_give(sink,
+                        rb_finding_effect(about(RB_FINDING_ROUTE_MISSING, ""),
+                                          !any_named && count <= candidate_count,
+                                          RB_FINDING_SERVER_OFFLINE),
+                        "no route to %s", routes);
+    }
+}
+
 static void find_missing_links(const struct rb_monitor_view *view,
                                const struct rb_finding_sink *sink)
 {
     const struct rb_config_lists *lists = view->config->lists;
-    if (view->missing_routes[0] != '\0') {
-        rb_finding_give(sink, about(RB_FINDING_ROUTE_MISSING, ""), "no route to %s",
-                        view->missing_routes);
-    }
     for (uint32_t i = 0; lists->gateway != NULL && i < lists->gateway->options.remote_count; i++) {
         const char *name = lists->gateway->options.remotes[i].name;
         if (!has_outbound(view->report, name)) {
@@ -154,6 +208,27 @@ static void find_missing_links(const struct rb_monitor_view *view,
                             remote->urls[0].shown, why[0] == '\0' ? "" : ": ", why);
         }
     }
+}
+
+static void note_kind(void *found, const struct rb_finding *finding)
+{
+    ((bool *)found)[finding->kind] = true;
+}
+
+bool rb_findings_have(const struct rb_monitor_view *view, enum rb_finding_kind kind)
+{
+    const struct rb_jetstream_meta *const meta = &view->jetstream.meta;
+    bool found[RB_FINDING_KINDS] = {
+        [RB_FINDING_STORAGE_FAILED] =
+            rb_view_disk_full(view) || (view->report != NULL && view->report->js_failure.len > 0),
+    };
+    for (uint32_t i = 0; i < meta->other_count; i++) {
+        found[RB_FINDING_SERVER_OFFLINE] |= !meta->others[i].online;
+    }
+    if (kind == RB_FINDING_GATEWAY_MISSING || kind == RB_FINDING_REMOTE_MISSING) {
+        find_missing_links(view, &(struct rb_finding_sink){ note_kind, found });
+    }
+    return found[kind];
 }
 
 static void find_ending_certificates(const struct rb_monitor_view *view,
@@ -179,13 +254,15 @@ static void find_ending_certificates(const struct rb_monitor_view *view,
             continue;
         }
         (void)rb_uptime_text((uint64_t)(left_s < 0 ? -left_s : left_s) * RB_SECOND_NS, text);
-        if (left_s < 0) {
-            rb_finding_give(sink, about(RB_FINDING_CERTIFICATE_EXPIRED, users),
-                            "the certificate for %s expired %s ago", users, text);
-        } else {
-            rb_finding_give(sink, about(RB_FINDING_CERTIFICATE_EXPIRING, users),
-                            "the certificate for %s expires in %s", users, text);
+        const enum rb_finding_kind kind =
+            left_s < 0 ? RB_FINDING_CERTIFICATE_EXPIRED : RB_FINDING_CERTIFICATE_EXPIRING;
+        struct rb_finding finding = about(kind, users);
+        for (size_t k = 0; k < i; k++) { /* listeners may share a certificate */
+            finding =
+                rb_finding_effect(finding, certificates[k].end_s == certificates[i].end_s, kind);
         }
+        rb_finding_give(sink, finding, "the certificate for %s %s %s%s", users,
+                        left_s < 0 ? "expired" : "expires in", text, left_s < 0 ? " ago" : "");
     }
 }
 
@@ -207,6 +284,13 @@ static const char *list_refusals(const struct rb_monitor_view *view, enum rb_res
     return text;
 }
 
+static bool lacks(const struct rb_monitor_view *view, enum rb_resource resource,
+                  char refused[RB_FINDING_CAUSE_MAX])
+{
+    return list_refusals(view, resource, refused)[0] != '\0' ||
+           (resource == RB_RESOURCE_MEMORY && view->jetstream.lacks_memory);
+}
+
 /* A full disk is a failed storage. */
 static void find_shortages(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
 {
@@ -222,8 +306,7 @@ static void find_shortages(const struct rb_monitor_view *view, const struct rb_f
         const char *const name = rb_resource_name(resource);
         struct rb_finding finding = about(RB_FINDING_RESOURCE_EXHAUSTED, name);
         finding.advice = advice[resource];
-        if (list_refusals(view, resource, refused)[0] != '\0' ||
-            (resource == RB_RESOURCE_MEMORY && view->jetstream.lacks_memory)) {
+        if (lacks(view, resource, refused)) {
             rb_finding_give(sink, finding, "the server is out of %s%s", name, refused);
         }
     }
@@ -242,6 +325,25 @@ static void find_near_limit(const struct rb_finding_sink *sink, struct rb_findin
     }
 }
 
+static void find_near_quotas(const struct rb_report_js_account *account,
+                             const struct rb_finding_sink *sink)
+{
+    for (uint32_t i = 0; i < 2 * account->quota_count; i++) {
+        const struct rb_report_quota *const quota = &account->quotas[i / 2];
+        const bool memory = i % 2 != 0;
+        char name[64], tier[24] = "";
+        if (quota->replicas != 0) {
+            (void)snprintf(tier, sizeof(tier), " in tier R%u", quota->replicas);
+        }
+        (void)snprintf(name, sizeof(name), "the account's %s%s", memory ? "max_mem" : "max_file",
+                       tier);
+        struct rb_finding finding = about(RB_FINDING_LIMIT_NEAR, name);
+        finding.account = account->name;
+        finding.label = account->label;
+        find_near_limit(sink, finding, quota->bytes[memory], quota->max_bytes[memory]);
+    }
+}
+
 static void find_near_limits(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
 {
     const struct rb_jetstream_totals *js = &view->jetstream;
@@ -250,21 +352,20 @@ static void find_near_limits(const struct rb_monitor_view *view, const struct rb
         used_bytes += view->shards[i].memory_used_bytes;
         budget_bytes += view->shards[i].memory_limit_bytes;
     }
-    find_near_limit(sink, about(RB_FINDING_LIMIT_NEAR, "memory_budget"), (int64_t)used_bytes,
-                    (int64_t)budget_bytes);
-    find_near_limit(sink, about(RB_FINDING_LIMIT_NEAR, "max_file_store"), (int64_t)js->storage,
-                    js->max_stored);
+    char refused[RB_FINDING_CAUSE_MAX];
+    find_near_limit(sink,
+                    rb_finding_effect(about(RB_FINDING_LIMIT_NEAR, "memory_budget"),
+                                      lacks(view, RB_RESOURCE_MEMORY, refused),
+                                      RB_FINDING_RESOURCE_EXHAUSTED),
+                    (int64_t)used_bytes, (int64_t)budget_bytes);
+    find_near_limit(sink,
+                    rb_finding_effect(about(RB_FINDING_LIMIT_NEAR, "max_file_store"),
+                                      rb_view_disk_full(view), RB_FINDING_STORAGE_FAILED),
+                    (int64_t)js->storage, js->max_stored);
     find_near_limit(sink, about(RB_FINDING_LIMIT_NEAR, "max_memory_store"), (int64_t)js->memory,
                     js->max_memory);
     for (uint32_t i = 0; view->report != NULL && i < view->report->js_account_count; i++) {
-        const struct rb_report_js_account *account = &view->report->js_accounts[i];
-        struct rb_finding finding = { .kind = RB_FINDING_LIMIT_NEAR,
-                                      .account = account->name,
-                                      .label = account->label };
-        finding.about = RB_S("the account's max_file");
-        find_near_limit(sink, finding, account->storage, account->max_storage);
-        finding.about = RB_S("the account's max_mem");
-        find_near_limit(sink, finding, account->memory, account->max_memory);
+        find_near_quotas(&view->report->js_accounts[i], sink);
     }
 }
 
@@ -352,10 +453,15 @@ static void find_bad_storage(const struct rb_monitor_view *view, const struct rb
     }
 }
 
-static void find_lost_servers(const struct rb_jetstream_meta *meta,
+static void find_lost_servers(const struct rb_monitor_view *view,
                               const struct rb_finding_sink *sink)
 {
-    const struct rb_finding leaderless = about(RB_FINDING_META_LEADERLESS, "");
+    const struct rb_jetstream_meta *const meta = &view->jetstream.meta;
+    const struct rb_finding leaderless =
+        rb_finding_effect(rb_finding_effect(about(RB_FINDING_META_LEADERLESS, ""),
+                                            rb_findings_have(view, RB_FINDING_SERVER_OFFLINE),
+                                            RB_FINDING_SERVER_OFFLINE),
+                          view->lost_route_count > 0, RB_FINDING_ROUTE_MISSING);
     if (meta->set_aside) {
         struct rb_finding aside = about(RB_FINDING_META_LEADERLESS, "set aside");
         aside.advice = "Copy its store if you need it, empty the store, and start the server again "
@@ -367,10 +473,15 @@ static void find_lost_servers(const struct rb_jetstream_meta *meta,
                         meta->lacking[0] == '\0' ? "" : ": ", meta->lacking);
     }
     for (uint32_t i = 0; i < meta->other_count; i++) {
+        const char *const name = meta->others[i].name;
+        const struct rb_missing_route *const route = lost_route_to(view, name);
+        char details[sizeof(*route) + 16] = "";
+        if (route != NULL) {
+            (void)snprintf(details, sizeof(details), "; route %s: %s", route->place, route->why);
+        }
         if (!meta->others[i].online) {
-            rb_finding_give(sink, about(RB_FINDING_SERVER_OFFLINE, meta->others[i].name),
-                            "%s is away, and streams lack their replicas there",
-                            meta->others[i].name);
+            rb_finding_give(sink, about(RB_FINDING_SERVER_OFFLINE, name),
+                            "%s is down, and streams lack their replicas there%s", name, details);
         }
     }
 }
@@ -386,12 +497,15 @@ static void find_old_servers(const struct rb_jetstream_meta *meta,
     }
     for (uint32_t i = 0; i < meta->holder_count; i++) {
         const struct rb_jetstream_old_server *const old = &meta->holders[i];
-        char why[32] = "is away";
+        char why[32] = "is down";
         if (old->protocol != 0) {
             (void)snprintf(why, sizeof(why), "runs release 0.%u.0",
                            rb_protocol_release(old->protocol));
         }
-        rb_finding_give(sink, about(RB_FINDING_VERSION_HELD_BACK, old->name),
+        rb_finding_give(sink,
+                        rb_finding_effect(about(RB_FINDING_VERSION_HELD_BACK, old->name),
+                                          old->protocol == 0 && is_offline(meta, old->name),
+                                          RB_FINDING_SERVER_OFFLINE),
                         "%s %s, and holds the cluster at version %u", old->name, why,
                         meta->version);
     }
@@ -405,16 +519,38 @@ static void find_old_servers(const struct rb_jetstream_meta *meta,
 struct finding_walk {
     const struct rb_monitor_view *view;
     const struct rb_finding_sink *sink;
+    uint64_t
+        lagging[RB_JS_SERVERS_MAX]; /* hashes of the names of servers with a replica that lags */
+    uint32_t lagging_count;
 };
+
+/* A slow server is one fault, however many of its replicas lag. */
+static void take_of_stream(void *ctx, const struct rb_finding *finding)
+{
+    struct finding_walk *const walk = ctx;
+    bool repeats = false;
+    if (finding->kind == RB_FINDING_REPLICA_LAGGING && !finding->is_effect) {
+        const uint64_t server = rb_slice_hash(finding->about);
+        for (uint32_t i = 0; i < walk->lagging_count; i++) {
+            repeats |= walk->lagging[i] == server;
+        }
+        if (!repeats && walk->lagging_count < RB_JS_SERVERS_MAX) {
+            walk->lagging[walk->lagging_count++] = server;
+        }
+    }
+    const struct rb_finding given =
+        rb_finding_effect(*finding, repeats, RB_FINDING_REPLICA_LAGGING);
+    walk->sink->take(walk->sink->ctx, &given);
+}
 
 static void visit_stream(void *ctx, const struct rb_report_js_item *of_stream)
 {
-    const struct finding_walk *walk = ctx;
+    struct finding_walk *const walk = ctx;
     struct rb_report_js_item place = *of_stream;
-    rb_findings_of_stream(walk->view, &place, walk->sink);
+    rb_findings_of_stream(walk->view, &place, &(struct rb_finding_sink){ take_of_stream, walk });
     for (uint32_t i = 0; i < place.stream->listed_count; i++) {
         place.consumer = &place.stream->consumers[i];
-        rb_findings_of_consumer(&place, walk->sink);
+        rb_findings_of_consumer(walk->view, &place, walk->sink);
     }
 }
 
@@ -427,6 +563,31 @@ void rb_findings_plan(const struct rb_monitor_view *view, bool absent,
     request->gateways = view->config->lists->gateway != NULL;
 }
 
+bool rb_findings_want_less(struct rb_report_request *request)
+{
+    if (!request->js_troubled) {
+        request->js_troubled = true;
+    } else if (request->js_consumers) {
+        request->js_consumers = false;
+    } else if (request->js_streams) {
+        request->js_streams = request->js_absent = false;
+    } else {
+        return false;
+    }
+    return true;
+}
+
+enum rb_err rb_findings_collect(const struct rb_monitor_source *source,
+                                struct rb_monitor_view *view, struct rb_report_request *request)
+{
+    enum rb_err err;
+    do {
+        view->report = NULL;
+        err = source->collect(source->ctx, request, &view->report);
+    } while (err == RB_ERR_MEMORY && rb_findings_want_less(request));
+    return err;
+}
+
 void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
 {
     const char *progress = view->jetstream.progress;
@@ -435,6 +596,7 @@ void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sin
                         "the server takes no new clients%s%s", progress[0] == '\0' ? "" : ": ",
                         progress);
     }
+    find_missing_routes(view, sink);
     find_missing_links(view, sink);
     find_ending_certificates(view, sink);
     find_shortages(view, sink);
@@ -444,7 +606,7 @@ void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sin
         rb_finding_give(sink, about(RB_FINDING_BUCKET_FAILING, ""), "object storage fails: %s",
                         view->jetstream.bucket.why);
     }
-    find_lost_servers(&view->jetstream.meta, sink);
+    find_lost_servers(view, sink);
     find_old_servers(&view->jetstream.meta, sink);
     rb_report_each_stream(view->report, visit_stream, &(struct finding_walk){ view, sink });
 }

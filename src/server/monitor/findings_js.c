@@ -9,23 +9,6 @@
 #define STUCK_NS (10 * RB_SECOND_NS)
 #define REPEATED_MANY 10 /* messages; fewer follow from one restart of a worker */
 
-void rb_report_each_stream(const struct rb_report *report,
-                           void (*visit)(void *ctx, const struct rb_report_js_item *place),
-                           void *ctx)
-{
-    for (uint32_t i = 0; report != NULL && i < report->js_account_count; i++) {
-        const struct rb_report_js_account *account = &report->js_accounts[i];
-        for (uint32_t k = 0; k < account->listed_count; k++) {
-            visit(ctx, &(struct rb_report_js_item){ account->name, account->label,
-                                                    &account->streams[k] });
-        }
-    }
-    for (uint32_t i = 0; report != NULL && i < report->absent_count; i++) {
-        const struct rb_report_absent *absent = &report->absents[i];
-        visit(ctx, &(struct rb_report_js_item){ absent->account, absent->label, &absent->stream });
-    }
-}
-
 static struct rb_finding at(enum rb_finding_kind kind, const struct rb_report_js_item *place)
 {
     return (struct rb_finding){ .kind = kind,
@@ -38,17 +21,25 @@ static struct rb_finding at(enum rb_finding_kind kind, const struct rb_report_js
 
 /* Streams */
 
-static void find_absent(const struct rb_report_js_item *place, const struct rb_finding_sink *sink)
+static struct rb_finding effect_of(const struct rb_monitor_view *view, struct rb_finding finding,
+                                   bool may_follow, enum rb_finding_kind cause)
+{
+    return rb_finding_effect(finding, may_follow && rb_findings_have(view, cause), cause);
+}
+
+static void find_absent(const struct rb_monitor_view *view, const struct rb_report_js_item *place,
+                        const struct rb_finding_sink *sink)
 {
     const struct rb_report_stream *stream = place->stream;
-    struct rb_finding finding = at(RB_FINDING_STREAM_OFFLINE, place);
+    struct rb_finding finding =
+        effect_of(view, at(RB_FINDING_STREAM_OFFLINE, place), true, RB_FINDING_SERVER_OFFLINE);
     finding.advice = "Start a server with its store. If the stores are lost, delete the stream and "
                      "restore its backup.";
     if (stream->replica_count == 1) {
-        rb_finding_give(sink, finding, "it is offline: its only server, %.*s, is away",
+        rb_finding_give(sink, finding, "it is offline: its only server, %.*s, is down",
                         RB_S_ARG(stream->replicas[0].server));
     } else {
-        rb_finding_give(sink, finding, "it is offline: all of its %u servers are away",
+        rb_finding_give(sink, finding, "it is offline: all of its %u servers are down",
                         stream->replica_count);
     }
 }
@@ -60,17 +51,24 @@ static void find_unserved(const struct rb_monitor_view *view, const struct rb_re
     const bool in_cluster = view->cluster_name[0] != '\0';
     const char *const on = in_cluster ? " on " : "";
     const char *const server = in_cluster ? view->server_name : "";
+    const bool log_failed = view->report != NULL && view->report->js_failure.len > 0;
     if (stream->damaged) {
         rb_finding_give(sink, at(RB_FINDING_STREAM_DAMAGED, place), "it is damaged%s%s: %.*s", on,
                         server, RB_S_ARG(stream->why));
     } else if (stream->why.len > 0 || (stream->behind.len > 0 && stream->replica_count == 1)) {
-        rb_finding_give(sink, at(RB_FINDING_STREAM_OFFLINE, place), "it is offline%s%s: %.*s", on,
-                        server, RB_S_ARG(stream->why.len > 0 ? stream->why : stream->behind));
+        rb_finding_give(sink,
+                        effect_of(view, at(RB_FINDING_STREAM_OFFLINE, place),
+                                  log_failed && !stream->offline, RB_FINDING_STORAGE_FAILED),
+                        "it is offline%s%s: %.*s", on, server,
+                        RB_S_ARG(stream->why.len > 0 ? stream->why : stream->behind));
     } else if (stream->behind.len > 0 && stream->replica_count > 1 && stream->leader.len == 0) {
-        rb_finding_give(sink, at(RB_FINDING_STREAM_LEADERLESS, place), "it takes no messages: %.*s",
-                        RB_S_ARG(stream->behind));
+        rb_finding_give(sink,
+                        effect_of(view, at(RB_FINDING_STREAM_LEADERLESS, place),
+                                  rb_report_lacks_server(stream), RB_FINDING_SERVER_OFFLINE),
+                        "it takes no messages: %.*s", RB_S_ARG(stream->behind));
     } else if (stream->behind.len > 0) {
-        struct rb_finding finding = at(RB_FINDING_REPLICA_LAGGING, place);
+        struct rb_finding finding =
+            effect_of(view, at(RB_FINDING_REPLICA_LAGGING, place), true, RB_FINDING_STORAGE_FAILED);
         finding.about = rb_slice_text(view->server_name);
         rb_finding_give(sink, finding, "the replica on %s is not current: %.*s", view->server_name,
                         RB_S_ARG(stream->behind));
@@ -95,14 +93,17 @@ static void find_full(const struct rb_report_js_item *place, const struct rb_fin
     }
 }
 
-static void find_dead_origins(const struct rb_report_js_item *place,
+static void find_dead_origins(const struct rb_monitor_view *view,
+                              const struct rb_report_js_item *place,
                               const struct rb_finding_sink *sink)
 {
     const struct rb_report_stream *stream = place->stream;
     const struct rb_report_origin *first = NULL;
     uint32_t count = 0;
+    bool all_unreachable = true;
     char others[48] = "";
     for (uint32_t i = 0; i < stream->from_count; i++) {
+        all_unreachable &= stream->from[i].why.len == 0 || stream->from[i].unreachable;
         if (stream->from[i].why.len > 0 && count++ == 0) {
             first = &stream->from[i];
         }
@@ -111,7 +112,12 @@ static void find_dead_origins(const struct rb_report_js_item *place,
         (void)snprintf(others, sizeof(others), "; nor from %u more of its sources", count - 1);
     }
     if (first != NULL) {
-        rb_finding_give(sink, at(RB_FINDING_ORIGIN_DEAD, place), "it %s nothing from %.*s: %.*s%s",
+        const bool is_far = first->api.len > 0;
+        struct rb_finding finding = at(RB_FINDING_ORIGIN_DEAD, place);
+        finding = effect_of(view, finding, all_unreachable && is_far, RB_FINDING_REMOTE_MISSING);
+        finding = effect_of(view, finding, all_unreachable && !is_far, RB_FINDING_SERVER_OFFLINE);
+        finding = effect_of(view, finding, all_unreachable, RB_FINDING_GATEWAY_MISSING);
+        rb_finding_give(sink, finding, "it %s nothing from %.*s: %.*s%s",
                         stream->mirrors ? "mirrors" : "sources", RB_S_ARG(first->name),
                         RB_S_ARG(first->why), others);
     }
@@ -174,7 +180,7 @@ void rb_findings_of_stream(const struct rb_monitor_view *view,
                            const struct rb_finding_sink *sink)
 {
     if (place->stream->absent) {
-        find_absent(place, sink);
+        find_absent(view, place, sink);
         return;
     }
     find_unserved(view, place, sink);
@@ -183,14 +189,36 @@ void rb_findings_of_stream(const struct rb_monitor_view *view,
         if (place->stream->discards_new) {
             find_full(place, sink);
         }
-        find_dead_origins(place, sink);
+        find_dead_origins(view, place, sink);
         find_late_followers(place, sink);
     }
 }
 
 /* Consumers */
 
-void rb_findings_of_consumer(const struct rb_report_js_item *place,
+/* For a consumer that has no other finding. */
+static void find_growing_backlog(const struct rb_monitor_view *view,
+                                 const struct rb_report_js_item *place,
+                                 const struct rb_finding_sink *sink)
+{
+    const struct rb_report_consumer *const consumer = place->consumer;
+    char span[RB_UPTIME_TEXT_MAX];
+    if (consumer->pending == 0 || consumer->health.rests) {
+        return;
+    }
+    const struct rb_backlog_growth growth = rb_trends_growth(view->trends, place);
+    if (growth.messages > 0) {
+        rb_finding_give(sink, at(RB_FINDING_CONSUMER_FALLING_BEHIND, place),
+                        "it falls ever further behind, by %llu messages in the last %s, and has "
+                        "%llu to deliver",
+                        (unsigned long long)growth.messages,
+                        rb_uptime_text(growth.span_ms * 1000000, span),
+                        (unsigned long long)consumer->pending);
+    }
+}
+
+void rb_findings_of_consumer(const struct rb_monitor_view *view,
+                             const struct rb_report_js_item *place,
                              const struct rb_finding_sink *sink)
 {
     const struct rb_report_consumer *consumer = place->consumer;
@@ -219,6 +247,8 @@ void rb_findings_of_consumer(const struct rb_report_js_item *place,
                         "it has delivered %llu of its %llu unacknowledged messages more than once",
                         (unsigned long long)health->repeated_count,
                         (unsigned long long)consumer->ack_pending);
+    } else {
+        find_growing_backlog(view, place, sink);
     }
 }
 
@@ -238,7 +268,7 @@ void rb_fault_of(const struct rb_monitor_view *view, const struct rb_report_js_i
     ret_fault->kind = RB_FINDING_KINDS;
     ret_fault->cause[0] = '\0';
     if (place->consumer != NULL) {
-        rb_findings_of_consumer(place, &sink);
+        rb_findings_of_consumer(view, place, &sink);
     } else {
         rb_findings_of_stream(view, place, &sink);
     }

@@ -9,7 +9,7 @@
 #define RB_HISTORY_PERIOD_NS UINT64_C(2000000000)
 #define RB_HISTORY_SAMPLES 151u /* 150 periods */
 
-/** Sums over all shards at one moment. Traffic includes that of routes, as in /varz. */
+/** Sums over all shards at one moment. Traffic is that of clients, as in the dashboard's tables. */
 struct rb_history_sample {
     uint64_t at_ns; /* of the monotonic clock */
     uint64_t in_msgs, out_msgs, in_bytes, out_bytes;

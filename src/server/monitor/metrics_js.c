@@ -211,7 +211,7 @@ static void add_stream_samples(const struct rb_monitor_view *view, const struct 
                                struct rb_out *out)
 {
     const struct rb_report_stream *stream = item->stream;
-    if (table == stream_families) {
+    if (table == stream_families && stream->served) { /* else its figures are not known */
         add_sample(view, family, item, stream, out);
     }
     if (table == (stream->mirrors ? mirror_families : source_families)) {

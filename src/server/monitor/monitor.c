@@ -219,21 +219,6 @@ static void serve_doc(const struct page_maker *reader, enum rb_monitor_page page
     }
 }
 
-/* False: nothing more can be left out. */
-static bool want_less(struct rb_report_request *wanted)
-{
-    if (!wanted->js_troubled) {
-        wanted->js_troubled = true;
-    } else if (wanted->js_consumers) {
-        wanted->js_consumers = false;
-    } else if (wanted->js_streams) {
-        wanted->js_streams = wanted->js_absent = false;
-    } else {
-        return false;
-    }
-    return true;
-}
-
 /* A server that lacks memory must still tell its own figures and findings. */
 static void serve_metrics(const struct page_maker *reader, struct rb_monitor_view *view,
                           struct rb_http_response *response)
@@ -253,7 +238,7 @@ static void serve_metrics(const struct page_maker *reader, struct rb_monitor_vie
             response->content_type = "text/plain; version=0.0.4; charset=utf-8";
             rb_page_metrics(view, &response->body);
         }
-    } while (response->body.failed && want_less(&wanted));
+    } while (response->body.failed && rb_findings_want_less(&wanted));
 }
 
 static void serve_page(const struct page_maker *reader, enum rb_monitor_page page,

@@ -12,6 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "cluster/members/discovery.h"
 #include "cluster/members/members.h"
 #include "ringbus/env.h"
 #include "ringbus/errors.h"
@@ -25,6 +26,7 @@
 #include "server/monitor/history.h"
 #include "server/node/driver.h"
 #include "server/collect/report.h"
+#include "server/collect/trends.h"
 
 /** The pages whose requests /varz counts (http_req_stats), in the order of their names. */
 enum rb_monitor_page {
@@ -103,6 +105,8 @@ struct rb_monitor_remote {
     char why[160]; /* reason why it is not; may be empty */
 };
 
+#define RB_LOST_ROUTES_MAX 16
+
 struct rb_monitor_view {
     /* Identity and time */
     const struct rb_config *config;   /* sealed: policy and lists are there */
@@ -121,6 +125,8 @@ struct rb_monitor_view {
     uint32_t peer_count, route_count;
     char missing_routes[512]; /* configured ones, and why; empty: none */
     char missing_links[512];  /* those, and configured gateways */
+    struct rb_missing_route lost_routes[RB_LOST_ROUTES_MAX]; /* the first of those routes */
+    uint32_t lost_route_count;
     int64_t cluster_tls_not_after_s;
     struct rb_ocsp_cache_stats ocsp_cache;
     /* Leaf nodes and gateways */
@@ -141,6 +147,7 @@ struct rb_monitor_view {
     struct rb_shortages *shortages;   /* may be NULL */
     const uint64_t *http_requests;    /* RB_PAGE_COUNTED counters; NULL: no monitor runs */
     const struct rb_history *history; /* NULL: the reader has none */
+    struct rb_trends *trends;         /* may be NULL */
     /* The report from `collect`; NULL before. Accounts are one entry per shard and account. */
     const struct rb_report *report;
 };

@@ -250,6 +250,14 @@ static int64_t earliest_of_remotes(const struct rb_block_tls *tls)
     return earliest_s;
 }
 
+static void keep_lost_route(void *ctx, const struct rb_missing_route *missing)
+{
+    struct rb_monitor_view *const view = ctx;
+    if (view->lost_route_count < RB_LOST_ROUTES_MAX) {
+        view->lost_routes[view->lost_route_count++] = *missing;
+    }
+}
+
 static void fill_cluster(const struct source *source, struct rb_monitor_view *view)
 {
     struct rb_members *members = rb_node_shared(source->node)->members;
@@ -263,6 +271,7 @@ static void fill_cluster(const struct source *source, struct rb_monitor_view *vi
     view->peer_count = count.peers;
     view->route_count = count.routes;
     rb_discovery_missing(members, view->missing_routes, sizeof(view->missing_routes));
+    rb_discovery_each_missing(members, keep_lost_route, view);
     memcpy(view->missing_links, view->missing_routes, sizeof(view->missing_links));
     rb_gateway_table_missing(rb_members_gateways(members), view->missing_links,
                              sizeof(view->missing_links));
@@ -326,6 +335,7 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         .mqtt_tls_not_after_s = not_after(source->settings->mqtt_tls),
         .core_count = (uint32_t)sysconf(_SC_NPROCESSORS_ONLN),
         .shortages = rb_node_shortages(node),
+        .trends = rb_node_trends(node),
         .shards = source->shards,
         .shard_count = source->shard_count,
     };
@@ -389,10 +399,10 @@ static void source_sample(void *ctx, struct rb_history_sample *ret_sample)
         struct rb_monitor_shard shard;
         rb_monitor_read_counters(rb_node_shard_stats(source->node, i), &shard);
         fill_jetstream(rb_node_jetstream(source->node, i), &shard);
-        ret_sample->in_msgs += shard.in_msgs + shard.links.in_msgs;
-        ret_sample->out_msgs += shard.out_msgs + shard.links.out_msgs;
-        ret_sample->in_bytes += shard.in_bytes + shard.links.in_bytes;
-        ret_sample->out_bytes += shard.out_bytes + shard.links.out_bytes;
+        ret_sample->in_msgs += shard.in_msgs;
+        ret_sample->out_msgs += shard.out_msgs;
+        ret_sample->in_bytes += shard.in_bytes;
+        ret_sample->out_bytes += shard.out_bytes;
         ret_sample->js_published += shard.js_publishes;
         ret_sample->js_delivered += shard.js_delivered;
         ret_sample->conns += shard.conns;

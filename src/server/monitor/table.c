@@ -37,6 +37,22 @@ void rb_row_number(struct rb_row *row, const char *column, uint64_t number)
     add_cell(row, (struct rb_cell){ .column = column, .number = number });
 }
 
+void rb_row_figure(struct rb_row *row, const char *column, bool known, uint64_t number)
+{
+    add_cell(row, (struct rb_cell){
+                      .column = column, .number = known ? number : 0, .is_unknown = !known });
+}
+
+void rb_json_set_figure(struct rb_out *json, const char *key, bool known, uint64_t number)
+{
+    rb_json_key(json, key);
+    if (known) {
+        rb_json_uint(json, number);
+    } else {
+        rb_json_null(json);
+    }
+}
+
 void rb_row_identify(struct rb_row *row, struct rb_slice part)
 {
     row->identity = row->identity * UINT64_C(0x9e3779b97f4a7c15) + rb_slice_hash(part);
@@ -62,7 +78,7 @@ static void write_row(const struct rb_row *row, const char *order, struct rb_out
         if (cell->is_text) {
             rb_json_set_string(json, cell->column, cell->text);
         } else {
-            rb_json_set_uint(json, cell->column, cell->number);
+            rb_json_set_figure(json, cell->column, !cell->is_unknown, cell->number);
         }
     }
     rb_json_object_end(json);

@@ -16,7 +16,7 @@ struct rb_cell {
     const char *column;
     struct rb_slice text;
     uint64_t number;
-    bool is_text;
+    bool is_text, is_unknown;
 };
 
 /** The first cell is a text: the name, which orders rows that are equal in the sorted column. */
@@ -31,6 +31,10 @@ struct rb_row {
 };
 void rb_row_text(struct rb_row *row, const char *column, struct rb_slice text);
 void rb_row_number(struct rb_row *row, const char *column, uint64_t number);
+/** A number that the server may not know; then it is null, and sorts as 0. */
+void rb_row_figure(struct rb_row *row, const char *column, bool known, uint64_t number);
+/** The same as a member of an object. */
+void rb_json_set_figure(struct rb_out *json, const char *key, bool known, uint64_t number);
 /** Mixes `part` into the identity. */
 void rb_row_identify(struct rb_row *row, struct rb_slice part);
 
@@ -42,6 +46,10 @@ union rb_table_item {
         const struct rb_report_leaf *leaf; /* NULL: it is none, or is closed */
     };
     const struct rb_report_sub *sub;
+    struct {
+        const struct rb_policy_account *account;
+        const struct rb_report_account *use;
+    };
 };
 typedef void rb_row_fill(const struct rb_monitor_view *view, const union rb_table_item *item,
                          struct rb_row *row);

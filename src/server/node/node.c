@@ -220,6 +220,7 @@ static void free_node(struct rb_node *node)
     rb_core_settings_release(node->shared.settings);
     rb_jetstream_destroy(node->jetstream);
     rb_node_memory_destroy(node->memory);
+    rb_trends_destroy(node->trends);
     rb_gates_destroy(node->shared.gates);
     rb_members_destroy(node->shared.members);
     rb_leaf_table_destroy(node->shared.leaf_table);

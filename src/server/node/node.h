@@ -192,6 +192,8 @@ void rb_node_flush(struct rb_node *node);
 struct rb_shortages *rb_node_shortages(struct rb_node *node);
 const char *rb_node_id(const struct rb_node *node);
 const char *rb_node_name(const struct rb_node *node);
+/** The last hour of its streams and consumers (collect/trends.h), for any thread. */
+struct rb_trends *rb_node_trends(struct rb_node *node);
 /** The budget of the monitor's pages, for any thread. */
 struct rb_budget *rb_node_page_budget(struct rb_node *node);
 /** "uring", "epoll" or "dpdk". */

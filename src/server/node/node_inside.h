@@ -9,6 +9,7 @@
 #include "core/account/records.h"
 #include "ringbus/budget.h"
 #include "ringbus/env.h"
+#include "server/collect/trends.h"
 #include "server/node/node.h"
 #include "server/node/driver.h"
 #include "server/shard/mailbox.h"
@@ -62,6 +63,7 @@ struct rb_node {
     struct rb_ocsp *ocsp;
     struct node_memory *memory;
     struct rb_services *services;
+    struct rb_trends *trends;
     struct rb_account_table accounts;
     struct rb_jetstream *jetstream;           /* NULL: JetStream is off */
     const struct rb_config *jetstream_config; /* the configuration at start, held */

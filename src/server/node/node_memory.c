@@ -15,6 +15,9 @@
 
 #define BYTES_PER_NS 4       /* how fast another program may take memory */
 #define KEPT_BLOCK_PARTS 16u /* of the budget, which does not count them */
+/* The history of streams and consumers takes this part of the budget, beside it. */
+#define TRENDS_PARTS 256u
+#define TRENDS_BYTES_MAX (UINT64_C(32) << 20)
 #define PERIOD_MIN_NS INT64_C(20000000)
 #define PERIOD_MAX_NS INT64_C(1000000000)
 
@@ -83,8 +86,14 @@ enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes)
     rb_cond_init(&memory->changed);
     memory->ends = false;
     node->memory = memory;
+    node->trends = rb_trends_create(rb_min(budget_bytes / TRENDS_PARTS, TRENDS_BYTES_MAX));
     memory->watches = rb_thread_start(&memory->thread, watch, memory);
-    return memory->watches ? RB_OK : RB_ERR_LIMIT;
+    return !memory->watches ? RB_ERR_LIMIT : node->trends == NULL ? RB_ERR_MEMORY : RB_OK;
+}
+
+struct rb_trends *rb_node_trends(struct rb_node *node)
+{
+    return node->trends;
 }
 
 struct rb_budget *rb_node_page_budget(struct rb_node *node)

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "server/diagnose/diagnose.h"
 #include "server/process/logout.h"
 #include "server/jetstream/jetstream.h"
 #include "server/process/reload_socket.h"
@@ -135,6 +136,17 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
         }
         return false;
     }
+    case RB_ARGS_DIAGNOSE: {
+        const struct rb_config *const config = &program->config;
+        const struct rb_diagnose_options options = { .name = config->server_name,
+                                                     .config_file = config->config_file,
+                                                     .pid_file = config->pid_file,
+                                                     .port = config->port,
+                                                     .http_port = config->http_port,
+                                                     .report_file = output };
+        *ret_code = (int)rb_diagnose(&options, stdout, stderr);
+        return false;
+    }
     case RB_ARGS_BAD_FLAG:
         /* The error follows the usage, so that it stays on the screen. */
         (void)fputs(output + strlen(output) + 1, stdout);
@@ -203,6 +215,7 @@ static int serve(struct program *program)
                                         .log = &program->log,
                                         .logout = program->logout,
                                         .program = program->name,
+                                        .diagnosable = true,
                                         .cancel = &program->signals.cancel,
                                         .ctx = program,
                                         .load = load,

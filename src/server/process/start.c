@@ -11,6 +11,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "server/diagnose/inspector.h"
 #include "server/monitor/monitor.h"
 #include "server/monitor/probe.h"
 #include "server/monitor/source.h"
@@ -33,6 +34,7 @@ struct rb_running {
     struct rb_monitor_source source, health;
     struct rb_probe *probe;
     struct rb_monitor_source probed;
+    struct rb_inspector *inspector;
     char program[PROGRAM_MAX];
     char ports_path[RB_PORTS_PATH_MAX];
     /* Of a reload under way: */
@@ -379,6 +381,8 @@ static enum rb_err start_probe(struct rb_running *running, const struct rb_confi
 
 static void stop_monitor(struct rb_running *running)
 {
+    rb_inspector_stop(running->inspector);
+    running->inspector = NULL;
     rb_probe_stop(running->probe);
     running->probe = NULL;
     rb_node_source_free(&running->probed);
@@ -394,7 +398,13 @@ static enum rb_err up(void *ctx, char error[RB_NODE_ERROR_MAX])
 {
     struct rb_running *running = ctx;
     enum rb_err err = start_monitor(running, running->options.config, error);
-    return err == RB_OK ? start_probe(running, running->options.config, error) : err;
+    if (err == RB_OK) {
+        running->inspector =
+            rb_inspector_start(running->node, running->log, running->options.diagnosable,
+                               rb_running_monitor_port(running));
+        err = start_probe(running, running->options.config, error);
+    }
+    return err;
 }
 
 static enum rb_err open_node(struct rb_running *running, const struct rb_config *config,

@@ -22,6 +22,7 @@ struct rb_start_options {
     struct rb_auth_hook *hook;  /* as rb_node_options */
     bool in_process, exits;     /* same */
     bool monitor_optional;      /* a monitor whose port is taken is a WRN line, not a failure */
+    bool diagnosable;           /* it answers "ringbus --diagnose" */
     const _Atomic bool *cancel; /* as rb_node_options */
     struct rb_progress *steps;  /* same */
     void *ctx;                  /* of these, as in struct rb_node_host: */

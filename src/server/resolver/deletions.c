@@ -182,7 +182,7 @@ void rb_jwt_writer_take_deleted(struct rb_resolver *resolver, struct rb_resolver
     } else if (valid) {
         bool deleted = delete_account(resolver, job->account, job->msg.body);
         rb_log_line(resolver->log, deleted ? RB_LOG_INF : RB_LOG_ERR,
-                    "resolver: account %s was deleted while this server was away%s%s", job->account,
+                    "resolver: account %s was deleted while this server was down%s%s", job->account,
                     deleted ? "" : ", but its file stays: ", deleted ? "" : strerror(errno));
     }
     rb_arena_destroy(arena);

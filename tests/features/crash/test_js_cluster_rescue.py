@@ -142,7 +142,7 @@ def test_returning(binary):
         fill_all(c, "S", 10, 11)
         c.kill(*away, "n2")
         c.start("n1", "n2")
-        reports(c, "n1", "2 of 5 voters", "is away")
+        reports(c, "n1", "2 of 5 voters", "is down")
         assert rescue_meta(c, 2, 2) == "n2", "the server that is behind leads"
         assert rescue_stream(c, "S") == "n2", "the replica that is behind leads"
         refused(c.ask("STREAM.RESCUE.GONE"), "no server that is online has a replica")
@@ -185,7 +185,7 @@ def test_one_stream(binary):
         assert error_of(c.edit("S", placement=None)) == 0, "the placement stays"
         fill_all(c, "S", 10)
         c.kill(*away)
-        until("a refusal", lambda: "is away, and may have newer messages" in str(c.ask("STREAM.RESCUE.S")))
+        until("a refusal", lambda: "is down, and may have newer messages" in str(c.ask("STREAM.RESCUE.S")))
         for name in away:
             c.done("SERVER.REMOVE", {"peer": name}, "sys")
         assert rescue_stream(c, "S") == left, "another server leads"

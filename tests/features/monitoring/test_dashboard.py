@@ -21,7 +21,7 @@ from harness.watched import Names, Watched, monitor_of
 
 pytestmark = pytest.mark.part("clients")
 
-DESKTOP, PHONE = 1400, 360
+DESKTOP, PHONE = 1024, 360
 MARKUP = Names(servers=("<u>one</u>", "<u>two</u>", "<u>three</u>"), account="<s>A</s>", user="<em>a</em>",
                client='<img src=x onerror="alert(1)">' + "-long" * 12, stream='<b&amp;"S"', consumer="<script&lt;C",
                subject="<marquee>" + "long" * 15 + "</marquee>.new", queue="<q>w</q>")
@@ -89,9 +89,19 @@ def look(tab, name, width):
     assert not tab.complaints, "the page complained: %s" % tab.complaints
     assert not re.search(r"undefined|NaN|\[object", tab.value("document.body.innerText")), "a value is missing in the view " + name
     assert tab.value("document.documentElement.scrollWidth") <= width, "the page is wider than the screen"
-    if width == PHONE:
-        cut_off = tab.value(CUT_OFF % width)
-        assert not cut_off, "cut off on a phone: %s" % cut_off[:5]
+    cut_off = tab.value(CUT_OFF % width)
+    assert not cut_off, "cut off at %d px: %s" % (width, cut_off[:5])
+
+
+def expect_reading(tab, graph, share, text):
+    """Moves the pointer to that share of a graph's width."""
+    def reads():
+        x, y = tab.value("(plot => (plot.scrollIntoView(), (box => [box.left + box.width * %s, box.top + 20])(plot.getBoundingClientRect())))"
+                         "(document.querySelector('#%s .plot'))" % (share, graph))
+        tab.call("Input.dispatchMouseEvent", type="mouseMoved", x=x, y=y)
+        return text in (tab.value("document.querySelector('#%s output')?.textContent" % graph) or "")
+    assert timing.until(reads), "graph %s does not read %r" % (graph, text)
+    tab.call("Input.dispatchMouseEvent", type="mouseMoved", x=0, y=0)
 
 
 def expect_past(tab):
@@ -110,6 +120,9 @@ def follow_the_fault(tab, name, width):
     click(tab, "#findings", MARKUP.consumer)
     expect_fact(tab, "config", "ack_wait", "1 h 0 min")
     expect_tiles(tab, {"to deliver": "15", "to acknowledge": "5", "delivered / s": "0"})
+    assert tab.value("document.querySelector('#level polyline').points[0].x") < 985, "the graph lacks the time before the page was opened"
+    expect_reading(tab, "level", 0.995, "to deliver: 15\nto acknowledge: 5")
+    expect_reading(tab, "level", 0.01, "to deliver: no data")
     look(tab, name + "-consumer", width)
     click(tab, ".title", MARKUP.stream)
     expect_fact(tab, "config", "subjects", MARKUP.subject)
@@ -118,6 +131,10 @@ def follow_the_fault(tab, name, width):
     click(tab, "nav", "Streams")
     expect_row(tab, "rows", {"Stream": MARKUP.stream, "Account": MARKUP.account, "Messages": "20", "What is wrong": ""})
     look(tab, name + "-streams", width)
+    click(tab, "nav", "Accounts")
+    expect_row(tab, "rows", {"Account": MARKUP.account, "Connections": "1", "Streams": "3", "Consumers": "2"})
+    expect_row(tab, "rows", {"Account": "$SYS", "Streams": "off"})
+    look(tab, name + "-accounts", width)
     click(tab, "nav", "Connections")
     expect_row(tab, "rows", {"Connection": MARKUP.client, "Account": MARKUP.account, "User": MARKUP.user, "Client": "py 1"})
     look(tab, name + "-connections", width)
@@ -195,14 +212,20 @@ def test_three_servers(binary):
             assert '"seq"' in js.store(MARKUP.subject, "more"), "two servers of three store nothing"
         show(tab, follower, DESKTOP)
         expect_row(tab, "servers", {"Server": lost.name, "State": "offline"})
-        expect_text(tab, "#findings li.critical", lost.name + " is away, and", "Stream %s in account" % alone)
+        expect_text(tab, "#findings li.critical", lost.name + " is down, and")
+        expect_text(tab, "#findings li.critical li.effect", "Stream %s in account" % alone)
+        expect_tiles(tab, {"to deliver": "≥ 29"})
         assert tab.value("document.querySelectorAll('#findings [data-kind=server_offline]').length") == 1, "two servers' reports are two lines"
+        assert tab.value("document.querySelectorAll('#findings li.critical').length") == 1, "one fault is several findings"
         look(tab, "three-lost", DESKTOP)
         click(tab, "#findings", MARKUP.stream)
         expect_row(tab, "replicas", {"Server": follower.name, "State": "follower", "Messages": "27"})
-        lacks = expect_row(tab, "replicas", {"Server": lost.name, "State": "offline"})["Lacks"]
+        lacks = expect_row(tab, "replicas", {"Server": lost.name, "State": "offline"})["Entries behind"]
         assert int(lacks) >= 7, "the lost replica lacks " + lacks  # commands of consumers count too
         look(tab, "three-lost-stream", DESKTOP)
+        click(tab, "nav", "Streams")
+        expect_row(tab, "rows", {"Stream": alone, "Messages": "unknown", "Size": "unknown"})
+        look(tab, "three-lost-streams", DESKTOP)
 
 
 @pytest.mark.timed

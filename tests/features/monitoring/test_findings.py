@@ -24,6 +24,10 @@ def unhealthy(node):
     return {labels["stream_name"] for labels, value in prom.samples(node.page("/metrics"))["ringbus_stream_healthy"] if not value}
 
 
+def causes(node):
+    return {kind: one.get("caused_by") for (kind, *_), one in findings(node, BESIDE).items()}
+
+
 def test_streams(binary):
     with Watched([binary]) as watched:
         js, node = watched.js, watched.nodes[0]
@@ -100,6 +104,7 @@ def test_certificates_and_links(binary, folder, certs):
         expect_findings(node, {**links, ("certificate_expiring", "", "", "clients"): "expires in 19d23h",
                                ("certificate_expiring", "", "", "a hub"): "expires in 19d23h",
                                ("certificate_expired", "", "", "WebSocket clients"): "expired"})
+        assert [one.get("caused_by") for key, one in findings(node).items() if key[0] == "certificate_expiring"] == [None, "certificate_expiring"], "one certificate"
         assert "secret" not in str(whole(node)), "a password is shown"
     with Server(binary, name="one", config=cluster_block(-1, [route]) + config(*[certs + "/peer"] * 3)) as node:
         expect_findings(node, links)
@@ -117,18 +122,59 @@ def test_lost_servers(binary):
             watched.js.raw("STREAM.DELETE." + name)
         lost, second, last = sorted(watched.nodes, key=lambda node: node.name != home)
         lost.stop(signal.SIGKILL)
-        wanted = {("server_offline", "", "", home): "is away", ("stream_offline", "ALONE", "", ""): "its only server, %s, is away" % home}
+        wanted = {("server_offline", "", "", home): "is down", ("stream_offline", "ALONE", "", ""): "its only server, %s, is down" % home}
         for node in (second, last):
-            expect_findings(node, wanted, BESIDE)
+            expect_findings(node, wanted, OF_THIS_MACHINE | {"consumer_stuck"})
             assert unhealthy(node) == {"ALONE"}
+            assert causes(node) == {"server_offline": None, "stream_offline": "server_offline"}
         rows = [row["name"] for data in whole(last, view="streams").values() for row in data["table"]["rows"]]
         assert sorted(rows) == ["ALONE", "ORDERS"], "the cluster lists %s" % rows
         assert whole(last, view="stream", acc="A", stream="ALONE")[last.name]["detail"]["config"]["subjects"] == ["alone.>"], "no configuration"
         second.stop(signal.SIGKILL)
-        expect_findings(last, {**wanted, ("server_offline", "", "", second.name): "is away", ("meta_leaderless", "", "", ""): "has no leader",
+        expect_findings(last, {**wanted, ("server_offline", "", "", second.name): "is down", ("meta_leaderless", "", "", ""): "has no leader",
                                ("stream_leaderless", "ORDERS", "", ""): "has no leader"}, BESIDE)
-        rows = [row["name"] for row in whole(last, view="streams")[last.name]["table"]["rows"]]
-        assert rows == ["ALONE", "ORDERS"], "the last server lists %s" % rows
+        assert causes(last) == {"server_offline": None, **dict.fromkeys(("stream_offline", "stream_leaderless", "meta_leaderless"), "server_offline")}
+        data = whole(last, view="streams")[last.name]
+        assert [(row["name"], row["messages"]) for row in data["table"]["rows"]] == [("ALONE", None), ("ORDERS", 20)], "what is not known is null"
+        assert data["jetstream"]["unserved_streams"] == 2
+        rows = whole(last, view="consumers")[last.name]["table"]["rows"]
+        assert [(row["name"], row["pending"], row["ack_pending"]) for row in rows] == [("audit", None, 0), ("billing", None, 5)]
+
+
+@pytest.mark.part("long")
+def test_consumer_that_falls_behind(binary):
+    with Watched([binary]) as watched:
+        js, node = watched.js, watched.nodes[0]
+        js.stream("JOBS", storage="memory")
+        for name in ("slow", "quick"):
+            js.consumer("JOBS", name)
+        js.consumer("JOBS", "paused", pause_until="2200-01-01T00:00:00Z")
+
+        def work():
+            for _ in range(4):
+                js.store("jobs.a", "x")
+            for name, count in (("slow", 1), ("quick", 4)):
+                for message in js.fetch("JOBS", name, {"batch": count}, until=count):
+                    js.request(message.reply, "+ACK")
+            return {key: one for key, one in findings(node).items() if key[1] == "JOBS"}
+
+        found = timing.until(work)
+        assert list(found) == [("consumer_falling_behind", "JOBS", "slow", "")] and "in the last 30s" in next(iter(found.values()))["cause"]
+        js.raw("STREAM.PURGE.JOBS")
+        expect_findings(node, STUCK)
+
+
+def test_account_limit_counts_the_cluster(binary):
+    with Watched([binary] * 3, limits="{ max_mem: 300K, max_streams: 9 }, limits { max_connections: 7, max_payload: 4096 }") as watched:
+        watched.js.stream("WIDE", storage="memory", num_replicas=3)
+        while '"seq"' in watched.js.store("wide.a", "x" * 1000):
+            if ("limit_near", "", "", "the account's max_mem") in findings(watched.nodes[0]):
+                break
+        expect_findings(watched.nodes[0], {("limit_near", "", "", "the account's max_mem"): "are used"}, BESIDE)
+        parts = [next(row for row in data["table"]["rows"] if row["name"] == "A") for data in whole(watched.nodes[1], view="accounts").values()]
+        assert [sum(row[column] for row in parts) for column in ("connections", "streams", "consumers")] == [1, 4, 2]
+        assert all((row["max_connections"], row["max_streams"], row["max_memory"], row["max_storage"], row["limits"]) == (7, 9, 300000, None, "max_payload 4.00 KB")
+                   and row["counted_memory"] > 200000 for row in parts), parts
 
 
 @contextlib.contextmanager

@@ -1,7 +1,8 @@
 // cluster.js - asks for the cluster's answers, merges their tables, and remembers counters to tell rates.
 
-const PAGE_ROWS = 100;
+const PAGE_ROWS = 100, PERIOD_MS = 2000;
 const RATE_MS = 1000; // a rate over a shorter time would jump
+const GAP_MS = 10000;
 
 /** @type {(query: URLSearchParams, signal: AbortSignal) => Promise<Cluster>} */
 async function askCluster(query, signal) {
@@ -21,7 +22,7 @@ const sum = (items, of) => items.reduce((total, item) => total + (of(item) || 0)
 
 /**
  * Each server has sent the first rows of its part, so the first rows of the whole are among them (table.h).
- * @type {(cluster: Cluster, descending: boolean) => Omit<Table, "rows"> & {rows: Listed[]}}
+ * @type {(cluster: Cluster, descending: boolean) => Merged}
  */
 function mergeTables({ servers }, descending) {
   const all = servers.flatMap(from => (from.table?.rows || []).map(row => ({ row, from })));
@@ -50,17 +51,18 @@ function rate(from, key, value) {
   return kept.rate;
 }
 /** @type {(listed: Listed, column: string) => number | undefined} */
-const rateOf = ({ row, from }, column) => rate(from, row.id + column, row[column]);
+const rateOf = ({ row, from }, column) => row[column] === null ? undefined : rate(from, row.id + column, row[column]);
 
 /**
- * Adds a value to a curve that the page keeps while it is open, and returns the curve.
+ * Adds a value to a curve that the page keeps while it shows it, and returns the curve. After a gap the curve begins anew.
  * @type {(key: string, value: number | undefined) => Point[]}
  */
 function record(key, value) {
-  const now = performance.now(), points = curves.get(key) || [];
+  const now = performance.now(), kept = curves.get(key) || [];
+  const points = kept.length && now - kept[kept.length - 1][0] < GAP_MS ? kept : [];
   if (value !== undefined) points.push([now, value]);
   curves.set(key, points.filter(([at]) => now - at <= SPAN_MS));
-  return (curves.get(key) || []).map(([at, kept]) => [now - at, kept]);
+  return (curves.get(key) || []).map(([at, one]) => [now - at, one]);
 }
 
 function forgetOld() {

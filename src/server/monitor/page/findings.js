@@ -17,8 +17,9 @@ function mergeFindings({ servers, silent }) {
   for (const { findings, server_name } of servers) {
     for (const finding of findings) {
       const { kind, account, stream, consumer, about, cause } = finding;
-      const key = JSON.stringify([kind, account, stream, consumer, about, stream || kind === "meta_leaderless" ? "" : cause]);
-      merged.set(key, { finding: merged.get(key)?.finding || finding, servers: [...merged.get(key)?.servers || [], server_name] });
+      const shared = stream || kind === "meta_leaderless" || kind === "server_offline" || kind === "limit_near" && account;
+      const key = JSON.stringify([kind, account, stream, consumer, about, shared ? "" : cause]);
+      merged.set(key, { finding: merged.get(key)?.finding || { ...finding }, servers: [...merged.get(key)?.servers || [], server_name] });
     }
   }
   const all = [...merged.values()];
@@ -30,7 +31,13 @@ function mergeFindings({ servers, silent }) {
   }
   /** @type {(finding: Finding) => string} */
   const place = ({ label, stream, consumer, about }) => [label, stream, consumer, about].join(" ");
-  return all.sort((a, b) => Math.sign(a.finding.rank - b.finding.rank) || place(a.finding).localeCompare(place(b.finding)));
+  all.sort((a, b) => Math.sign(a.finding.rank - b.finding.rank) || place(a.finding).localeCompare(place(b.finding)));
+  const slow = new Set(); // each leader reports a slow follower
+  for (const { finding } of all.filter(({ finding }) => finding.kind === "replica_lagging" && !finding.caused_by)) {
+    if (slow.has(finding.about)) finding.caused_by = finding.kind;
+    slow.add(finding.about);
+  }
+  return all;
 }
 
 /** @type {(finding: Finding, servers: string[], alone: boolean) => Content[]} */
@@ -40,35 +47,53 @@ function subjectOf(finding, servers, alone) {
   if (finding.consumer) return ["Consumer ", consumerLink(finding, finding.consumer), " of ", streamLink(finding, finding.stream), account];
   if (finding.stream) return ["Stream ", streamLink(finding, finding.stream), account];
   if (finding.kind === "server_offline" || finding.kind === "meta_leaderless") return ["Cluster"];
-  return [where || "This server", account];
+  return finding.kind === "limit_near" && finding.account ? ["Account " + finding.label] : [where || "This server", account];
 }
 
 /** @type {(kind: string, more: number) => Element} */
 function furtherLine(kind, more) {
   const view = kind.startsWith("consumer") ? "consumers" : /^(stream|origin|replica)/.test(kind) ? "streams" : "";
-  const text = `${exact(more)} more of the kind "${kind.replace("_", " ")}"`;
+  const text = `${exact(more)} more of the kind "${kind.replaceAll("_", " ")}"`;
   return element("li", {}, view ? link(text, { view, sort: "fault", desc: "1" }) : text);
 }
 
 /**
- * The first view has all findings. Another has those of its stream or consumer, and the servers whose part it lacks.
+ * A server sends only the first findings of each kind, and as many effects.
+ * @type {(cluster: Cluster, kind: string, effects: boolean) => number}
+ */
+function unsent({ servers }, kind, effects) {
+  return sum(servers, ({ finding_counts, effect_counts, findings }) => {
+    const own = effects ? effect_counts?.[kind] || 0 : (finding_counts[kind] || 0) - (effect_counts?.[kind] || 0);
+    return own - findings.filter(finding => finding.kind === kind && Boolean(finding.caused_by) === effects).length;
+  });
+}
+
+/**
+ * The first view has all findings, with effects below their cause. Another has those of its stream or consumer, and the servers whose part it lacks.
  * @type {(cluster: Cluster, asked: URLSearchParams) => void}
  */
 function showFindings(cluster, asked) {
   const all = mergeFindings(cluster), whole = asked.get("view") === "server", alone = !cluster.servers[0].cluster;
-  /** @type {(kind: string) => number} a server sends only the first ones of each kind */
-  const unsent = kind => sum(cluster.servers, from => (from.finding_counts[kind] || 0) - from.findings.filter(finding => finding.kind === kind).length);
-  const kinds = [...new Set(all.map(({ finding }) => finding.kind))], total = all.length + sum(kinds, unsent);
-  const shown = all.filter(({ finding }) => whole || finding.kind === "silent" || finding.kind === "server_offline" ||
-    finding.stream === asked.get("stream") && finding.account === asked.get("acc") && [null, finding.consumer].includes(asked.get("consumer")));
-  const lines = kinds.flatMap(kind => {
-    const own = shown.filter(({ finding }) => finding.kind === kind), more = Math.max(0, own.length - LINES_OF_A_KIND) + (whole ? unsent(kind) : 0);
-    return [...own.slice(0, LINES_OF_A_KIND).map(({ finding, servers }) => element("li", { class: finding.severity, "data-kind": kind },
-      element("b", {}, finding.severity + " "), ...subjectOf(finding, servers, alone), ": " + finding.cause + ".", element("p", {}, finding.advice))),
+  const faults = all.filter(({ finding }) => !finding.caused_by);
+  /** @type {(some: typeof all) => string[]} */
+  const kindsOf = some => [...new Set(some.map(({ finding }) => finding.kind))];
+  /** @type {(some: typeof all, kind: string, effects: boolean) => Element[]} */
+  const linesOf = (some, kind, effects) => {
+    const own = some.filter(({ finding }) => finding.kind === kind), more = Math.max(0, own.length - LINES_OF_A_KIND) + (whole ? unsent(cluster, kind, effects) : 0);
+    return [...own.slice(0, LINES_OF_A_KIND).map(({ finding, servers }) => element("li", { class: effects ? "effect" : finding.severity, "data-kind": kind },
+      effects ? "" : element("b", {}, finding.severity + " "), ...subjectOf(finding, servers, alone), ": " + finding.cause + ".", effects ? "" : element("p", {}, finding.advice))),
     ...more ? [furtherLine(kind, more)] : []];
+  };
+  const shown = whole ? faults : all.filter(({ finding }) => finding.kind === "silent" || finding.kind === "server_offline" ||
+    finding.stream === asked.get("stream") && finding.account === asked.get("acc") && [null, finding.consumer].includes(asked.get("consumer")));
+  const lines = kindsOf(shown).flatMap(kind => {
+    const own = linesOf(shown, kind, false), effects = whole ? all.filter(({ finding }) => finding.caused_by === kind) : [];
+    if (effects.length) own[own.length - 1].append(element("p", {}, "Effects:"), element("ul", {}, ...kindsOf(effects).flatMap(one => linesOf(effects, one, true))));
+    return own;
   });
   byId("findings").hidden = !whole && !lines.length;
   byId("findings").replaceChildren(element("h2", {}, "What is wrong"), lines.length ? element("ul", {}, ...lines) : nothing("Nothing."));
+  const total = faults.length + sum(kindsOf(faults), kind => unsent(cluster, kind, false));
   showState(total ? exact(total) + (total === 1 ? " fault" : " faults") : "no faults", total > 0);
 }
 

@@ -1,6 +1,6 @@
 // main.js - the address says what is shown: "#view=streams&search=x&sort=bytes&desc=1" is also the query of /dashboardz.
 
-const PERIOD_MS = 2000, TYPING_MS = 200;
+const TYPING_MS = 200;
 const searchField = /** @type {HTMLInputElement} */ (byId("search")), sortField = /** @type {HTMLSelectElement} */ (byId("sort"));
 let timer = 0, someSilent = false, underWay = new AbortController();
 
@@ -26,7 +26,7 @@ function changed(asked, changes) {
 
 /** @type {(cluster: Cluster, asked: URLSearchParams, list: NonNullable<View["list"]>) => void} */
 function showList(cluster, asked, list) {
-  const descending = asked.get("desc") === "1", { total, matched, before, rows } = mergeTables(cluster, descending);
+  const descending = asked.get("desc") === "1", { total, matched, before, rows } = (list.merge || mergeTables)(cluster, descending);
   /** @type {(column: Column<Listed>) => Element} */
   const head = ({ title, sort, kind }) => {
     const sorted = sort === asked.get("sort"), down = sorted ? !descending : kind === "n" || sort === "fault";
@@ -47,11 +47,14 @@ function show(cluster, asked, view) {
   const own = cluster.servers[0], focused = document.activeElement?.closest("main a")?.getAttribute("href");
   byId("name").textContent = own.cluster ? "Cluster " + own.cluster : own.server_name === own.server_id ? "ringbus" : own.server_name;
   byId("about").textContent = `ringbus ${own.ringbus_version}` + (own.cluster ? ", asked at " + own.server_name : "");
+  document.body.classList.remove("stale");
   showFindings(cluster, asked);
   byId("view").replaceChildren(...view.parts?.(cluster, asked) || []);
   byId("list").hidden = !view.list || !cluster.servers.some(from => from.table);
   if (view.list) showList(cluster, asked, view.list);
   if (focused) [...document.links].find(one => one.getAttribute("href") === focused)?.focus({ preventScroll: true });
+  fitTables();
+  showReading();
   forgetOld();
 }
 
@@ -72,6 +75,7 @@ async function refresh(wanted) {
     }
   } catch (error) {
     if (signal.aborted) return;
+    document.body.classList.add("stale");
     showState(`no answer (${error instanceof Error ? error.message : error})`, true);
   }
   timer = setTimeout(() => refresh(false), PERIOD_MS);
@@ -100,5 +104,6 @@ sortField.addEventListener("change", () => {
   const [sort, desc] = sortField.value.split(" ");
   location.hash = String(changed(readAddress().asked, { sort, desc }));
 });
+addEventListener("resize", fitTables);
 addEventListener("hashchange", followAddress);
 followAddress();

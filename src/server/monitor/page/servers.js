@@ -3,16 +3,21 @@
 /** @type {(from: Data, key: "in_msgs" | "out_msgs" | "in_bytes" | "out_bytes") => number | undefined} */
 const traffic = (from, key) => rate(from, key, from[key]);
 
-/** @type {(servers: Data[]) => Element} */
-function clusterTiles(servers) {
+/** @type {(cluster: Cluster) => Element} */
+function clusterTiles({ servers, silent }) {
   /** @type {(key: Parameters<typeof traffic>[1], format: (value: number) => string) => string} */
   const all = (key, format) => traffic(servers[0], key) === undefined ? "–" : format(sum(servers, from => traffic(from, key)));
   const slow = sum(servers, from => from.slow_consumers), homes = servers.flatMap(from => from.jetstream || []);
+  const incomplete = silent.length > 0 || homes.some(js => js.unserved_streams);
+  /** @type {(key: "led_consumers" | "led_messages" | "storage" | "pending" | "ack_pending", format?: (value: number) => string) => string} */
+  const total = (key, format = count) => { // without the streams that nobody serves, it is a lower bound
+    const value = sum(homes, js => js[key]);
+    return !incomplete ? format(value) : value ? "≥ " + format(value) : "unknown";
+  };
   /** @type {[string, string][]} */
   const jetstream = [
-    [count(sum(homes, js => js.led_streams)), "streams served"], [count(sum(homes, js => js.led_consumers)), "consumers"],
-    [count(sum(homes, js => js.led_messages)), "messages stored"], [size(sum(homes, js => js.storage)), "on disk"],
-    [count(sum(homes, js => js.pending)), "to deliver"], [count(sum(homes, js => js.ack_pending)), "to acknowledge"],
+    [count(sum(homes, js => js.led_streams)), "streams served"], [total("led_consumers"), "consumers"], [total("led_messages"), "messages stored"],
+    [total("storage", size), "on disk"], [total("pending"), "to deliver"], [total("ack_pending"), "to acknowledge"],
   ];
   return tiles([
     [all("in_msgs", count), "messages in / s"], [all("out_msgs", count), "messages out / s"], [all("in_bytes", size), "in / s"], [all("out_bytes", size), "out / s"],
@@ -35,9 +40,10 @@ function serversSection({ servers, silent }) {
     figure("Version", from => from.ringbus_version), figure("Up", from => age(Date.parse(from.now) - Date.parse(from.start))),
     figure("CPU", from => Math.round(from.cpu) + " %"), figure("Memory", from => size(from.mem)), figure("Conns", from => count(from.connections)),
     figure("In/s", from => perSecond(traffic(from, "in_msgs"))), figure("Out/s", from => perSecond(traffic(from, "out_msgs"))),
-    figure("Leads", from => from.jetstream ? count(from.jetstream.led_streams) : ""),
+    figure("Streams led", from => from.jetstream ? count(from.jetstream.led_streams) : ""),
     figure("On disk", from => from.jetstream ? size(from.jetstream.storage) + " of " + size(from.jetstream.max_storage) : ""),
-    ...meta ? [figure("Leads given away", from => Object.entries(from.jetstream?.meta?.leader_moves || {}).map(([reason, moves]) => `${reason} ${count(moves)}`).join(", "))] : [],
+    ...meta ? [{ ...figure("Leader transfers", from => Object.entries(from.jetstream?.meta?.leader_moves || {}).map(([reason, moves]) => `${reason} ${count(moves)}`).join(", ")),
+      kind: /** @type {const} */ ("w") }] : [],
   ], items, ""));
 }
 
@@ -47,35 +53,42 @@ function serversSection({ servers, silent }) {
  */
 function serverCharts(from) {
   const past = from.history;
-  /** @type {(key: string) => Point[]} */
-  const levels = key => /** @type {Point[]} */ ((past?.age_ms || []).map((ms, at) => [ms, past?.[key][at]])).filter(([ms]) => ms <= SPAN_MS);
-  /** @type {(key: string) => Point[]} */
-  const growth = key => levels(key).flatMap(([ms, value], at, all) => at ? [[ms, Math.max(0, value - all[at - 1][1]) * 1000 / Math.max(1, all[at - 1][0] - ms)]] : []);
   /** @type {(key: Parameters<typeof traffic>[1]) => Point[]} */
-  const rates = key => past ? growth(key) : record(from.server_id + key, traffic(from, key));
+  const rates = key => past ? growth(past, key) : record(from.server_id + key, traffic(from, key));
   return [
-    chart("msgs", "Messages per second", { in: rates("in_msgs"), out: rates("out_msgs") }, count),
-    chart("bytes", "Bytes per second", { in: rates("in_bytes"), out: rates("out_bytes") }, size),
-    ...past && from.jetstream ? [chart("stored", "JetStream messages per second", { published: growth("js_published"), delivered: growth("js_delivered") }, count)] : [],
-    chart("clients", "Connections", { open: past ? levels("connections") : record(from.server_id + "connections", from.connections) }, count),
+    chart("msgs", "Messages of clients per second", { in: rates("in_msgs"), out: rates("out_msgs") }, count),
+    chart("bytes", "Bytes of clients per second", { in: rates("in_bytes"), out: rates("out_bytes") }, size),
+    ...past && from.jetstream ? [chart("stored", "JetStream messages per second", { published: growth(past, "js_published"), delivered: growth(past, "js_delivered") }, count)] : [],
+    chart("clients", "Connections", { open: past ? levels(past, "connections") : record(from.server_id + "connections", from.connections) }, count),
   ];
+}
+
+const SAMPLE_MSGS = 64; // the server counts one in so many messages of a subject
+
+/**
+ * The rate of a sampled subject, over the shortest time that has enough samples. Without a new sample it is only an upper bound.
+ * @type {(key: string, msgs: number) => {value: number, isBound: boolean} | undefined}
+ */
+function sampledRate(key, msgs) {
+  const points = record(key, msgs), [ms, before] = points.filter(([, one]) => msgs - one >= 16 * SAMPLE_MSGS).pop() || points[0];
+  return ms < RATE_MS ? undefined : { value: Math.max(msgs - before, SAMPLE_MSGS) * 1000 / ms, isBound: msgs <= before };
 }
 
 /** @type {(from: Data) => Element} */
 function subjectsSection(from) {
-  const items = (from.subjects || []).map(one => {
-    const key = JSON.stringify([one.account, one.subject]);
-    return { ...one, msgRate: rate(from, "msgs" + key, one.msgs), byteRate: rate(from, "bytes" + key, one.bytes) };
-  }).sort((a, b) => (b.msgRate || 0) - (a.msgRate || 0) || b.msgs - a.msgs).slice(0, 12);
+  const items = (from.subjects || []).map(one => ({ ...one, rate: sampledRate(JSON.stringify([from.server_id, one.account, one.subject]), one.msgs) }))
+    .sort((a, b) => (b.rate?.isBound === false ? b.rate.value : 0) - (a.rate?.isBound === false ? a.rate.value : 0) || b.msgs - a.msgs).slice(0, 12);
+  /** @type {(one: typeof items[0], factor: number, format: (value: number) => string) => string} */
+  const perSampledSecond = ({ rate }, factor, format) => (rate?.isBound ? "< " : "") + perSecond(rate && rate.value * factor, format);
   const most = Math.max(1, ...items.map(({ msgs }) => msgs));
   /** @type {(share: number) => string} */
   const bar = share => `background:linear-gradient(90deg, var(--bar) ${share}%, transparent ${share}%)`;
   return section("subjects", "Subjects with most traffic", table([
     { title: "Subject", cell: one => element("span", { class: "bar", style: bar(100 * one.msgs / most) }, one.subject) },
     { title: "Account", cell: one => one.account },
-    { title: "Msgs/s", kind: "n", cell: one => perSecond(one.msgRate) }, { title: "Bytes/s", kind: "n", cell: one => perSecond(one.byteRate, size) },
+    { title: "Msgs/s", kind: "n", cell: one => perSampledSecond(one, 1, count) }, { title: "Bytes/s", kind: "n", cell: one => perSampledSecond(one, one.bytes / one.msgs, size) },
     { title: "Messages", kind: "n", cell: one => count(one.msgs) }, { title: "Bytes", kind: "n", cell: one => size(one.bytes) },
-  ], items, "No subject has had many messages yet."), { half: true, legend: ["from clients and links; sampled"] });
+  ], items, "No subject has had many messages yet."), { legend: ["from clients and links; sampled"] });
 }
 
 /** @type {(row: Row) => Element} */
@@ -103,7 +116,7 @@ function linkSections(from) {
       figure("In/s", one => perSecond(rate(from, "in" + one.rid, one.in_msgs))), figure("Out/s", one => perSecond(rate(from, "out" + one.rid, one.out_msgs))),
       ...flow, uptime], routes, "No other server is there."))] : [],
     ...lanes.length ? [section("lanes", "Replication links", table([server, { title: "Kind", cell: one => one.kind }, figure("Conns", one => count(one.connections)),
-      figure("Refused", one => count(one.refused)), ...flow], lanes, ""), { legend: ["frames of consensus, by kind"] })] : [],
+      figure("Refused", one => count(one.refused)), ...flow], lanes, ""), { legend: ["entries of streams, votes of elections, snapshots, and notes: requests between servers"] })] : [],
     ...from.gatewayz?.name ? [section("gateways", "Gateways", table([{ title: "Cluster", cell: one => one.name }, { title: "Direction", cell: one => one.way },
       address, subs, ...flow, uptime], gateways, "No other cluster is connected."))] : [],
     ...leafs?.total ? [section("leafs", "Leaf nodes", table([{ title: "Server", cell: one => connectionLink(/** @type {Row} */ (one)) },
@@ -118,7 +131,7 @@ function shardsSection(from) {
   /** @type {(title: string, key: string, format?: (value: number) => string) => Column<typeof items[0]>} */
   const figure = (title, key, format = count) => ({ title, kind: "n", cell: ({ shard }) => format(shard[key]) });
   /** @type {(title: string, key: "loop_ns" | "delivery_ns") => Column<typeof items[0]>[]} */
-  const quantiles = (title, key) => /** @type {const} */ (["p50", "p99"]).map(part => ({ title: `${title} ${part}`, kind: "n", cell: ({ shard }) => time(shard[key]?.[part] || 0) }));
+  const quantiles = (title, key) => /** @type {const} */ (["p50", "p99"]).map(part => ({ title: `${title} ${part}`, kind: "n", cell: ({ shard }) => shard[key]?.count ? time(shard[key][part]) : "–" }));
   const load = items.some(({ shard }) => shard.moves) ? [figure("Load", "load_percent", value => `${value || 0} %`)] : [];
   return section("shards", "Shards", table([{ title: "Shard", cell: ({ index }) => String(index) }, ...load, figure("Conns", "connections"), figure("Subs", "subscriptions"),
     figure("Msgs in", "in_msgs"), figure("Msgs out", "out_msgs"), ...quantiles("Loop", "loop_ns"), ...quantiles("Delivery", "delivery_ns"),
@@ -146,13 +159,13 @@ function throttledSections({ throttled }) {
 
 /** @type {(cluster: Cluster, asked: URLSearchParams) => Element[]} */
 function serverParts(cluster, asked) {
-  const from = cluster.servers.find(one => one.shards), whole = [clusterTiles(cluster.servers), serversSection(cluster)];
+  const from = cluster.servers.find(one => one.shards), whole = [clusterTiles(cluster), serversSection(cluster)];
   if (!from) return [...whole, title(`Server ${asked.get("server")} gives no answer`)];
   const slow = section("slow", "Slow consumers", table([
     { title: "Connection", cell: connectionLink },
     { title: "State", kind: "w", cell: row => row.closed ? `closed ${age(Date.parse(from.now) - row.end_ms)} ago: ${row.closed}` : "behind" },
     { title: "Address", cell: row => row.address }, { title: "Pending", kind: "n", cell: row => size(row.pending) },
-  ], from.slow?.rows || [], "None: every connection takes its messages."), { half: true });
+  ], from.slow?.rows || [], "None: every connection takes its messages."));
   return [...whole, ...from.cluster ? [title("Server " + from.server_name)] : [], ...serverCharts(from), subjectsSection(from), slow, ...throttledSections(from), ...linkSections(from),
     shardsSection(from), ...movesSections(from)];
 }

@@ -12,10 +12,14 @@ interface Finding {
   kind: string; severity: string; rank: number;
   account: string; label: string; stream: string; consumer: string; about: string;
   cause: string; advice: string;
+  /** Of an effect: the kind of its cause. */
+  caused_by?: string;
 }
+/** Samples, the oldest first: "age_ms", and an array for each figure with null where it was not known. */
+type Past = { span_ms: number; age_ms: number[] } & Record<string, any>;
 interface Replica { name: string; offline?: boolean; current?: boolean; lag?: number; active?: number }
 interface Origin { name: string; lag: number; active: number; filter_subject?: string; error?: { description: string } }
-interface Quantiles { p50: number; p99: number }
+interface Quantiles { p50: number; p99: number; count: number }
 /** A connection as /routez and /gatewayz have it. */
 type Link = Record<string, any>;
 
@@ -25,20 +29,22 @@ interface Data {
   in_msgs: number; out_msgs: number; in_bytes: number; out_bytes: number;
   findings: Finding[];
   finding_counts: Record<string, number>;
+  effect_counts?: Record<string, number>;
   jetstream?: {
     storage: number; max_storage: number; led_streams: number; led_consumers: number; led_messages: number; pending: number; ack_pending: number;
+    unserved_streams?: number;
     meta?: { leader?: string; lag: number; replicas?: Replica[]; leader_moves?: Record<string, number> };
   };
   // Of some views:
   table?: Table;
   detail?: {
-    leads: boolean; row: Row; replicas?: Replica[];
+    leads: boolean; row: Row; replicas?: Replica[]; history?: Past;
     config?: object; state?: object; mirror?: Origin; sources?: Origin[]; info?: Record<string, any>;
   };
   connection?: Row;
   shards?: ({ loop_ns?: Quantiles; delivery_ns?: Quantiles } & Record<string, any>)[];
   subjects?: { subject: string; account: string; msgs: number; bytes: number }[];
-  history?: { span_ms: number; age_ms: number[] } & Record<string, any>;
+  history?: Past;
   routez?: { routes: Link[]; lanes?: Link[] };
   gatewayz?: { name?: string; outbound_gateways: Record<string, { connection: Link }>; inbound_gateways: Record<string, { connection: Link }[]> };
   slow?: Table;
@@ -51,6 +57,8 @@ interface Answer { name: string; answer?: { data?: Data; error?: { description: 
 interface Cluster { servers: Data[]; silent: { name: string; cause: string; advice: string }[] }
 /** A row with the server that has sent it. */
 interface Listed { row: Row; from: Data }
+/** The tables of all servers as one. */
+type Merged = Omit<Table, "rows"> & { rows: Listed[] };
 
 type Content = Node | string;
 /** A point of a curve: its age in milliseconds, and its value. */
@@ -58,7 +66,7 @@ type Point = [number, number];
 interface Column<T> {
   title: string;
   cell: (item: T) => Content;
-  /** A number, a text that wraps, or one line. */
+  /** A number, a sentence, or a name. */
   kind?: "n" | "w";
   /** The server's column by which it sorts. */
   sort?: string;
@@ -68,5 +76,5 @@ interface View {
   tab: string;
   /** What stands above its list. */
   parts?: (cluster: Cluster, asked: URLSearchParams) => Element[];
-  list?: { title: string; columns: Column<Listed>[]; sort?: string };
+  list?: { title: string; columns: Column<Listed>[]; sort?: string; merge?: (cluster: Cluster, descending: boolean) => Merged };
 }

@@ -3,7 +3,7 @@
 /** @type {(title: string, sort: string, cell?: (row: Row) => Content) => Column<Listed>} */
 const textColumn = (title, sort, cell = row => row[sort]) => ({ title, sort, cell: ({ row }) => cell(row) });
 /** @type {(title: string, sort: string, format?: (value: number) => string) => Column<Listed>} */
-const numberColumn = (title, sort, format = count) => ({ title, sort, kind: "n", cell: ({ row }) => format(row[sort]) });
+const numberColumn = (title, sort, format = count) => ({ title, sort, kind: "n", cell: ({ row }) => known(row[sort], format) });
 /** @type {(title: string, column: string) => Column<Listed>} */
 const rateColumn = (title, column) => ({ title, kind: "n", cell: listed => perSecond(rateOf(listed, column)) });
 /** @type {Column<Listed>} */
@@ -35,11 +35,11 @@ function replicasSection(cluster, figures) {
   /** @type {(replica: Replica) => Row | undefined} */
   const own = ({ name }) => cluster.servers.find(one => one.server_name === name)?.detail?.row;
   /** @type {Column<Replica>[]} */
-  const columns = figures.map(([title, column, format = exact]) => ({ title, kind: "n", cell: replica => own(replica) ? format(own(replica)?.[column]) : "" }));
+  const columns = figures.map(([title, column, format = exact]) => ({ title, kind: "n", cell: replica => known(own(replica)?.[column] ?? null, format) }));
   return section("replicas", "Replicas", table([
     { title: "Server", cell: ({ name }) => link(name, { view: "server", server: name }) },
     { title: "State", cell: replica => replica.offline ? wrong("offline") : replica.name === lead?.row.leader ? "leader" : lead?.row.leader ? "follower" : wrong("without a leader") },
-    { title: "Lacks", kind: "n", cell: ({ lag }) => lag === undefined ? "" : exact(lag) }, ...columns,
+    { title: "Entries behind", kind: "n", cell: ({ lag }) => lag === undefined ? "" : exact(lag) }, ...columns,
   ], replicas, ""));
 }
 
@@ -52,14 +52,14 @@ function streamParts(cluster, asked) {
   const inBucket = row.remote_bytes || row.upload_lag ? [[size(row.remote_bytes), "in the bucket"], [count(row.upload_lag), "messages to upload"]] : [];
   return [
     title("Stream " + row.name, "in account " + row.label),
-    tiles([[perSecond(stored), "stored / s"], [perSecond(delivered), "delivered / s"], [count(row.messages), "messages"],
-      [size(row.local_bytes ?? row.bytes), row.storage === "file" ? "on disk" : "in memory"], ...inBucket, [count(row.consumers), "consumers"]]),
-    chart("rates", "Messages per second", { stored: record(row.id + "in", stored), delivered: record(row.id + "out", delivered) }, count),
-    chart("level", "Size", { bytes: record(row.id + "bytes", row.bytes) }, size),
+    tiles([[perSecond(stored), "stored / s"], [perSecond(delivered), "delivered / s"], [known(row.messages), "messages"],
+      [known(row.local_bytes ?? row.bytes, size), row.storage === "file" ? "on disk" : "in memory"], ...inBucket, [known(row.consumers), "consumers"]]),
+    chart("rates", "Messages per second", { stored: lastHour(cluster, lead, "last_seq", true), delivered: lastHour(cluster, lead, "delivered", true) }, count),
+    chart("level", "Size", { bytes: lastHour(cluster, lead, "bytes", false) }, size),
     replicasSection(cluster, [["Messages", "messages"], ["Last sequence", "last_seq"], ["Size", "bytes", size]]),
     ...origins.length ? [section("origins", detail.mirror ? "Mirror" : "Sources", table([
-      { title: "Origin", cell: one => one.name }, { title: "Filter", cell: one => one.filter_subject || "" }, { title: "Lag", kind: "n", cell: one => exact(one.lag) },
-      { title: "Heard of", kind: "n", cell: one => one.active < 0 ? "never" : time(one.active) + " ago" },
+      { title: "Origin", cell: one => one.name }, { title: "Filter", cell: one => one.filter_subject || "" }, { title: "Lag", kind: "n", cell: one => known(one.active < 0 || one.error || !detail.leads ? null : one.lag, exact) },
+      { title: "Last contact", kind: "n", cell: one => one.active < 0 ? "never" : time(one.active) + " ago" },
       { title: "What is wrong", kind: "w", cell: one => wrong(one.error?.description) },
     ], origins, ""))] : [],
     section("config", "Configuration", facts(flattened(detail.config || {})), { half: true }),
@@ -76,12 +76,12 @@ function consumerParts(cluster, asked) {
   return [
     title("Consumer " + row.name, "of ", streamLink(placeOf(row), row.stream), " in account " + row.label),
     tiles([[perSecond(delivered), "delivered / s"], [perSecond(again), "redelivered / s", Boolean(again)], [perSecond(rateOf(lead, "ack_floor")), "ack floor's advance / s"],
-      [count(row.pending), "to deliver"], [count(row.ack_pending), "to acknowledge"], [count(row.waiting), "pulls waiting"]]),
-    chart("rates", "Messages per second", { delivered: record(row.id + "out", delivered), redelivered: record(row.id + "again", again) }, count),
-    chart("level", "Backlog", { "to deliver": record(row.id + "pending", row.pending), "to acknowledge": record(row.id + "unacked", row.ack_pending) }, count),
+      [known(row.pending), "to deliver"], [count(row.ack_pending), "to acknowledge"], [known(row.waiting), "pulls waiting"]]),
+    chart("rates", "Messages per second", { delivered: lastHour(cluster, lead, "delivered", true), redelivered: lastHour(cluster, lead, "redeliveries", true) }, count),
+    chart("level", "Backlog", { "to deliver": lastHour(cluster, lead, "pending", false), "to acknowledge": lastHour(cluster, lead, "ack_pending", false) }, count),
     replicasSection(cluster, [["Deliveries", "delivered"], ["Ack floor", "ack_floor"]]),
     section("config", "Configuration", facts(flattened(config || {})), { half: true }),
-    section("progress", "State", facts(flattened(state)), { half: true }),
+    section("progress", "State", facts(flattened(lead.detail.leads ? state : { ...state, num_pending: "unknown", num_waiting: "unknown" })), { half: true }),
   ];
 }
 
@@ -117,6 +117,7 @@ const views = new Map(Object.entries({
   stream: { tab: "streams", parts: streamParts, list: { title: "Consumers", columns: consumerColumns.filter(({ sort }) => sort !== "stream" && sort !== "label") } },
   consumers: { tab: "consumers", list: { title: "Consumers", columns: consumerColumns } },
   consumer: { tab: "consumers", parts: consumerParts },
+  accounts: accountsView,
   connections: { tab: "connections", list: { title: "Connections", sort: "in_msgs", columns: [
     textColumn("Connection", "name", connectionLink), textColumn("Server", "server"), textColumn("Account", "label"), textColumn("User", "user"),
     textColumn("Address", "address"), textColumn("Client", "client", clientOf), numberColumn("Subs", "subscriptions"), numberColumn("Pending", "pending", size),

@@ -1,6 +1,6 @@
 // widgets.js - numbers as text, and the parts of the page. Text always becomes a text node, never markup.
 
-const SPAN_MS = 300000; // of a chart
+const SHORT_CHARS = 16; // a text up to this length stays on one line
 
 /** @type {(value: number, step: number, units: string[]) => string} */
 function scaled(value, step, units) {
@@ -26,6 +26,9 @@ function time(ns) {
 const age = ms => ms < 1000 ? "0 s" : ms < 60000 ? Math.floor(ms / 1000) + " s" : time(ms * 1e6);
 /** @type {(value: number | undefined, format?: (value: number) => string) => string} */
 const perSecond = (value, format = count) => value === undefined ? "–" : format(value);
+
+/** @type {(value: number | null, format?: (value: number) => string) => string} a server sends null for what it does not know */
+const known = (value, format = count) => value === null ? "unknown" : format(value);
 
 /** @type {(id: string) => HTMLElement} */
 const byId = id => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -80,21 +83,16 @@ function table(columns, items, empty, head) {
   const heads = columns.map(head || (column => element("th", { class: column.kind || "t" }, column.title)));
   const rows = items.map(item => element("tr", {}, ...columns.map(column => {
     const cell = element("td", { class: column.kind || "t", "data-label": column.title }, column.cell(item));
-    if (!column.kind) cell.setAttribute("title", cell.textContent || ""); // it may be cut
+    if (!column.kind && (cell.textContent || "").length > SHORT_CHARS) cell.classList.add("long");
     return cell;
   })));
   return element("table", {}, element("thead", {}, element("tr", {}, ...heads)), element("tbody", {}, ...rows));
 }
 
-/** @type {(id: string, heading: string, curves: Record<string, Point[]>, format: (value: number) => string) => Element} */
-function chart(id, heading, curves, format) {
-  const colours = ["var(--in)", "var(--out)"], most = Math.max(1, ...Object.values(curves).flat().map(([, value]) => value));
-  const lines = Object.values(curves).map((curve, at) => element("polyline", {
-    stroke: colours[at], points: curve.map(([ms, value]) => `${(1000 * (1 - ms / SPAN_MS)).toFixed(1)},${(99 - 98 * value / most).toFixed(1)}`).join(" "),
-  }));
-  const legend = Object.keys(curves).flatMap((name, at) => [element("i", { style: "background:" + colours[at] }), name]);
-  return section(id, heading, element("div", {},
-    element("div", { class: "axis" }, format(most)),
-    element("svg", { viewBox: "0 0 1000 100", preserveAspectRatio: "none", role: "img", "aria-label": heading }, ...lines),
-    element("div", { class: "axis" }, element("span", {}, SPAN_MS / 60000 + " min ago"), element("span", {}, "now"))), { half: true, legend });
+/** Turns each table that is wider than its section into cards. */
+function fitTables() {
+  for (const one of document.querySelectorAll("table")) {
+    one.classList.remove("cards");
+    one.classList.toggle("cards", innerWidth <= 760 || one.offsetWidth > /** @type {Element} */ (one.parentElement).clientWidth);
+  }
 }
