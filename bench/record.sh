@@ -1,6 +1,7 @@
 #!/bin/sh
 # record.sh - measures the project's figures in one run, and writes results/README.md (method: README.md).
-# It needs root, the builds of "./dev bench -h" and "./dev build dpdk", and a machine without other work.
+# It needs root, what "./dev bench -q" and "./dev build dpdk" build, the MinIO of "./dev setup system",
+# and a machine without other work.
 set -eu
 
 cd "$(dirname "$0")/.."

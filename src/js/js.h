@@ -114,7 +114,7 @@ struct rb_js_meta_lead {
 };
 #define RB_JS_META_GIVES_NS UINT64_C(2000000000)
 
-/** The lines about leaders that wait (control/lead_log.c). Zeroed, it is ready. */
+/** The lines about leaders that wait (meta/lead_log.c). Zeroed, it is ready. */
 struct rb_js_lead_log {
     pthread_mutex_t lock;
     struct rb_log_limit limit;

@@ -82,10 +82,6 @@ void rb_js_answer_applied(struct rb_js_account *account, struct rb_js_stream *st
                           const struct rb_js_error *error);
 /** For js->api.lead_changed: sends the advisories about it, and logs it. */
 void rb_js_lead_changed(struct rb_js_stream *stream, struct rb_js_consumer *consumer, bool leads);
-/** Logs that this server has become the stream's leader, or steps down. The line may wait for js->lead_log_timer. */
-void rb_js_lead_log_add(const struct rb_js_stream *stream, bool leads);
-/** Logs the waiting lines of all homes. */
-void rb_js_lead_log_flush(struct rb_js *js);
 /** Takes a note of kind RB_JS_NOTE_API: questions of other homes, and their answers. */
 void rb_js_control_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body);
 /** Ends the lists that the account is writing for other servers. */

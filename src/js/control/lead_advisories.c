@@ -5,6 +5,7 @@
 #include "core/account/account.h"
 #include "js/control/control.h"
 #include "js/meta/assignment.h"
+#include "js/meta/meta.h"
 #include "proto/node_hash.h"
 
 #define SUBJECT_MAX (2 * RB_JS_NAME_MAX + 80)

@@ -330,3 +330,9 @@ RB_MUST_CHECK enum rb_err rb_js_meta_rescue_stream(struct rb_js_account *account
 
 /** Subject of the records about servers; of a stream's none begins so. */
 #define RB_JS_SERVER_SUBJECT "%."
+
+/* lead_log.c */
+/** Logs that this server has become the stream's leader, or steps down. The line may wait for js->lead_log_timer. */
+void rb_js_lead_log_add(const struct rb_js_stream *stream, bool leads);
+/** Logs the waiting lines of all homes. */
+void rb_js_lead_log_flush(struct rb_js *js);

@@ -35,41 +35,55 @@ static bool is_among(const char *const *keys, size_t count, const char *key)
     return rb_texts_have(keys, count, rb_slice_text(key));
 }
 
-static void cut_details(json_t *cause)
+static size_t len_without_details(const char *cause)
 {
-    const char *const text = json_string_value(cause);
     size_t len = 0;
-    while (text[len] != '\0' && !((text[len] == ':' || text[len] == ';') && text[len + 1] == ' ')) {
+    while (cause[len] != '\0' &&
+           !((cause[len] == ':' || cause[len] == ';') && cause[len + 1] == ' ')) {
         len++;
     }
-    (void)json_string_setn_nocheck(cause, text, len);
+    return len;
 }
 
-/* Removes from `value` what is not safe. False: nothing of it is left. The parser has bounded the depth. */
-static bool keep_safe(const char *key, json_t *value) /* NOLINT(misc-no-recursion) */
+static json_t *copy_scalar(const char *key, const json_t *value)
+{
+    const char *const text = json_string_value(value);
+    const double number = json_real_value(value);
+    if (text != NULL) {
+        return text[0] != '\0' && is_among(safe_keys, sizeof(safe_keys) / sizeof(safe_keys[0]), key)
+                   ? json_stringn(text, strcmp(key, "cause") == 0 ? len_without_details(text)
+                                                                  : strlen(text))
+                   : NULL;
+    }
+    return json_is_real(value) && number > -1e18 && number < 1e18 &&
+                   number == (double)(json_int_t)number
+               ? json_integer((json_int_t)number)
+               : json_deep_copy(value);
+}
+
+/* Returns what is safe of `value`; NULL: nothing. The parser has bounded the depth. */
+static json_t *copy_safe(const char *key, json_t *value) /* NOLINT(misc-no-recursion) */
 {
     if (is_among(users_keys, sizeof(users_keys) / sizeof(users_keys[0]), key)) {
-        return false;
+        return NULL;
     }
-    if (json_is_string(value)) {
-        if (strcmp(key, "cause") == 0) {
-            cut_details(value);
-        }
-        return json_string_length(value) > 0 &&
-               is_among(safe_keys, sizeof(safe_keys) / sizeof(safe_keys[0]), key);
+    if (!json_is_array(value) && !json_is_object(value)) {
+        return copy_scalar(key, value);
     }
-    for (size_t i = json_array_size(value); i-- > 0;) {
-        if (!keep_safe(key, json_array_get(value, i))) {
-            (void)json_array_remove(value, i);
-        }
+    json_t *const copy = json_is_array(value) ? json_array() : json_object();
+    /* Both calls ignore NULL. */
+    for (size_t i = 0; i < json_array_size(value); i++) {
+        (void)json_array_append_new(copy, copy_safe(key, json_array_get(value, i)));
     }
-    for (void *at = json_object_iter(value), *next; at != NULL; at = next) {
-        next = json_object_iter_next(value, at);
-        if (!keep_safe(json_object_iter_key(at), json_object_iter_value(at))) {
-            (void)json_object_del(value, json_object_iter_key(at));
-        }
+    for (void *at = json_object_iter(value); at != NULL; at = json_object_iter_next(value, at)) {
+        const char *const member = json_object_iter_key(at);
+        (void)json_object_set_new(copy, member, copy_safe(member, json_object_iter_value(at)));
     }
-    return json_is_array(value) ? json_array_size(value) > 0 : true;
+    if (json_array_size(copy) < json_array_size(value) && json_array_size(copy) == 0) {
+        json_decref(copy); /* an empty list would be a wrong one */
+        return NULL;
+    }
+    return copy;
 }
 
 /* The name may be a slip, as in "--diagnose ringbus.conf". */
@@ -84,7 +98,6 @@ static bool may_replace(int fd)
 
 const char *rb_bug_report_write(json_t *answers, const char *path)
 {
-    (void)keep_safe("", answers);
     const int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
     FILE *const file = fd < 0 ? NULL : fdopen(fd, "w");
     if (file == NULL) {
@@ -92,7 +105,8 @@ const char *rb_bug_report_write(json_t *answers, const char *path)
         (void)(fd < 0 || close(fd));
         return strerror(failure);
     }
-    json_t *const report = json_pack("{sisO}", "ringbus_report", 1, "asked", answers);
+    json_t *const report =
+        json_pack("{siso}", "ringbus_report", 1, "asked", copy_safe("", answers));
     const char *why = !may_replace(fd) ? "the file exists, and is no earlier report"
                       : json_dumpf(report, file, JSON_INDENT(1)) != 0 || fputc('\n', file) == EOF
                           ? strerror(errno)

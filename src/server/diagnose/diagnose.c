@@ -40,12 +40,9 @@ static void ask_process(struct inquiry *inquiry, int fd, long pid)
 {
     struct rb_out text = { .max = ANSWER_BYTES_MAX };
     const char *why = exchange(fd, inquiry->request, &text);
-    /* A counter beyond 63 bits must not fail the whole answer, but integers are nicer to read. */
-    json_t *answer = json_loadb((const char *)text.bytes, text.len, JSON_ALLOW_NUL, NULL);
-    if (answer == NULL) {
-        answer = json_loadb((const char *)text.bytes, text.len,
-                            JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL, NULL);
-    }
+    /* Some figures have more than the 63 bits of jansson's integers. */
+    json_t *const answer = json_loadb((const char *)text.bytes, text.len,
+                                      JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL, NULL);
     if (why == NULL) {
         why = !json_is_object(answer) ? "its answer cannot be read"
                                       : json_string_value(json_object_get(answer, "error"));

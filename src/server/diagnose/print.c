@@ -2,6 +2,7 @@
  * (monitor/page/findings.js): a fault that several servers report appears once, and its effects stand below it. */
 #include <stdlib.h>
 
+#include "base/number.h"
 #include "server/diagnose/diagnose_inside.h"
 #include "server/monitor/findings.h"
 

@@ -95,7 +95,7 @@ static struct rb_slice name_other_limits(const struct rb_policy_account *account
 }
 
 struct listed_streams {
-    uint64_t streams, consumers;
+    uint64_t streams, consumers, unserved;
 };
 
 static struct listed_streams count_listed(const struct rb_monitor_view *view,
@@ -105,6 +105,7 @@ static struct listed_streams count_listed(const struct rb_monitor_view *view,
     for (uint32_t i = 0; i < js->listed_count; i++) {
         const bool counts = rb_dashboard_lists(view, &js->streams[i]);
         listed.streams += counts;
+        listed.unserved += counts && !js->streams[i].served;
         listed.consumers += counts ? js->streams[i].consumer_count : 0;
     }
     return listed;
@@ -126,6 +127,7 @@ static void add_jetstream_use(const struct rb_monitor_view *view,
     const struct rb_report_quota *const quota =
         js->quota_count == 1 && js->quotas[0].replicas == 0 ? js->quotas : NULL;
     rb_row_figure(row, "streams", enabled, listed.streams + js->absent_count);
+    rb_row_number(row, "unserved_streams", listed.unserved + js->absent_count);
     add_limit(row, "max_streams", limits->max_streams > 0 ? limits->max_streams : -1);
     rb_row_figure(row, "consumers", enabled, listed.consumers);
     add_limit(row, "max_consumers", limits->max_consumers > 0 ? limits->max_consumers : -1);

@@ -9,6 +9,7 @@
 #include <malloc.h>
 #endif
 
+#include "base/number.h"
 #include "base/machine.h"
 #include "base/thread.h"
 #include "server/node/node_inside.h"

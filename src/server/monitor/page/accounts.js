@@ -1,6 +1,7 @@
 // accounts.js - the list of accounts. Each server sends its own part of every account, and the page adds the parts up.
 
-const ADDED_UP = ["connections", "leafnodes", "streams", "consumers", "storage", "memory"];
+const ADDED_UP = ["connections", "leafnodes", "streams", "unserved_streams", "consumers", "storage", "memory"];
+const OF_SERVED_STREAMS = ["consumers", "storage", "memory"];
 
 /**
  * All servers list the same accounts, so the counts of rows are those of one. The parts only add up in the order of the names.
@@ -31,7 +32,8 @@ function mergeAccounts({ servers }, descending) {
 const useColumn = (title, column, format = count) => ({ title, kind: "n", cell: ({ row }) => {
   const limit = row["max_" + column], used = limit === null ? row[column] : row["counted_" + column] ?? row[column];
   if (used === null) return "off";
-  return limit === null ? format(used) : (used > 0 && used >= 0.9 * limit ? wrong : String)(`${format(used)} of ${format(limit)}`);
+  const text = row.unserved_streams && OF_SERVED_STREAMS.includes(column) ? atLeast(used, format) : format(used);
+  return limit === null ? text : (used > 0 && used >= 0.9 * limit ? wrong : String)(`${text} of ${format(limit)}`);
 } });
 
 /** @type {View} */

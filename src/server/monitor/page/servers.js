@@ -10,10 +10,7 @@ function clusterTiles({ servers, silent }) {
   const slow = sum(servers, from => from.slow_consumers), homes = servers.flatMap(from => from.jetstream || []);
   const incomplete = silent.length > 0 || homes.some(js => js.unserved_streams);
   /** @type {(key: "led_consumers" | "led_messages" | "storage" | "pending" | "ack_pending", format?: (value: number) => string) => string} */
-  const total = (key, format = count) => { // without the streams that nobody serves, it is a lower bound
-    const value = sum(homes, js => js[key]);
-    return !incomplete ? format(value) : value ? "≥ " + format(value) : "unknown";
-  };
+  const total = (key, format = count) => incomplete ? atLeast(sum(homes, js => js[key]), format) : format(sum(homes, js => js[key]));
   /** @type {[string, string][]} */
   const jetstream = [
     [count(sum(homes, js => js.led_streams)), "streams served"], [total("led_consumers"), "consumers"], [total("led_messages"), "messages stored"],

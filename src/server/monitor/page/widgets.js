@@ -29,6 +29,8 @@ const perSecond = (value, format = count) => value === undefined ? "–" : forma
 
 /** @type {(value: number | null, format?: (value: number) => string) => string} a server sends null for what it does not know */
 const known = (value, format = count) => value === null ? "unknown" : format(value);
+/** @type {(value: number, format: (value: number) => string) => string} for a sum that lacks parts */
+const atLeast = (value, format) => value ? "≥ " + format(value) : "unknown";
 
 /** @type {(id: string) => HTMLElement} */
 const byId = id => /** @type {HTMLElement} */ (document.getElementById(id));

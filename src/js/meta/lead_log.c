@@ -7,7 +7,6 @@
 #include <stdio.h>
 
 #include "base/duration.h"
-#include "js/control/control.h"
 #include "js/leader/leader.h"
 #include "js/meta/meta.h"
 #include "js/replica/replica.h"
