@@ -247,6 +247,7 @@ bool rb_js_close_turn(struct rb_js *js)
         if (!run_stage(js, close_store, is_closing)) {
             return own->goes_on;
         }
+        rb_js_lead_log_flush(js); /* a process that exits does not destroy its homes */
         rb_wal_flush(js->log);
         rb_wal_close(js->log);
         own->stage = RB_JS_CLOSE_LOG;

@@ -116,6 +116,7 @@ static void write_document(struct rb_diagnosed *server, struct rb_monitor_view *
     struct rb_doc_error error = { 0 };
     struct rb_report_request wanted;
     struct rb_out text = { .budget = server->source.budget };
+    view->report = NULL; /* the next collection frees the last one, also if it fails */
     enum rb_err err =
         rb_doc_from_query(kind, rb_slice_text(query), &options, &error) ? RB_OK : RB_ERR_INVALID;
     if (err == RB_OK && rb_doc_plan(kind, view, &options, &wanted)) {

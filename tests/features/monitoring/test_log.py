@@ -49,6 +49,17 @@ def test_each_change_of_leader_has_its_reason(binary):
         expect_line(watched.nodes, elected + third.name + " has disconnected")
 
 
+def test_a_stop_logs_the_lines_that_wait(binary):
+    with Watched([binary] * 3) as watched:
+        node = watched.nodes[2]
+        led = {name for name in ("S%d" % number for number in range(60))
+               if watched.js.stream(name, num_replicas=3, storage="memory")["cluster"]["leader"] == node.name}
+        node.stop()
+        lines = "".join(line for line in node.log().splitlines() if "new stream leader" in line)
+        assert len(led) > 10 and led <= set(re.findall(r"'A > (\w+)'", lines))
+        assert re.search(r"steps down for 'A > .* because this server is shutting down", node.log())
+
+
 @pytest.mark.part("long")
 def test_a_thousand_streams_take_few_lines(binary):
     with Watched([binary] * 3) as watched:
