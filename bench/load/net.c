@@ -27,7 +27,7 @@
 #define CONNECT_RETRY_NS 1000000u
 #define CONNECT_WAIT_NS 5000000000u /* for a server that was just started */
 #define EVENTS_MAX 256
-#define FILES_RESERVE 256 /* descriptors that are not the counted connections */
+#define FILES_RESERVE 512 /* descriptors that are not the counted connections */
 
 static struct sockaddr_in make_addr(const char *host, uint16_t port)
 {
