@@ -1,4 +1,4 @@
-"""Options, selection and fixtures of the tests in tests/features (docs/testing.md)."""
+"""Options, selection and fixtures of the tests in tests/features (docs/internals/testing.md)."""
 
 import fcntl
 import os

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the Markdown pages with the tree and the program: links, the index, names in the code, options, flags and refusals.
+"""Compares the Markdown pages with the tree and the program: links, the index, names in the code, options, flags, refusals and error texts.
 
   docs.py SOURCE_DIR RINGBUS
 """
@@ -122,7 +122,7 @@ def documented_options() -> dict[str, dict[str, str]]:
 def run(*words: str) -> str:
     environment = {**os.environ, 'ASAN_OPTIONS': 'detect_leaks=0'}  # the search for leaks would take most of the time
     done = subprocess.run([PROGRAM, *words], capture_output=True, text=True, env=environment, check=False)
-    if done.returncode not in (0, 1):
+    if done.returncode not in (0, 1, 2):
         sys.exit(f'ringbus {" ".join(words)} ended with {done.returncode}: {done.stderr}')
     return done.stdout + done.stderr
 
@@ -190,10 +190,28 @@ def check_refusals() -> Iterator[str]:
             yield f'differences.md has no example for: {message}'
 
 
+def check_error_texts() -> Iterator[str]:
+    """troubleshooting.md is in order, and each of its texts is part of a string in the server's source."""
+    strings = [literal.replace('\\"', '').replace("\\'", "'") for path, text in SOURCES.items() if path.relative_to(ROOT).parts[0] in ('src', 'storage')
+               for literal in re.findall(r'"((?:[^"\\\n]|\\.)*)"', re.sub(r'/\*.*?\*/|"\s+"|\'"\'', '', text, flags=re.S))]
+    cells = [re.findall(r'`([^`]+)`', row[0]) for row in rows('troubleshooting.md', 'Error texts')]
+    yield from (f'troubleshooting.md has {later[0]} after {earlier[0]}' for earlier, later in zip(cells, cells[1:]) if later[0].lower() < earlier[0].lower())
+    for text in (text for cell in cells for text in cell):
+        pattern = re.compile(r'%[.*\d]*\w+'.join(map(re.escape, text.split('...'))))
+        if not any(map(pattern.search, strings)):
+            yield f'troubleshooting.md has a text that the program lacks: {text}'
+
+
+def check_releases() -> Iterator[str]:
+    for page in PAGES:
+        if page.is_relative_to(ROOT / 'docs') and page.name not in ('upgrading.md', 'SECURITY.md'):
+            yield from (f'{page}: release {found} belongs in upgrading.md' for found in set(re.findall(r'(?<![\d.])0\.[1-4]\.0(?!\.?\d)', PAGES[page])))
+
+
 def main() -> int:
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
-        faults = [*check_links(), *check_names(), *check_options(), *check_flags(), *check_refusals()]
+        faults = [*check_links(), *check_names(), *check_options(), *check_flags(), *check_refusals(), *check_error_texts(), *check_releases()]
     print('\n'.join(faults).replace(f'{ROOT}/', '') or f'{len(PAGES)} pages agree with the tree and the program')
     return 1 if faults else 0
 

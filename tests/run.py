@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Which test runs in which suite (docs/testing.md). ./dev calls this after its set-up, in the top folder.
+"""Which test runs in which suite (docs/internals/testing.md). ./dev calls this after its set-up, in the top folder.
 
   run.py quick|full|system|sweep|coverage [PART...]
 

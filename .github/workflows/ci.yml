@@ -1,4 +1,4 @@
-# Hosted CI: the gate with the project's toolchains, and with those of a bare Debian 12 and 13 (docs/testing.md).
+# Hosted CI: the gate with the project's toolchains, and with those of a bare Debian 12 and 13 (docs/internals/testing.md).
 name: CI
 
 on:

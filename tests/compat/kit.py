@@ -4,7 +4,7 @@ import base64, collections, contextlib, hashlib, http.client, itertools, json, o
 RELEASE = "e4f690b"
 HERE = os.path.dirname(os.path.abspath(__file__))
 LIMIT = 120  # seconds for anything that must happen; shorter times only say when a request is sent again
-TIMED = os.environ.get("RINGBUS_CHECKS") in ("timed", "all")  # docs/testing.md
+TIMED = os.environ.get("RINGBUS_CHECKS") in ("timed", "all")  # docs/internals/testing.md
 Message = collections.namedtuple("Message", "subject reply headers body")
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that servers are ended and folders removed

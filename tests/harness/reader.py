@@ -28,11 +28,11 @@ class Reader(contextlib.ExitStack):
         self.env = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "NATS_", "NSC_", "NKEYS_"))}
         self.env |= {"HOME": str(self.folder), "PATH": "%s:%s" % (self.folder, os.environ["PATH"]),
                      "XDG_DATA_HOME": "%s/.local/share" % self.folder, "XDG_CONFIG_HOME": "%s/.config" % self.folder}  # `nats` ignores HOME
-        self.ports = dict(zip("4222 4231 4232 4233 6221 6222 6223".split(), map(str, free_ports(7))))
+        self.ports = dict(zip("4222 4231 4232 4233 6221 6222 6223 8221 8222 8223".split(), map(str, free_ports(10))))
         self.page = (ROOT / "docs" / page).read_text(encoding="utf-8")
 
     def moved(self, text):
-        text = re.sub(r"\b(423|622)\$N", lambda found: "$(echo %s | cut -d ' ' -f $N)" % " ".join(self.ports[found[1] + n] for n in "123"), text)
+        text = re.sub(r"\b(423|622|822)\$N", lambda found: "$(echo %s | cut -d ' ' -f $N)" % " ".join(self.ports[found[1] + n] for n in "123"), text)
         return re.sub(r"\b\d{4}\b", lambda found: self.ports.get(found[0], found[0]), text)
 
     def blocks(self, language):

@@ -1,4 +1,4 @@
-"""How tests with real processes wait, and which of them may depend on time (docs/testing.md).
+"""How tests with real processes wait, and which of them may depend on time (docs/internals/testing.md).
 
 A test in the gate waits for conditions and has one upper bound, LIMIT. A test that needs a pause or a shorter bound has the mark *timed*.
 A *bounded* test is both: the gate runs it without its bounds, the other runs with them.

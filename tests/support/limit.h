@@ -1,4 +1,4 @@
-/* limit.h - real time in unit tests (docs/testing.md); tests/harness/timing.py is the same for Python.
+/* limit.h - real time in unit tests (docs/internals/testing.md); tests/harness/timing.py is the same for Python.
  *
  * In the gate a test waits for conditions and has one upper bound, the limit. Shorter bounds and
  * fixed pauses are timed checks: they count only when RINGBUS_CHECKS is "timed" or "all". */

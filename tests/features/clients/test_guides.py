@@ -20,7 +20,7 @@ def stream_info(reader):
 def test_tutorial(binary):
     """The set-up of the suite stands for the first step, which installs."""
     with Reader(binary, "tutorial.md", "nats", "jq") as reader:
-        _, single, subscribe, publish, stop, three, context, jobs, worker, kill, look, count, restart, end = reader.blocks("sh")
+        _, single, subscribe, publish, stop, three, context, jobs, worker, kill, look, diagnose, count, restart, end = reader.blocks("sh")
         shutil.copy(ROOT / "docs/examples/worker.py", reader.folder)
         reader.start(single)
         reader.wait_log(servers.READY)
@@ -33,6 +33,7 @@ def test_tutorial(binary):
         reader.start(three)
         reader.wait_log("metadata leader", 3)
         reader.run(context + jobs)
+        reader.run("""python3 -c "import urllib.request as r; print(r.urlopen('http://127.0.0.1:8221/dashboard').status)" """, "200\n")
         reader.start(worker)
         assert servers.wait_for(reader.folder / "done.txt", lambda text: "job 10\n" in text), "the worker does nothing:\n" + reader.log()
         reader.run(kill)
@@ -40,6 +41,8 @@ def test_tutorial(binary):
         assert "job 200" not in servers.text_of(reader.folder / "done.txt"), "the worker was done before the leader was killed"
         assert timing.until(lambda: (info := stream_info(reader)) and info["cluster"].get("leader") not in (None, killed)), "no new leader"
         assert timing.until(lambda: "OFFLINE" in reader.attempt(look)[1]), "no replica is shown as offline"
+        diagnose = diagnose.replace("--diagnose", "--diagnose -P n%d.pid" % (2 if killed == "n1" else 1))  # other tests have servers, too
+        assert timing.until(lambda: "server_offline: %s is down" % killed in (said := reader.attempt(diagnose)[1]) and "because %s has" % killed in said)
         assert timing.until(lambda: (info := stream_info(reader)) and info["state"]["messages"] == 0), "jobs are left:\n" + reader.log()
         reader.run(count, "200\n")
 

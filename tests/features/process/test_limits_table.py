@@ -1,4 +1,4 @@
-"""The cells of the table of limits that need the kernel (docs/testing.md#the-table-of-limits). They take the steps of tests/sim/limits."""
+"""The cells of the table of limits that need the kernel (docs/internals/testing.md#the-table-of-limits). They take the steps of tests/sim/limits."""
 
 import contextlib
 import itertools

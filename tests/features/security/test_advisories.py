@@ -1,4 +1,4 @@
-"""What nats-server's security advisories were about, tried on a server (docs/advisories.md).
+"""What nats-server's security advisories were about, tried on a server (docs/internals/advisories.md).
 
 Each check starts its own server and names the advisories it belongs to. A check whose configuration
 ringbus refuses as not supported yet is skipped with that reason, so it runs as soon as it can.

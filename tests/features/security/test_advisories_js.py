@@ -1,4 +1,4 @@
-"""What nats-server's security advisories were about in JetStream, tried on a server (docs/advisories.md).
+"""What nats-server's security advisories were about in JetStream, tried on a server (docs/internals/advisories.md).
 
 As advisories.py, which has what concerns the rest.
 """

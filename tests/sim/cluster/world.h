@@ -1,4 +1,4 @@
-/* world.h - a simulated cluster, its clients, and what they may expect (docs/testing.md).
+/* world.h - a simulated cluster, its clients, and what they may expect (docs/internals/testing.md).
  *
  *   run.c --seed--> a plan, then actions --> messages.c: every message is checked as it comes
  *             |                              hosts.h: servers that pause, end, start again

@@ -1,4 +1,4 @@
-/* sweep.h - the main() of every simulator: which seeds run, and what it says of them (docs/testing.md). */
+/* sweep.h - the main() of every simulator: which seeds run, and what it says of them (docs/internals/testing.md). */
 #pragma once
 
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* acct.h - the simulation of accounts: credentials, permissions, imports, reloads
- * (docs/testing.md).
+ * (docs/internals/testing.md).
  *
  *   acct_policy.c: policies of a seed, as the model sees them, and as the server takes them
  *   acct_model.c:  what follows from a policy: who is who, who may, where a message goes

@@ -1,4 +1,4 @@
-/* world.h - one simulated node, its clients, and what they may expect (docs/testing.md).
+/* world.h - one simulated node, its clients, and what they may expect (docs/internals/testing.md).
  *
  *   run.c --seed--> workload.c: a plan, then actions --> session.c: sessions over the sim net,
  *                        |                                  every byte checked against the model
