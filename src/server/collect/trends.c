@@ -241,11 +241,14 @@ static struct series *need_series(struct rb_trends *trends, uint64_t key)
         return series;
     }
     series = malloc(sizeof(*series));
-    if (series == NULL || rb_map_insert(&trends->map, key, series) != RB_OK) {
-        free(series);
+    if (series == NULL) {
         return NULL;
     }
     *series = (struct series){ .key = key, .next = trends->all };
+    if (rb_map_insert(&trends->map, key, series) != RB_OK) {
+        free(series);
+        return NULL;
+    }
     trends->all = series;
     return series;
 }
