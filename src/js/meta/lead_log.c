@@ -18,8 +18,9 @@
 
 static const char *server_name_of(const struct rb_js *js, uint64_t node)
 {
-    const struct rb_js_server *const server = rb_js_server_numbered(rb_js_meta_servers(js), node);
-    return server != NULL ? server->name : "a removed server";
+    const struct rb_js_server *const server =
+        js->meta != NULL ? rb_js_server_numbered(rb_js_meta_servers(js), node) : NULL;
+    return server != NULL ? server->name : "an unknown server";
 }
 
 static void explain_election(const struct rb_js_stream *stream, char text[TEXT_MAX])
