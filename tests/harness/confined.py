@@ -13,7 +13,7 @@ from harness.server import Server
 
 IN_FLIGHT = 16
 # Root keeps its files, but may neither raise a hard limit nor ignore a file's mode.
-UNPRIVILEGED = ["setpriv", "--bounding-set=-sys_resource,-dac_override", "--inh-caps=-all"] if os.geteuid() == 0 else []
+UNPRIVILEGED = ["setpriv", "--bounding-set=-sys_resource,-dac_override,-dac_read_search", "--inh-caps=-all"] if os.geteuid() == 0 else []
 # The limit of threads does not bind root. This user still reaches the program and the store.
 NOBODY = ["setpriv", "--reuid=65534", "--securebits=+no_setuid_fixup", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"] if os.geteuid() == 0 else []
 

@@ -106,11 +106,16 @@ def spoil(store, seq):
     segment.write_bytes(segment.read_bytes().replace(b"<%d>xxxx" % seq, b"<%d>yyyy" % seq))
 
 
+def test_a_check_of_no_store_says_so(binary, folder):
+    assert 'cannot read the store "%s": No such file' % (folder / "nowhere") in run(binary, "--check-store", folder / "nowhere", code=1)
+    assert "there is no store of ringbus or nats-server" in run(binary, "--check-store", folder, code=1)
+
+
 def test_an_export_has_what_only_the_log_has(binary, folder):
     store, out = folder / "store", folder / "out"
     seqs = killed_store(binary, store, more="shards: 2\n" + ACCOUNTS)
     said = read_only(binary, store, "--check-store", store)
-    assert "'../up > S': 29 messages up to 30, 1 consumers" in said, said
+    assert "'../up > S': 29 messages up to 30, 1 consumers" in said and "No damage found\n" in said, said
     read_only(binary, store, "--export-store", store, out)
     assert sorted(os.listdir(folder)) == ["out", "store"] and os.listdir(out) == ["%2E.%2Fup"], list(folder.rglob("*"))
     consumer = expect_export(binary, out / "%2E.%2Fup/S", seqs)

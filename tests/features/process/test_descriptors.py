@@ -139,3 +139,16 @@ def test_permission(binary, tmp_path, suffix):
     file.chmod(0o600)
     with server, Js(server, user="app") as js:
         confined.read_from_all(js, 1)
+
+
+def test_store_of_another_user(binary, tmp_path):
+    server = confined.alone(binary, tmp_path, 1, confined.UNPRIVILEGED)
+    with server:
+        pass
+    store = next(tmp_path.rglob("jetstream")).parent
+    store.chmod(0o600)
+    try:
+        with pytest.raises(ServerError, match='cannot enter "%s": permission denied; it belongs to uid' % store):
+            server.start()
+    finally:
+        store.chmod(0o700)
