@@ -14,8 +14,9 @@
  */
 #include "storage/index/pages_inside.h"
 
-#define LOOKS_MAX 256u /* entries in a call */
-#define DROPS_MAX 32u  /* of which so many may drop their page, some 10 us each */
+#define BULK_BYTES 2040u /* smallest block of a bulk page */
+#define LOOKS_MAX 256u   /* entries in a call */
+#define DROPS_MAX 32u    /* of which so many may drop their page, some 10 us each */
 
 struct cached {
     struct rb_list link;
@@ -29,7 +30,7 @@ static bool has_bulk_frames(const uint8_t *bytes, bool allows_free)
         const uint32_t class_plus = ((const struct rb_pages_frame *)(bytes + at))->class_plus;
         if (class_plus == 0 ? !allows_free
                             : class_plus > RB_PAGES_CLASSES ||
-                                  rb_pages_class_bytes[class_plus - 1] < PAGES_BULK_BYTES) {
+                                  rb_pages_class_bytes[class_plus - 1] < BULK_BYTES) {
             return false;
         }
     }

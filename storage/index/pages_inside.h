@@ -5,7 +5,6 @@
 #include "storage/index/pages.h"
 
 #define PAGES_MAGIC UINT64_C(0x3158444953424752) /* "RGBSIDX1" */
-#define PAGES_BULK_BYTES 2040u                   /* smallest block of a bulk page */
 #define PAGES_UNITS (RB_PAGES_FRAME_BYTES / 8)
 
 /** For each size class: bytes of a block, blocks in a frame. */
