@@ -564,7 +564,7 @@ def test_consumer_options(stage):
 def test_reloaded_replicas(stage):
     stage.only_ringbus("it waits before it tries an account's streams again")
     node = stage.serve()
-    node.rewrite(node.text(mqtt='stream_replicas: 3, js_api_timeout: "100ms"'))
+    node.rewrite(node.text(mqtt='stream_replicas: 3'))
     assert stage.raw().connect("c") != 0, "a single server makes three replicas"
     node.wait_log("replicas > 1 not supported")
 
