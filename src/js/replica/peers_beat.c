@@ -122,9 +122,9 @@ static void give_leads_away(struct rb_js_peers *p, bool must)
 
 void rb_js_peers_beat(struct rb_js_peers *p)
 {
+    const bool healthy = rb_js_disk_beat(p, p->beat_ns);
     p->beat_ns = p->now_ns + p->options.heartbeat_ns;
     p->beat_count++;
-    bool healthy = rb_js_disk_beat(p);
     rb_js_known_beat(p);
     rb_js_clocks_beat(p);
     if (relay_carries(p)) {

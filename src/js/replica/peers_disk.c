@@ -4,7 +4,7 @@
  *   writes:  WORKS <--> STUCK: one has not ended for a second;  FAILING: the log repeats a failed one
  *
  * Frames tell the peers when space is not FREE. The home gives its leads away when space is EXHAUSTED, and
- * when writes are STUCK or FAILING. */
+ * when writes are STUCK or FAILING. A pause of the process does not count against the disk. */
 #include "base/number.h"
 #include "js/replica/replica_inside.h"
 
@@ -44,7 +44,7 @@ static uint64_t durable_position(const struct rb_js_peers *p, const struct rb_wa
     return rb_max(p->known.base + stats->durable, p->durable);
 }
 
-bool rb_js_disk_beat(struct rb_js_peers *p)
+bool rb_js_disk_beat(struct rb_js_peers *p, uint64_t due_ns)
 {
     struct rb_js_disk *disk = &p->disk, before = *disk;
     struct rb_wal_stats stats;
@@ -52,7 +52,11 @@ bool rb_js_disk_beat(struct rb_js_peers *p)
     p->durable = durable_position(p, &stats);
     disk->free_ns = stats.full ? disk->free_ns : p->now_ns;
     bool exhausted = disk->spent || disk->free_ns + DISK_PATIENCE_NS < p->now_ns;
-    bool stuck = stats.oldest_write_ns != 0 && stats.oldest_write_ns + DISK_PATIENCE_NS < p->now_ns;
+    if (due_ns + DISK_PATIENCE_NS / 2 < p->now_ns && disk->writes == RB_JS_DISK_WORKS) {
+        disk->resumed_ns = p->now_ns;
+    }
+    bool stuck = stats.oldest_write_ns != 0 &&
+                 rb_max(stats.oldest_write_ns, disk->resumed_ns) + DISK_PATIENCE_NS < p->now_ns;
     disk->space = exhausted ? RB_JS_DISK_EXHAUSTED : stats.full ? RB_JS_DISK_FULL : RB_JS_DISK_FREE;
     disk->writes = stats.failure != RB_OK ? RB_JS_DISK_FAILING
                    : stuck                ? RB_JS_DISK_STUCK

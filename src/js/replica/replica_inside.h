@@ -475,8 +475,9 @@ struct rb_js_reader { /* fetch.c: consecutive entries of one group */
 struct rb_js_disk {
     enum rb_js_disk_space { RB_JS_DISK_FREE, RB_JS_DISK_FULL, RB_JS_DISK_EXHAUSTED } space;
     enum rb_js_disk_writes { RB_JS_DISK_WORKS, RB_JS_DISK_STUCK, RB_JS_DISK_FAILING } writes;
-    uint64_t free_ns; /* when the log had space last */
-    bool spent;       /* the owner's word: rb_js_peers_spent() */
+    uint64_t free_ns;    /* when the log had space last */
+    uint64_t resumed_ns; /* when heartbeats went on after a pause */
+    bool spent;          /* the owner's word: rb_js_peers_spent() */
 };
 
 #define RB_JS_LED_ELSEWHERE 64u
@@ -643,8 +644,8 @@ void rb_js_relay_end_turn(struct rb_js_peers *p);
 uint64_t rb_js_relay_due(struct rb_js_peers *p, uint64_t due_ns);
 
 /* peers_disk.c */
-/** Looks at the log once a heartbeat. False: the home is to give its leads away. */
-bool rb_js_disk_beat(struct rb_js_peers *p);
+/** Looks at the log in the heartbeat that was due at `due_ns`. False: the home is to give its leads away. */
+bool rb_js_disk_beat(struct rb_js_peers *p, uint64_t due_ns);
 /** True if the log has written since the last heartbeat, or is writing. */
 bool rb_js_disk_has_news(const struct rb_js_peers *p);
 /** Brings p->durable up to date between two heartbeats. */

@@ -263,6 +263,24 @@ TEST(a_hanging_disk_gives_the_lead_away)
 }
 
 /* Its log still takes entries, but its owner refuses messages. */
+TEST(a_pause_of_the_process_is_not_blamed_on_the_disk)
+{
+    struct world *world = make(3, false);
+    struct group *old = leader_of(world);
+    rb_sim_disk_hold(old->home->disk, true);
+    group_propose(old);
+    run_for(world, 200);
+    world->now_ns += 2000000000;
+    run_for(world, 500);
+    assert_null(rb_js_replica_lead_change(&old->group).fault);
+    run_for(world, 700);
+    assert_string_equal(rb_js_replica_lead_change(&old->group).fault,
+                        "writes to its disk hang or fail");
+    rb_sim_disk_hold(old->home->disk, false);
+    run_for(world, 500);
+    end(world);
+}
+
 TEST(a_disk_with_only_its_reserve_gives_the_lead_away)
 {
     struct world *world = make(3, false);
