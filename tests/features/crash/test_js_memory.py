@@ -11,6 +11,7 @@ The budget is not configured. At each limit (in MiB):
 Each ends with a look at the cgroup: nothing was killed, and the server still answers. Skipped, visibly, where no cgroup can be made.
 """
 
+import contextlib
 import json
 import signal
 import socket
@@ -146,11 +147,15 @@ def fetch(js, count, **config):
         assert len(js.collect("file.a", batch)) == batch, "messages are missing"
 
 
+@contextlib.contextmanager
 def hog(server, mib):
-    """Takes memory in the cgroup, 100 MiB a second."""
-    code = "import time\nheld = []\nfor _ in range(%d):\n    held.append(b'x' * 2**20)\n    time.sleep(0.01)" % mib
-    done = subprocess.run([*server.launcher, sys.executable, "-c", code], check=False)
-    assert done.returncode == 0, "another process did not get %d MiB" % (mib,)
+    """Takes memory in the cgroup, 100 MiB a second, and holds it until the block ends."""
+    code = "import time\nheld = []\nfor _ in range(%d):\n    held.append(b'x' * 2**20)\n    time.sleep(0.01)\nprint(flush=True)\ninput()" % mib
+    with subprocess.Popen([*server.launcher, sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout.readline(), "another process did not get %d MiB" % (mib,)
+        yield
+        process.communicate(b"\n")
+    assert process.returncode == 0, "another process did not keep %d MiB" % (mib,)
 
 
 def cache(server, limit):
@@ -174,8 +179,8 @@ def cache(server, limit):
         assert bytes_read(server, lambda: fetch(js, count)) > MB, "the cache did not give way"
         fetch(js, count)
         before = server.rss_bytes()
-        hog(server, (limit - before + budget // 8) // MB - 8)
-        assert server.rss_bytes() < before - budget // 8, "the server kept its cache"
+        with hog(server, (limit - before + budget // 8) // MB - 8):
+            assert timing.until(lambda: server.rss_bytes() < before - budget // 8), "the server kept its cache"
 
 
 PARTS = {"cache": cache, "memory": memory, "subjects": subjects, "file": file, "connections": connections}
