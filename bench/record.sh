@@ -5,6 +5,7 @@
 set -eu
 
 cd "$(dirname "$0")/.."
+PATH=$PATH:$PWD/build-tools/bin:$HOME/go/bin # so each script finds the nats-server that run.sh finds
 page=bench/results/README.md
 scenarios="pub16 1to1_16 1to1_128 1to1_16k fan100_128 queue8_128 1to1_128_churn latency mem_conns mem_subs startup
 tls_1to1_128 tls_1to1_16k import_1to1_128 ws_1to1_128
