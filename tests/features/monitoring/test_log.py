@@ -14,7 +14,7 @@ pytestmark = pytest.mark.waits
 
 
 def leader_of(watched, js):
-    name = timing.until(lambda: js.raw("STREAM.INFO.ORDERS", seconds=2, silent=True).get("cluster", {}).get("leader"))
+    name = timing.until(lambda: js.raw("STREAM.INFO.ORDERS").get("cluster", {}).get("leader"))
     return next(node for node in watched.nodes if node.name == name)
 
 
