@@ -1,8 +1,8 @@
 libraries += {'src/cluster': {
   'uses': ['core'],
   'rooms': {
-    'link': ['cert.c', 'compress.c', 'dialer.c', 'endpoint.c', 'holds.c', 'interest.c', 'link.c', 'login.c', 'lookup.c', 'message.c', 'opening.c',
-      'replay.c', 'round.c'],
+    'link': ['cert.c', 'compress.c', 'dialer.c', 'endpoint.c', 'holds.c', 'interest.c', 'link.c', 'login.c', 'lookup.c', 'marks.c', 'message.c',
+      'opening.c', 'replay.c', 'round.c'],
     'gateway': ['dial.c', 'gateway.c', 'gateways.c', 'handshake.c', 'interest.c', 'jetstream.c', 'messages.c', 'replies.c'],
     'members': ['dedicated.c', 'discovery.c', 'distant.c', 'gateway_table.c', 'members.c', 'names.c', 'peers.c', 'renew.c'],
     'route': ['conflict.c', 'dial.c', 'discover.c', 'handshake.c', 'info.c', 'interest.c', 'messages.c', 'move.c', 'permissions.c',

@@ -7,12 +7,8 @@
 #include "ringbus/slice.h"
 
 enum {
-    /**
-     * An answer to a subject that the requestor chose: it came through a service import, or only
-     * allow_responses permits it.
-     */
-    RB_MSG_ANSWER = 1,
-    RB_MSG_JS_REPLY = 2, /* an import replaced its reply subject, which was one of JetStream's */
+    RB_MSG_ANSWER = 1,  /* no server carries it out as a request (deliver/answer.h) */
+    RB_MSG_OF_LEAF = 2, /* it has crossed a leaf node link */
     /** Only for the queue groups sent along: plain subscribers have the message. */
     RB_MSG_QUEUES_ONLY = 4,
     RB_MSG_OF_SYSTEM = 8, /* its reply subject is one of the system account (deliver/extension.h) */

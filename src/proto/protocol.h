@@ -14,7 +14,9 @@ enum rb_protocol {
     RB_PROTOCOL_0_3 = 2,
     RB_PROTOCOL_0_4 = 4,
     RB_PROTOCOL_0_5 = 5,
-    RB_PROTOCOL_NEWEST = RB_PROTOCOL_0_5,
+    RB_PROTOCOL_0_6 = 6,
+    RB_PROTOCOL_OF_LINKS = RB_PROTOCOL_0_6, /* which a server tells its peers */
+    RB_PROTOCOL_NEWEST = RB_PROTOCOL_0_5,   /* of a cluster or stream */
     RB_PROTOCOL_PREVIOUS =
         RB_PROTOCOL_0_4, /* the oldest that may share a JetStream with this release */
 };
@@ -30,6 +32,7 @@ enum rb_feature {
     RB_FEATURE_SUCCESSION = RB_PROTOCOL_0_5,        /* js/leader/succession.h */
     RB_FEATURE_HOLDS = RB_PROTOCOL_0_5,             /* cluster/link/holds.h */
     RB_FEATURE_LOOKALIKE_MARKERS = RB_PROTOCOL_0_5, /* core/account/exempt.h */
+    RB_FEATURE_MARKS = RB_PROTOCOL_0_6,             /* cluster/link/marks.h */
     /* of a cluster */
     RB_FEATURE_ANY_HOME = RB_PROTOCOL_0_3, /* a replica need not be in its account's home */
     RB_FEATURE_VERSION_COMMAND = RB_PROTOCOL_0_5,

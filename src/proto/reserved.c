@@ -67,3 +67,25 @@ bool rb_reserved_js(struct rb_slice subject)
     }
     return rb_reserved_js_api(subject);
 }
+
+bool rb_reserved_ack(struct rb_slice subject)
+{
+    return is_below(subject, RB_S("$JS.ACK.")) || is_below(subject, RB_S("$JS.FC.")) ||
+           is_below(subject, RB_S("$JS.SNAPSHOT.ACK."));
+}
+
+static bool is_system_request(struct rb_slice subject)
+{
+    return is_below(subject, RB_S("$SYS.REQ.")) || is_below(subject, RB_S("$SYS.DEBUG.")) ||
+           rb_subject_subset(subject, RB_S("$SYS.ACCOUNT.*.CLAIMS.UPDATE"));
+}
+
+bool rb_reserved_request(struct rb_slice subject)
+{
+    if (rb_slice_starts(subject, RB_S("$JS."))) {
+        return rb_reserved_js_api(subject) || rb_reserved_ack(subject) ||
+               is_below(subject, RB_S("$JS.SNAPSHOT."));
+    }
+    return rb_slice_starts(subject, RB_S("$SYS.")) ? is_system_request(subject)
+                                                   : is_below(subject, RB_S("$NRG."));
+}

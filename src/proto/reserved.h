@@ -20,6 +20,10 @@ bool rb_reserved_target(struct rb_slice subject);
 bool rb_reserved_js(struct rb_slice subject);
 /** A request to JetStream: "$JS.API." or "$JS.<domain>.API.". */
 bool rb_reserved_js_api(struct rb_slice subject);
+/** A reply subject that JetStream makes: of a delivery, of flow control, or of a backup's chunk. */
+bool rb_reserved_ack(struct rb_slice subject);
+/** A server carries out what it gets there: requests to JetStream and to the system, acks, and raft's frames. */
+bool rb_reserved_request(struct rb_slice subject);
 
 #define RB_BATCH_SUFFIX RB_S(".$FI")
 /** True for the reply subject of a message in a fast batch, whose last tokens describe the message. */

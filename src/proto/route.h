@@ -30,9 +30,10 @@ enum rb_route_op_kind {
     RB_ROUTE_PONG, /* text: a ringbus's lag */
     RB_ROUTE_OK,
     RB_ROUTE_ERR, /* text: without the quotes */
-    /* ringbus's own (cluster/link/holds.h) */
+    /* ringbus's own (cluster/link/holds.h, marks.h) */
     RB_ROUTE_FROM, /* feeder */
     RB_ROUTE_HOLD, /* feeder, hold */
+    RB_ROUTE_MARK, /* mark */
 };
 
 /** How a feeder is held back. The numbers are on the wire. */
@@ -51,8 +52,11 @@ struct rb_route_op {
     uint32_t header_len;     /* of MSG: 0 without headers */
     struct rb_slice payload; /* headers and body */
     struct rb_buf *buf;      /* when set, `payload` lies in it (hold it to keep the bytes) */
-    uint32_t feeder;         /* set for FROM and HOLD only */
-    enum rb_hold hold;       /* likewise */
+    union {
+        uint32_t feeder; /* set for FROM and HOLD only */
+        uint32_t mark;   /* set for MARK only */
+    };
+    enum rb_hold hold; /* set for those three only */
 };
 
 enum rb_route_parse {
@@ -116,6 +120,7 @@ size_t rb_route_put_leaf_msg(uint8_t *out, struct rb_slice origin, struct rb_sli
                              uint32_t header_len, uint32_t total_len);
 
 #define RB_ROUTE_FEEDER_LINE_MAX 24
-/** "FROM feeder\r\n" and "HOLD feeder hold\r\n". */
+/** "FROM feeder\r\n", "MARK mark\r\n" and "HOLD feeder hold\r\n". */
 size_t rb_route_put_from(uint8_t out[RB_ROUTE_FEEDER_LINE_MAX], uint32_t feeder);
+size_t rb_route_put_mark(uint8_t out[RB_ROUTE_FEEDER_LINE_MAX], uint32_t mark);
 size_t rb_route_put_hold(uint8_t out[RB_ROUTE_FEEDER_LINE_MAX], uint32_t feeder, enum rb_hold hold);

@@ -93,10 +93,19 @@ size_t rb_route_put_leaf_msg(uint8_t *out, struct rb_slice origin, struct rb_sli
     return (size_t)(put_sizes(at, true, header_len, total_len) - out);
 }
 
+static size_t put_number_line(uint8_t *out, struct rb_slice verb, uint32_t number)
+{
+    return (size_t)(rb_line_put(rb_line_put_u32(put_word(out, verb), number), RB_S("\r\n")) - out);
+}
+
 size_t rb_route_put_from(uint8_t out[RB_ROUTE_FEEDER_LINE_MAX], uint32_t feeder)
 {
-    uint8_t *const at = rb_line_put_u32(put_word(out, RB_S("FROM")), feeder);
-    return (size_t)(rb_line_put(at, RB_S("\r\n")) - out);
+    return put_number_line(out, RB_S("FROM"), feeder);
+}
+
+size_t rb_route_put_mark(uint8_t out[RB_ROUTE_FEEDER_LINE_MAX], uint32_t mark)
+{
+    return put_number_line(out, RB_S("MARK"), mark);
 }
 
 size_t rb_route_put_hold(uint8_t out[RB_ROUTE_FEEDER_LINE_MAX], uint32_t feeder, enum rb_hold hold)

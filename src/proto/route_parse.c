@@ -37,6 +37,7 @@ static const struct route_verb route_verbs[] = {
     { "RMSG", 4, RB_ROUTE_MSG, true, false, 1, "processRoutedMsgArgs" },
     { "HMSG", 4, RB_ROUTE_MSG, true, false, 2, "processRoutedHeaderMsgArgs" },
     { "FROM", 4, RB_ROUTE_FROM, true, false, 0, "FROM" },
+    { "MARK", 4, RB_ROUTE_MARK, true, false, 0, "MARK" },
     { "HOLD", 4, RB_ROUTE_HOLD, true, false, 0, "HOLD" },
     { "RS+", 3, RB_ROUTE_SUB, true, false, 0, "processRemoteSub" },
     { "RS-", 3, RB_ROUTE_UNSUB, true, false, 0, "processRemoteUnsub" },

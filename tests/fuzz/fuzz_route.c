@@ -37,7 +37,7 @@ static void see_op(struct seen *seen, const struct rb_route_op *op)
     seen->ops++;
     mix(&seen->hash, op->kind);
     mix(&seen->hash, (uint64_t)op->weight << 32 | op->header_len);
-    if (op->kind == RB_ROUTE_FROM || op->kind == RB_ROUTE_HOLD) {
+    if (op->kind >= RB_ROUTE_FROM) {
         rb_assert(op->hold <= RB_HOLD_STOP);
         mix(&seen->hash, (uint64_t)op->feeder << 32 | op->hold);
     }

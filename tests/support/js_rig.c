@@ -428,7 +428,7 @@ void js_rig_publish_bytes(struct js_rig *rig, const char *subject, const char *r
                           uint32_t header_len, struct rb_slice payload)
 {
     js_rig_begin(rig);
-    (void)rb_account_publish(rig->account, rb_slice_text(subject),
+    (void)rb_account_request(rig->account, rb_slice_text(subject),
                              rb_slice_text(reply == NULL ? "" : reply), header_len, payload);
 }
 

@@ -134,6 +134,7 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
         case RB_ROUTE_OK:
         case RB_ROUTE_FROM:
         case RB_ROUTE_HOLD:
+        case RB_ROUTE_MARK:
             break;
         }
     }

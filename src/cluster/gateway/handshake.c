@@ -268,6 +268,7 @@ static void register_inbound(struct rb_gateway *gateway, const struct rb_info *i
                 link->peer_cluster, link->peer_id);
     gateway->state = RB_GATEWAY_ESTABLISHED;
     gateway->about.ringbus = info->ringbus_version.len > 0;
+    link->protocol = rb_info_protocol(info);
     rb_gateways_count_inbound(gateways, true);
     gateways->info_hash = 0; /* the next change is told, even if it undoes the last one */
     send_info(gateways, link, true);

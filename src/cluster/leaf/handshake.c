@@ -63,7 +63,7 @@ static void send_info(struct rb_leaf *leaf, struct rb_info info, size_t extra_by
     info.version = own->version;
     info.runtime = own->runtime;
     info.ringbus_version = own->ringbus_version;
-    info.protocol = RB_PROTOCOL_NEWEST;
+    info.protocol = RB_PROTOCOL_OF_LINKS;
     info.host = rb_slice_text(options->host);
     info.port = core->options.leaf_port;
     info.ip =
@@ -353,7 +353,7 @@ static void send_connect(struct rb_leaf *leaf)
         .jetstream = own->jetstream && !rb_account_is_system(account),
         .ringbus = true,
         .ringbus_system = rb_account_is_system(account),
-        .ringbus_protocol = RB_PROTOCOL_NEWEST,
+        .ringbus_protocol = RB_PROTOCOL_OF_LINKS,
         .extension = core->settings->offers_extension ? core->settings->extension : 0,
     };
     set_state(leaf, RB_LEAF_AWAITS_ACCOUNT);

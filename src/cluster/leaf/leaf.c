@@ -138,6 +138,7 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
     case RB_ROUTE_OK:
     case RB_ROUTE_FROM:
     case RB_ROUTE_HOLD:
+    case RB_ROUTE_MARK:
         break;
     }
 }

@@ -9,6 +9,7 @@
 #include "core/account/replies.h"
 #include "core/client/identity.h"
 #include "core/conn/ack_quota.h"
+#include "core/deliver/answer.h"
 #include "core/deliver/letter_guard.h"
 #include "core/deliver/request_info.h"
 #include "core/deliver/service.h"
@@ -307,7 +308,7 @@ static bool check_msg(struct rb_leaf *leaf, const struct rb_route_op *op, struct
     enum rb_leaf_permit permit = rb_leaf_may_receive(leaf, op->subject);
     if (permit == RB_LEAF_FORBIDDEN &&
         rb_conn_use_response(&leaf->link.conn, rb_reply_plain(op->subject))) {
-        msg->flags = RB_MSG_ANSWER;
+        msg->flags |= rb_answer_flags(op->subject);
         permit = RB_LEAF_PERMITTED;
     } else if (permit == RB_LEAF_FORBIDDEN) {
         violate(leaf, "Publish", op->subject);

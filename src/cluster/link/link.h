@@ -16,6 +16,7 @@
 #include "base/steps.h"
 #include "cluster/link/endpoint.h"
 #include "cluster/link/holds.h"
+#include "cluster/link/marks.h"
 #include "cluster/link/options.h"
 #include "cluster/link/replay.h"
 #include "core/conn/conn.h"
@@ -102,6 +103,7 @@ struct rb_link {
     bool hides_receivers;  /* behind interest of JetStream's form (exempt.h, invariant 4) */
     uint64_t late_interest_bytes; /* by which its peer's interest has grown while memory is short */
     struct rb_holds holds;
+    struct rb_marks marks;
     struct rb_replay replay;
     struct rb_link_exchange *exchange; /* an HTTP request that awaits its answer; NULL: none */
     uint64_t secured_ns;               /* when it came to LOGIN or OPEN */
@@ -185,7 +187,9 @@ static inline bool rb_link_read(struct rb_link *link, struct rb_slice *input,
     enum rb_route_parse result = rb_route_parse_next(&link->parser, input, op);
     if (result == RB_ROUTE_PARSE_OP) {
         rb_steps_take(1);
-        if (op->kind >= RB_ROUTE_FROM) {
+        if (op->kind == RB_ROUTE_MARK) {
+            link->marks.received = op->mark;
+        } else if (op->kind >= RB_ROUTE_FROM) {
             rb_holds_take(&link->holds, &link->conn, op);
         }
     } else if (result == RB_ROUTE_PARSE_FAIL) {

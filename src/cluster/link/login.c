@@ -38,7 +38,7 @@ void rb_link_send_info(struct rb_link *link, struct rb_info *info)
     info->version = own->info.version;
     info->runtime = own->info.runtime;
     info->ringbus_version = own->info.ringbus_version;
-    info->protocol = RB_PROTOCOL_NEWEST;
+    info->protocol = RB_PROTOCOL_OF_LINKS;
     info->headers = own->headers;
     info->max_payload = own->max_payload;
     info->auth_required = options.user != NULL;

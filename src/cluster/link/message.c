@@ -6,6 +6,7 @@
 #include "core/account/exempt.h"
 #include "core/account/replies.h"
 #include "core/conn/stall.h"
+#include "core/deliver/answer.h"
 #include "core/deliver/delivery.h"
 
 #define SPENT_PARTS 1024u /* with less of the budget left, it counts as spent */
@@ -85,7 +86,11 @@ bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
 {
     struct rb_conn *conn = &link->conn;
     struct rb_link_traffic traffic = rb_link_traffic_of(conn, account);
+    if (rb_answer_is_misdirected(msg)) {
+        return false;
+    }
     rb_holds_announce(&link->holds, conn, msg);
+    rb_marks_announce(&link->marks, conn, link->protocol, msg);
     bool written =
         msg->shown.len > 0 && rb_slice_starts(rb_reply_plain(msg->reply), RB_S("$JS.ACK."))
             ? write_delivery(conn, line, msg)

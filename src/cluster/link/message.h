@@ -14,7 +14,7 @@ struct rb_link_line {
 
 /**
  * Writes and counts a message of `account`, without its headers unless conn.headers is set. False:
- * memory was refused, and the link ends.
+ * it is a misdirected answer (core/deliver/answer.h); or memory was refused, and the link ends.
  */
 bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
                       const struct rb_link_line *line, const struct rb_msg *msg);
@@ -64,6 +64,7 @@ static inline void rb_link_read_msg(struct rb_link *link, struct rb_account *acc
                     .shard = (uint8_t)conn->core->options.shard_index },
         .published_ns = conn->core->now_ns,
     };
+    rb_marks_apply(&link->marks, link->protocol, ret_msg);
     conn->in_msgs++;
     conn->in_bytes += op->payload.len;
     rb_link_count(&traffic.shard->in_msgs, &traffic.shard->in_bytes, op->payload.len);

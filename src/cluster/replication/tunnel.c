@@ -71,7 +71,7 @@ bool rb_tunnel_send(const struct rb_replicator *home, uint64_t address, struct r
     out = rb_writer_over(bytes, PIECE_CHECKSUM_BYTES);
     rb_write_u64(&out, checksum);
     return home->tunnel.account != NULL &&
-           rb_account_publish(home->tunnel.account, subject_of(home->core, address, subject),
+           rb_account_request(home->tunnel.account, subject_of(home->core, address, subject),
                               RB_S(""), 0, rb_slice_of(bytes, HEAD_BYTES + body.len));
 }
 

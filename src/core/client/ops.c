@@ -4,6 +4,7 @@
  */
 #include "core/conn/conn.h"
 
+#include "core/deliver/answer.h"
 #include "core/deliver/deliver.h"
 #include "core/client/client_inside.h"
 #include "core/deliver/latency_remote.h"
@@ -50,7 +51,7 @@ publish_allowed(struct rb_conn *conn, struct rb_slice subject, struct rb_slice r
         if (!rb_conn_use_response(conn, subject)) {
             return refuse_operation(conn, "Publish to", subject, trace);
         }
-        *ret_flags = RB_MSG_ANSWER;
+        *ret_flags = rb_answer_flags(subject);
     }
     if (reply.len > 3 && (reply.ptr[0] == '_' || reply.ptr[0] == '$') && rb_reserved_reply(reply)) {
         return refuse_operation(conn, "Publish with Reply of", reply, trace);

@@ -788,24 +788,3 @@ bool rb_delivery_match_on_way(struct rb_account *account, const struct rb_msg *m
     way->in_cluster = NULL;
     return delivered;
 }
-
-bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
-                        uint32_t header_len, struct rb_slice payload)
-{
-    return rb_account_deliver(account, subject, RB_S(""), reply, header_len, payload, 0);
-}
-
-bool rb_account_deliver(struct rb_account *account, struct rb_slice to, struct rb_slice subject,
-                        struct rb_slice reply, uint32_t header_len, struct rb_slice payload,
-                        uint32_t feeder)
-{
-    struct rb_msg msg = { .subject = to,
-                          .shown = subject,
-                          .reply = reply,
-                          .payload = payload,
-                          .header_len = header_len,
-                          .origin = { .feeder = feeder,
-                                      .shard = (uint8_t)account->core->options.shard_index },
-                          .published_ns = account->core->now_ns };
-    return rb_deliver_publish(account, &msg);
-}

@@ -28,13 +28,19 @@ void rb_deliver_traced_mail(struct rb_account *account, const struct rb_msg *msg
                             const struct rb_slice *queues, uint32_t queue_count);
 
 /**
- * Publishes as the server itself, in `account`. True if a subscriber got the message. `header_len`
- * bytes of payload are headers.
+ * Publishes an answer or event of the server itself, in `account`; no server carries it out (answer.h).
+ * True if a subscriber got the message. `header_len` bytes of payload are headers.
  */
 bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
                         uint32_t header_len, struct rb_slice payload);
+/** Publishes a request of the server itself, which other servers and its own functions carry out. */
+bool rb_account_request(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
+                        uint32_t header_len, struct rb_slice payload);
+/** Acknowledges a delivery, or answers flow control, on the reply subject `to` that its sender has named. */
+bool rb_account_ack(struct rb_account *account, struct rb_slice to, uint32_t header_len,
+                    struct rb_slice payload);
 /**
- * Publishes as the server itself to the subscribers of `to`: plain ones, one member of each queue
+ * Publishes as rb_account_publish does, to the subscribers of `to`: plain ones, one member of each queue
  * group, on every shard, across imports. They see `subject` (empty: `to`). True if a subscriber got
  * the message. `feeder`: that of a window of this shard (conn/feeders.h), or 0.
  */

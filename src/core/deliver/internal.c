@@ -3,6 +3,7 @@
 #include "core/deliver/deliver_inside.h"
 
 #include "core/conn/conn.h"
+#include "core/deliver/answer.h"
 #include "core/deliver/trace.h"
 #include "ringbus/check.h"
 
@@ -10,7 +11,8 @@ static bool run_internal(struct rb_account *account, struct rb_sub *sub, const s
                          uint64_t phase)
 {
     const struct rb_internal_sub *internal = RB_CONTAINER(sub, struct rb_internal_sub, sub);
-    if (msg->trace != NULL && !internal->traces && rb_trace_only(msg->trace)) {
+    if ((msg->trace != NULL && !internal->traces && rb_trace_only(msg->trace)) ||
+        rb_answer_is_misdirected(msg)) {
         return false;
     }
     if (internal->set != NULL && internal->set->divert != NULL) {

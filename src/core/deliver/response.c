@@ -5,6 +5,7 @@
 
 #include "base/duration.h"
 #include "core/account/replies.h"
+#include "core/deliver/answer.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/trace_inside.h"
 #include "json/doc.h"
@@ -217,7 +218,7 @@ static bool take_response(struct rb_account *exporter, void *ctx, const struct r
         onward.origin.cid = msg->origin.feeder == 0 ? 0 : msg->origin.cid;
     }
     onward.origin.no_echo = false;
-    onward.flags = RB_MSG_ANSWER;
+    onward.flags = (msg->flags & RB_MSG_ANSWER) | rb_answer_flags(onward.subject);
     if (response->latency != NULL) {
         measure_answer(response, msg, rb_account_wanted(requestor, onward.subject));
     }

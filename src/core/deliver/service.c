@@ -46,8 +46,7 @@ static struct rb_buf *add_info(struct rb_core *core, const struct rb_msg *msg, b
 
 bool rb_is_js_request(struct rb_slice subject)
 {
-    return rb_slice_starts(subject, RB_S("$JS.")) && !rb_slice_starts(subject, RB_S("$JS.ACK.")) &&
-           !rb_slice_starts(subject, RB_S("$JS.FC.")) &&
+    return (rb_reserved_js_api(subject) || rb_slice_starts(subject, RB_S("$JS.SNAPSHOT."))) &&
            !rb_slice_starts(subject, RB_S("$JS.API.CONSUMER.MSG.NEXT.")) &&
            !rb_slice_starts(subject, RB_S("$JS.API.DIRECT.GET."));
 }
@@ -55,8 +54,7 @@ bool rb_is_js_request(struct rb_slice subject)
 struct rb_buf *rb_service_name_sender(struct rb_core *core, const struct rb_msg *msg,
                                       struct rb_msg *ret_msg)
 {
-    return msg->sender.len == 0 || !rb_slice_starts(msg->subject, RB_S("$JS.")) ||
-                   rb_slice_starts(msg->subject, RB_S("$JS.SNAPSHOT."))
+    return msg->sender.len == 0 || !rb_reserved_js_api(msg->subject)
                ? NULL
                : rb_trace_set_header(core, msg, RB_REQUEST_INFO, msg->sender, ret_msg);
 }
@@ -94,11 +92,6 @@ static struct rb_slice target_subject(const struct rb_service_import *service,
     return subject;
 }
 
-static bool has_js_reply(const struct rb_msg *msg)
-{
-    return (msg->flags & RB_MSG_JS_REPLY) != 0 || rb_slice_starts(msg->reply, RB_S("$JS."));
-}
-
 bool rb_service_request(struct rb_account *account, const struct rb_service_import *service,
                         struct rb_account *exporter, const struct rb_msg *msg)
 {
@@ -116,9 +109,6 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
     request.origin.no_echo = false;
     request.import_count++;
     request.flags &= (uint8_t)~RB_MSG_HANDOVER; /* they concern the importer's streams */
-    if (has_js_reply(msg)) {
-        request.flags |= RB_MSG_JS_REPLY;
-    }
     if (msg->reply.len > 0) {
         struct rb_slice fields;
         response = rb_response_await_for(account, exporter, service, msg, &fields);
@@ -250,17 +240,11 @@ static bool send_traced_request(struct rb_account *account, struct rb_service_im
     return delivered;
 }
 
-/* True if the import would turn the message into a JetStream request that its publisher did not
- * intend: an answer goes to the subject that the requestor chose, a message from a stream or
- * consumer to the subject of its configuration. Requests of the server itself (for mirrors and
- * sources of another account) have a reply subject of their own. */
-static bool asks_for_another(const struct rb_msg *msg, struct rb_slice target)
+/* True if the import would make an answer look like an advisory or a request of JetStream. */
+static bool disguises_answer(const struct rb_msg *msg, struct rb_slice target)
 {
-    bool answer = (msg->flags & RB_MSG_ANSWER) != 0;
-    if ((msg->from != NULL && !answer) || (msg->reply.len > 0 && !has_js_reply(msg) && !answer)) {
-        return false;
-    }
-    return rb_reserved_js(target) && !rb_reserved_js(msg->subject);
+    return (msg->flags & RB_MSG_ANSWER) != 0 && rb_reserved_js(target) &&
+           !rb_reserved_js(msg->subject);
 }
 
 /* True if the request names a stream for dead letters whose subject the account does not import.
@@ -316,7 +300,7 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
     struct rb_msg request = *msg;
     struct rb_slice unmapped;
     request.subject = target_subject(service, exporter, msg->subject, first, second, &unmapped);
-    if (request.subject.len == 0 || asks_for_another(msg, request.subject)) {
+    if (request.subject.len == 0 || disguises_answer(msg, request.subject)) {
         return false;
     }
     const bool denied = rb_letter_guard_applies(request.subject) &&

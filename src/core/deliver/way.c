@@ -161,6 +161,9 @@ void rb_deliver_inbound(struct rb_conn *conn, const char *name, struct rb_accoun
             return;
         }
     }
+    if (way->origin.len > 0) {
+        msg->flags |= RB_MSG_OF_LEAF;
+    }
     if (way->from == RB_FROM_HUB) { /* it sends to each server of this cluster by itself */
         msg->flags |= RB_MSG_UNCHECKED;
     }

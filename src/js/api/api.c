@@ -133,7 +133,7 @@ static void show_to_system(const struct rb_js_request *request, const struct rb_
                            .header_len = msg->header_len };
     struct rb_buf *buf = rb_trace_set_header(core, &copy, RB_REQUEST_INFO, request->client, &copy);
     if (buf != NULL) {
-        (void)rb_account_publish(system, copy.subject, RB_S(""), copy.header_len, copy.payload);
+        (void)rb_account_request(system, copy.subject, RB_S(""), copy.header_len, copy.payload);
         rb_buf_release(buf);
     }
 }

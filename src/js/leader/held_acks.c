@@ -85,7 +85,7 @@ bool rb_js_held_acks_forward(struct rb_js_stream *stream)
         const size_t bytes = (size_t)held.subject_len + held.reply_len + held.payload_len;
         memcpy(copy, at + sizeof(held), bytes);
         handover->acks_offset += sizeof(held) + bytes;
-        (void)rb_account_publish(stream->account->account, rb_slice_of(copy, held.subject_len),
+        (void)rb_account_request(stream->account->account, rb_slice_of(copy, held.subject_len),
                                  rb_slice_of(copy + held.subject_len, held.reply_len),
                                  (uint32_t)FORWARDED.len,
                                  rb_slice_of(copy + bytes - held.payload_len, held.payload_len));

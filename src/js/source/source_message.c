@@ -27,8 +27,8 @@ static void confirm(struct rb_js_source *source)
         len = snprintf(block, sizeof(block), "NATS/1.0\r\n%s\r\n", source->confirm_fields);
     }
     struct rb_slice to = rb_slice_text(source->confirm_to);
-    (void)rb_account_publish(source->stream->account->account, to, rb_slice_of(NULL, 0),
-                             (uint32_t)len, rb_slice_of(block, (size_t)len));
+    (void)rb_account_ack(source->stream->account->account, to, (uint32_t)len,
+                         rb_slice_of(block, (size_t)len));
     source->confirm_to[0] = '\0';
 }
 
@@ -137,7 +137,8 @@ static size_t map_subject(const struct rb_js_source *source, struct rb_slice sub
 static bool is_left_out(struct rb_slice line)
 {
     return rb_slice_starts(line, RB_S("Nats-Expected-")) ||
-           rb_slice_starts(line, RB_S("Nats-Batch-"));
+           rb_slice_starts(line, RB_S("Nats-Batch-")) ||
+           rb_slice_starts(line, RB_S("Nats-Request-Info:")); /* an import or a server adds it */
 }
 
 /* Copies the header lines that are kept, without the empty one at the end; nothing if there are

@@ -224,7 +224,7 @@ static void delete_consumer(struct rb_js_source *source, const char *name)
     rb_out_put(&subject, source->config->name);
     rb_out_printf(&subject, ".%s", name);
     if (!subject.failed) {
-        (void)rb_account_publish(source->stream->account->account, rb_out_slice(&subject),
+        (void)rb_account_request(source->stream->account->account, rb_out_slice(&subject),
                                  rb_js_source_reply(source, source->form, reply), 0,
                                  rb_slice_of(NULL, 0));
     }

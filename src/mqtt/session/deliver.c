@@ -182,7 +182,7 @@ static struct rb_mqtt_delivery *create_delivery(struct rb_mqtt_session *session,
 
 static void tell(const struct rb_mqtt_session *session, struct rb_slice ack, struct rb_slice verb)
 {
-    (void)rb_account_publish(session->account->js.account, ack, RB_S(""), 0, verb);
+    (void)rb_account_ack(session->account->js.account, ack, 0, verb);
 }
 
 void rb_mqtt_delivery_tell(const struct rb_mqtt_delivery *delivery, struct rb_slice verb)

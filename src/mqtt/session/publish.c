@@ -244,6 +244,7 @@ void rb_mqtt_imported(struct rb_account *account, const struct rb_msg *msg)
                                                             .payload = copy->payload,
                                                             .header_len = copy->header_len,
                                                             .import_count = msg->import_count,
+                                                            .flags = msg->flags & RB_MSG_ANSWER,
                                                             .published_ns = msg->published_ns });
     }
     rb_mqtt_message_free(budget, copy);

@@ -228,7 +228,7 @@ static void ask_resolvers(struct rb_shard *shard, const struct rb_claims_msg *ms
     }
     bool heard =
         own != NULL &&
-        rb_account_publish(events->system, subject_of(own->definition, msg->account, subject),
+        rb_account_request(events->system, subject_of(own->definition, msg->account, subject),
                            reply, 0, msg->body);
     if (leaves && heard) {
         ask_beyond(events, subject, reply, msg->body);

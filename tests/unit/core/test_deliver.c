@@ -691,7 +691,7 @@ static void request_during_handover(void *shard, void *arg)
         set_remote(account, RB_S("s"), RB_LEADING_QUEUE, RB_DEST_PEERS + 1, step == 3);
         core->cluster = (struct rb_core_cluster){ .live = 7, .msg = send_far, .ctx = &far[step] };
         core->now_ns += later_ns;
-        (void)rb_account_publish(account, RB_S("s"), RB_S("inbox"), 0, RB_S(""));
+        (void)rb_account_request(account, RB_S("s"), RB_S("inbox"), 0, RB_S(""));
         core->now_ns -= later_ns;
     }
     core->cluster = (struct rb_core_cluster){ 0 };

@@ -1,0 +1,45 @@
+/* marks.h - carries across a link what a server knows of a message, and the NATS protocol cannot say.
+ *
+ *   MARK flags    the next messages have these of RB_MARKED_FLAGS; a link begins with 0
+ *
+ * Only peers with RB_FEATURE_MARKS send or get the line. Another peer's message counts as an answer where its form shows
+ * that: no client may send JetStream's reply subjects, and none sends a request with a status.
+ */
+#pragma once
+
+#include "core/conn/conn.h"
+#include "core/msg.h"
+#include "proto/protocol.h"
+
+/** Their numbers are on the wire. */
+#define RB_MARKED_FLAGS (RB_MSG_ANSWER | RB_MSG_OF_LEAF)
+
+/** Of a link: the last MARK in each direction. Begins zeroed. */
+struct rb_marks {
+    uint32_t sent, received;
+};
+
+/** The slow parts of the two functions below. */
+void rb_marks_write(struct rb_marks *marks, struct rb_conn *conn, uint32_t mark);
+void rb_marks_infer(struct rb_msg *msg);
+
+/** Call before a message is written to a link whose peer has `protocol`. */
+static inline void rb_marks_announce(struct rb_marks *marks, struct rb_conn *conn,
+                                     uint32_t protocol, const struct rb_msg *msg)
+{
+    const uint32_t mark = msg->flags & RB_MARKED_FLAGS;
+    if (mark != marks->sent && rb_protocol_has(protocol, RB_FEATURE_MARKS)) {
+        rb_marks_write(marks, conn, mark);
+    }
+}
+
+/** Call for a message that was read from such a link. */
+static inline void rb_marks_apply(const struct rb_marks *marks, uint32_t protocol,
+                                  struct rb_msg *msg)
+{
+    if (rb_protocol_has(protocol, RB_FEATURE_MARKS)) {
+        msg->flags = marks->received & RB_MARKED_FLAGS;
+    } else if (msg->header_len > 0 || msg->reply.len > 0) {
+        rb_marks_infer(msg);
+    }
+}
