@@ -226,7 +226,9 @@ static inline int64_t rb_account_excess(const struct rb_account *account)
 bool rb_account_wanted(struct rb_account *account, struct rb_slice subject);
 /** The same for leaf nodes and other clusters only. */
 bool rb_account_wanted_beyond(struct rb_account *account, struct rb_slice subject);
-/** The same without queue groups and leaf nodes. */
+/** True if any shard, peer or other cluster has one. */
+bool rb_account_wanted_without_leafs(struct rb_account *account, struct rb_slice subject);
+/** The same without queue groups. */
 bool rb_account_wanted_plainly(struct rb_account *account, struct rb_slice subject);
 /**
  * True if some server has a subscription to exactly this subject, in this account or in one that

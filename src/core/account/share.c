@@ -151,6 +151,13 @@ bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
            rb_account_wanted_beyond(account, subject) || rb_replies_find(account, subject).len > 0;
 }
 
+bool rb_account_wanted_without_leafs(struct rb_account *account, struct rb_slice subject)
+{
+    struct rb_match_hint hint = { 0 };
+    return has_receivers(rb_account_match(account, subject, NULL)) ||
+           has_receivers(rb_account_match_gateways(account, subject, &hint));
+}
+
 static bool has_plain(const struct rb_match *match)
 {
     return match != NULL && (match->plain_count > 0 || rb_dests_any(match->remote));

@@ -29,6 +29,9 @@ enum rb_js_unacked_flags {
     RB_JS_UNACKED_ACKING = 8,   /* an ack was proposed; no redelivery meanwhile */
     RB_JS_UNACKED_DEAD = 16,    /* it is a dead letter (letters.h); no redelivery either */
     RB_JS_UNACKED_DELAYED = 32, /* a NAK has put it off */
+    /* Where this server has delivered it (js/delivery/ack_owner.h): */
+    RB_JS_UNACKED_NEAR = 64, /* to a client of this cluster or super-cluster */
+    RB_JS_UNACKED_FAR = 128, /* across a leaf node link */
 };
 struct rb_js_unacked_entry {
     uint64_t seq, consumer_seq; /* of the stream; of the message's first delivery */

@@ -17,6 +17,7 @@
 #include "base/duration.h"
 #include "base/nuid.h"
 #include "base/number.h"
+#include "js/delivery/ack_owner.h"
 #include "js/delivery/delivery_inside.h"
 #include "js/delivery/order.h"
 #include "ringbus/check.h"
@@ -453,14 +454,21 @@ static bool reserve(struct delivery_run *run, const struct next_delivery *choice
     return false;
 }
 
-/* Invariant 1. `pull` NULL: of a push consumer. */
+/* `pull` NULL: of a push consumer. */
+static struct rb_slice receiver_of(const struct rb_js_consumer *consumer,
+                                   const struct rb_js_pull *pull)
+{
+    return pull == NULL ? consumer->config->deliver_subject : rb_js_pull_reply(pull);
+}
+
+/* Invariant 1. */
 static enum delivery_step send_one(struct delivery_run *run, const struct next_delivery *choice,
                                    struct rb_js_pull *pull, const struct rb_message *message,
                                    struct rb_slice reply)
 {
     struct rb_js_consumer *consumer = run->consumer;
     const struct rb_js_outgoing outgoing = {
-        .to = pull == NULL ? consumer->config->deliver_subject : rb_js_pull_reply(pull),
+        .to = receiver_of(consumer, pull),
         .subject = message->subject,
         .reply = reply,
         .payload = message->payload,
@@ -553,6 +561,7 @@ static enum delivery_step deliver_one(struct delivery_run *run)
         return step;
     }
     count_delivery(run, &choice, stored_ns);
+    rb_js_ack_note_receiver(consumer, choice.seq, receiver_of(consumer, pull));
     run->sent_bytes += bytes;
     if (pin.len > 0) {
         rb_js_consumer_pin_to(consumer, pull, pin);

@@ -1,9 +1,11 @@
 /* acks.c - hands acks and replies to flow control to the consumer that their subject names. */
 #include "js/consumer/consumer.h"
+#include "js/delivery/ack_owner.h"
 #include "js/leader/leader_inside.h"
 #include "proto/subject.h"
 
 #define TOKENS_MAX 13u
+#define TIME_DIGITS 19
 
 static uint32_t split(struct rb_slice subject, struct rb_slice out[TOKENS_MAX])
 {
@@ -56,7 +58,7 @@ bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg 
     struct rb_js_stream *stream = ctx;
     struct rb_slice tokens[TOKENS_MAX];
     uint32_t count = split(msg->subject, tokens), at = count >= 11 ? 4 : 2;
-    uint64_t delivered, stream_seq, consumer_seq;
+    uint64_t delivered, stream_seq, consumer_seq, time_ns;
     rb_js_stream_works(stream, 0, msg->from);
     struct rb_js_consumer *consumer =
         count == 9 || count >= 11 ? addressed(stream, tokens, at) : NULL;
@@ -67,6 +69,10 @@ bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg 
         !rb_slice_decimal(tokens[at + 3], 18, &stream_seq) ||
         !rb_slice_decimal(tokens[at + 4], 18, &consumer_seq)) {
         return true; /* the ack was for this consumer, which ignores it */
+    }
+    if (rb_slice_decimal(tokens[at + 5], TIME_DIGITS, &time_ns) &&
+        !rb_js_ack_is_own(consumer, msg, stream_seq, time_ns)) {
+        return true; /* only the consumer that it is meant for confirms it */
     }
     struct rb_slice body = rb_msg_body(msg);
     if (!rb_js_held_acks_add(consumer, msg, body.len == 0 || rb_slice_equal(body, RB_S("+ACK")))) {

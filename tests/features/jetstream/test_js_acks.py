@@ -58,7 +58,7 @@ def test_acks(js, rec):
                          ("new form, another account", "$JS.ACK._.ABCDEFGH.S.C." + ".".join(parts[4:])),
                          ("new form", "$JS.ACK._.%s.S.C." % account_hash("$G") + ".".join(parts[4:])),
                          ("new form with more", "$JS.ACK._.%s.S.C." % account_hash("$G") + ".".join(parts[4:]) + ".x.y"),
-                         ("new form, sequence 9", "$JS.ACK._.%s.S.C.1.9.9." % account_hash("$G") + ".".join(parts[7:])),
+                         ("new form, sequence 9", "$JS.ACK._.%s.S.C.1.9.9." % account_hash("$G") + ".".join(got[8].reply.split(".")[7:])),
                          ("new form, another domain", "$JS.ACK.hub.%s.S.C." % account_hash("$G") + ".".join(parts[4:]))):
         answer(label, got[0], "+ACK", None, reply)
     rec("+NXT", records(js_next(js, got[8].reply, "+NXT", 0)))
