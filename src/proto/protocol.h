@@ -28,6 +28,7 @@ enum rb_feature {
     RB_FEATURE_MARKED_REPEATS = RB_PROTOCOL_0_5,    /* core/deliver/repeats.h */
     RB_FEATURE_ONLY_QUEUE = RB_PROTOCOL_0_5,        /* it knows RB_ONLY_QUEUE */
     RB_FEATURE_LAG_IN_PONG = RB_PROTOCOL_0_5,       /* for the watermark */
+    RB_FEATURE_LEAD_QUEUES = RB_PROTOCOL_0_5,       /* it is told of them; core/conn/lead_fence.h */
     RB_FEATURE_BINDINGS = RB_PROTOCOL_0_5,          /* it translates the names of accounts */
     RB_FEATURE_SUCCESSION = RB_PROTOCOL_0_5,        /* js/leader/succession.h */
     RB_FEATURE_HOLDS = RB_PROTOCOL_0_5,             /* cluster/link/holds.h */

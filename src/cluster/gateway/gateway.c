@@ -15,6 +15,11 @@ static void check_gateway(const struct rb_link *link)
     rb_assert(!gateway->outbound || !established || !rb_gateway_slot(gateway)->sweeping);
 }
 
+static void ping_gateway(struct rb_watermark *mark)
+{
+    rb_gateway_ping(RB_CONTAINER(mark, struct rb_gateway, mark));
+}
+
 struct rb_gateway *rb_gateway_init(struct rb_gateways *gateways, struct rb_link *link)
 {
     struct rb_gateway *gateway = rb_gateway_of(link);
@@ -24,6 +29,7 @@ struct rb_gateway *rb_gateway_init(struct rb_gateways *gateways, struct rb_link 
     }
     rb_list_append(next, &link->conn.link_all);
     gateway->gateways = gateways;
+    gateway->mark.ping = ping_gateway;
     return gateway;
 }
 
@@ -31,6 +37,7 @@ void rb_gateway_ping(struct rb_gateway *gateway)
 {
     gateway->link.conn.ping_sent_ns = gateway->link.conn.core->now_ns;
     rb_link_write(&gateway->link, RB_WIRE_PING);
+    (void)rb_watermark_pinged(&gateway->mark);
 }
 
 void rb_gateway_publish(const struct rb_gateway *gateway)
@@ -84,9 +91,11 @@ static void take_traffic(struct rb_gateway *gateway, const struct rb_route_op *o
 static void take_pong(struct rb_gateway *gateway)
 {
     rb_link_pong(&gateway->link);
+    rb_watermark_ponged(&gateway->mark, RB_S(""));
     if (gateway->outbound) {
         gateway->about.rtt_ns = gateway->link.conn.rtt_ns;
-        gateway->about.settled |= ++gateway->pongs > 1; /* its first list of interest came before */
+        gateway->about.settled |=
+            gateway->mark.pongs > 1; /* its first list of interest came before */
         rb_gateway_publish(gateway);
     }
 }
@@ -154,6 +163,7 @@ static void fire_timer(struct rb_link *link)
         return;
     }
     if (rb_link_ping(link, options->ping_max, conn->last_in_ns > conn->ping_sent_ns)) {
+        (void)rb_watermark_pinged(&gateway->mark);
         rb_link_arm(link, options->ping_interval_ns);
     } else {
         rb_counter_add(&conn->core->stats.stale_gateways, 1);

@@ -43,7 +43,7 @@ struct rb_gateway {
     struct rb_account *last;             /* the last operation's; NULL: none yet */
     struct rb_gateway_account *accounts; /* by rb_account_slot() */
     uint32_t account_cap;
-    uint32_t pongs;
+    struct rb_watermark mark; /* only counts its PINGs and PONGs */
     uint64_t sub_count;
     uint64_t counted_msgs, counted_bytes; /* that the table has */
     /* Of an inbound one: */

@@ -62,6 +62,11 @@ static void switch_account(struct rb_gateway *gateway, struct rb_slice name)
 static void write_interest(struct rb_gateway *gateway, const struct rb_account *account,
                            struct rb_slice subject, struct rb_slice queue, bool wanted)
 {
+    const struct rb_link_line line = { .account = account->name };
+    if (rb_link_hides_lead(&gateway->link, queue)) {
+        rb_link_fence_lead(&gateway->link, &gateway->mark, &line, subject, queue, wanted);
+        return;
+    }
     struct rb_gateway_account *entry = entry_of(gateway, account);
     if (entry == NULL) {
         return;
@@ -70,8 +75,8 @@ static void write_interest(struct rb_gateway *gateway, const struct rb_account *
         switch_account(gateway, account->name);
     }
     entry->used = true;
-    rb_link_send_interest(&gateway->link, &(struct rb_link_line){ .account = account->name },
-                          subject, rb_queue_is_internal(queue) ? RB_S("") : queue, wanted);
+    rb_link_send_interest(&gateway->link, &line, subject,
+                          rb_queue_is_internal(queue) ? RB_S("") : queue, wanted);
 }
 
 uint64_t rb_gateways_listeners(void *ctx)

@@ -218,7 +218,8 @@ void rb_gateway_deliver(struct rb_gateway *gateway, const struct rb_route_op *op
                           .queues = op->queues,
                           .queue_count = op->queue_count,
                           .origin = op->origin,
-                          .hint = &link->conn.hint };
+                          .hint = &link->conn.hint,
+                          .lead_fence = rb_link_lead_fence(link) };
     rb_link_read_msg(link, account, op, &msg);
     if (gateway->about.ringbus || rb_gateway_may_enter(gateway, op->subject)) {
         rb_deliver_inbound(&link->conn, link->peer_name, account, &msg, &way);

@@ -84,6 +84,12 @@ static void send(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice 
                  uint32_t weight)
 {
     rb_steps_take(1);
+    if (rb_link_hides_lead(&leaf->link, queue)) {
+        leaf->mark.ping = rb_leaf_ping; /* a hub's does not count for the watermark */
+        rb_link_fence_lead(&leaf->link, &leaf->mark, &(struct rb_link_line){ 0 }, subject, queue,
+                           weight);
+        return;
+    }
     if (leaf->end.spoke && rb_queue_is_lead(queue)) {
         rb_leaf_leads_announce(leaf, subject, queue, weight > 0);
         return;

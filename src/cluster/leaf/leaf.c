@@ -124,9 +124,7 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
             leaf->leafs->members != NULL);
         break;
     case RB_ROUTE_PONG:
-        rb_watermark_ponged(&leaf->mark, op->text,
-                            link->peer_cluster[0] != '\0' ? RB_WATERMARK_CLUSTER_NS
-                                                          : RB_WATERMARK_SERVER_NS);
+        rb_watermark_ponged(&leaf->mark, op->text);
         if (link->conn.pings_out > 0) {
             rb_link_pong(link);
         }

@@ -239,10 +239,15 @@ static struct rb_buf *bind_request(struct rb_conn *conn, struct rb_msg *msg)
     return buf;
 }
 
+struct mapping_room {
+    uint8_t subject[MAPPED_MAX];
+    uint64_t elsewhere[RB_WAY_ELSEWHERE_MAX];
+};
+
 /* Applies the account's mappings, but not to answers whose subject has tokens that no permission
  * covers. False: they drop the message. */
 static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way *way,
-                        uint8_t out[MAPPED_MAX])
+                        struct mapping_room *room)
 {
     if (rb_reply_is_mapped(msg->subject) || rb_slice_starts(msg->subject, RB_S("_R_."))) {
         return true;
@@ -250,14 +255,10 @@ static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way 
     size_t len;
     enum rb_mapped mapped =
         rb_mappings_apply(conn->account->mappings, msg->subject, rb_env_random(conn->core->env),
-                          out, MAPPED_MAX, &len);
+                          room->subject, MAPPED_MAX, &len);
     if (mapped == RB_MAPPED) {
-        way->unmapped = msg->subject;
-        way->all_groups = true; /* the other side knows only the mapping's source */
-        for (uint32_t i = 0; i < way->queue_count; i++) {
-            way->all_groups &= rb_queue_is_lead(way->queues[i]);
-        }
-        msg->subject = rb_slice_of(out, len);
+        rb_way_set_unmapped(way, conn->account, msg->subject, room->elsewhere);
+        msg->subject = rb_slice_of(room->subject, len);
     }
     rb_counter_add(&conn->core->stats.mapping_dropped, mapped == RB_MAPPED_DROPPED);
     return mapped != RB_MAPPED_DROPPED;
@@ -326,12 +327,13 @@ static void deliver(struct rb_leaf *leaf, const struct rb_route_op *op, struct r
                           .queues = op->queues,
                           .queue_count = op->queue_count,
                           .origin = rb_leaf_origin_name(leaf->end.origin),
-                          .hint = &conn->hint };
-    uint8_t mapped[MAPPED_MAX];
+                          .hint = &conn->hint,
+                          .lead_fence = rb_link_lead_fence(&leaf->link) };
+    struct mapping_room mapped;
     if (leaf->tells_link) {
         way.imports = rb_leaf_claim_imports;
     }
-    if (conn->account->mappings != NULL && !map_subject(conn, msg, &way, mapped)) {
+    if (conn->account->mappings != NULL && !map_subject(conn, msg, &way, &mapped)) {
         return;
     }
     const bool denied = denies_letters(leaf, msg, way.unmapped);

@@ -20,6 +20,7 @@
 #include "cluster/link/options.h"
 #include "cluster/link/replay.h"
 #include "core/conn/conn.h"
+#include "core/conn/lead_fence.h"
 #include "core/conn/watermark.h"
 #include "proto/route.h"
 #include "ringbus/check.h"
@@ -104,6 +105,7 @@ struct rb_link {
     uint64_t late_interest_bytes; /* by which its peer's interest has grown while memory is short */
     struct rb_holds holds;
     struct rb_marks marks;
+    struct rb_lead_fence lead_fence;
     struct rb_replay replay;
     struct rb_link_exchange *exchange; /* an HTTP request that awaits its answer; NULL: none */
     uint64_t secured_ns;               /* when it came to LOGIN or OPEN */

@@ -133,3 +133,22 @@ void rb_link_send_interest(struct rb_link *link, const struct rb_link_line *line
     rb_conn_commit(conn, (uint32_t)len);
     rb_conn_written(conn);
 }
+
+void rb_link_fence_lead(struct rb_link *link, struct rb_watermark *mark,
+                        const struct rb_link_line *line, struct rb_slice subject,
+                        struct rb_slice queue, uint32_t weight)
+{
+    const uint64_t hashes[] = { rb_slice_hash(line->origin), rb_slice_hash(line->account),
+                                rb_slice_hash(subject) };
+    const struct rb_lead_interest interest = { queue,
+                                               rb_slice_hash(rb_slice_of(hashes, sizeof(hashes))) };
+    /* A link that still sends its first list has no message from before the election. */
+    const bool is_new = !rb_replay_runs(&link->replay);
+    link->lead_fence.mark = mark;
+    if (weight == 0) {
+        rb_lead_fence_remove(&link->lead_fence, interest);
+    } else if (rb_conn_open(&link->conn) &&
+               !rb_lead_fence_add(&link->lead_fence, link->conn.core->budget, interest, is_new)) {
+        rb_conn_want_end(&link->conn, RB_CLOSE_MEMORY, true);
+    }
+}

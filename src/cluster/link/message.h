@@ -22,6 +22,23 @@ bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
 void rb_link_send_interest(struct rb_link *link, const struct rb_link_line *line,
                            struct rb_slice subject, struct rb_slice queue, uint32_t weight);
 
+/** Returns the link's fence for a way; NULL: its peer names the groups of new leaders itself. */
+static inline const struct rb_lead_fence *rb_link_lead_fence(const struct rb_link *link)
+{
+    return rb_protocol_has(link->protocol, RB_FEATURE_LEAD_QUEUES) ? NULL : &link->lead_fence;
+}
+
+/** True for a new leader's queue group on a link whose peer must not learn of it. Then call the next function. */
+static inline bool rb_link_hides_lead(const struct rb_link *link, struct rb_slice queue)
+{
+    return rb_link_lead_fence(link) != NULL && rb_queue_is_lead(queue);
+}
+
+/** Takes the place of rb_link_send_interest. `mark` sends and counts the link's PINGs. */
+void rb_link_fence_lead(struct rb_link *link, struct rb_watermark *mark,
+                        const struct rb_link_line *line, struct rb_slice subject,
+                        struct rb_slice queue, uint32_t weight);
+
 static inline void rb_link_count(struct rb_counter *msgs, struct rb_counter *bytes, size_t len)
 {
     rb_counter_add(msgs, 1);

@@ -41,7 +41,9 @@ static void write_interest(struct rb_route *route, const struct rb_account *acco
     const struct rb_link_line line = { .origin = key->origin,
                                        .account =
                                            route->account != NULL ? RB_S("") : account->name };
-    if (knows_queue(route, key->queue)) {
+    if (rb_link_hides_lead(&route->link, key->queue)) {
+        rb_link_fence_lead(&route->link, &route->mark, &line, key->subject, key->queue, weight);
+    } else if (knows_queue(route, key->queue)) {
         rb_link_send_interest(&route->link, &line, key->subject,
                               rb_queue_is_internal(key->queue) ? RB_S("") : key->queue, weight);
     }

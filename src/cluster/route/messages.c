@@ -253,7 +253,8 @@ void rb_route_deliver(struct rb_route *route, const struct rb_route_op *op)
                           .queues = op->queues,
                           .queue_count = op->queue_count,
                           .origin = op->origin,
-                          .hint = &route->link.conn.hint };
+                          .hint = &route->link.conn.hint,
+                          .lead_fence = rb_link_lead_fence(&route->link) };
     rb_link_read_msg(&route->link, account, op, &msg);
     msg.origin.peer = (uint8_t)route->id.ref.peer;
     if (!rb_protocol_has(route->link.protocol, RB_FEATURE_HANDOVER_QUEUES)) {

@@ -113,7 +113,7 @@ static void step_registered(struct rb_route *route, const struct rb_route_op *op
         rb_move_heard(route);
     } else if (op->kind == RB_ROUTE_PONG) {
         rb_route_advance(route, RB_HANDSHAKE_CONFIRMED);
-        rb_watermark_ponged(&route->mark, op->text, RB_WATERMARK_SERVER_NS);
+        rb_watermark_ponged(&route->mark, op->text);
         if (route->final_ping != 0 && route->mark.pongs == route->final_ping) {
             rb_members_confirm(route->members, &route->id);
         }

@@ -119,7 +119,7 @@ static inline enum rb_queue_kind rb_queue_kind(struct rb_slice queue)
 #define RB_REFUSING_NS UINT64_C(2000000000) /* so long a member on another shard or server counts */
 /**
  * The queue group of one lead has this prefix and a random number; all kinds of link
- * carry it. With the suffix, the former leader is in the same cluster, and the server at which a message enters
+ * carry it, but only to ringbus (conn/lead_fence.h). With the suffix, the former leader is in the same cluster, and the server at which a message enters
  * that cluster names the group.
  */
 #define RB_LEAD_QUEUE_PREFIX "_rb_lead_"

@@ -42,13 +42,13 @@ uint32_t rb_watermark_pinged(struct rb_watermark *mark)
     return mark->pings;
 }
 
-void rb_watermark_ponged(struct rb_watermark *mark, struct rb_slice lag_ms, uint64_t assumed_ns)
+void rb_watermark_ponged(struct rb_watermark *mark, struct rb_slice lag_ms)
 {
     if (mark->pongs == mark->pings || ++mark->pongs != mark->timed || mark->core == NULL) {
         return;
     }
     uint64_t ms;
-    const uint64_t lag_ns = rb_slice_decimal(lag_ms, LAG_DIGITS, &ms) ? ms * MS_NS : assumed_ns;
+    const uint64_t lag_ns = rb_slice_decimal(lag_ms, LAG_DIGITS, &ms) ? ms * MS_NS : 0;
     if (mark->timed_ns > mark->time_ns + lag_ns) {
         mark->time_ns = mark->timed_ns - lag_ns;
         mark->core->watermark.changed = true;

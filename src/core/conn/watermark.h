@@ -2,7 +2,7 @@
  *
  * 1. A shard publishes its mail before its turn ends. So the oldest running turn bounds the mail of a server.
  * 2. A PONG follows all that the link's peer has written before. ringbus adds how many ms its own watermark lags,
- *    since it may still hold copies of that age. For other peers the link assumes a lag.
+ *    since it may still hold copies of that age. Another peer's later copy counts as a new message.
  * 3. What a shard reads of the others counts only after it has taken its mail again. So each call gives the watermark
  *    that a call of an earlier turn has seen.
  */
@@ -11,13 +11,9 @@
 #include "base/duration.h"
 #include "core/core.h"
 
-/** Assumed between the copies that one server makes of a message. */
-#define RB_WATERMARK_SERVER_NS (5 * RB_SECOND_NS)
-/** The same for a cluster, which closes a route that stalls for 90 s. */
-#define RB_WATERMARK_CLUSTER_NS (120 * RB_SECOND_NS)
 #define RB_WATERMARK_PONG_MAX 32
 
-/** Of a route, or a link to a hub. Begins zeroed. */
+/** Of a link. A route and a link to a hub count for the shard. Begins zeroed. */
 struct rb_watermark {
     struct rb_list link;
     struct rb_core *core; /* NULL: it does not count for the shard */
@@ -36,7 +32,7 @@ void rb_watermark_remove(struct rb_watermark *mark);
 /** Call for each PING that was sent. Returns its number, from 1. */
 uint32_t rb_watermark_pinged(struct rb_watermark *mark);
 /** Call for each PONG, with the rest of its line. */
-void rb_watermark_ponged(struct rb_watermark *mark, struct rb_slice lag_ms, uint64_t assumed_ns);
+void rb_watermark_ponged(struct rb_watermark *mark, struct rb_slice lag_ms);
 /** Returns the PONG for a ringbus. `relays`: that peer gets the copies from this server's links, too. */
 struct rb_slice rb_watermark_pong(struct rb_core *core, bool relays,
                                   char out[RB_WATERMARK_PONG_MAX]);

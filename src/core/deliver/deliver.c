@@ -283,15 +283,6 @@ static uint32_t next_shard(const struct rb_match_group *group, uint32_t self)
     return next != DEST_NONE ? next : first;
 }
 
-static uint64_t shards_of(const struct rb_match_group *group)
-{
-    uint64_t shards = 0;
-    for (uint32_t i = 0; i < group->remote_count; i++) {
-        shards |= rb_dests_one(group->remotes[i].dest).shards;
-    }
-    return shards;
-}
-
 /* True for a peer that has left, though the list still has some of its interest. */
 static bool is_dead(const struct rb_core *core, uint32_t dest)
 {

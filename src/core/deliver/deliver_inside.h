@@ -122,6 +122,15 @@ static inline const struct rb_match_group *find_group(const struct rb_match *mat
     return NULL;
 }
 
+static inline uint64_t shards_of(const struct rb_match_group *group)
+{
+    uint64_t shards = 0;
+    for (uint32_t i = 0; i < group->remote_count; i++) {
+        shards |= rb_dests_one(group->remotes[i].dest).shards;
+    }
+    return shards;
+}
+
 static inline bool is_of_clients(struct rb_slice queue)
 {
     return !rb_queue_is_internal(queue) && !rb_queue_is_about_leader(queue) &&
@@ -138,13 +147,20 @@ static inline void note_local(struct rb_delivery *d, const struct rb_match_group
 
 enum { DEST_NONE = UINT32_MAX };
 
-/* `way` may be NULL. Only a hub knows a new leader's group on the source of a mapping (cluster/leaf/leads.c). */
+/** True if a new leader takes the message, although that does not name its group. */
+bool rb_way_reaches_lead(const struct rb_way *way, struct rb_slice queue);
+/** True for a group of `elsewhere`. */
+bool rb_way_is_served_elsewhere(const struct rb_way *way, struct rb_slice queue);
+
+/* `way` may be NULL. */
 static inline bool is_for_group(const struct rb_way *way, struct rb_slice queue)
 {
-    return way == NULL ||
-           (way->unmapped.len > 0 && rb_queue_is_lead(queue) ? way->from != RB_FROM_HUB
-                                                             : way->all_groups) ||
-           rb_slices_have(way->queues, way->queue_count, queue);
+    if (way == NULL || rb_slices_have(way->queues, way->queue_count, queue)) {
+        return true;
+    }
+    return rb_queue_is_lead(queue) ? rb_way_reaches_lead(way, queue)
+                                   : way->all_groups && (way->elsewhere_count == 0 ||
+                                                         !rb_way_is_served_elsewhere(way, queue));
 }
 
 static inline void begin_served(struct rb_served *served, const struct rb_match *match)

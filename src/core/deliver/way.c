@@ -2,6 +2,7 @@
 #include "core/deliver/way.h"
 
 #include "core/deliver/extension.h"
+#include "core/account/leaf_interest.h"
 #include "core/account/replies.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver_inside.h"
@@ -20,6 +21,73 @@ bool rb_way_is_open(const struct rb_way *way, struct rb_slice queue)
 {
     return is_for_group(way, queue) && !is_served(way->in_cluster, queue) &&
            !is_served(way->by_leafs, queue);
+}
+
+bool rb_way_reaches_lead(const struct rb_way *way, struct rb_slice queue)
+{
+    if (way->lead_fence == NULL) {
+        /* Only a hub knows the group on the source of a mapping (cluster/leaf/leads.c). */
+        return way->unmapped.len > 0 ? way->from != RB_FROM_HUB : way->all_groups;
+    }
+    /* A spoke or gateway sends one copy to a cluster, so the former leader gets none if it is in the new one's. */
+    const bool is_only_copy =
+        (way->from == RB_FROM_LEAF || way->from == RB_FROM_GATEWAY) && rb_queue_is_near_lead(queue);
+    return is_only_copy || rb_lead_fence_is_past(way->lead_fence, queue);
+}
+
+/* Mappings */
+
+/* True if the other side of a leaf node link was told of a member of this group of the cluster. */
+static bool is_told_of_clients(const struct rb_way *way, const struct rb_match_group *group)
+{
+    return way->from != RB_FROM_HUB || group->sub_count > 0 || shards_of(group) != 0;
+}
+
+/* True if it was told of a member behind another leaf node. */
+static bool is_told_of_leafs(const struct rb_way *way, const struct rb_account *account,
+                             const struct rb_match_group *group)
+{
+    bool told = false;
+    for (uint32_t i = 0; i < group->sub_count && !told; i++) {
+        const struct rb_leaf_seen entry = rb_leaf_seen(account, group->subs[i], true);
+        told = entry.weight > 0 && !rb_slice_equal(entry.origin, way->origin) &&
+               (way->from != RB_FROM_HUB ||
+                (entry.dest < RB_DEST_PEERS && (entry.flags & RB_LEAF_SPOKE) == 0));
+    }
+    return told;
+}
+
+void rb_way_set_unmapped(struct rb_way *way, struct rb_account *account, struct rb_slice unmapped,
+                         uint64_t room[RB_WAY_ELSEWHERE_MAX])
+{
+    uint32_t count = 0;
+    const struct rb_match *match = rb_account_match(account, unmapped, NULL);
+    for (uint32_t i = 0; i < match->group_count && count < RB_WAY_ELSEWHERE_MAX; i++) {
+        if (is_told_of_clients(way, &match->groups[i])) {
+            room[count++] = rb_slice_hash(match->groups[i].queue);
+        }
+    }
+    match = rb_leaf_interest_match(account, unmapped);
+    for (uint32_t i = 0; match != NULL && i < match->group_count && count < RB_WAY_ELSEWHERE_MAX;
+         i++) {
+        if (is_told_of_leafs(way, account, &match->groups[i])) {
+            room[count++] = rb_slice_hash(match->groups[i].queue);
+        }
+    }
+    way->unmapped = unmapped;
+    way->all_groups = true;
+    way->elsewhere = room;
+    way->elsewhere_count = count;
+}
+
+bool rb_way_is_served_elsewhere(const struct rb_way *way, struct rb_slice queue)
+{
+    const uint64_t hash = rb_slice_hash(queue);
+    bool found = false;
+    for (uint32_t i = 0; i < way->elsewhere_count && !found; i++) {
+        found = way->elsewhere[i] == hash;
+    }
+    return found;
 }
 
 /* Mapped replies */
@@ -109,7 +177,8 @@ static inline void deliver_by_way(struct rb_account *account, const struct rb_ms
 {
     if ((msg->flags & RB_MSG_QUEUES_ONLY) != 0) {
         deliver_as_mail(account, msg, way->queues, way->queue_count);
-    } else if (account->core->beyond_cluster || way->from != RB_FROM_ROUTE) {
+    } else if (account->core->beyond_cluster || way->from != RB_FROM_ROUTE ||
+               (way->lead_fence != NULL && way->lead_fence->entries.count > 0)) {
         (void)rb_deliver_on_way(account, msg, way);
     } else {
         (void)rb_deliver_routed(account, msg, way->queues, way->queue_count, way->hint);

@@ -13,6 +13,7 @@
 #pragma once
 
 #include "core/account/account.h"
+#include "core/conn/lead_fence.h"
 
 enum rb_way_from { RB_FROM_HERE, RB_FROM_LEAF, RB_FROM_HUB, RB_FROM_ROUTE, RB_FROM_GATEWAY };
 
@@ -22,6 +23,9 @@ struct rb_served {
     uint64_t bits[RB_MAIL_QUEUES_MAX / 64]; /* further groups count as served */
 };
 
+/** Further groups get a mapped message, although a member elsewhere may have it. */
+#define RB_WAY_ELSEWHERE_MAX 64
+
 struct rb_way {
     enum rb_way_from from;
     bool all_groups; /* else only `queues` get the message */
@@ -30,6 +34,11 @@ struct rb_way {
     struct rb_slice origin;     /* the leaf nodes' cluster that it has come from; empty: none */
     struct rb_match_hint *hint; /* of the connection; NULL: none */
     struct rb_slice unmapped; /* the subject before a mapping of the account; empty: none applied */
+    /* Behind a mapping: the hashes of the groups that the sender knew. It has named those that are due here. */
+    const uint64_t *elsewhere;
+    uint32_t elsewhere_count;
+    /* Of a link whose peer names no new leader's group; else NULL. */
+    const struct rb_lead_fence *lead_fence;
     /* From a hub: says whether this server applies the service imports (cluster/leaf/imports.c). NULL: it does. */
     bool (*imports)(struct rb_conn *from);
     /* The delivery's own: */
@@ -37,6 +46,12 @@ struct rb_way {
     struct rb_served *in_cluster, *by_leafs; /* NULL: nobody was asked */
 };
 
+/**
+ * Call when a mapping has changed the subject of a leaf node's message. Its sender has chosen among the groups that
+ * match `unmapped`, and could not choose the others, so the message is for those, too. The way borrows `room`.
+ */
+void rb_way_set_unmapped(struct rb_way *way, struct rb_account *account, struct rb_slice unmapped,
+                         uint64_t room[RB_WAY_ELSEWHERE_MAX]);
 /** True if the message is for this queue group, and no member has been chosen yet. */
 bool rb_way_is_open(const struct rb_way *way, struct rb_slice queue);
 /** Returns how many of `queues` a line to another server has room for, and drops the others. */

@@ -4,7 +4,7 @@
  *
  * 1. At most one leader stores it. A new leader joins a queue group with a name of its own, and at first takes only
  *    messages that name that group. These were sent when no former leader could commit any more. It leaves the
- *    group when no earlier message can be under way.
+ *    group when no earlier message can be under way. Only ringbus learns of the group (core/conn/lead_fence.h).
  * 2. Only the server at which a message enters the cluster says "no responders": it tells all receivers not to store
  *    the message, and keeps the repeat in order (core/deliver/repeats.h). A leader that withdraws asks for that by
  *    RB_REFUSING_QUEUE, and the next one overrides it by RB_LEADING_QUEUE.
@@ -27,7 +27,6 @@
 #include "js/replica/replica.h"
 
 #define RIVAL_NS (5 * RB_SECOND_NS) /* so long a former leader may still refuse messages */
-#define HURRY_NS (3 * RB_WATERMARK_CLUSTER_NS / 2) /* later the links' regular PINGs will do */
 #define LOOK_MAX_NS (30 * RB_SECOND_NS)
 #define TRANSFER_NS UINT64_C(1100000000) /* a transfer that has not ended by then has failed */
 #define FORWARD_NS UINT64_C(2000000)
@@ -333,9 +332,7 @@ static void await_watermark(struct rb_js_stream *stream)
         handover->until_ns = UINT64_MAX;
     } else if (rb_watermark_read(js->core) < handover->watermark_ns) {
         const uint64_t waited_ns = js->now_ns - handover->watermark_ns;
-        if (waited_ns < HURRY_NS) {
-            rb_watermark_hurry(js->core, handover->watermark_ns);
-        }
+        rb_watermark_hurry(js->core, handover->watermark_ns);
         handover->until_ns = js->now_ns + rb_min(RB_SECOND_NS + waited_ns / 32, LOOK_MAX_NS);
     }
 }

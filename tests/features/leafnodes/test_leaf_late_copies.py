@@ -45,7 +45,7 @@ def move_lead(api, name):
 def test_mapped_message_must_name_the_leader(binary):
     with Site(6) as site:
         api = edge_cluster(site, binary, [block(port) for port in site.ports[3:]])
-        hub = raw_leaf(site, site.ports[4], name="hub", cluster="H", is_hub=True)
+        hub = raw_leaf(site, site.ports[4], name="hub", cluster="H", is_hub=True, ringbus_protocol=5)
         hear(hub, b"LS+ old.*")
         move_lead(api, "b")
         queue = b"_rb_lead_" + hear(hub, b"LS+ old.* _rb_lead_").split()[0]
@@ -59,11 +59,45 @@ def test_mapped_message_must_name_the_leader(binary):
         hear(hub, b"LS- old.* " + queue)
 
 
+def pings_of(hub):
+    """Reads what the server has sent so far, and returns the number of its PINGs."""
+    hub.stream = hub.stream.replace(b"PONG\r\n", b"")
+    hub.send(b"PING\r\n")
+    hub.receive_until(lambda stream: b"PONG\r\n" in stream)
+    return hub.stream.count(b"PING\r\n")
+
+
+def test_foreign_hub_gets_a_ping_instead_of_the_group(binary):
+    with Site(6) as site:
+        api = edge_cluster(site, binary, [block(port) for port in site.ports[3:]])
+        hub = raw_leaf(site, site.ports[4], name="hub", cluster="H", is_hub=True)
+        hear(hub, b"LS+ old.*")
+        move_lead(api, "b")
+        hear(hub, b"LS+ new.*")
+        pings = pings_of(hub)
+        hub.send(b"LS+ r.*\r\nLMSG new.late 0\r\n\r\nLMSG old.late 0\r\n\r\n" + b"PONG\r\n" * pings)
+        hub.send(b"LMSG new.1 0\r\n\r\nLMSG new.2 | workers 0\r\n\r\nLMSG old.3 r.last 0\r\n\r\n")
+        hear(hub, b"MSG r.last")
+        stored = api.until("STREAM.INFO.S", {"subjects_filter": ">"})["state"]["subjects"]
+        assert stored == {"new.1": 1, "new.2": 1, "new.3": 1} and b"_rb_lead_" not in hub.stream
+
+
+def test_foreign_spoke_reaches_a_leader_behind_the_hub(binary):
+    """Its only copy needs no PONG."""
+    with Site() as site:
+        site.node(binary, "hub", block(site.ports[0]))
+        shop, leader = raw_leaf(site, site.ports[0], name="shop"), raw_leaf(site, site.ports[0], name="leader", ringbus_protocol=5)
+        leader.send(b"LS+ orders _rb_lead_1_ 1\r\nLS+ orders\r\n")
+        hear(shop, b"LS+ orders")
+        shop.send(b"LMSG orders 1\r\nx\r\n")
+        assert hear(leader, b"LMSG orders") == b" | _rb_lead_1_ 1" and b"_rb_lead_" not in shop.stream
+
+
 def test_mapping_between_hub_and_leader(binary):
     accounts = ACCOUNTS.replace("jetstream: enabled, ", "")
     with Site() as site:
         middle = site.node(binary, "middle", block(site.ports[0]), accounts % OLD)
-        hub, leader = raw_leaf(site, site.ports[0], name="hub", is_hub=True), raw_leaf(site, site.ports[0], name="leader")
+        hub, leader = raw_leaf(site, site.ports[0], name="hub", is_hub=True, ringbus_protocol=5), raw_leaf(site, site.ports[0], name="leader")
         leader.send(b"LS+ new.1 _rb_lead_1_ 1\r\nLS+ old.1 _rb_lead_1_ 1\r\nLS+ next _rb_lead_1_ 1\r\n")
         hear(hub, b"LS+ next _rb_lead_1_")
         hub.send(b"LMSG old.1 4\r\nlate\r\nLMSG old.1 | _rb_lead_1_ 5\r\nnamed\r\n")
@@ -143,6 +177,6 @@ def test_route_of_the_hub_is_late(binary, kind):
         assert listener.wait(lambda _: listener.got["all"][-1][0] == "new.late"), "the route has lost its copy"
         Api(site, far).until("new.next")
         stored = api.until("STREAM.INFO.S", {"subjects_filter": ">"})["state"]["subjects"]
-        assert stored["new.late"] == 1, repr(stored)
+        assert stored["new.late"] == (2 if kind == "nats-server" else 1), repr(stored)  # that one has published twice
         if kind != "nats-server":
             assert timing.until(lambda: wanted_by(far, "b").count("new.*") == 1), "the leader stays in its queue group"

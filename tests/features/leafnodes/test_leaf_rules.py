@@ -266,6 +266,27 @@ def test_mapping_beside_a_new_leader(binary):
         assert leader.stream.count(b"| _rb_lead_1_ 1") == 2, repr(leader.stream)
 
 
+@each("spoke_maps", {"hub": False, "spoke": True})
+def test_mapping_serves_each_group_once(binary, spoke_maps):
+    """The sender chooses among the groups that match the mapping's source, and knows nothing of the others."""
+    mapped = "accounts { A { users: [{ user: a, password: a }], mappings { 'orders.v1': 'orders.v2' } } }\n"
+    with Site() as site:
+        blocks = [block(site.ports[0]), block(remotes=[remote(site.ports[0])])]
+        mapper = site.client(site.node(binary, "mapper", blocks[spoke_maps], mapped))
+        sender = site.client(site.node(binary, "sender", blocks[not spoke_maps]))
+        mapper.sub("workers", "orders.v2", "workers")
+        mapper.sub("clerks", "orders.*", "clerks")
+        sender.sub("clerks", "orders.*", "clerks")
+        for count, auditor in enumerate((None, "auditors"), 1):
+            if auditor:
+                mapper.sub(auditor, "orders.>", auditor)
+            sync([mapper, sender])
+            sender.pub("orders.v1")
+            sync([mapper, sender])
+            assert [len(mapper.bodies("workers")), len(mapper.bodies("clerks")), len(sender.bodies("clerks"))] == [count, 0, count]
+        assert mapper.subjects("auditors") == ["orders.v2"]
+
+
 def test_mapped_replies(binary):
     """A gateway's prefix gets no subject past the permissions, in either direction."""
     rights = limited('publish: "up", subscribe: "down", allow_responses: true').replace("{", "{ S {},", 1) + "system_account: S\n"

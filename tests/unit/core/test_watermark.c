@@ -55,7 +55,7 @@ static void ping_at(uint64_t second)
 
 static void pong(const char *lag_ms)
 {
-    rb_watermark_ponged(&mark, rb_slice_text(lag_ms), 5 * S);
+    rb_watermark_ponged(&mark, rb_slice_text(lag_ms));
     (void)rb_watermark_end_turn(&other);
 }
 
@@ -83,9 +83,9 @@ TEST(pongs_advance_a_link)
     assert_int_equal(read_at(300), 70);
     ping_at(300);
     pong("");
-    assert_int_equal(read_at(400), 295);
+    assert_int_equal(read_at(400), 300);
     char line[RB_WATERMARK_PONG_MAX];
-    assert_true(rb_slice_equal(rb_watermark_pong(&reader, true, line), RB_S("PONG 105001\r\n")));
+    assert_true(rb_slice_equal(rb_watermark_pong(&reader, true, line), RB_S("PONG 100001\r\n")));
     assert_true(rb_slice_equal(rb_watermark_pong(&reader, false, line), RB_S("PONG 1\r\n")));
     rb_watermark_remove(&mark);
     (void)rb_watermark_end_turn(&other);
