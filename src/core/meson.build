@@ -10,7 +10,7 @@ libraries += {'src/core': {
       'errors.c', 'feeders.c', 'input.c', 'lead_fence.c', 'output.c', 'refusals.c', 'responses.c', 'sockets.c', 'stall.c', 'subs.c',
       'throttle.c', 'verdict.c', 'visit.c', 'watermark.c', 'wire_log.c'],
     'deliver': ['deliver.c', 'delivery.c', 'extension.c', 'handover.c', 'internal.c', 'latency.c', 'latency_remote.c', 'leafs.c',
-      'letter_guard.c', 'own.c', 'peers.c', 'repeats.c', 'request.c', 'request_info.c', 'response.c', 'service.c', 'trace.c', 'trace_remote.c',
+      'letter_guard.c', 'own.c', 'pass_on.c', 'peers.c', 'repeats.c', 'request.c', 'request_info.c', 'response.c', 'service.c', 'trace.c', 'trace_remote.c',
       'way.c'],
     'client': ['about.c', 'callout.c', 'client.c', 'login.c', 'login_jwt.c', 'migrate.c', 'ops.c', 'orders.c', 'pending.c',
       'revalidate.c', 'rights.c', 'settle.c', 'setup.c', 'update.c', 'write_msg.c'],

@@ -21,6 +21,14 @@ enum {
     RB_MSG_HANDOVER = RB_MSG_REFUSED | RB_MSG_NEW_LEADER | RB_MSG_CONTESTED | RB_MSG_UNCHECKED,
 };
 
+/** How often a queue message was passed on between servers (deliver/pass_on.c). The numbers are on the wire. */
+enum {
+    RB_PASSES_PEERS = 0x1f,   /* counts the passes within this cluster */
+    RB_PASSES_BEYOND = 0x60,  /* counts those over leaf nodes and gateways, */
+    RB_PASS_BEYOND = 0x20,    /* in this unit */
+    RB_PASSES_UNKNOWN = 0x80, /* it has come from a server that does not count them */
+};
+
 enum rb_origin_kind {
     RB_ORIGIN_SERVER,
     RB_ORIGIN_CLIENT,
@@ -51,9 +59,10 @@ struct rb_origin {
 struct rb_msg {
     struct rb_slice subject, reply, payload; /* payload: headers, then body */
     uint32_t header_len;
-    uint8_t hop_count;    /* times a queue message was passed on */
+    uint8_t hop_count;    /* times a queue message was passed on to another shard */
     uint8_t import_count; /* service imports passed so far, so that a cycle ends */
     uint8_t flags;        /* RB_MSG_* */
+    uint8_t passes;       /* RB_PASSES_* */
     struct rb_buf *buf;   /* owner of the payload's bytes, or NULL */
     struct rb_origin origin;
     struct rb_conn

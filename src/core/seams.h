@@ -110,6 +110,7 @@ struct rb_peer_about {
     uint64_t cid;      /* of the connection that the message would take */
     bool traces;       /* the server reports traces itself */
     bool spares_plain; /* a peer that keeps RB_MSG_QUEUES_ONLY from its plain subscribers */
+    bool takes_marks;  /* a peer that counts rb_msg.passes */
 };
 
 /**

@@ -172,6 +172,7 @@ static void log_in(struct rb_gateway *gateway, const struct rb_info *info)
                                                                    info->leaf_origin,
                                                    .traces = info->proto >= PROTO_TRACES };
     link->protocol = rb_info_protocol(info);
+    gateway->about.takes_marks = rb_protocol_has(link->protocol, RB_FEATURE_MARKS);
     rb_holds_begin(&link->holds, link->conn.core, link->protocol);
     memcpy(gateway->about.server_id, link->peer_id, sizeof(link->peer_id));
     memcpy(gateway->about.server_name, link->peer_name, sizeof(link->peer_name));

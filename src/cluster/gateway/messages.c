@@ -115,6 +115,21 @@ static uint64_t choose(struct rb_gateways *gateways, const struct rb_match *matc
     return chosen;
 }
 
+/* Returns those of `clusters` to which a queue message may be passed on. `plain`: those with plain interest in it. */
+static uint64_t take_passed(const struct rb_gateways *gateways, const struct rb_msg *msg,
+                            uint64_t clusters, uint64_t plain)
+{
+    uint64_t able = 0;
+    for (uint64_t rest = clusters; rest != 0; rest &= rest - 1) {
+        const uint64_t one = rest & -rest;
+        if (rb_way_may_pass(msg, gateways->slots[first_of(one)].about.outbound.takes_marks,
+                            (plain & one) != 0)) {
+            able |= one;
+        }
+    }
+    return able;
+}
+
 /* Lists the groups that a cluster was chosen for, as far as its line has room. */
 static void list_groups(struct gateway_target *to, const struct rb_match *match,
                         const struct rb_msg *msg)
@@ -186,8 +201,13 @@ static bool send_msg(void *ctx, struct rb_account *account, const struct rb_msg 
     if (gateways->apart != 0 && msg->subject.ptr[0] == '$') {
         able &= ~rb_gateways_barred(gateways, msg->subject);
     }
+    uint64_t plain = match->remote.peers & able;
+    if ((msg->flags & RB_MSG_QUEUES_ONLY) != 0) {
+        able = take_passed(gateways, msg, able, plain);
+        plain = 0;
+    }
     uint64_t chosen = choose(gateways, match, way, able);
-    uint64_t clusters = (match->remote.peers & able) | chosen;
+    uint64_t clusters = plain | chosen;
     if (match->group_count > RB_MAIL_QUEUES_MAX) {
         rb_delivery_drop_groups(account->core, msg->subject,
                                 match->group_count - RB_MAIL_QUEUES_MAX);

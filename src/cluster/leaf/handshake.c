@@ -305,6 +305,7 @@ static void start(struct rb_leaf *leaf)
     drop_doc(leaf);
     rb_holds_begin(&leaf->link.holds, core, leaf->link.protocol);
     leaf->end.has_markers = rb_protocol_has(leaf->link.protocol, RB_FEATURE_LOOKALIKE_MARKERS);
+    leaf->end.takes_marks = rb_protocol_has(leaf->link.protocol, RB_FEATURE_MARKS);
     conn->quiet = false;
     rb_conn_make_label(conn);
     rb_conn_log(conn, RB_LOG_INF, "Leafnode connection created for account: %.*s - Remote: %s",

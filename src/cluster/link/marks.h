@@ -1,6 +1,6 @@
 /* marks.h - carries across a link what a server knows of a message, and the NATS protocol cannot say.
  *
- *   MARK flags    the next messages have these of RB_MARKED_FLAGS; a link begins with 0
+ *   MARK n    the next messages have these RB_MARKED_FLAGS in the lowest byte, and these passes in the next; at first 0
  *
  * Only peers with RB_FEATURE_MARKS send or get the line. Another peer's message counts as an answer where its form shows
  * that: no client may send JetStream's reply subjects, and none sends a request with a status.
@@ -12,7 +12,7 @@
 #include "proto/protocol.h"
 
 /** Their numbers are on the wire. */
-#define RB_MARKED_FLAGS (RB_MSG_ANSWER | RB_MSG_OF_LEAF)
+#define RB_MARKED_FLAGS (RB_MSG_ANSWER | RB_MSG_OF_LEAF | RB_MSG_QUEUES_ONLY)
 
 /** Of a link: the last MARK in each direction. Begins zeroed. */
 struct rb_marks {
@@ -27,7 +27,7 @@ void rb_marks_infer(struct rb_msg *msg);
 static inline void rb_marks_announce(struct rb_marks *marks, struct rb_conn *conn,
                                      uint32_t protocol, const struct rb_msg *msg)
 {
-    const uint32_t mark = msg->flags & RB_MARKED_FLAGS;
+    const uint32_t mark = (msg->flags & RB_MARKED_FLAGS) | (uint32_t)msg->passes << 8;
     if (mark != marks->sent && rb_protocol_has(protocol, RB_FEATURE_MARKS)) {
         rb_marks_write(marks, conn, mark);
     }
@@ -39,7 +39,11 @@ static inline void rb_marks_apply(const struct rb_marks *marks, uint32_t protoco
 {
     if (rb_protocol_has(protocol, RB_FEATURE_MARKS)) {
         msg->flags = marks->received & RB_MARKED_FLAGS;
-    } else if (msg->header_len > 0 || msg->reply.len > 0) {
+        msg->passes = (uint8_t)(marks->received >> 8);
+        return;
+    }
+    msg->passes = RB_PASSES_UNKNOWN;
+    if (msg->header_len > 0 || msg->reply.len > 0) {
         rb_marks_infer(msg);
     }
 }

@@ -57,6 +57,7 @@ struct rb_gateway_outbound {
     char domain[RB_LINK_TEXT_MAX]; /* of the cluster's JetStream */
     bool ringbus, traces, jetstream;
     bool takes_origin; /* it may be told that a message is a leaf node's */
+    bool takes_marks;  /* it keeps RB_MSG_QUEUES_ONLY from plain subscribers, and counts passes */
     bool clustered;    /* that JetStream can form a meta group with others */
     bool settled;      /* `jetstream` is known */
 };

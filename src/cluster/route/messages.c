@@ -213,6 +213,7 @@ static bool about_peer(void *ctx, uint32_t peer, const struct rb_account *accoun
     ret_about->cid = stats.cid;
     ret_about->traces = stats.traces != 0;
     ret_about->spares_plain = rb_protocol_has(name->protocol, RB_FEATURE_ONLY_QUEUE);
+    ret_about->takes_marks = rb_protocol_has(name->protocol, RB_FEATURE_MARKS);
     return true;
 }
 

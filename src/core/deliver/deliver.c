@@ -14,8 +14,8 @@
  *    that captures the request for its own deletion): rb_account_unlisten removes them from every
  *    list of functions still to run.
  * 6. A message from another server reaches only this node's clients: plain subscribers on all
- *    shards, and one member of each queue group that it names. If this node has no member any more,
- *    another server takes the message for that group.
+ *    shards, and one member of each queue group that it names. If no member of this node takes it,
+ *    it goes on to another server (pass_on.c).
  * 7. Where a message may leave the cluster, it has a way (way.h): leaf nodes and gateways then get
  *    it, too, and the queue groups that the cluster has not served. `way` is a constant NULL for all
  *    other messages, which pay nothing for that.
@@ -382,6 +382,36 @@ deliver_imports(struct rb_delivery *d, const struct rb_match_group *group, bool 
     return delivered;
 }
 
+/* Handles a group that another server has named, and that nobody here has served. The server's own groups are passed on
+ * only if a route has brought the message. */
+static void give_up(struct rb_delivery *d, const struct rb_match *match, struct rb_slice queue)
+{
+    if (is_of_clients(queue) ||
+        (!rb_queue_is_handover(queue) && (d->way == NULL || d->way->from == RB_FROM_ROUTE))) {
+        rb_delivery_pass_on(d, match, queue);
+    } else if (d->way == NULL || d->way->from != RB_FROM_GATEWAY) {
+        rb_delivery_drop_for(d, queue);
+    }
+}
+
+/* Gives up each group that the way names, and that neither the cluster nor a leaf node has served. */
+__attribute__((noinline)) static void give_up_open(struct rb_delivery *d,
+                                                   const struct rb_match *match)
+{
+    struct rb_way *const way = d->way;
+    uint8_t open[RB_MAIL_QUEUES_MAX]; /* passing a message on matches again */
+    uint32_t count = way->queue_count < RB_MAIL_QUEUES_MAX ? way->queue_count : RB_MAIL_QUEUES_MAX;
+    for (uint32_t i = 0; i < count; i++) {
+        open[i] = rb_way_is_open(way, way->queues[i]);
+    }
+    way->by_leafs = NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        if (open[i]) {
+            give_up(d, match, way->queues[i]);
+        }
+    }
+}
+
 /* Invariant 7. Peers come between the two, since they have leaf nodes as well. */
 static bool leave_cluster(struct rb_delivery *d, uint64_t peers, struct routed *routed,
                           struct rb_served *by_leafs)
@@ -437,6 +467,9 @@ INLINE bool deliver_groups_with(struct rb_delivery *d, const struct rb_match *ma
     if (way != NULL) {
         struct rb_served by_leafs;
         delivered |= leave_cluster(d, match->remote.peers, routed, &by_leafs);
+        if (way->from == RB_FROM_GATEWAY) {
+            give_up_open(d, match);
+        }
         way->by_leafs = NULL;
         return delivered;
     }
@@ -567,13 +600,7 @@ INLINE void deliver_chosen(struct rb_delivery *d, const struct rb_match *match,
     /* It may meet a twin before the cut, and the original after it. */
     const uint32_t rounds = clients_move(core) ? 3 : 1;
     if (next == DEST_NONE || d->msg->hop_count > rounds * core->options.shard_count) {
-        /* Members that refuse keep their interest, so a routed message could go in circles. */
-        if (group != NULL && ((next == DEST_NONE && group->sub_count == 0) ||
-                              (!rb_msg_is_routed(d->msg) && is_of_clients(queue)))) {
-            rb_delivery_pass_on(d, match, group);
-        } else {
-            rb_delivery_drop_for(d, queue);
-        }
+        rb_delivery_pass_on(d, match, queue);
         return;
     }
     struct rb_msg onward = *d->msg;
@@ -591,13 +618,16 @@ static inline void note_measured(struct rb_account *account, const struct rb_msg
     }
 }
 
+/* `way` may be NULL. */
 INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
-                    const struct rb_slice *queues, uint32_t queue_count, bool traced)
+                    const struct rb_slice *queues, uint32_t queue_count, struct rb_way *way,
+                    bool traced)
 {
     const struct rb_match *match =
         rb_account_match(account, msg->subject, &account->core->mail_hint);
     struct rb_delivery d;
     begin_delivery(&d, account, msg, match);
+    d.way = way;
     if (rb_msg_is_remote(msg)) {
         note_measured(account, msg);
     }
@@ -612,7 +642,9 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
         }
     }
     for (uint32_t i = 0; i < queue_count; i++) {
-        deliver_chosen(&d, match, queues[i], traced);
+        if (way == NULL || !rb_queue_is_flag(queues[i])) {
+            deliver_chosen(&d, match, queues[i], traced);
+        }
     }
     (void)end_delivery(&d);
     d.core->cut.in_mail = false;
@@ -621,13 +653,19 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
 void rb_deliver_mail(struct rb_account *account, const struct rb_msg *msg,
                      const struct rb_slice *queues, uint32_t queue_count)
 {
-    mail_in(account, msg, queues, queue_count, false);
+    mail_in(account, msg, queues, queue_count, NULL, false);
 }
 
 void rb_deliver_traced_mail(struct rb_account *account, const struct rb_msg *msg,
                             const struct rb_slice *queues, uint32_t queue_count)
 {
-    mail_in(account, msg, queues, queue_count, true);
+    mail_in(account, msg, queues, queue_count, NULL, true);
+}
+
+void rb_delivery_take_passed(struct rb_account *account, const struct rb_msg *msg,
+                             struct rb_way *way)
+{
+    mail_in(account, msg, way->queues, way->queue_count, way, msg->trace != NULL);
 }
 
 /* Delivers to a group for which another server chose this node: to one member on any of its
@@ -665,18 +703,6 @@ INLINE bool choose_here(struct rb_delivery *d, const struct rb_match_group *grou
     return false;
 }
 
-/* Handles a group that another server has named, and that nobody here has served. */
-static void give_up(struct rb_delivery *d, const struct rb_match *match, struct rb_slice queue)
-{
-    const struct rb_match_group *group = find_group(match, queue);
-    if (group != NULL && group->sub_count == 0 && shards_of(group) == 0 &&
-        !rb_queue_is_handover(queue) && (d->way == NULL || d->way->from == RB_FROM_ROUTE)) {
-        rb_delivery_pass_on(d, match, group);
-    } else {
-        rb_delivery_drop_for(d, queue);
-    }
-}
-
 /* Invariants 6 and 7, after the server's own groups. */
 static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, struct routed *routed,
                          bool traced)
@@ -695,17 +721,7 @@ static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, st
     }
     d->peers = 0;
     (void)leave_cluster(d, 0, routed, &by_leafs);
-    uint8_t open[RB_MAIL_QUEUES_MAX]; /* passing a message on matches again */
-    uint32_t count = way->queue_count < RB_MAIL_QUEUES_MAX ? way->queue_count : RB_MAIL_QUEUES_MAX;
-    for (uint32_t i = 0; i < count; i++) {
-        open[i] = rb_way_is_open(way, way->queues[i]);
-    }
-    way->by_leafs = NULL;
-    for (uint32_t i = 0; i < count; i++) {
-        if (open[i]) {
-            give_up(d, match, way->queues[i]);
-        }
-    }
+    give_up_open(d, match);
 }
 
 INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,

@@ -131,6 +131,12 @@ static inline uint64_t shards_of(const struct rb_match_group *group)
     return shards;
 }
 
+/* True if the group has members only on other servers. */
+static inline bool have_members_left(const struct rb_match_group *group)
+{
+    return group->sub_count == 0 && shards_of(group) == 0;
+}
+
 static inline bool is_of_clients(struct rb_slice queue)
 {
     return !rb_queue_is_internal(queue) && !rb_queue_is_about_leader(queue) &&
@@ -184,6 +190,9 @@ static inline void note_served(struct rb_served *served, const struct rb_match_g
 /** Matches a message that may leave the cluster, or has come from outside it. */
 bool rb_delivery_match_on_way(struct rb_account *account, const struct rb_msg *msg,
                               struct rb_way *way);
+/** Delivers a message that another server has passed on, to the queue groups of its way alone. */
+void rb_delivery_take_passed(struct rb_account *account, const struct rb_msg *msg,
+                             struct rb_way *way);
 
 /* leafs.c */
 
@@ -209,9 +218,14 @@ uint32_t rb_delivery_fit_line(const struct rb_delivery *d, const struct rb_slice
 bool rb_delivery_to_gateways(struct rb_delivery *d);
 /** Sends to other servers; `routed` may be NULL. False: sent to none. */
 bool rb_delivery_send_to_peers(struct rb_delivery *d, uint64_t peers, const struct routed *routed);
-/** Gives a message to another server with members of the group, since none of this node takes it. */
+
+/* pass_on.c */
+
+/** Gives a message to another server with members of `queue`, since none of this node takes it. Else it is dropped. */
 void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
-                         const struct rb_match_group *group);
+                         struct rb_slice queue);
+/** Call for a message that another server has passed on. */
+void rb_delivery_count_pass(struct rb_msg *msg, const struct rb_way *way);
 
 /* handover.c */
 

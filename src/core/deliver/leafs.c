@@ -32,6 +32,7 @@ struct pass {
     struct pick *picks;
     uint32_t pick_count, hop_count;
     bool to_hubs, sent;
+    bool has_plain; /* some leaf node has plain interest in the message */
 };
 
 static bool is_eligible(const struct pass *pass, const struct rb_leaf_seen *entry)
@@ -158,9 +159,16 @@ static void write_picks(struct pass *pass)
 
 /* Queue groups */
 
+static bool is_passed_on(const struct pass *pass)
+{
+    return (pass->msg->flags & RB_MSG_QUEUES_ONLY) != 0;
+}
+
 static bool takes(const struct pass *pass, const struct rb_sub *sub, struct rb_slice queue)
 {
     return rb_conn_open(sub->conn) &&
+           (!is_passed_on(pass) ||
+            rb_way_may_pass(pass->msg, sub->conn->leaf->takes_marks, pass->has_plain)) &&
            (shadow_of(sub) != NULL ||
             pass->d->core->leafs.permits(sub->conn, pass->msg->subject, queue));
 }
@@ -244,7 +252,7 @@ static void serve_with(struct pass *pass, const struct rb_match *match, struct r
         }
     }
     write_picks(pass);
-    for (uint32_t i = 0; i < match->plain_count; i++) {
+    for (uint32_t i = 0; i < match->plain_count && !is_passed_on(pass); i++) {
         const struct rb_leaf_seen entry = rb_leaf_seen(pass->d->account, match->plain[i], false);
         if (!is_eligible(pass, &entry)) {
             continue;
@@ -297,6 +305,7 @@ static bool serve(struct rb_delivery *d, uint64_t shards, struct rb_served *serv
     pass.pick_count = pass.hop_count = 0;
     pass.to_hubs = d->way->from != RB_FROM_ROUTE || rb_slice_starts(d->msg->subject, RB_S("_R_."));
     pass.sent = false;
+    pass.has_plain = match->plain_count > 0;
     begin_served(served, match);
     if (match->group_count > QUEUES_FEW) {
         serve_many(&pass, match, served);

@@ -1,9 +1,7 @@
 /* peers.c - sends a message to the other servers of the cluster, and to other clusters. */
 #include "core/deliver/deliver_inside.h"
 
-#include "core/account/leaf_interest.h"
 #include "core/account/replies.h"
-#include "core/account/share.h"
 #include "proto/route.h"
 
 void rb_delivery_drop_groups(struct rb_core *core, struct rb_slice subject, uint32_t count)
@@ -118,95 +116,4 @@ bool rb_delivery_to_gateways(struct rb_delivery *d)
     struct rb_msg copy;
     return gateways->live != 0 && d->way->from < RB_FROM_ROUTE &&
            gateways->msg(gateways->ctx, d->account, rb_delivery_outward(d, &copy), d->way);
-}
-
-/* Returns the peers with leaf nodes that have plain interest in the message. */
-static uint64_t peers_with_leafs(const struct rb_delivery *d)
-{
-    const struct rb_match *match = rb_leaf_interest_match(d->account, d->msg->subject);
-    uint64_t peers = 0;
-    for (uint32_t i = 0; match != NULL && i < match->plain_count; i++) {
-        peers |= rb_dests_one(rb_leaf_seen(d->account, match->plain[i], false).dest).peers;
-    }
-    return peers;
-}
-
-/* Returns the peers that can give the message to a member of `queue` without repeating it to a plain
- * subscriber. A routed message carries one flag only, and a handover's flag displaces RB_ONLY_QUEUE. */
-static uint64_t peers_without_repeats(const struct rb_delivery *d, const struct rb_match *match,
-                                      struct rb_slice queue)
-{
-    const struct rb_core_cluster *const cluster = &d->core->cluster;
-    const uint64_t plain = cluster->live & (match->remote.peers | peers_with_leafs(d));
-    const bool has_flag = is_of_clients(queue) && (d->msg->flags & RB_MSG_HANDOVER) == 0;
-    uint64_t peers = cluster->live & ~plain;
-    for (uint64_t rest = has_flag ? plain : 0; rest != 0; rest &= rest - 1) {
-        struct rb_peer_about about;
-        if (cluster->about(cluster->ctx, (uint32_t)__builtin_ctzll(rest), d->account, &about) &&
-            about.spares_plain) {
-            peers |= rest & -rest;
-        }
-    }
-    return peers;
-}
-
-/* Passes a message that was published here to a member behind a leaf node, or else a gateway. Plain
- * subscribers there would get it twice, so it skips all leaf nodes, or all gateways, if one has any. */
-static bool pass_beyond(struct rb_delivery *d, struct rb_slice queue)
-{
-    if (!d->core->beyond_cluster || d->way != NULL || d->msg->origin.kind > RB_ORIGIN_CLIENT ||
-        !is_of_clients(queue)) {
-        return false;
-    }
-    struct rb_way way = { .from = RB_FROM_HERE, .queues = &queue, .queue_count = 1 };
-    struct rb_served by_leafs;
-    struct rb_match_hint hint = { 0 };
-    ROUTED(routed, 1);
-    d->way = &way;
-    const struct rb_match *const leafs = rb_leaf_interest_match(d->account, d->msg->subject);
-    bool sent = leafs != NULL && leafs->plain_count == 0 &&
-                (rb_delivery_to_leafs(d, &by_leafs, &routed) ||
-                 rb_delivery_send_to_peers(d, routed.dests.peers, &routed));
-    if (!sent) {
-        const struct rb_match *const far =
-            rb_account_match_gateways(d->account, d->msg->subject, &hint);
-        sent = far != NULL && far->remote.peers == 0 && rb_delivery_to_gateways(d);
-    }
-    d->way = NULL;
-    return sent;
-}
-
-/* Passes a message on to another server with members of the group, when this node was chosen and
- * its members have left or refuse it. The message does not come back, since the route has
- * already told the peer that they left. */
-void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
-                         const struct rb_match_group *group)
-{
-    const uint64_t able = peers_without_repeats(d, match, group->queue);
-    uint32_t weight = 0, dest = DEST_NONE;
-    for (uint32_t i = 0; i < group->remote_count; i++) {
-        const struct rb_remote_weight *remote = &group->remotes[i];
-        if ((rb_dests_one(remote->dest).peers & able) != 0) {
-            weight += remote->weight;
-            dest = rb_env_below(d->core->env, weight) < remote->weight ? remote->dest : dest;
-        }
-    }
-    ROUTED(routed, 1);
-    d->peers = able;
-    routed.dests = dest == DEST_NONE ? (struct rb_dests){ 0 } : rb_dests_one(dest);
-    routed.count = 1;
-    routed.dest[0] = (uint8_t)dest;
-    routed.queue[0] = group->queue;
-    const struct rb_msg *const msg = d->msg;
-    struct rb_msg onward = *msg;
-    onward.flags |= RB_MSG_QUEUES_ONLY; /* plain subscribers would get it twice, or late */
-    d->msg = &onward;
-    bool sent = dest != DEST_NONE && rb_delivery_send_to_peers(d, routed.dests.peers, &routed);
-    /* A peer looks for members behind its leaf nodes only without that flag. */
-    onward.flags &= (uint8_t)~RB_MSG_QUEUES_ONLY;
-    sent = sent || pass_beyond(d, group->queue);
-    d->msg = msg;
-    if (!sent) {
-        rb_delivery_drop_for(d, group->queue);
-    }
 }

@@ -218,6 +218,7 @@ static bool take_response(struct rb_account *exporter, void *ctx, const struct r
         onward.origin.cid = msg->origin.feeder == 0 ? 0 : msg->origin.cid;
     }
     onward.origin.no_echo = false;
+    onward.passes = 0;
     onward.flags = (msg->flags & RB_MSG_ANSWER) | rb_answer_flags(onward.subject);
     if (response->latency != NULL) {
         measure_answer(response, msg, rb_account_wanted(requestor, onward.subject));

@@ -164,19 +164,11 @@ __attribute__((noinline)) static void read_reply(struct rb_account *account, str
 
 /* Messages from other servers */
 
-/* Delivers to this shard's subscriptions, and to the groups that the sender chose it for. */
-static void deliver_as_mail(struct rb_account *account, const struct rb_msg *msg,
-                            const struct rb_slice *queues, uint32_t queue_count)
-{
-    (msg->trace == NULL ? rb_deliver_mail : rb_deliver_traced_mail)(account, msg, queues,
-                                                                    queue_count);
-}
-
 static inline void deliver_by_way(struct rb_account *account, const struct rb_msg *msg,
                                   struct rb_way *way)
 {
     if ((msg->flags & RB_MSG_QUEUES_ONLY) != 0) {
-        deliver_as_mail(account, msg, way->queues, way->queue_count);
+        rb_delivery_take_passed(account, msg, way);
     } else if (account->core->beyond_cluster || way->from != RB_FROM_ROUTE ||
                (way->lead_fence != NULL && way->lead_fence->entries.count > 0)) {
         (void)rb_deliver_on_way(account, msg, way);
@@ -230,6 +222,9 @@ void rb_deliver_inbound(struct rb_conn *conn, const char *name, struct rb_accoun
             return;
         }
     }
+    if ((msg->flags & RB_MSG_QUEUES_ONLY) != 0) {
+        rb_delivery_count_pass(msg, way);
+    }
     if (way->origin.len > 0) {
         msg->flags |= RB_MSG_OF_LEAF;
     }
@@ -261,7 +256,8 @@ void rb_deliver_forwarded(struct rb_account *account, const struct rb_forward *f
     }
     switch ((enum rb_forward_to)forward->to) {
     case RB_FORWARD_CLIENTS:
-        deliver_as_mail(account, msg, queues, queue_count);
+        (msg->trace == NULL ? rb_deliver_mail : rb_deliver_traced_mail)(account, msg, queues,
+                                                                        queue_count);
         break;
     case RB_FORWARD_PEERS:
         core->cluster.mailed(core->cluster.ctx, forward->number, account, msg, forward->mark,

@@ -54,6 +54,14 @@ void rb_way_set_unmapped(struct rb_way *way, struct rb_account *account, struct 
                          uint64_t room[RB_WAY_ELSEWHERE_MAX]);
 /** True if the message is for this queue group, and no member has been chosen yet. */
 bool rb_way_is_open(const struct rb_way *way, struct rb_slice queue);
+/**
+ * True if a queue message may be passed on to a server. One that takes no marks would give it to its plain subscribers
+ * again, and two of those could pass it back and forth for ever.
+ */
+static inline bool rb_way_may_pass(const struct rb_msg *msg, bool takes_marks, bool has_plain)
+{
+    return takes_marks || (!has_plain && (msg->passes & RB_PASSES_UNKNOWN) == 0);
+}
 /** Returns how many of `queues` a line to another server has room for, and drops the others. */
 uint32_t rb_way_fit_line(const struct rb_account *account, const struct rb_msg *msg,
                          size_t extra_bytes, const struct rb_slice *queues, uint32_t count);

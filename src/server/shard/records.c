@@ -165,7 +165,8 @@ static inline struct rb_shard_sender sender_of(uint32_t account, const struct rb
                                      .account = account,
                                      .hop_count = msg->hop_count,
                                      .import_count = msg->import_count,
-                                     .flags = msg->flags };
+                                     .flags = msg->flags,
+                                     .passes = msg->passes };
 }
 
 static inline __attribute__((always_inline)) bool
@@ -381,6 +382,7 @@ static inline struct rb_msg msg_of(const struct rb_shard_sender *sender)
         .origin = sender->origin,
         .flags = sender->flags,
         .hop_count = sender->hop_count,
+        .passes = sender->passes,
     };
 }
 

@@ -11,7 +11,7 @@ struct rb_shard_sender {
     struct rb_origin origin;
     uint64_t published_ns;
     uint32_t account; /* id */
-    uint8_t hop_count, import_count, flags, unused;
+    uint8_t hop_count, import_count, flags, passes;
 };
 _Static_assert(sizeof(struct rb_shard_sender) == 32, "compared as bytes");
 
