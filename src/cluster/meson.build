@@ -8,7 +8,7 @@ libraries += {'src/cluster': {
     'route': ['conflict.c', 'dial.c', 'discover.c', 'handshake.c', 'info.c', 'interest.c', 'messages.c', 'move.c', 'permissions.c',
       'retire.c', 'route.c', 'routes.c', 'urls.c'],
     'replication': ['frame.c', 'hello.c', 'inflow.c', 'link.c', 'outbound.c', 'outflow.c', 'replicator.c', 'tunnel.c'],
-    'leaf': ['announce.c', 'binding.c', 'domain.c', 'handshake.c', 'imports.c', 'leads.c', 'leaf.c', 'leafs.c', 'login.c', 'marker.c', 'messages.c',
+    'leaf': ['announce.c', 'binding.c', 'domain.c', 'handshake.c', 'imports.c', 'leads.c', 'leaf.c', 'leafs.c', 'login.c', 'messages.c',
       'permissions.c', 'remote.c', 'table.c', 'translate.c'],
     '.': ['cluster.c'],
   },

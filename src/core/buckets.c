@@ -160,7 +160,7 @@ static void sweep_idle(struct rb_bucket_table *table, uint64_t now_ns)
         struct rb_buckets *const buckets = first_idle(table);
         if (table->idle_count > RB_BUCKETS_IDLE_MAX ||
             (buckets->of[RB_RATE_MSGS].full_ns <= now_ns &&
-             buckets->of[RB_RATE_BYTES].full_ns <= now_ns && buckets->unearned.full_ns <= now_ns)) {
+             buckets->of[RB_RATE_BYTES].full_ns <= now_ns)) {
             free_idle(table, buckets);
         } else {
             rb_list_remove(&buckets->idle_link);

@@ -59,7 +59,7 @@ struct rb_bucket_owner {
 /** The buckets of one owner. */
 struct rb_buckets {
     struct rb_token_bucket of[RB_RATE_UNITS];
-    struct rb_token_bucket unearned; /* invariant 6 of conn/throttle.h */
+    _Atomic uint32_t closed_count; /* of a user: invariant 7 of conn/throttle.h */
     /* The table's, under its lock: */
     struct rb_bucket_owner owner;
     struct rb_list idle_link;

@@ -206,7 +206,6 @@ struct rb_core {
     struct rb_chore sweep;       /* frees accounts that nothing uses */
     struct rb_timer sweep_timer;
     uint32_t sweep_at;
-    uint32_t unmarked_link_count; /* routes and gateways with `hides_receivers` */
     /** [RB_LISTENERS_MAX] RB_LISTENER_TYPE(); 0: unused. Shared by the shards. */
     const _Atomic uint64_t *listener_types;
     /** Passes a request through a service import; given at the start (deliver/service.h). */

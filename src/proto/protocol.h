@@ -24,16 +24,15 @@ enum rb_protocol {
 /** The value of a feature is the first version that has it. */
 enum rb_feature {
     /* of a link's peer */
-    RB_FEATURE_HANDOVER_QUEUES = RB_PROTOCOL_0_3,   /* it knows RB_REFUSING_QUEUE */
-    RB_FEATURE_MARKED_REPEATS = RB_PROTOCOL_0_5,    /* core/deliver/repeats.h */
-    RB_FEATURE_ONLY_QUEUE = RB_PROTOCOL_0_5,        /* it knows RB_ONLY_QUEUE */
-    RB_FEATURE_LAG_IN_PONG = RB_PROTOCOL_0_5,       /* for the watermark */
-    RB_FEATURE_LEAD_QUEUES = RB_PROTOCOL_0_5,       /* it is told of them; core/conn/lead_fence.h */
-    RB_FEATURE_BINDINGS = RB_PROTOCOL_0_5,          /* it translates the names of accounts */
-    RB_FEATURE_SUCCESSION = RB_PROTOCOL_0_5,        /* js/leader/succession.h */
-    RB_FEATURE_HOLDS = RB_PROTOCOL_0_5,             /* cluster/link/holds.h */
-    RB_FEATURE_LOOKALIKE_MARKERS = RB_PROTOCOL_0_5, /* core/account/exempt.h */
-    RB_FEATURE_MARKS = RB_PROTOCOL_0_6,             /* cluster/link/marks.h */
+    RB_FEATURE_HANDOVER_QUEUES = RB_PROTOCOL_0_3, /* it knows RB_REFUSING_QUEUE */
+    RB_FEATURE_MARKED_REPEATS = RB_PROTOCOL_0_5,  /* core/deliver/repeats.h */
+    RB_FEATURE_ONLY_QUEUE = RB_PROTOCOL_0_5,      /* it knows RB_ONLY_QUEUE */
+    RB_FEATURE_LAG_IN_PONG = RB_PROTOCOL_0_5,     /* for the watermark */
+    RB_FEATURE_LEAD_QUEUES = RB_PROTOCOL_0_5,     /* it is told of them; core/conn/lead_fence.h */
+    RB_FEATURE_BINDINGS = RB_PROTOCOL_0_5,        /* it translates the names of accounts */
+    RB_FEATURE_SUCCESSION = RB_PROTOCOL_0_5,      /* js/leader/succession.h */
+    RB_FEATURE_HOLDS = RB_PROTOCOL_0_5,           /* cluster/link/holds.h */
+    RB_FEATURE_MARKS = RB_PROTOCOL_0_6,           /* cluster/link/marks.h */
     /* of a cluster */
     RB_FEATURE_ANY_HOME = RB_PROTOCOL_0_3, /* a replica need not be in its account's home */
     RB_FEATURE_VERSION_COMMAND = RB_PROTOCOL_0_5,

@@ -16,7 +16,6 @@
  */
 #include "cluster/leaf/leaf_inside.h"
 
-#include "core/account/exempt.h"
 #include "core/account/share.h"
 #include "proto/node_hash.h"
 
@@ -573,10 +572,7 @@ static bool set_extras(struct rb_leaf_audience *audience)
     bool ok = want_extra(audience, rb_slice_text(audience->loop_subject)) && want_api(audience) &&
               (account->core->settings->gateway == NULL || want_extra(audience, RB_S("_GR_.>")));
     for (uint32_t i = 0; ok && i < account->policy->mapping_count; i++) {
-        const struct rb_slice source = account->policy->mappings[i].source;
-        ok = (!rb_exempt_is_js_pattern(source) ||
-              want_extra(audience, rb_exempt_marker_subject(RB_EXEMPT_UNKNOWN))) &&
-             want_extra(audience, source);
+        ok = want_extra(audience, account->policy->mappings[i].source);
     }
     rb_sublist_walk_begin(&walk, audience->extras);
     (void)rb_sublist_walk_on(&walk, sweep_extra, audience, &steps);

@@ -245,7 +245,6 @@ void rb_leaf_leave(struct rb_leaf *leaf)
     rb_watermark_remove(&leaf->mark);
     rb_leaf_withdraw_link(leaf);
     rb_leaf_withdraw_binding(leaf);
-    rb_leaf_release_marker(leaf);
     (void)rb_map_remove(&leaf->leafs->conns, leaf->leafs->conns.hash(conn), conn);
     rb_leaf_table_leave(leaf->leafs->table, &leaf->seat);
     atomic_fetch_sub(&conn->account->record->leafnodes, 1);
@@ -304,14 +303,12 @@ static void start(struct rb_leaf *leaf)
     uint64_t interval_ns = rb_leafs_options(leaf->leafs)->ping_interval_ns;
     drop_doc(leaf);
     rb_holds_begin(&leaf->link.holds, core, leaf->link.protocol);
-    leaf->end.has_markers = rb_protocol_has(leaf->link.protocol, RB_FEATURE_LOOKALIKE_MARKERS);
     leaf->end.takes_marks = rb_protocol_has(leaf->link.protocol, RB_FEATURE_MARKS);
     conn->quiet = false;
     rb_conn_make_label(conn);
     rb_conn_log(conn, RB_LOG_INF, "Leafnode connection created for account: %.*s - Remote: %s",
                 RB_S_ARG(conn->account->name), leaf->link.peer_name);
     rb_leaf_tell_link(leaf);
-    rb_leaf_review_marker(leaf);
     if (!rb_leaf_begin_announcing(leaf)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;

@@ -143,11 +143,8 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
 
 static bool throttle_admits(struct rb_link *link, const struct rb_route_op *op)
 {
-    const struct rb_published msg = { .subject = rb_reply_plain(op->subject),
-                                      .reply = op->reply,
-                                      .payload = op->payload,
-                                      .header_len = op->header_len };
-    return rb_throttle_admits(&link->conn, &msg);
+    return rb_throttle_admits(&link->conn, rb_reply_plain(op->subject), op->payload,
+                              op->header_len);
 }
 
 static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)

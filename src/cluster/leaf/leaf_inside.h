@@ -66,9 +66,6 @@ struct rb_leaf {
     struct rb_list in_audience, in_origin;
     uint64_t told;                 /* changes of the audience that were sent */
     struct rb_leaf_replay *replay; /* NULL: the first list of interest is complete */
-    /* marker.c */
-    bool holds_marker;
-    enum rb_exempt_kind marker;
     /* leads.c */
     struct rb_map leads;
     struct rb_list lead_groups;
@@ -186,12 +183,6 @@ enum rb_leaf_permit rb_leaf_may_send(struct rb_leaf *leaf, struct rb_slice subje
 bool rb_leaf_may_announce(struct rb_leaf *leaf, struct rb_slice subject);
 /** True if the permissions of the user, who has some, name a queue group. */
 bool rb_leaf_names_queues(const struct rb_leaf *leaf);
-
-/* marker.c - tells rate limits that the connection may hide interest */
-
-/** Call when the connection is up, and when limits or options may have changed. Without memory it ends. */
-void rb_leaf_review_marker(struct rb_leaf *leaf);
-void rb_leaf_release_marker(struct rb_leaf *leaf);
 
 /* domain.c - keeps the JetStream of both sides apart, or lets it extend */
 

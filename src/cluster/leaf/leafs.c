@@ -76,7 +76,6 @@ static void apply_reload(struct rb_leaf *leaf)
         rb_leaf_announce_mappings(leaf);
         rb_leaf_tell_link(leaf);
         rb_leaf_revalidate(leaf);
-        rb_leaf_review_marker(leaf);
     }
 }
 
@@ -148,7 +147,6 @@ static void renew(struct rb_conn *conn)
         rb_leaf_announce_mappings(leaf);
         rb_leaf_tell_link(leaf);
         rb_leaf_renew_rights(leaf);
-        rb_leaf_review_marker(leaf);
     }
 }
 

@@ -3,12 +3,11 @@
 
 #include "base/duration.h"
 #include "cluster/link/interest.h"
-#include "core/account/exempt.h"
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
 #include "core/account/replies.h"
 #include "core/client/identity.h"
-#include "core/conn/ack_quota.h"
+#include "core/conn/throttle.h"
 #include "core/deliver/answer.h"
 #include "core/deliver/letter_guard.h"
 #include "core/deliver/request_info.h"
@@ -81,8 +80,8 @@ static bool check_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
         rb_leaf_refuse_loop(leaf, conn->account);
         return false;
     }
-    if (rb_exempt_passes_permissions(op->subject, leaf->link.protocol)) {
-        return op->queue.len == 0; /* also beyond max_subs: it is not sent again */
+    if (rb_slice_starts(op->subject, RB_S("$JS.ACK._rb_lookalike_."))) {
+        return false; /* release 0.5.0 announces these whatever its permissions are */
     }
     enum rb_leaf_permit permit = for_loops ? RB_LEAF_PERMITTED
                                  : !rb_subject_has_wildcard(op->subject)
@@ -163,9 +162,6 @@ static bool write_msg(struct rb_conn *conn, const struct rb_msg *msg, const stru
         const struct rb_slice reply = rb_reply_plain(msg->reply);
         if (conn->perms != NULL && !rb_perms_publish(conn->perms, reply)) {
             rb_conn_allow_response(conn, reply);
-        }
-        if (conn->throttle != NULL) {
-            rb_ack_quota_earn(conn, reply);
         }
     }
     return rb_link_send_msg(&leaf->link, conn->account, &line, msg);
@@ -259,6 +255,7 @@ static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way 
     if (mapped == RB_MAPPED) {
         rb_way_set_unmapped(way, conn->account, msg->subject, room->elsewhere);
         msg->subject = rb_slice_of(room->subject, len);
+        rb_throttle_rename(conn, msg->subject, msg->payload, msg->header_len);
     }
     rb_counter_add(&conn->core->stats.mapping_dropped, mapped == RB_MAPPED_DROPPED);
     return mapped != RB_MAPPED_DROPPED;

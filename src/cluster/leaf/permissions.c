@@ -11,7 +11,6 @@
  */
 #include "cluster/leaf/leaf_inside.h"
 
-#include "core/account/exempt.h"
 #include "core/account/perms.h"
 #include "core/account/replies.h"
 #include "core/deliver/extension.h"
@@ -220,8 +219,7 @@ static bool lets_some_in(const struct rb_perms *perms, struct rb_slice pattern)
 bool rb_leaf_may_announce(struct rb_leaf *leaf, struct rb_slice subject)
 {
     if (rb_slice_starts(subject, RB_S(RB_LEAF_LOOP_PREFIX)) ||
-        rb_slice_starts(subject, RB_S("_GR_.")) ||
-        rb_exempt_passes_permissions(subject, leaf->link.protocol)) {
+        rb_slice_starts(subject, RB_S("_GR_."))) {
         return true;
     }
     if ((leaf->keeps & RB_LEAF_TAKES_API) != 0 && rb_slice_starts(subject, RB_S("$JS.API.")) &&

@@ -2,7 +2,6 @@
 #include "cluster/link/interest.h"
 
 #include "base/number.h"
-#include "core/account/exempt.h"
 #include "core/account/share.h"
 #include "core/conn/admit.h"
 #include "proto/protocol.h"
@@ -46,26 +45,6 @@ static bool admit_weight(struct rb_link *link, const struct rb_account *account,
     return known || weight == 0 || rb_link_admit_interest(link, key->subject, key->queue);
 }
 
-/* Invariant 4 of core/account/exempt.h. False: memory is refused. */
-static bool mark_unknown(struct rb_link *link, struct rb_account *account, struct rb_slice subject)
-{
-    if ((rb_protocol_has(link->protocol, RB_FEATURE_LOOKALIKE_MARKERS) &&
-         !link->filters_interest) ||
-        !rb_exempt_is_js_pattern(subject)) {
-        return true;
-    }
-    account->core->unmarked_link_count += !link->hides_receivers;
-    link->hides_receivers = true;
-    return rb_account_mark_unknown(account) == RB_OK;
-}
-
-void rb_link_end_interest(struct rb_link *link)
-{
-    if (link->hides_receivers && --link->conn.core->unmarked_link_count == 0) {
-        rb_accounts_sweep(link->conn.core);
-    }
-}
-
 bool rb_link_set_interest(struct rb_link *link, struct rb_account *account,
                           const struct rb_interest_key *key, uint32_t dest, uint32_t weight,
                           bool may_widen)
@@ -79,7 +58,6 @@ bool rb_link_set_interest(struct rb_link *link, struct rb_account *account,
         return false; /* it may stand in */
     }
     if (admit_weight(link, account, key, dest, weight) &&
-        (weight == 0 || mark_unknown(link, account, key->subject)) &&
         rb_account_remote(account, key, dest, weight)) {
         return true;
     }

@@ -23,5 +23,3 @@ void rb_link_release_interest(struct rb_link *link, struct rb_slice subject, str
 bool rb_link_set_interest(struct rb_link *link, struct rb_account *account,
                           const struct rb_interest_key *key, uint32_t dest, uint32_t weight,
                           bool may_widen);
-/** Call when the link ends. */
-void rb_link_end_interest(struct rb_link *link);

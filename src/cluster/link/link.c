@@ -252,7 +252,6 @@ static void end(struct rb_link *link)
     link->kind->end(link);
     rb_holds_end(&link->holds, link->conn.core);
     rb_lead_fence_deinit(&link->lead_fence);
-    rb_link_end_interest(link);
     rb_route_parser_deinit(&link->parser);
     if (link->dialer != NULL) {
         rb_dialer_lose(link->dialer);

@@ -95,13 +95,11 @@ struct rb_link {
     enum rb_link_state state;
     struct rb_dialer *dialer;        /* NULL: the peer dialled */
     enum rb_compression compression; /* ACCEPT until negotiated */
-    bool dialled;          /* by this server; a route that is being replaced has no dialer */
-    bool is_local;         /* it was dialled from the address that it goes to */
-    bool misdirected;      /* it has led to another server than the one that was meant */
-    bool outdated;         /* a reload has changed the login while it was dialled */
-    bool lacks_interest;   /* of its peer, for lack of memory */
-    bool filters_interest; /* a route whose permissions may hide some of the peer's interest */
-    bool hides_receivers;  /* behind interest of JetStream's form (exempt.h, invariant 4) */
+    bool dialled;                 /* by this server; a route that is being replaced has no dialer */
+    bool is_local;                /* it was dialled from the address that it goes to */
+    bool misdirected;             /* it has led to another server than the one that was meant */
+    bool outdated;                /* a reload has changed the login while it was dialled */
+    bool lacks_interest;          /* of its peer, for lack of memory */
     uint64_t late_interest_bytes; /* by which its peer's interest has grown while memory is short */
     struct rb_holds holds;
     struct rb_marks marks;

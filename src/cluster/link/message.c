@@ -3,7 +3,6 @@
 
 #include <string.h>
 
-#include "core/account/exempt.h"
 #include "core/account/replies.h"
 #include "core/conn/stall.h"
 #include "core/deliver/answer.h"
@@ -114,9 +113,6 @@ bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
 void rb_link_send_interest(struct rb_link *link, const struct rb_link_line *line,
                            struct rb_slice subject, struct rb_slice queue, uint32_t weight)
 {
-    if (rb_exempt_is_withheld(subject, link->protocol)) {
-        return;
-    }
     struct rb_conn *conn = &link->conn;
     size_t bytes =
         line->origin.len + line->account.len + subject.len + queue.len + RB_ROUTE_LINE_EXTRA;

@@ -191,9 +191,6 @@ void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *o
                                          leafs ? RB_OF_LEAFS : RB_OF_CLUSTER, 0 };
     /* Each message is checked against the denied subjects, but not against the allowed ones. */
     const bool may_widen = rb_routes_options(route->routes)->export.allow_count == 0;
-    /* After a reload that changes either list, the peer tells all its interest again. */
-    route->link.filters_interest =
-        rb_routes_options(route->routes)->has_export || route->peer.import_json.len > 0;
     (void)rb_link_set_interest(&route->link, account, &key, dest,
                                leafs && weight > RB_LEAF_WEIGHT_MAX ? RB_LEAF_WEIGHT_MAX : weight,
                                may_widen);

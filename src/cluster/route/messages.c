@@ -2,7 +2,6 @@
 #include "cluster/route/route_inside.h"
 
 #include "cluster/link/message.h"
-#include "core/account/exempt.h"
 #include "core/deliver/service.h"
 
 _Static_assert(RB_PEER_NAME_MAX == RB_MEMBER_TEXT_MAX, "it is copied whole");
@@ -98,7 +97,6 @@ static bool send_msg(struct rb_route *route, struct rb_account *account, const s
     struct rb_core *core = conn->core;
     if (!rb_conn_open(conn) || is_past(route, account) ||
         (route->account != NULL && route->account != account) ||
-        rb_slice_starts(msg->subject, RB_S(RB_MARKER_PREFIX)) ||
         (core->settings->cluster->export.deny_count > 0 &&
          !rb_routes_may_send(route->routes, msg->subject))) {
         return false;

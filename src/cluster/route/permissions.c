@@ -8,7 +8,6 @@
  */
 #include "cluster/route/route_inside.h"
 
-#include "core/account/exempt.h"
 #include "core/account/perms.h"
 
 #define HASH_FACTOR UINT64_C(0x9e3779b97f4a7c15)
@@ -71,7 +70,6 @@ bool rb_route_may_import(const struct rb_route *route, struct rb_slice subject)
 {
     struct rb_routes *const routes = route->routes;
     return !rb_routes_options(routes)->has_import ||
-           rb_exempt_passes_permissions(subject, route->link.protocol) ||
            (perms_of(routes) != NULL && rb_perms_publish(routes->perms, subject));
 }
 
@@ -79,7 +77,6 @@ bool rb_route_may_export(const struct rb_route *route, struct rb_slice subject)
 {
     struct rb_routes *const routes = route->routes;
     return !rb_routes_options(routes)->has_export ||
-           rb_exempt_passes_permissions(subject, route->link.protocol) ||
            (perms_of(routes) != NULL &&
             rb_perms_subscribe(routes->perms, subject, RB_S("")) != RB_SUB_DENIED);
 }

@@ -11,7 +11,6 @@
 #include "core/account/account_inside.h"
 
 #include "core/account/bindings.h"
-#include "core/account/exempt.h"
 #include "core/account/leaf_interest.h"
 #include "base/steps.h"
 #include "core/account/mapping.h"
@@ -310,9 +309,6 @@ static bool sweep_some(struct rb_chore *chore, uint32_t steps)
             return true;
         }
         rb_steps_take(1);
-        if (account != NULL && core->unmarked_link_count == 0) {
-            rb_account_unmark_unknown(account);
-        }
         if (account != NULL && account->id != RB_ACCOUNT_NONE && account->policy == NULL &&
             !try_free(account)) {
             rb_wheel_arm(&core->wheel, &core->sweep_timer, core->now_ns + SWEEP_NS);
@@ -356,7 +352,6 @@ void rb_accounts_deinit(struct rb_core *core)
             core->hooks.account_down(core->hooks.ctx, account);
         }
         drop_responses(account);
-        rb_account_unmark_unknown(account);
         uint32_t steps = UINT32_MAX;
         while (!rb_imports_drop(account, &account->imports, &steps)) {
             steps = UINT32_MAX;

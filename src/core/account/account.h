@@ -42,17 +42,6 @@ struct rb_imports {
     uint32_t stream_count, service_count;
 };
 
-/** The messages that rate limits do not count, and their markers (exempt.h). From UNKNOWN on, only markers. */
-enum rb_exempt_kind {
-    RB_EXEMPT_ACK,
-    RB_EXEMPT_FLOW,
-    RB_EXEMPT_PULL,
-    RB_EXEMPT_UNKNOWN,
-    RB_EXEMPT_HIDDEN,
-    RB_EXEMPT_HUB,
-    RB_EXEMPT_NONE
-};
-
 struct rb_account {
     struct rb_core *core;
     uint32_t id;          /* RB_ACCOUNT_NONE: the part is free */
@@ -93,8 +82,6 @@ struct rb_account {
     struct rb_map shadows;        /* of this account's subscriptions, by their address */
     struct rb_map old_shadows;    /* the same, of the imports that `settling` replaces */
     struct rb_list importers;     /* struct rb_importer */
-    struct rb_marker *markers[RB_EXEMPT_NONE]; /* NULL: nothing here needs it (exempt.h) */
-    bool has_unmarked_link;                    /* see rb_account_mark_unknown() */
     struct rb_account_record *record;
     struct rb_account *next_part; /* the same account on another shard; set before it is seen */
     uint32_t counted_id;          /* whose counters these are */
@@ -164,7 +151,7 @@ static inline void rb_account_release(struct rb_account *account)
     account->hold_count--;
 }
 
-/** Frees, in slices, the accounts that have no policy and that nothing uses, and the markers of links that have ended. */
+/** Frees, in slices, the accounts that have no policy and that nothing uses. */
 void rb_accounts_sweep(struct rb_core *core);
 void rb_accounts_init(struct rb_core *core);
 /** Frees all; no connection is left. */

@@ -54,7 +54,6 @@ struct rb_leaf_end {
     bool isolated;                 /* it gets neither interest nor messages of other leaf nodes */
     bool traces;                   /* the other server traces messages itself */
     bool takes_marks; /* it keeps RB_MSG_QUEUES_ONLY from plain subscribers, and counts passes */
-    bool has_markers; /* the other server announces them (exempt.h) */
     /* The last deliveries that have written to the connection: directly, and through `import`. */
     uint64_t delivery, imported;
     const struct rb_stream_import *import;

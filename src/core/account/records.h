@@ -29,8 +29,7 @@ struct rb_account_record {
     _Atomic int64_t far_conns, far_servers, far_leafnodes;
     /** Not 0 once a shard looks for expired MQTT sessions; the last reload that one has seen to. */
     _Atomic uint64_t mqtt_sweep_ns, mqtt_round;
-    _Atomic uint32_t unmarked_link_shards; /* parts with `has_unmarked_link` */
-    _Atomic bool changed;                  /* shard 0 was asked to tell other servers of `conns` */
+    _Atomic bool changed; /* shard 0 was asked to tell other servers of `conns` */
     /** Parts of the shards; they belong to the slot, so the list only grows (rb_account_sum). */
     _Atomic(struct rb_account *) parts;
     struct rb_interest_table interest; /* empty without a count */

@@ -10,7 +10,6 @@
  */
 #include "core/account/account_inside.h"
 
-#include "core/account/exempt.h"
 #include "core/account/leaf_interest.h"
 #include "core/account/share.h"
 #include "proto/subject.h"
@@ -136,94 +135,20 @@ static void forget(struct rb_core *core, const struct rb_internal_sub *internal)
     }
 }
 
-/* Invariants 2, 4 and 6 of exempt.h. */
-struct rb_marker {
-    struct rb_internal_sub internal;
-    uint32_t hold_count;
-};
-
-static bool take_nothing(struct rb_account *account, void *ctx, const struct rb_msg *msg)
-{
-    return false;
-}
-
-enum rb_err rb_account_hold_marker(struct rb_account *account, enum rb_exempt_kind kind)
-{
-    if (account->markers[kind] == NULL) {
-        struct rb_marker *const marker = rb_alloc(account->core->budget, sizeof(*marker));
-        if (marker == NULL) {
-            return RB_ERR_MEMORY;
-        }
-        marker->internal =
-            (struct rb_internal_sub){ .sub.flags = RB_SUB_INTERNAL, .take = take_nothing };
-        const enum rb_err err =
-            enter_sublist(account, rb_exempt_marker_subject(kind), RB_S(""), &marker->internal.sub);
-        if (err != RB_OK) {
-            rb_free(account->core->budget, marker, sizeof(*marker));
-            return err;
-        }
-        account->markers[kind] = marker;
-    }
-    account->markers[kind]->hold_count++;
-    return RB_OK;
-}
-
-void rb_account_release_marker(struct rb_account *account, enum rb_exempt_kind kind)
-{
-    struct rb_marker *const marker = kind == RB_EXEMPT_NONE ? NULL : account->markers[kind];
-    if (marker != NULL && --marker->hold_count == 0) {
-        account->markers[kind] = NULL;
-        forget(account->core, &marker->internal);
-        leave_sublist(account, &marker->internal.sub);
-        rb_free(account->core->budget, marker, sizeof(*marker));
-    }
-}
-
-enum rb_err rb_account_mark_unknown(struct rb_account *account)
-{
-    if (!account->has_unmarked_link &&
-        rb_account_hold_marker(account, RB_EXEMPT_UNKNOWN) == RB_OK) {
-        account->has_unmarked_link = true;
-        atomic_fetch_add(&account->record->unmarked_link_shards, 1);
-    }
-    return account->has_unmarked_link ? RB_OK : RB_ERR_MEMORY;
-}
-
-void rb_account_unmark_unknown(struct rb_account *account)
-{
-    if (account->has_unmarked_link) {
-        account->has_unmarked_link = false;
-        atomic_fetch_sub(&account->record->unmarked_link_shards, 1);
-        rb_account_release_marker(account, RB_EXEMPT_UNKNOWN);
-    }
-}
-
 static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
                            struct rb_slice queue, struct rb_sub *sub)
 {
-    const enum rb_exempt_kind kind = rb_exempt_marker_for(account->core, subject, sub);
-    if (kind != RB_EXEMPT_NONE && rb_account_hold_marker(account, kind) != RB_OK) {
-        return RB_ERR_MEMORY;
-    }
-    const enum rb_err err = (sub->flags & RB_SUB_LEAF) != 0
-                                ? rb_leaf_interest_add(account, subject, queue, sub)
-                                : enter_sublist(account, subject, queue, sub);
-    if (err != RB_OK) {
-        rb_account_release_marker(account, kind);
-    }
-    return err;
+    return (sub->flags & RB_SUB_LEAF) != 0 ? rb_leaf_interest_add(account, subject, queue, sub)
+                                           : enter_sublist(account, subject, queue, sub);
 }
 
 static void remove_sub(struct rb_account *account, struct rb_sub *sub)
 {
-    const enum rb_exempt_kind kind =
-        rb_exempt_marker_for(account->core, rb_sublist_subject(&sub->ref), sub);
     if ((sub->flags & RB_SUB_LEAF) != 0) {
         rb_leaf_interest_weigh(account, sub, 0);
     } else {
         leave_sublist(account, sub);
     }
-    rb_account_release_marker(account, kind);
 }
 
 /* Shadows */

@@ -6,7 +6,6 @@
 #include "base/steps.h"
 #include "core/account/perms.h"
 #include "core/client/client_inside.h"
-#include "core/conn/ack_quota.h"
 #include "core/conn/admit.h"
 #include "core/conn/buffers.h"
 #include "core/conn/codec.h"
@@ -74,7 +73,6 @@ static void count_belongings(struct rb_conn *conn, bool counts)
     rb_refusals_count(conn, counts);
     rb_throttle_count(conn, counts);
     rb_conn_count_responses(conn, counts);
-    rb_ack_quotas_count(conn, counts);
     (counts ? rb_counter_add : rb_counter_sub)(&conn->core->stats.conns, 1);
     (counts ? rb_counter_add : rb_counter_sub)(&conn->account->conn_count, conn->account_counted);
 }
@@ -239,7 +237,6 @@ void rb_migrate_depart(struct rb_migration *migration)
     conn->seg_head = conn->seg_tail = NULL;
     conn->pending_bytes = 0;
     conn->responses = NULL;
-    conn->ack_quotas = NULL;
     retire(conn);
 }
 
@@ -273,7 +270,6 @@ static void init_twin(struct rb_conn *twin, struct rb_account *account, struct r
     twin->counted = twin->account_counted = false;
     twin->perms = NULL;
     twin->responses = NULL;
-    twin->ack_quotas = NULL;
     twin->seg_head = twin->seg_tail = NULL;
     twin->held_head = twin->held_tail = twin->parser.hold = NULL;
     twin->parser.pool = &core->bufs;
@@ -395,14 +391,11 @@ uint64_t rb_migrate_arrive(struct rb_migration *migration)
     struct rb_conn *const twin = migration->twin;
     const struct rb_conn *const state = &migration->state;
     struct rb_responses *const later = twin->responses;
-    struct rb_ack_quotas *const later_quotas = twin->ack_quotas;
     twin->responses = state->responses;
-    twin->ack_quotas = state->ack_quotas;
     twin->counted = state->counted;
     twin->account_counted = state->account_counted;
     count_belongings(twin, true);
     rb_conn_merge_responses(twin, later);
-    rb_ack_quotas_merge(twin, later_quotas);
     twin->out_msgs += state->out_msgs;
     twin->out_bytes += state->out_bytes;
     twin->stall.count += state->stall.count;

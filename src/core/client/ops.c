@@ -175,6 +175,7 @@ take_publish(struct rb_conn *conn, const struct rb_op *op, struct rb_trace *trac
             rb_conn_ok_if_verbose(conn);
             return;
         }
+        rb_throttle_rename(conn, subject, op->payload, op->header_len);
     }
     if (trace != NULL && subject.ptr == mapped) {
         rb_trace_mapping(trace, subject);
@@ -403,19 +404,11 @@ __attribute__((noinline)) static void do_other(struct rb_conn *conn, struct rb_o
     }
 }
 
-__attribute__((noinline)) static bool holds_publish(struct rb_conn *conn, const struct rb_op *op,
-                                                    struct rb_slice *input)
+__attribute__((noinline)) static void hold_publish(struct rb_conn *conn, const struct rb_op *op,
+                                                   struct rb_slice *input)
 {
-    const struct rb_published msg = { .subject = op->subject,
-                                      .reply = op->reply,
-                                      .payload = op->payload,
-                                      .header_len = op->header_len };
-    if (rb_throttle_admits(conn, &msg)) {
-        return false;
-    }
     rb_parser_put_back(&conn->parser, op, input);
     conn->full_turn = conn->core->turn; /* ends the loop of the parser */
-    return true;
 }
 
 void rb_conn_op(struct rb_conn *conn, struct rb_op *op, struct rb_slice *input)
@@ -429,7 +422,10 @@ void rb_conn_op(struct rb_conn *conn, struct rb_op *op, struct rb_slice *input)
     }
     if (op->kind != RB_OP_PUB) {
         do_other(conn, op);
-    } else if (conn->throttle == NULL || !holds_publish(conn, op, input)) {
+    } else if (conn->throttle == NULL ||
+               rb_throttle_admits(conn, op->subject, op->payload, op->header_len)) {
         do_publish(conn, op);
+    } else {
+        hold_publish(conn, op, input);
     }
 }

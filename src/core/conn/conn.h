@@ -276,10 +276,9 @@ struct rb_conn {
     struct rb_pending_login *pending; /* client/pending.h; NULL: none */
     /** Reply subjects it may publish to (allow_responses); NULL: none yet. */
     struct rb_responses *responses;
-    struct rb_ack_quotas *ack_quotas; /* ack_quota.h; NULL: none yet */
-    struct rb_refusals *refusals;     /* refusals.h; NULL: none */
-    struct rb_auth_wait *auth_wait;   /* the job that will bring the verdict; NULL: none */
-    uint64_t expires_ns;              /* the end of its login; 0: never */
+    struct rb_refusals *refusals;   /* refusals.h; NULL: none */
+    struct rb_auth_wait *auth_wait; /* the job that will bring the verdict; NULL: none */
+    uint64_t expires_ns;            /* the end of its login; 0: never */
     uint64_t in_msgs, in_bytes;
     struct rb_parser parser;
 };

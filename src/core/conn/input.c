@@ -155,6 +155,8 @@ void rb_conn_receive(struct rb_conn *conn, struct rb_slice bytes)
     }
     if (bytes.len > 0) {
         hold_input(conn, bytes);
+    } else if (conn->throttle != NULL && conn->held_head == NULL) {
+        rb_throttle_rest(conn);
     }
 }
 

@@ -1,12 +1,10 @@
 /* throttle.c - see throttle.h. */
 #include "core/conn/throttle.h"
 
-#include "core/account/exempt.h"
 #include "core/buckets.h"
-#include "core/conn/ack_quota.h"
-#include "proto/trace_header.h"
 
 #define ROUND_NS UINT64_C(10000000) /* invariant 3 */
+#define LEASES_PER_SECOND 1000u     /* invariant 6 */
 
 /* A connection's part in one limit. */
 struct rate_share {
@@ -17,6 +15,8 @@ struct rate_share {
 };
 
 struct rb_throttle {
+    struct rb_throttle_lease lease;
+    bool has_lease;
     struct rate_share shares[RB_RATE_LIMITS];
     struct rb_buckets *of_user, *of_account; /* hold counts; NULL: that one has no limit */
     struct rb_timer timer;
@@ -124,7 +124,60 @@ static uint64_t top_up(struct rate_share *share, uint64_t now_ns, uint64_t cost_
     return payment.ready_ns;
 }
 
-bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes)
+/* Gives what is left of the lease back to the first `count` buckets. */
+static void refund_lease(struct rb_throttle *throttle, enum rb_rate_limit count)
+{
+    for (enum rb_rate_limit limit = 0; limit < count; limit++) {
+        const struct rate_share *const share = &throttle->shares[limit];
+        if (share->bucket != NULL) {
+            const uint32_t left = (uint32_t)throttle->lease.left[rb_limit_unit(limit)];
+            rb_bucket_refund(share->bucket, rb_bucket_cost_ns(share->rate, left));
+        }
+    }
+    throttle->lease = (struct rb_throttle_lease){ 0 };
+    throttle->has_lease = false;
+}
+
+static void end_lease(struct rb_throttle *throttle)
+{
+    if (throttle->has_lease) {
+        refund_lease(throttle, RB_RATE_LIMITS);
+    }
+}
+
+/* Invariant 6. False: the lease would not cover the message, or somebody waits for one of the buckets. */
+static bool take_lease(struct rb_conn *conn, uint32_t payload_bytes)
+{
+    struct rb_throttle *const throttle = conn->throttle;
+    struct rb_throttle_lease lease = { .left = { UINT32_MAX, UINT32_MAX } };
+    for (enum rb_rate_limit limit = 0; limit < RB_RATE_LIMITS; limit++) {
+        const struct rate_share *const share = &throttle->shares[limit];
+        uint64_t *const left = &lease.left[rb_limit_unit(limit)];
+        if (share->bucket != NULL) {
+            const bool is_free =
+                share->credit_ns == 0 && atomic_load(&share->bucket->waiting_count) == 0;
+            *left = is_free ? rb_min(*left, share->rate / LEASES_PER_SECOND) : 0;
+        }
+    }
+    if (lease.left[RB_RATE_MSGS] < 2 || lease.left[RB_RATE_BYTES] <= payload_bytes) {
+        return false;
+    }
+    throttle->lease = lease;
+    for (enum rb_rate_limit limit = 0; limit < RB_RATE_LIMITS; limit++) {
+        const struct rate_share *const share = &throttle->shares[limit];
+        const uint32_t amount = (uint32_t)lease.left[rb_limit_unit(limit)];
+        if (share->bucket != NULL && !rb_bucket_try_pay(share->bucket, conn->core->now_ns,
+                                                        rb_bucket_cost_ns(share->rate, amount))) {
+            refund_lease(throttle, limit);
+            return false;
+        }
+    }
+    throttle->has_lease = true;
+    return true;
+}
+
+/* Pays in each bucket, or begins to wait for one. */
+static bool pay_exactly(struct rb_conn *conn, uint32_t payload_bytes)
 {
     const uint64_t now_ns = conn->core->now_ns;
     struct rate_share *const shares = conn->throttle->shares;
@@ -146,6 +199,16 @@ bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes)
     return true;
 }
 
+bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes)
+{
+    if (rb_throttle_use_lease(conn, payload_bytes)) {
+        return true;
+    }
+    end_lease(conn->throttle);
+    return take_lease(conn, payload_bytes) ? rb_throttle_use_lease(conn, payload_bytes)
+                                           : pay_exactly(conn, payload_bytes);
+}
+
 bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload_bytes)
 {
     if (conn->throttle == NULL ||
@@ -160,31 +223,22 @@ bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload_bytes)
     return false;
 }
 
-/* Invariant 6. */
-static bool spend_earned(struct rb_conn *conn, uint64_t consumer)
+bool rb_throttle_judge(struct rb_conn *conn, const struct rb_published *msg)
 {
-    if (rb_ack_quota_use(conn, consumer)) {
-        return true;
-    }
-    const struct rb_throttle *const throttle = conn->throttle;
-    struct rb_buckets *const buckets =
-        throttle->of_account != NULL ? throttle->of_account : throttle->of_user;
-    return buckets != NULL && /* it ends for lack of memory */
-           rb_bucket_try_pay(&buckets->unearned, conn->core->now_ns,
-                             rb_bucket_cost_ns(RB_UNEARNED_RATE, 1));
+    const bool passes =
+        rb_is_exempt(conn->account, *msg) || rb_throttle_pay(conn, (uint32_t)msg->payload.len);
+    conn->throttle->lease.covers_last = false; /* its mappings and imports have been looked at */
+    return passes;
 }
 
-bool rb_throttle_admits(struct rb_conn *conn, const struct rb_published *msg)
+void rb_throttle_repay(struct rb_conn *conn, const struct rb_published *msg)
 {
-    const struct rb_exempt_sender sender = { conn->account, conn, conn->leaf };
-    uint64_t consumer = 0;
-    const enum rb_exemption exemption = rb_exemption_of(&sender, *msg, &consumer);
-    /* The report of a trace goes to any subject that the publisher names. */
-    const bool counts = exemption == RB_COUNTS ||
-                        (msg->header_len >= RB_TRACE_HEADER_MIN &&
-                         rb_trace_mentioned(rb_slice_of(msg->payload.ptr, msg->header_len))) ||
-                        (exemption == RB_IS_FREE_IF_EARNED && !spend_earned(conn, consumer));
-    return !counts || rb_throttle_pay(conn, (uint32_t)msg->payload.len);
+    struct rb_throttle_lease *const lease = &conn->throttle->lease;
+    if (lease->covers_last && rb_exempt_has_form(msg)) {
+        lease->covers_last = false;
+        lease->left[RB_RATE_MSGS]++;
+        lease->left[RB_RATE_BYTES] += msg->payload.len;
+    }
 }
 
 static void leave_turns(struct rate_share *share)
@@ -201,6 +255,7 @@ void rb_throttle_rest(struct rb_conn *conn)
     if (conn->throttle == NULL || conn->throttle->ready_ns != 0) {
         return;
     }
+    end_lease(conn->throttle);
     for (uint32_t i = 0; i < RB_RATE_LIMITS; i++) {
         struct rate_share *const share = &conn->throttle->shares[i];
         if (share->bucket != NULL) {
@@ -229,6 +284,7 @@ static void set_share(struct rb_conn *conn, enum rb_rate_limit limit, struct rb_
     if (bucket == share->bucket && rate == share->rate) {
         return;
     }
+    end_lease(throttle);
     leave_turns(share);
     if (bucket != NULL) {
         rb_bucket_set_rate(bucket, conn->core->now_ns, rate);
@@ -301,7 +357,6 @@ void rb_throttle_drop(struct rb_conn *conn)
         try_again(conn);
     }
     rb_throttle_rest(conn);
-    rb_ack_quotas_drop(conn);
     rb_buckets_release(&core->account_table->buckets, throttle->of_user, core->now_ns);
     rb_buckets_release(&core->account_table->buckets, throttle->of_account, core->now_ns);
     rb_free(core->budget, throttle, sizeof(*throttle));

@@ -12,16 +12,19 @@
  *    messages. The turns of all connections that wait for a bucket are equal, and 10 ms together.
  * 4. It has credit only while it waits or has held input, and gives the rest back.
  * 5. Its backlog stays in its socket, which the budget can limit (sockets.h). Held input would use memory up.
- * 6. Acks and pulls that must be earned (account/exempt.h) are free within their quota (ack_quota.h). For
- *    first and idle pulls, the connections of the account share RB_UNEARNED_RATE, or those of the user if
- *    only the user has a limit.
+ * 6. While its buckets have room, it leases a millisecond of each at once, and gives the rest back at the end of its input.
+ *    A message within the lease needs no look at mappings and imports: if those make it an ack or pull, it is repaid.
  */
 #pragma once
 
-#include "core/account/exempt_form.h"
+#include "core/account/exempt.h"
 #include "core/conn/conn.h"
 
-#define RB_UNEARNED_RATE 10u /* a second; invariant 6 */
+/** Invariant 6. A throttle begins with it. */
+struct rb_throttle_lease {
+    uint64_t left[RB_RATE_UNITS];
+    bool covers_last; /* it has paid for the last message */
+};
 
 struct rb_throttle_rates {
     struct rb_rates user, account;
@@ -39,8 +42,40 @@ void rb_throttle_count(const struct rb_conn *conn, bool counts);
 
 /** Pays for a message of a connection with a throttle. False: put it back into the input. */
 RB_MUST_CHECK bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes);
-/** The same, but acks and pulls pass for free (account/exempt.h). */
-RB_MUST_CHECK bool rb_throttle_admits(struct rb_conn *conn, const struct rb_published *msg);
+/** The slow parts of the next two functions. */
+RB_MUST_CHECK bool rb_throttle_judge(struct rb_conn *conn, const struct rb_published *msg);
+void rb_throttle_repay(struct rb_conn *conn, const struct rb_published *msg);
+
+static inline bool rb_throttle_use_lease(struct rb_conn *conn, uint64_t payload_bytes)
+{
+    struct rb_throttle_lease *const lease = (struct rb_throttle_lease *)conn->throttle;
+    if (lease->left[RB_RATE_MSGS] == 0 || lease->left[RB_RATE_BYTES] < payload_bytes) {
+        return false;
+    }
+    lease->left[RB_RATE_MSGS]--;
+    lease->left[RB_RATE_BYTES] -= payload_bytes;
+    lease->covers_last = true;
+    return true;
+}
+
+/** As rb_throttle_pay, but acks and pulls pass for free (account/exempt.h). */
+RB_MUST_CHECK static inline bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject,
+                                                    struct rb_slice payload, uint32_t header_len)
+{
+    const bool may_be_js = subject.len > 1 && subject.ptr[0] == '$' && subject.ptr[1] == 'J';
+    return (!may_be_js && rb_throttle_use_lease(conn, payload.len)) ||
+           rb_throttle_judge(conn, &(struct rb_published){ subject, payload, header_len });
+}
+
+/** Call when a mapping or import has given `subject` to the message that the connection publishes. */
+static inline void rb_throttle_rename(struct rb_conn *conn, struct rb_slice subject,
+                                      struct rb_slice payload, uint32_t header_len)
+{
+    if (conn->throttle != NULL && subject.ptr[0] == '$') {
+        rb_throttle_repay(conn, &(struct rb_published){ subject, payload, header_len });
+    }
+}
+
 /**
  * Pays for a message that is not in the input, such as a will; true without a throttle. False: the connection
  * is paused, and its kind's `may_pay` is called when it may try again.
@@ -48,7 +83,7 @@ RB_MUST_CHECK bool rb_throttle_admits(struct rb_conn *conn, const struct rb_publ
 RB_MUST_CHECK bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload_bytes);
 /** True if the connection's time has not come. A timer then puts it into core->stalled. */
 bool rb_throttle_waits(struct rb_conn *conn);
-/** Call when no input is held any more. */
+/** Call at the end of input, when none is held. */
 void rb_throttle_rest(struct rb_conn *conn);
 /** True if it waits, or has waited within `span_ns`. */
 bool rb_throttle_was_held(const struct rb_conn *conn, uint64_t span_ns);

@@ -23,7 +23,6 @@
 #include "core/deliver/deliver_inside.h"
 
 #include "core/account/leaf_interest.h"
-#include "core/conn/ack_quota.h"
 #include "core/conn/stall.h"
 #include "core/deliver/latency_remote.h"
 #include "core/account/perms.h"
@@ -132,13 +131,8 @@ static bool deliver_to(struct rb_delivery *d, struct rb_sub *sub)
     }
     rb_conn_written_msg(conn, msg, sub);
     count_delivery(d, conn, sub);
-    if (msg->reply.len > 0) {
-        if (conn->perms != NULL && !rb_perms_publish(conn->perms, msg->reply)) {
-            rb_conn_allow_response(conn, msg->reply);
-        }
-        if (conn->throttle != NULL) {
-            rb_ack_quota_earn(conn, msg->reply);
-        }
+    if (msg->reply.len > 0 && conn->perms != NULL && !rb_perms_publish(conn->perms, msg->reply)) {
+        rb_conn_allow_response(conn, msg->reply);
     }
     return true;
 }

@@ -14,6 +14,7 @@
 
 #include "core/account/mapping.h"
 #include "core/conn/conn.h"
+#include "core/conn/throttle.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/letter_guard.h"
 #include "core/deliver/request_info.h"
@@ -308,6 +309,9 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
     struct rb_buf *const marked = denied ? rb_letter_guard_mark(core, &request) : NULL;
     if (denied && marked == NULL) {
         return false;
+    }
+    if (msg->from != NULL) {
+        rb_throttle_rename(msg->from, request.subject, msg->payload, msg->header_len);
     }
     if (msg->from != NULL && rb_is_js_request(request.subject) && !rb_is_js_request(msg->subject)) {
         rb_conn_count_js_request(msg->from);

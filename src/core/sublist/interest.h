@@ -112,15 +112,6 @@ uint32_t rb_interest_count_leafs(struct rb_interest_user *user,
                                  const struct rb_interest_table *table, struct rb_slice subject,
                                  struct rb_slice queue, uint8_t but_flags);
 
-#define RB_INTEREST_ASK_MAX 1024
-/**
- * Visits the subjects of other shards, peers, leaf nodes and clusters that match, some more than once.
- * `subject` is literal and valid, and has at most RB_INTEREST_ASK_MAX bytes.
- */
-void rb_interest_each_match(struct rb_interest_user *user, const struct rb_interest_table *table,
-                            struct rb_slice subject,
-                            void (*visit)(void *ctx, struct rb_slice pattern), void *ctx);
-
 /** Copies `len` bytes of the origin of the subject's newest key in RB_OF_REPLIES. False: it has none. */
 bool rb_interest_reply_prefix(struct rb_interest_user *user, const struct rb_interest_table *table,
                               struct rb_slice subject, uint8_t *out, size_t len);

@@ -111,38 +111,3 @@ void rb_interest_search(const struct interest_search *search)
         }
     }
 }
-
-struct pattern_visitor {
-    void (*visit)(void *ctx, struct rb_slice pattern);
-    void *ctx;
-};
-
-static void visit_pattern(void *ctx, const struct shared_node *node)
-{
-    const struct pattern_visitor *const visitor = ctx;
-    visitor->visit(visitor->ctx, shared_subject(node));
-}
-
-void rb_interest_each_match(struct rb_interest_user *user, const struct rb_interest_table *table,
-                            struct rb_slice subject,
-                            void (*visit)(void *ctx, struct rb_slice pattern), void *ctx)
-{
-    struct branch stack[RB_INTEREST_ASK_MAX / 2 + 2];
-    struct pattern_visitor visitor = { visit, ctx };
-    rb_assert(subject.len <= RB_INTEREST_ASK_MAX);
-    rb_interest_read_begin(user);
-    for (uint32_t kind = RB_OF_CLUSTER; kind <= RB_OF_LEAFS; kind++) {
-        if (rb_interest_has_kind(table, kind)) {
-            rb_interest_search(&(struct interest_search){ .table = table,
-                                                          .kind = kind,
-                                                          .last_part = PART_GROUPS,
-                                                          .own_shard = UINT64_C(1) << user->shard,
-                                                          .subject = subject,
-                                                          .hash = rb_slice_hash(subject),
-                                                          .stack = stack,
-                                                          .found = visit_pattern,
-                                                          .ctx = &visitor });
-        }
-    }
-    rb_interest_read_end(user);
-}

@@ -14,13 +14,11 @@ from harness import ROOT, mqtt_wire, natsclient, prom, timing, wsclient
 from harness.callout import Service, config
 from harness.clusters import Cluster, joined
 from harness.configs import HASH, cluster_block, tls_block
-from harness.leaves import RawLeaf, block, raw_leaf, remote, url, wait_leafs, wait_wanted
+from harness.leaves import block, raw_leaf, remote, url, wait_leafs, wait_wanted
 from harness.marks import each
 from harness.operators import OperatorSite, comes_to_reach
-from harness.route_rules import peer_connect
 from harness.server import try_config
 from harness.sites import Site
-from harness.superclusters import start_gateway
 from harness.tokens import Key
 
 pytestmark = pytest.mark.waits
@@ -390,15 +388,13 @@ def test_imported_acks_and_pulls_pass(binary, pull):
         run_into_debt(site.client(node))
         work(node, site.client(node), pull)
         assert is_held(node, site.client(node), "$JS.FC.S.C.abcd"), "the import leads to other subjects"
-        owner.subscribe("$JS.ACK.S.>")
-        assert is_held(node, site.client(node), "$JS.ACK.S.C.1.1.1.1.0"), "the exporter's client gets it"
 
 
 ACK, PULL = "$JS.ACK.S.C.1.1.1.1.0", "$JS.API.CONSUMER.MSG.NEXT.S.C"
 
 
 @each("shards", SHARDS)
-def test_lookalikes_count(binary, shards):
+def test_subject_size_and_body_decide(binary, shards):
     with Site(shards=shards) as site:
         node = site.node(binary, "one", 'jetstream { store_dir: "%s" }\n' % site.store("one"),
                          accounts(user=TINY, more='jetstream: enabled, mappings { "$JS.FC.M.>": "mapped.>" }'))
@@ -410,21 +406,13 @@ def test_lookalikes_count(binary, shards):
             verdicts = {is_held(node, site.client(node, "u"), subject, *more, **options) for _ in range(shards)}
             assert len(verdicts) == 1
             return verdicts.pop()
-        for subject, patterns in {ACK: (">", "$JS.ACK.>", "$JS.ACK.S.>", ACK), PULL: ("*.API.>", "$JS.API.>", PULL)}.items():
-            for pattern in patterns:
-                reader.sub("1", pattern, "group" * (pattern == subject))
-                reader.flush()
-                assert counts(subject), "%s gets messages for free" % pattern
-                reader.unsub("1")
-                reader.flush()
-                assert timing.until(lambda subject=subject: not is_held(node, site.client(node, "u"), subject))
+        reader.subscribe(">", "$JS.ACK.S.>", "$JS.API.>")
+        assert not counts(ACK) and not counts(PULL), "a subscriber makes them count"
         assert counts(ACK, "+TERM".ljust(513), headers=None) and not counts(ACK, "+TERM".ljust(512), headers=None)
         assert not any(counts(ACK, body) for body in ("+OK", "+WPI", '-NAK {"delay":1}', "+NXT 5")) and not counts(PULL, "5")
         assert counts(ACK, "x") and counts(ACK, "{}") and counts(PULL, "+ACK") and counts("$JS.FC.S.C.abcd", "+ACK")
         assert counts(ACK, headers={"Nats-Trace-Dest": "x"}) and not counts(ACK, headers={"a": "b"})
         assert counts("$JS.FC.M.C.abcd")
-        assert "error" not in reader.ask("$JS.API.STREAM.CREATE.T", {"name": "T", "subjects": ["$JS.ACK.S.>"], "no_ack": True})
-        assert counts(ACK), "a stream gets messages for free"
 
 
 def test_acks_and_pulls_of_a_replicated_stream_pass(binary):
@@ -441,14 +429,6 @@ def test_acks_and_pulls_of_a_replicated_stream_pass(binary):
 
 # Each of the two ends is a program and its accounts.
 
-def two_by_route(site, *ends):
-    return [site.node(binary, "n%d" % at, cluster_block(site.ports[at], site.ports[:2], name="C"), text) for at, (binary, text) in enumerate(ends)]
-
-
-def two_by_gateway(site, *ends):
-    return [start_gateway(site, binary, name, text=text) for name, (binary, text) in zip(site.gateway_ports, ends, strict=True)]
-
-
 def edge_of(site, port, end, name="edge"):
     return site.node(end[0], name, block(remotes=[remote(port)]), end[1])
 
@@ -463,68 +443,9 @@ def two_by_two_hops(site, near, far):
     return [first, edge_of(site, site.ports[2], far)]
 
 
-def two_by_leaf_and_route(site, near, far):
-    site.node(near[0], "hub", cluster_block(site.ports[1], site.ports[:2], name="C") + block(site.ports[2]), near[1])
-    return [edge_of(site, site.ports[2], near), site.node(far[0], "far", cluster_block(site.ports[0], site.ports[:2], name="C"), far[1])]
-
-
-JOINS = {"route": two_by_route, "gateway": two_by_gateway, "leaf": two_by_leaf, "two hops": two_by_two_hops, "leaf and route": two_by_leaf_and_route}
-
-
-@each("shards", SHARDS)
-@each("join", JOINS)
-def test_lookalikes_on_another_server_count(binary, shards, join):
-    with Site(3, shards, A=1, B=1) as site:
-        near, far = join(site, *[(binary, accounts(user=TINY))] * 2)
-        reader, free = site.client(far), site.client(near)
-        run_into_debt(site.client(near, "u"))
-        for subject, pattern in {ACK: "$JS.ACK.S.>", PULL: "$JS.API.>", "$JS.FC.S.C.abcd": "$JS.FC.>"}.items():
-            reader.sub(pattern, pattern)
-            reader.flush()
-            if subject != PULL or "edge" not in (near.name, far.name):  # a leaf node link does not carry "$JS.API"
-                assert timing.until(lambda subject=subject, pattern=pattern: free.pub(subject) or reader.wait(lambda _: reader.bodies(pattern), 0.05))
-                assert all(is_held(near, site.client(near, "u"), subject) for _ in range(shards)), "%s gets messages for free" % pattern
-            reader.unsub(pattern)
-            reader.flush()
-            assert timing.until(lambda subject=subject: not is_held(near, site.client(near, "u"), subject))
-
-
-FLOOD, UNEARNED = 2000, 10
-
-
-def free_of_flood(node, client, subject=ACK, body="+ACK", reply=""):
-    """In a bucket that is in debt: how many of FLOOD messages pass, beyond those that the time since has added to UNEARNED."""
-    def taken():
-        return connection_of(node, client)["in_msgs"]
-    before, start = taken(), time.monotonic()
-    client.send(("HPUB %s %s 12 %d\r\nNATS/1.0\r\n\r\n%s\r\n" % (subject, reply, 12 + len(body), body)).encode() * FLOOD)
-    assert timing.until(lambda: throttle_of(node, client).get("held") or taken() == before + FLOOD)
-    count = taken() - before
-    return count if count == FLOOD else count - UNEARNED * (time.monotonic() - start)
-
-
-@each("shards", SHARDS)
-@each("join", JOINS)
-@pytest.mark.live
-def test_lookalikes_on_a_nats_server_count(binary, nats, shards, join):
-    with Site(3, shards, A=1, B=1) as site:
-        near, far = join(site, (binary, accounts(user=TINY)), (nats, unlimited()))
-        reader, flooder = site.client(far), site.client(near, "u")
-        run_into_debt(site.client(near, "u"))
-        comes_to_reach(site.client(near), reader, ACK, "$JS.ACK.S.C.*.*.*.*.*")
-        comes_to_reach(reader, flooder, "in")
-        for reply in (ACK, "$JS.FC.S.C.abcd", "x") * 100:
-            reader.pub("in", reply=reply)
-        comes_to_reach(reader, flooder, "forged")
-        assert free_of_flood(near, flooder) <= UNEARNED
-        far.stop()
-        assert timing.until(lambda: free_of_flood(near, site.client(near, "u")) == FLOOD), "acks count after the nats-server has gone"
-
-
 @each("join", {"leaf": two_by_leaf, "two hops": two_by_two_hops, "to a hub": lambda site, near, far: two_by_leaf(site, far, near)[::-1]})
 @pytest.mark.live
 def test_acks_and_pulls_pass_to_a_nats_server(binary, nats, join):
-    """Each delivery needs both of the messages that it earns."""
     with Site(3) as site:
         stream = 'jetstream { store_dir: "%s", domain: far }\n' % site.store("far") + unlimited(more="jetstream: enabled")
         near, far = join(site, (binary, accounts(user=TINY)), (nats, stream))
@@ -536,273 +457,14 @@ def test_acks_and_pulls_pass_to_a_nats_server(binary, nats, join):
         assert timing.until(lambda: owner.ask("$JS.API.CONSUMER.INFO.S.C")["ack_floor"]["stream_seq"] == 200)
 
 
-MARKER = "$JS.ACK._rb_lookalike_.ack"
-LISTS = {"allow": '{ allow: ["$JS.ACK.S.>", "x", "y"] }', "deny": '{ deny: ["$JS.ACK.*.ack"] }'}
-
-
-def two_by_guarded_route(site, binary, lists):
-    return [site.node(binary, "n%d" % at, cluster_block(site.ports[at], site.ports[:2], name="C", more="permissions { %s: %s }" % (way, lists)), accounts(user=TINY))
-            for at, way in enumerate(("export", "import"))]
-
-
-def with_leaf_user(lists, **parts):
-    return accounts(user=TINY, **parts).replace("users: [", "users: [{ user: l, password: l, permissions { publish: %s, subscribe: %s } }, " % (lists, lists), 1)
-
-
-def two_by_guarded_leaf(site, binary, lists):
-    text = with_leaf_user(lists)
-    return [site.node(binary, "hub", block(site.ports[0]), text), site.node(binary, "edge", block(remotes=[remote(url(site.ports[0], "l:l"))]), text)]
-
-
-@each("lists", LISTS)
-@each("join", {"route": two_by_guarded_route, "from a hub": two_by_guarded_leaf, "to a hub": lambda *given: two_by_guarded_leaf(*given)[::-1]})
-def test_permissions_of_a_link_hide_no_lookalike(binary, join, lists):
-    """And the marker opens no way past them."""
-    with Site(2) as site:
-        near, far = join(site, binary, lists)
-        reader, free = site.client(far), site.client(near)
-        run_into_debt(site.client(near, "u"))
-        reader.sub("marker", MARKER)
-        comes_to_reach(free, reader, "x")
-        free.pub(MARKER)
-        reader.sub("acks", "$JS.ACK.S.>")
-        assert timing.until(lambda: free.pub(ACK) or reader.wait(lambda _: reader.bodies("acks"), 0.05))
-        assert not reader.bodies("marker")
-        reader.unsub("marker")
-        comes_to_reach(free, reader, "y")
-        assert is_held(near, site.client(near, "u"), ACK)
-        assert not any("Violation" in node.log() for node in (near, far))
-
-
-def test_only_acks_pass_to_a_server_without_markers(binary):
-    """It gets no marker against its permissions: a nats-server would end the connection."""
-    text = accounts(user=TINY).replace("users: [", "users: [{ user: l, password: l, permissions { publish: %s } }, " % LISTS["allow"], 1)
+def test_marker_of_the_last_release_closes_no_link(binary):
+    """That release announces it whatever its permissions are."""
+    text = accounts().replace("users: [", 'users: [{ user: l, password: l, permissions { subscribe: "x" } }, ', 1)
     with Site() as site:
-        hub = site.node(binary, "hub", block(site.ports[0]), text)
-        run_into_debt(site.client(hub, "u"))
-        with RawLeaf(site.ports[0], name="edge", **{"user": "l", "pass": "l"}) as leaf:
-            leaf.send(b"LS+ $JS.ACK.S.>\r\n")
-            leaf.lines()
-            assert is_held(hub, site.client(hub, "u"), ACK, "text") and not is_held(hub, site.client(hub, "u"), ACK, "+ACK")
-            assert free_of_flood(hub, site.client(hub, "u")) <= UNEARNED
-            assert free_of_flood(hub, site.client(hub, "u"), "$JS.ACK.T.C.1.1.1.1.0") == FLOOD, "an ack that stays here counts"
-            site.client(hub).subscribe("$JS.ACK.S.>")
-            told = str(leaf.lines())
-            assert "LS+ $JS.ACK.S.>" in told and "_rb_lookalike_" not in told
-
-
-@each("subject", {"ack": "$JS.ACK.T.C.1.1.1.1.0", "flow": "$JS.FC.S.D.abcd", "pull": "$JS.far.API.CONSUMER.MSG.NEXT.S.D"})
-def test_deliveries_free_only_the_acks_of_their_consumer(binary, subject):
-    with Site(shards=3) as site:
-        hub = site.node(binary, "hub", 'jetstream { store_dir: "%s" }\n' % site.store("hub") + block(site.ports[0]), accounts(user=TINY, more="jetstream: enabled"))
-        consumer(site.client(hub), 500)
-        run_into_debt(site.client(hub, "u"))
-        with RawLeaf(site.ports[0], name="edge", **{"user": "a", "pass": "a"}) as leaf:
-            leaf.send(b"LS+ %s\r\nLS+ $JS.ACK.S.>\r\n" % subject.encode())
-            leaf.lines()
-            workers = [site.client(hub, "u") for _ in range(2)]
-            for worker, inbox in zip(workers, "xy"):
-                worker.sub("in", inbox)
-                worker.pub(PULL, "250", reply=inbox)
-                assert worker.wait(lambda worker: len(worker.bodies("in")) == 250)
-            assert free_of_flood(hub, workers[0], subject, "") <= UNEARNED
-            assert free_of_flood(hub, workers[1]) <= 500 + UNEARNED
-            assert connection_of(hub, workers[1])["in_msgs"] > 500, "the acks of real deliveries count"
-
-
-def test_a_quota_frees_no_text(binary):
-    """tests/unit/core/test_exempt_form.c has the forms."""
-    texts = [{"body": "+ACK text"}, {"body": "+TERM text"}, {"headers": {"a": "text"}}, {"subject": "$JS.ACK.S.C.text.1.1.1.0"}, {"reply": "text" * 41},
-             {"subject": "$JS.far.API.CONSUMER.MSG.NEXT.S.C", "body": '{"text":1}'}]
-    with Site() as site:
-        hub = site.node(binary, "hub", 'jetstream { store_dir: "%s" }\n' % site.store("hub") + block(site.ports[0]), accounts(user=TINY, more="jetstream: enabled"))
-        consumer(site.client(hub), len(texts))
-        run_into_debt(site.client(hub, "u"))
-        with RawLeaf(site.ports[0], name="edge", **{"user": "a", "pass": "a"}) as leaf:
-            leaf.send(b"LS+ $JS.ACK.S.>\r\nLS+ $JS.far.API.>\r\n")
-            leaf.lines()
-            for number, text in enumerate(texts):
-                worker = site.client(hub, "u")
-                worker.sub("in", "in%d" % number)
-                worker.pub(PULL, reply="in%d" % number)
-                assert worker.wait(lambda worker: worker.bodies("in"))
-                assert not is_held(hub, worker, ACK, "+WPI") and is_held(hub, worker, **{"subject": ACK} | text), text
-            got = str(leaf.lines())
-            assert got.count("+WPI") == len(texts) and "text" not in got
-
-
-def on_one_server(site, near, _):
-    return [site.node(near[0], "one", "", near[1])] * 2
-
-
-@each("shards", SHARDS)
-@each("join", JOINS | {"one server": on_one_server})
-@each("queue", {"plain": "", "queue": "q"})
-def test_answers_for_others_must_be_earned(binary, shards, join, queue):
-    """JetStream answers on any reply subject, as often as it is asked."""
-    with Site(3, shards, A=1, B=1) as site:
-        near, far = join(site, *[(binary, accounts(user=TINY))] * 2)
-        victim, own = site.client(far), site.client(near, "u")
-        victim.sub("orders", "orders.>", queue)
-        own.sub("in", "in.*")
-        comes_to_reach(site.client(near), victim, "x")
-        comes_to_reach(victim, own, "y")
-        run_into_debt(site.client(near, "u"))
-        assert free_of_flood(near, own, reply="in.1") == FLOOD
-        assert all(free_of_flood(near, site.client(near, "u"), reply="orders.new") <= UNEARNED for _ in range(shards))
-
-
-# Interest that links hide. Each server is its name, and its blocks; "near" has the limited user, "js" the consumer, and the last one the subscriber.
-
-def dials(*ports, login="a:a", more=""):
-    return block(remotes=[remote(url(port, login), more=more) for port in ports])
-
-
-def hiding_servers(ports):
-    def route(at, more=""):
-        return cluster_block(ports[at], ports[2:], name="C", more=more)
-    hub, edge, guarded = block(ports[0]), dials(ports[0]), dials(ports[0], login="l:l")
-    return {
-        "permissions towards a hub": {"near": guarded, "js": hub},
-        "permissions towards a leaf node": {"near": hub, "js": guarded},
-        "permissions on the second hop": {"near": route(2), "hub": route(3) + hub, "js": guarded},
-        "deny_exports": {"near": dials(ports[0], more="deny_exports: [orders]"), "js": hub},
-        "deny_imports": {"near": hub, "js": dials(ports[0], more="deny_imports: [orders]")},
-        "isolation": {"near": edge, "js": block(ports[0], more="isolate_leafnode_interest: true"), "other": edge},
-        "a second hub": {"near": hub, "js": dials(*ports[:2]), "other": block(ports[1])},
-        "a leaf node's peer without a link": {"near": hub, "js": route(2) + edge, "other": route(3)},
-        "the hub of a peer": {"near": route(2), "js": route(3) + edge, "other": hub},
-        "a route's export": {"near": route(2, "permissions { export { deny: [orders] } }"), "js": route(3)},
-        "a route's import": {"near": route(2), "js": route(3, "permissions { import { deny: [orders] } }")},
-    }
-
-
-FAR_PULL, NO_WAIT = "$JS.far.API.CONSUMER.MSG.NEXT.S.C", '{"no_wait":true}'
-
-
-def hiding_config(site, servers, name, more=""):
-    has_jetstream = name == "js" or all("cluster {" in servers[one] for one in (name, "js"))
-    return (servers[name] + 'server_tags: [%s], jetstream { store_dir: "%s", domain: far }\n' % (name, site.store(name)) * has_jetstream
-            + with_leaf_user("{ deny: [orders] }", more="jetstream: enabled\n" + more))
-
-
-def start_hiding(site, binary, servers):
-    """Returns the servers by name, and the subscriber."""
-    nodes = {name: site.node(binary, name, "", hiding_config(site, servers, name)) for name in servers}
-    owner, victim = site.client(nodes["js"]), site.client(list(nodes.values())[-1])
-    consumer(owner, 0, placement={"tags": ["js"]})
-    victim.sub("orders", "orders")
-    comes_to_reach(owner, victim, "x")
-    comes_to_reach(site.client(nodes["near"]), owner, "y")
-    run_into_debt(site.client(nodes["near"], "u"))
-    return nodes, victim
-
-
-def free_idle_pulls(site, node, reply="orders"):
-    return free_of_flood(node, site.client(node, "u"), FAR_PULL, NO_WAIT, reply)
-
-
-@pytest.mark.parametrize("case", hiding_servers([1] * 4))
-def test_answers_for_a_hidden_subscriber_must_be_earned(binary, case):
-    with Site(4, shards=3) as site:
-        nodes, victim = start_hiding(site, binary, hiding_servers(site.ports)[case])
-        near, owner = nodes["near"], site.client(nodes["js"])
-        for _ in range(50):
-            owner.ask("s", "x")
-        work(near, site.client(near, "u"), FAR_PULL, 50)
-        assert all(free_idle_pulls(site, near) <= UNEARNED for _ in range(3))
-        assert victim.wait(lambda _: victim.bodies("orders")), "the subscriber is out of JetStream's reach"
-        assert "route" in case or free_of_flood(near, site.client(near, "u")) == FLOOD, "acks without an answer count"
-
-
-@each("more", {"mapping": "mappings { in: orders }", "limit of subscriptions": "limits { max_subscriptions: 1000 }"})
-def test_a_reload_lets_a_leaf_node_link_hide_interest(binary, more):
-    with Site(1) as site:
-        servers = {"near": block(site.ports[0]), "js": dials(site.ports[0])}
-        near = start_hiding(site, binary, servers)[0]["near"]
-        assert free_idle_pulls(site, near, "in") == FLOOD, "idle pulls count on a link that passes all interest"
-        near.rewrite(hiding_config(site, servers, "near", more))
-        assert timing.until(lambda: free_idle_pulls(site, near, "in") <= UNEARNED)
-        near.rewrite(hiding_config(site, servers, "near"))
-        assert timing.until(lambda: free_idle_pulls(site, near, "in") == FLOOD)
-
-
-def plain_cluster(site):
-    return {name: cluster_block(port, site.ports[2:], name="C") for name, port in zip(("near", "js"), site.ports[2:], strict=True)}
-
-
-@pytest.mark.parametrize(("name", "case"), [("near", "a route's export"), ("js", "a route's import")])
-def test_a_reload_lets_a_route_hide_interest(binary, name, case):
-    with Site(4) as site:
-        nodes, _ = start_hiding(site, binary, plain_cluster(site))
-        assert free_idle_pulls(site, nodes["near"], "in") == FLOOD, "idle pulls count on a route without permissions"
-        nodes[name].rewrite(hiding_config(site, hiding_servers(site.ports)[case], name))
-        assert timing.until(lambda: free_idle_pulls(site, nodes["near"], "in") <= UNEARNED)
-
-
-def test_a_leaf_node_with_permissions_leaves_the_pulls_of_its_hub_free(binary):
-    with Site(4) as site:
-        servers = {"edge": dials(site.ports[0], login="l:l")} | plain_cluster(site)
-        servers["js"] += block(site.ports[0])
-        nodes, _ = start_hiding(site, binary, servers)
-        comes_to_reach(site.client(nodes["near"]), site.client(nodes["edge"]), "z")
-        assert free_idle_pulls(site, nodes["near"], "in") == FLOOD
-
-
-def test_a_server_without_markers_is_not_told_of_hidden_interest(binary):
-    with Site() as site:
-        hub = site.node(binary, "hub", block(site.ports[0]), with_leaf_user("{ deny: [orders] }"))
-        with RawLeaf(site.ports[0], name="edge", **{"user": "l", "pass": "l"}) as leaf:
-            site.client(hub).subscribe("last")
-            assert leaf.receive_until(lambda stream: b"LS+ last" in stream)
-            assert "_rb_lookalike_" not in str(leaf.lines())
-
-
-def test_answers_fill_no_stream_for_free(binary):
-    with Site() as site:
-        text = accounts(user=TINY, more='jetstream: enabled, mappings { m: s }')
-        node = site.node(binary, "one", 'jetstream { store_dir: "%s" }\n' % site.store("one"), text)
-        admin, start = site.client(node), time.monotonic()
-        consumer(admin, 0)
-        run_into_debt(site.client(node, "u"))
-        for reply in ("m", "s", "*", ">"):
-            free_of_flood(node, site.client(node, "u"), PULL, '{"no_wait":true}', reply)
-        assert admin.ask("$JS.API.STREAM.INFO.S")["state"]["messages"] <= UNEARNED * (1 + time.monotonic() - start)
-
-
-def test_a_leaf_node_gets_its_own_answers_for_free(binary):
-    with Site() as site:
-        hub = site.node(binary, "hub", block(site.ports[0]), accounts(user=TINY))
-        run_into_debt(site.client(hub, "u"))
-        with RawLeaf(site.ports[0], name="a", **{"user": "a", "pass": "a"}) as other, RawLeaf(site.ports[0], name="u", **{"user": "u", "pass": "u"}) as leaf:
-            other.send(b"LS+ orders\r\n")
-            other.lines()
-            leaf.send(b"LS+ in\r\n" + b"LMSG %s in 4\r\n+ACK\r\n" % ACK.encode() * FLOOD + b"PING\r\n")
-            assert leaf.receive_until(lambda stream: b"PONG" in stream)
-            leaf.send(b"LMSG %s orders 4\r\n+ACK\r\n" % ACK.encode() * FLOOD)
-            assert timing.until(lambda: any(conn.get("throttle") for conn in hub.page("/connz")["connections"] if conn["kind"] == "Leafnode"))
-
-
-@each("shards", SHARDS)
-def test_acks_for_a_route_without_markers_must_be_earned(binary, shards):
-    with Site(shards=shards) as site:
-        near = site.node(binary, "near", cluster_block(site.ports[0], [], name="C"), accounts(user=TINY))
-        info = {"server_id": "PEER", "server_name": "peer", "cluster": "C", "host": "127.0.0.1", "port": 1, "headers": True, "proto": 1}
-        run_into_debt(site.client(near, "u"))
-        with natsclient.Client(("127.0.0.1", site.ports[0])) as peer:
-            peer.send(peer_connect() + b"INFO %s\r\nRS+ A $JS.ACK.S.>\r\nPING\r\n" % json.dumps(info).encode())
-            peer.receive_until(lambda stream: stream.count(b"PONG") == 2)
-            assert all(free_of_flood(near, site.client(near, "u")) <= UNEARNED for _ in range(shards))
-        assert timing.until(lambda: free_of_flood(near, site.client(near, "u")) == FLOOD), "acks count after the route has ended"
-
-
-@each("more", {"import": 'imports: [{ service: { account: B, subject: "plain.>" }, to: "$JS.ACK.S.>" }]', "mapping": 'mappings { "$JS.ACK.S.>": "plain.>" }'})
-def test_a_hub_that_renames_acks_opens_no_way(binary, more):
-    with Site() as site:
-        hub, edge = two_by_leaf(site, (binary, accounts(more=more, other='exports: [{ service: "plain.>" }]')), (binary, accounts(user=TINY)))
-        comes_to_reach(site.client(edge), site.client(hub, "b" if "import" in more else "a"), ACK, "plain.>")
-        run_into_debt(site.client(edge, "u"))
-        assert free_of_flood(edge, site.client(edge, "u")) <= UNEARNED
+        site.node(binary, "hub", block(site.ports[0]), text)
+        leaf = raw_leaf(site, site.ports[0], name="edge", ringbus_protocol=5, **{"user": "l", "pass": "l"})
+        leaf.send(b"LS+ $JS.ACK._rb_lookalike_.hidden\r\nPING\r\n")
+        assert leaf.receive_until(lambda stream: b"PONG" in stream) and b"-ERR" not in leaf.stream
 
 
 def test_acks_and_pulls_pass_through_a_leaf_node_and_an_import(binary):
@@ -820,7 +482,7 @@ def test_acks_and_pulls_pass_through_a_leaf_node_and_an_import(binary):
 
 
 @pytest.mark.live
-def test_a_limited_leaf_node_earns_its_acks_and_pulls(binary, nats):
+def test_acks_and_pulls_of_a_limited_leaf_node_pass(binary, nats):
     with Site() as site:
         stream = 'jetstream { store_dir: "%s", domain: far }\n' % site.store("far") + unlimited(more="jetstream: enabled")
         hub, far = two_by_leaf(site, (binary, accounts(user=TINY)), (nats, stream))
@@ -831,18 +493,6 @@ def test_a_limited_leaf_node_earns_its_acks_and_pulls(binary, nats):
         run_into_debt(site.client(hub, "u"))
         work(edge, worker, "$JS.far.API.CONSUMER.MSG.NEXT.S.C", 200)
         assert timing.until(lambda: owner.ask("$JS.API.CONSUMER.INFO.S.C")["ack_floor"]["stream_seq"] == 200)
-
-
-def test_a_lookalike_behind_an_import_and_a_leaf_node_counts(binary):
-    text = accounts(user=TINY, more='exports: [{ stream: "$JS.ACK.S.>" }]', other='imports: [{ stream: { account: A, subject: "$JS.ACK.S.>" } }]')
-    with Site() as site:
-        hub = site.node(binary, "hub", block(site.ports[0]), text)
-        run_into_debt(site.client(hub, "u"))
-        with RawLeaf(site.ports[0], name="edge", **{"user": "b", "pass": "b"}) as leaf:
-            leaf.send(b"LS+ $JS.ACK.S.>\r\n")
-            leaf.lines()
-            assert is_held(hub, site.client(hub, "u"), ACK)
-        assert timing.until(lambda: not is_held(hub, site.client(hub, "u"), ACK))
 
 
 @each("role", {"stream on the hub": 0, "stream on the leaf node": 1})
@@ -857,11 +507,6 @@ def test_acks_and_pulls_pass_to_another_domain(binary, role):
         comes_to_reach(site.client(near), owner, "x")
         run_into_debt(site.client(near, "u"))
         work(near, site.client(near, "u"), pull)
-        assert free_of_flood(near, site.client(near, "u")) == FLOOD, "acks must be earned among servers with markers"
-        assert free_of_flood(near, site.client(near, "u"), pull, "", "$KV.bucket.key") <= UNEARNED
-        owner.subscribe("$JS.API.>")
-        comes_to_reach(site.client(near), owner, "y")
-        assert is_held(near, site.client(near, "u"), pull, reply="in"), "the domain's mapping leads to a subscriber"
 
 
 # Where limits come from

@@ -3,10 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/account/exempt.h"
-#include "core/conn/ack_quota.h"
 #include "core/conn/throttle.h"
-#include "core/deliver/deliver.h"
 #include "node.h"
 #include "test.h"
 
@@ -249,140 +246,35 @@ TEST(a_held_client_moves_between_shards)
     end();
 }
 
-#define ACK "$JS.ACK.S.C.1.1.1.1.0"
-#define CONSUMER rb_exempt_consumer_of(RB_S(ACK))
-
-static uint64_t free_of_flood(uint32_t client, const char *subject)
+/* A lease covers the first acks before anybody has looked at their mapping. */
+TEST(renamed_acks_leave_the_burst_to_others)
 {
-    const uint64_t before = taken(client);
-    for (uint32_t i = 0; i < 100; i++) {
-        SAY(client, "HPUB %s 12 12\r\nNATS/1.0\r\n\r\n\r\n", subject);
+    begin_with(
+        1, 16384,
+        "accounts { A { limits { max_publish_rate: 4000 }, users [{ user: a, password: p }]\n"
+        "mappings { done: '$JS.ACK.S.C.1.1.1.1.0' } } }\n");
+    const uint32_t client = join("a");
+    for (uint32_t i = 0; i < 3900; i++) {
+        SAY(client, "PUB done 4\r\n+ACK\r\nPUB done 0\r\n\r\nPUB x 0\r\n\r\n");
     }
-    pass_ms(10);
-    return taken(client) - before;
-}
-
-/* The account is in debt, and all its acks may reach unknown receivers. Returns the debtor. */
-static struct rb_conn *begin_with_unknown_receivers(void)
-{
-    begin("max_publish_bytes_rate: 1", "max_publish_rate: 1000");
-    publish(join("a"), 10000, 1);
-    struct rb_conn *const conn = conn_of(0);
-    conn->core->unmarked_link_count = 1;
-    assert_int_equal(rb_account_mark_unknown(conn->account), RB_OK);
-    pass_ms(10);
-    return conn;
-}
-
-static void earn(struct rb_conn *conn, const char *reply, uint32_t count)
-{
-    while (count-- > 0) {
-        rb_ack_quota_earn(conn, rb_slice_text(reply));
-    }
-}
-
-static uint32_t use_up(struct rb_conn *conn, uint64_t consumer)
-{
-    uint32_t count = 0;
-    while (rb_ack_quota_use(conn, consumer)) {
-        count++;
-    }
-    return count;
-}
-
-TEST(acks_for_unknown_receivers_must_be_earned)
-{
-    (void)begin_with_unknown_receivers();
-    const uint32_t first = join("a"), other_user = join("u"), worker = join("a");
-    assert_int_equal(free_of_flood(first, ACK), RB_UNEARNED_RATE);
-    assert_int_equal(free_of_flood(other_user, ACK), 0);
-    earn(conn_of(worker), ACK, 20);
-    earn(conn_of(worker), "inbox", 20);
-    earn(conn_of(worker), "$JS.FC.S.C.abcd", 20);
-    earn(conn_of(worker), "$JS.ACK.S.D.1.1.1.1.0", 20);
-    assert_int_equal(free_of_flood(worker, ACK), 40);
-    pass_ms(500);
-    assert_int_equal(free_of_flood(join("a"), ACK), RB_UNEARNED_RATE / 2);
+    pass_ms(20);
+    assert_int_equal(taken(client), 3 * 3900);
+    assert_false(rb_throttle_was_held(conn_of(client), UINT32_MAX));
     end();
 }
 
-TEST(a_quota_is_bounded_and_ends)
+TEST(a_lease_neither_adds_to_the_burst_nor_keeps_any)
 {
-    struct rb_conn *const conn = begin_with_unknown_receivers();
-    earn(conn, ACK, RB_ACK_QUOTA_MAX);
-    assert_int_equal(use_up(conn, CONSUMER), RB_ACK_QUOTA_MAX);
-    const uint64_t now_ns = conn->core->now_ns;
-    earn(conn, ACK, 10);
-    conn->core->now_ns += RB_ACK_QUOTA_TTL_NS - 1;
-    assert_true(rb_ack_quota_use(conn, CONSUMER));
-    conn->core->now_ns++;
-    assert_false(rb_ack_quota_use(conn, CONSUMER));
-    earn(conn, ACK, 1);
-    assert_int_equal(use_up(conn, CONSUMER), 2);
-    conn->core->now_ns = now_ns;
-    end();
-}
-
-static uint64_t earn_for(struct rb_conn *conn, uint32_t number)
-{
-    char reply[64];
-    (void)snprintf(reply, sizeof(reply), "$JS.ACK.S.%u.1.1.1.1.0", number);
-    earn(conn, reply, 1);
-    return rb_exempt_consumer_of(rb_slice_text(reply));
-}
-
-TEST(a_new_quota_replaces_the_oldest_beyond_the_bound)
-{
-    struct rb_conn *const conn = begin_with_unknown_receivers();
-    const uint64_t renewed = earn_for(conn, 0), oldest = earn_for(conn, 1),
-                   next = earn_for(conn, 2);
-    (void)earn_for(conn, 0);
-    for (uint32_t i = 3; i <= RB_ACK_QUOTA_CONSUMERS_MAX; i++) {
-        (void)earn_for(conn, i);
+    begin_with(1, 16384, config_of("max_publish_rate: 10000", ""));
+    for (uint32_t i = 0; i < 10; i++) { /* each leases ten messages, and uses one */
+        publish(join("a"), 0, 1);
     }
-    assert_int_equal(use_up(conn, oldest), 0);
-    assert_int_equal(use_up(conn, next), 2);
-    assert_int_equal(use_up(conn, renewed), 4);
-    end();
-}
-
-TEST(quotas_do_not_use_memory_up)
-{
-    struct rb_conn *const conn = begin_with_unknown_receivers();
-    struct rb_budget *const budget = conn->core->budget;
-    const struct rb_budget before = *budget;
-    budget->pool = NULL;
-    budget->limit_bytes = budget->used_bytes + 100000;
-    uint64_t last = 0;
-    for (uint32_t i = 0; i < RB_ACK_QUOTA_CONSUMERS_MAX; i++) {
-        last = earn_for(conn, i);
-    }
-    assert_int_equal(use_up(conn, last), 2);
-    assert_in_range(budget->used_bytes, 0, budget->limit_bytes - 10000);
-    budget->pool = before.pool;
-    budget->limit_bytes = before.limit_bytes;
-    end();
-}
-
-TEST(a_worker_earns_for_each_delivery_while_it_moves)
-{
-    const struct rb_conn *const sender = begin_with_unknown_receivers();
-    const uint32_t worker = join("a");
-    uint32_t count = 0;
-    SAY(worker, "SUB in 1\r\n");
-    pass_ms(10);
-    for (uint32_t i = 0; i < 6; i++) {
-        const uint32_t from = conn_of(worker)->core->options.shard_index, to = (from + 1) % 3;
-        assert_true(rb_shard_move_conn(w.node.shards[from], conn_of(worker), to, RB_MOVE_NEAR));
-        for (uint32_t k = 0; k < 100; k++, count++) {
-            assert_true(rb_account_publish(sender->account, RB_S("in"), RB_S(ACK), 0, RB_S("")));
-            (void)node_turn(&w.node);
-            w.now_ns = rb_sim_net_leap(w.node.net, MS / 4);
-        }
-        pass_ms(25);
-        assert_int_equal(conn_of(worker)->core->options.shard_index, to);
-    }
-    assert_int_equal(use_up(conn_of(worker), CONSUMER), 2 * count);
+    const uint32_t client = join("a");
+    const uint64_t start_ns = w.now_ns;
+    publish(client, 0, 20000);
+    pass_ms(100);
+    const uint64_t refilled = (w.now_ns - start_ns) * 10 / MS;
+    assert_in_range(taken(client), 10000 - 20 + refilled, 10000 + 100 + refilled); /* and a turn */
     end();
 }
 
