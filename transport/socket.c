@@ -149,6 +149,12 @@ bool rb_socket_accept_passes_by(int error)
     }
 }
 
+bool rb_socket_peer_ended(int fd)
+{
+    struct pollfd asked = { .fd = fd, .events = POLLRDHUP };
+    return poll(&asked, 1, 0) > 0;
+}
+
 struct rb_socket_usage rb_socket_usage(int fd)
 {
     uint32_t info[SK_MEMINFO_VARS] = { 0 };

@@ -38,7 +38,8 @@ bool rb_socket_ends(int fd, struct rb_addr *ret_peer, struct rb_addr *ret_local)
  * server. */
 bool rb_socket_accept_passes_by(int error);
 
-/** See rb_transport_usage and rb_transport_limit. `fd` may be -1. */
+/** See rb_transport_peer_ended, rb_transport_usage and rb_transport_limit. `fd` may be -1. */
+bool rb_socket_peer_ended(int fd);
 struct rb_socket_usage rb_socket_usage(int fd);
 void rb_socket_limit(int fd, enum rb_socket_limit what, uint32_t bytes);
 

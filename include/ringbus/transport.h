@@ -158,6 +158,7 @@ struct rb_transport_ops {
     enum rb_err (*close)(struct rb_transport *t, struct rb_conn_id conn);
     void (*credit)(struct rb_transport *t, struct rb_conn_id conn, bool receive);
     void (*bulk)(struct rb_transport *t, struct rb_conn_id conn, bool on); /* may be NULL */
+    bool (*peer_ended)(struct rb_transport *t, struct rb_conn_id conn);    /* may be NULL */
     /* Both or none may be NULL. */
     struct rb_socket_usage (*usage)(struct rb_transport *t, struct rb_conn_id conn);
     void (*limit)(struct rb_transport *t, struct rb_conn_id conn, enum rb_socket_limit what,
@@ -236,6 +237,12 @@ static inline void rb_transport_bulk(struct rb_transport *t, struct rb_conn_id c
     if (t->ops->bulk != NULL) {
         t->ops->bulk(t, conn, on);
     }
+}
+
+/** True if the peer's end has arrived, also behind bytes that wait for credit. May take a system call. */
+static inline bool rb_transport_peer_ended(struct rb_transport *t, struct rb_conn_id conn)
+{
+    return t->ops->peer_ended != NULL && t->ops->peer_ended(t, conn);
 }
 
 /** Takes a system call. All 0 for a connection without a socket of the kernel. */

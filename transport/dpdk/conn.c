@@ -416,6 +416,12 @@ void rb_dpdk_credit(struct rb_transport *base, struct rb_conn_id id, bool receiv
     }
 }
 
+bool rb_dpdk_peer_ended(struct rb_transport *base, struct rb_conn_id id)
+{
+    const struct dpdk_conn *const conn = find(base, id);
+    return conn != NULL && conn->ended;
+}
+
 void rb_dpdk_set_user(struct rb_transport *base, struct rb_conn_id id, void *user)
 {
     struct dpdk_conn *conn = find(base, id);

@@ -92,6 +92,7 @@ enum rb_err rb_dpdk_send(struct rb_transport *base, struct rb_conn_id id,
                          const struct rb_slice *slices, uint32_t slice_count);
 enum rb_err rb_dpdk_shut(struct rb_transport *base, struct rb_conn_id id);
 void rb_dpdk_credit(struct rb_transport *base, struct rb_conn_id id, bool receive);
+bool rb_dpdk_peer_ended(struct rb_transport *base, struct rb_conn_id id);
 void rb_dpdk_set_user(struct rb_transport *base, struct rb_conn_id id, void *user);
 /* Errors: RB_ERR_MEMORY, RB_ERR_LIMIT (the port has all the connections it may have). */
 enum rb_err rb_dpdk_conn_open(struct dpdk_transport *t, enum dpdk_conn_state state, uint32_t bucket,

@@ -191,6 +191,7 @@ static const struct rb_transport_ops dpdk_ops = {
     .send = rb_dpdk_send,
     .close = rb_dpdk_shut,
     .credit = rb_dpdk_credit,
+    .peer_ended = rb_dpdk_peer_ended,
     .set_user = rb_dpdk_set_user,
     .poll = dpdk_poll,
     .wake = dpdk_wake,

@@ -450,6 +450,12 @@ enum rb_err rb_epoll_close(struct rb_transport *base, struct rb_conn_id id)
     return RB_OK;
 }
 
+bool rb_epoll_peer_ended(struct rb_transport *base, struct rb_conn_id id)
+{
+    const struct epoll_conn *const conn = find(base, id);
+    return rb_socket_peer_ended(conn == NULL ? -1 : conn->fd);
+}
+
 struct rb_socket_usage rb_epoll_usage(struct rb_transport *base, struct rb_conn_id id)
 {
     const struct epoll_conn *const conn = find(base, id);

@@ -270,6 +270,7 @@ static const struct rb_transport_ops epoll_ops = {
     .send = rb_epoll_send,
     .close = rb_epoll_close,
     .credit = rb_epoll_credit,
+    .peer_ended = rb_epoll_peer_ended,
     .usage = rb_epoll_usage,
     .limit = rb_epoll_limit,
     .offer = rb_epoll_offer,

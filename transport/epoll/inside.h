@@ -147,6 +147,7 @@ enum rb_err rb_epoll_send(struct rb_transport *base, struct rb_conn_id id,
                           const struct rb_slice *slices, uint32_t slice_count);
 enum rb_err rb_epoll_close(struct rb_transport *base, struct rb_conn_id id);
 void rb_epoll_credit(struct rb_transport *base, struct rb_conn_id id, bool receive);
+bool rb_epoll_peer_ended(struct rb_transport *base, struct rb_conn_id id);
 struct rb_socket_usage rb_epoll_usage(struct rb_transport *base, struct rb_conn_id id);
 void rb_epoll_limit(struct rb_transport *base, struct rb_conn_id id, enum rb_socket_limit what,
                     uint32_t bytes);

@@ -117,6 +117,12 @@ static void mux_bulk(struct rb_transport *t, struct rb_conn_id id, bool on)
     }
 }
 
+static bool mux_peer_ended(struct rb_transport *t, struct rb_conn_id id)
+{
+    struct rb_transport *const member = route(of(t), &id.slot);
+    return member != NULL && rb_transport_peer_ended(member, id);
+}
+
 static struct rb_socket_usage mux_usage(struct rb_transport *t, struct rb_conn_id id)
 {
     struct rb_transport *const member = route(of(t), &id.slot);
@@ -297,6 +303,7 @@ static const struct rb_transport_ops mux_ops = {
     .close = mux_close,
     .credit = mux_credit,
     .bulk = mux_bulk,
+    .peer_ended = mux_peer_ended,
     .usage = mux_usage,
     .limit = mux_limit,
     .offer = mux_offer,

@@ -359,6 +359,12 @@ static void pipe_credit(struct rb_transport *base, struct rb_conn_id id, bool re
     }
 }
 
+static bool pipe_peer_ended(struct rb_transport *base, struct rb_conn_id id)
+{
+    const struct pipe_conn *const conn = find(base, id);
+    return conn != NULL && (atomic_load(&conn->pipe->flags) & PIPE_PROGRAM_ENDED) != 0;
+}
+
 static void pipe_set_user(struct rb_transport *base, struct rb_conn_id id, void *user)
 {
     struct pipe_conn *conn = find(base, id);
@@ -405,6 +411,7 @@ const struct rb_transport_ops rb_pipe_ops = {
     .send = pipe_send,
     .close = pipe_close,
     .credit = pipe_credit,
+    .peer_ended = pipe_peer_ended,
     .set_user = pipe_set_user,
     .poll = pipe_poll,
     .wake = pipe_wake,

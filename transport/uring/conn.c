@@ -495,6 +495,12 @@ enum rb_err rb_uring_close(struct rb_transport *base, struct rb_conn_id id)
     return RB_OK;
 }
 
+bool rb_uring_peer_ended(struct rb_transport *base, struct rb_conn_id id)
+{
+    const struct uring_conn *const conn = find(base, id);
+    return rb_socket_peer_ended(conn == NULL ? -1 : conn->fd);
+}
+
 struct rb_socket_usage rb_uring_usage(struct rb_transport *base, struct rb_conn_id id)
 {
     const struct uring_conn *const conn = find(base, id);

@@ -211,6 +211,7 @@ enum rb_err rb_uring_send(struct rb_transport *base, struct rb_conn_id id,
 enum rb_err rb_uring_close(struct rb_transport *base, struct rb_conn_id id);
 void rb_uring_credit(struct rb_transport *base, struct rb_conn_id id, bool receive);
 void rb_uring_bulk(struct rb_transport *base, struct rb_conn_id id, bool on);
+bool rb_uring_peer_ended(struct rb_transport *base, struct rb_conn_id id);
 struct rb_socket_usage rb_uring_usage(struct rb_transport *base, struct rb_conn_id id);
 void rb_uring_limit(struct rb_transport *base, struct rb_conn_id id, enum rb_socket_limit what,
                     uint32_t bytes);

@@ -271,6 +271,7 @@ static const struct rb_transport_ops uring_ops = {
     .close = rb_uring_close,
     .credit = rb_uring_credit,
     .bulk = rb_uring_bulk,
+    .peer_ended = rb_uring_peer_ended,
     .usage = rb_uring_usage,
     .limit = rb_uring_limit,
     .offer = rb_uring_offer,

@@ -432,17 +432,14 @@ static void end_client(struct rb_conn *conn)
     rb_parser_deinit(&conn->parser);
     rb_list_remove(&conn->checking_link);
     rb_admit_leave(conn);
-    rb_conn_uncount(conn);
+    rb_admit_uncount_in_account(conn);
     if (conn->up && core->hooks.conn_down != NULL) {
         core->hooks.conn_down(core->hooks.ctx, conn);
     }
     if (core->hooks.conn_ended != NULL) {
         core->hooks.conn_ended(core->hooks.ctx, conn);
     }
-    if (conn->counted) {
-        conn->counted = false;
-        atomic_fetch_sub_explicit(core->conn_count, 1, memory_order_relaxed);
-    }
+    rb_admit_uncount_in_server(conn);
 }
 
 static void free_client(struct rb_conn *conn)

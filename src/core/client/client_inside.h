@@ -26,11 +26,6 @@ void rb_conn_refuse_login(struct rb_conn *conn);
  * False: refused.
  */
 bool rb_conn_bind_anonymous(struct rb_conn *conn);
-/**
- * Takes the connection off its account's connection count; it stays a member while it has
- * subscriptions.
- */
-void rb_conn_uncount(struct rb_conn *conn);
 /** Chore of core->check. */
 bool rb_conn_check_some(struct rb_chore *chore, uint32_t steps);
 /** Forgets compiled permissions that no connection uses. */

@@ -20,6 +20,7 @@
 #include "core/conn/codec.h"
 #include "core/account/perms.h"
 #include "core/client/settle.h"
+#include "core/conn/admit.h"
 #include "core/conn/throttle.h"
 #include "core/conn/wire_log.h"
 #include "jwt/user.h"
@@ -41,17 +42,8 @@ static void leave_account(struct rb_conn *conn)
     rb_settling_forget(conn);
     rb_updates_forget(conn);
     rb_list_remove(&conn->account_link);
-    rb_conn_uncount(conn);
+    rb_admit_uncount_in_account(conn);
     rb_account_serve(conn->account);
-}
-
-void rb_conn_uncount(struct rb_conn *conn)
-{
-    if (conn->account_counted) {
-        conn->account_counted = false;
-        rb_counter_sub(&conn->account->conn_count, 1);
-        atomic_fetch_sub_explicit(&conn->account->record->conns, 1, memory_order_relaxed);
-    }
 }
 
 static bool join_account(struct rb_conn *conn, struct rb_account *account)
@@ -224,6 +216,13 @@ static bool bind_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
         return false;
     }
     rb_conn_take_limits(conn);
+    if (rb_throttle_has_left_too_many(conn)) {
+        rb_conn_log(conn, RB_LOG_ERR,
+                    "too many closed connections of this user wait for its publish rate");
+        rb_conn_end_with_err(conn, "maximum account active connections exceeded",
+                             RB_CLOSE_ACCOUNT_CONNS);
+        return false;
+    }
     if (rb_conn_lacks_subs(conn)) {
         rb_conn_end_with_err(conn, "maximum subscriptions exceeded", RB_CLOSE_MAX_SUBS);
         return false;

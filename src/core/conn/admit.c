@@ -124,3 +124,20 @@ bool rb_admit_leaf_node(const struct rb_core *core, uint64_t count)
             rb_budget_has_room_beside(core->budget, RB_BUDGET_AMPLE_PARTS, output_bytes,
                                       output_bytes * core->options.shard_count));
 }
+
+void rb_admit_uncount_in_account(struct rb_conn *conn)
+{
+    if (conn->account_counted) {
+        conn->account_counted = false;
+        rb_counter_sub(&conn->account->conn_count, 1);
+        atomic_fetch_sub_explicit(&conn->account->record->conns, 1, memory_order_relaxed);
+    }
+}
+
+void rb_admit_uncount_in_server(struct rb_conn *conn)
+{
+    if (conn->counted) {
+        conn->counted = false;
+        atomic_fetch_sub_explicit(conn->core->conn_count, 1, memory_order_relaxed);
+    }
+}

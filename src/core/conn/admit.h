@@ -25,6 +25,10 @@ bool rb_admit_subscription(const struct rb_conn *conn);
 bool rb_admit_leaf_node(const struct rb_core *core, uint64_t count);
 /** Frees the client's place in the reserve, if it has one. */
 void rb_admit_leave(struct rb_conn *conn);
+/** Frees its place under the account's max_connections. It stays a member while it has subscriptions. */
+void rb_admit_uncount_in_account(struct rb_conn *conn);
+/** Frees its place under the server's max_connections. */
+void rb_admit_uncount_in_server(struct rb_conn *conn);
 
 static inline bool rb_admit_is_reserved(const struct rb_conn *conn)
 {

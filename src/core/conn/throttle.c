@@ -1,9 +1,12 @@
 /* throttle.c - see throttle.h. */
 #include "core/conn/throttle.h"
 
+#include "base/number.h"
 #include "core/buckets.h"
+#include "core/conn/admit.h"
 
 #define ROUND_NS UINT64_C(10000000) /* invariant 3 */
+#define LOOK_NS UINT64_C(500000000) /* between two looks for the client's end */
 #define LEASES_PER_SECOND 1000u     /* invariant 6 */
 
 /* A connection's part in one limit. */
@@ -22,12 +25,64 @@ struct rb_throttle {
     struct rb_timer timer;
     struct rb_conn *conn; /* while the timer is armed */
     uint64_t ready_ns;    /* 0: it does not wait */
+    /* Invariant 7: */
+    struct rb_buckets *closed_of; /* its user's, with a count; NULL: the client has not closed */
+    uint64_t looked_ns;
     /* For the monitor: */
     enum rb_rate_limit limit;
     uint64_t limit_rate; /* 0: it has never waited */
     uint64_t changed_ns; /* when its last wait began or ended */
     uint64_t since_ns, total_ns;
 };
+
+/* Clients that have closed */
+
+static struct rb_buckets *acquire_buckets(const struct rb_conn *conn, bool of_user)
+{
+    const struct rb_bucket_owner owner = { .account = conn->account->id,
+                                           .is_user = of_user,
+                                           .name = of_user ? conn->identity : RB_S("") };
+    return rb_buckets_acquire(&conn->core->account_table->buckets, &owner);
+}
+
+static void release_buckets(const struct rb_conn *conn, struct rb_buckets *buckets)
+{
+    rb_buckets_release(&conn->core->account_table->buckets, buckets, conn->core->now_ns);
+}
+
+/* Invariant 7. The client's end waits in the socket behind its messages, so no read shows it. */
+static void look_for_end(struct rb_conn *conn)
+{
+    struct rb_throttle *const throttle = conn->throttle;
+    const struct rb_core *const core = conn->core;
+    if (!conn->counted || rb_conn_is_moving(conn) || core->now_ns < throttle->looked_ns + LOOK_NS) {
+        return;
+    }
+    throttle->looked_ns = core->now_ns;
+    if (conn->done || rb_transport_peer_ended(core->transport, conn->id)) {
+        throttle->closed_of = acquire_buckets(conn, true);
+    }
+    if (throttle->closed_of != NULL) {
+        atomic_fetch_add(&throttle->closed_of->closed_count, 1);
+        rb_admit_uncount_in_account(conn);
+        rb_admit_uncount_in_server(conn);
+    }
+}
+
+bool rb_throttle_has_left_too_many(const struct rb_conn *conn)
+{
+    struct rb_buckets *const buckets = conn->throttle == NULL ? NULL : acquire_buckets(conn, true);
+    if (buckets == NULL) {
+        return false;
+    }
+    const int64_t count = atomic_load(&buckets->closed_count);
+    release_buckets(conn, buckets);
+    const struct rb_policy_account *const policy = conn->account->policy;
+    const int64_t of_account = policy == NULL ? -1 : policy->limits.connections;
+    const int64_t of_server = conn->core->options.max_connections;
+    return count >= RB_THROTTLE_CLOSED_MIN &&
+           ((of_account >= 0 && count >= of_account) || (of_server > 0 && count >= of_server));
+}
 
 /* Waiting */
 
@@ -80,7 +135,10 @@ bool rb_throttle_waits(struct rb_conn *conn)
         return false;
     }
     throttle->conn = conn;
-    rb_wheel_arm(&conn->core->wheel, &throttle->timer, throttle->ready_ns);
+    rb_wheel_arm(&conn->core->wheel, &throttle->timer,
+                 throttle->closed_of != NULL
+                     ? throttle->ready_ns
+                     : rb_min(throttle->ready_ns, conn->core->now_ns + LOOK_NS));
     return true;
 }
 
@@ -99,7 +157,9 @@ static void try_again(struct rb_conn *conn)
 
 static void fire_throttle(struct rb_core *core, struct rb_timer *timer)
 {
-    try_again(RB_CONTAINER(timer, struct rb_throttle, timer)->conn);
+    struct rb_conn *const conn = RB_CONTAINER(timer, struct rb_throttle, timer)->conn;
+    look_for_end(conn);
+    try_again(conn);
 }
 
 void rb_throttles_init(struct rb_core *core)
@@ -300,18 +360,14 @@ static void set_share(struct rb_conn *conn, enum rb_rate_limit limit, struct rb_
 static bool set_owner(struct rb_conn *conn, enum rb_rate_limit first, const struct rb_rates *rates,
                       struct rb_buckets **own)
 {
-    struct rb_bucket_table *const table = &conn->core->account_table->buckets;
-    const bool is_user = rb_limit_is_of_user(first);
-    const struct rb_bucket_owner owner = { .account = conn->account->id,
-                                           .is_user = is_user,
-                                           .name = is_user ? conn->identity : RB_S("") };
-    struct rb_buckets *const buckets = has_limit(rates) ? rb_buckets_acquire(table, &owner) : NULL;
+    struct rb_buckets *const buckets =
+        has_limit(rates) ? acquire_buckets(conn, rb_limit_is_of_user(first)) : NULL;
     if (buckets == NULL && has_limit(rates)) {
         return false;
     }
     set_share(conn, first + RB_RATE_MSGS, buckets, rates);
     set_share(conn, first + RB_RATE_BYTES, buckets, rates);
-    rb_buckets_release(table, *own, conn->core->now_ns);
+    release_buckets(conn, *own);
     *own = buckets;
     return true;
 }
@@ -357,8 +413,12 @@ void rb_throttle_drop(struct rb_conn *conn)
         try_again(conn);
     }
     rb_throttle_rest(conn);
-    rb_buckets_release(&core->account_table->buckets, throttle->of_user, core->now_ns);
-    rb_buckets_release(&core->account_table->buckets, throttle->of_account, core->now_ns);
+    if (throttle->closed_of != NULL) {
+        atomic_fetch_sub(&throttle->closed_of->closed_count, 1);
+    }
+    release_buckets(conn, throttle->closed_of);
+    release_buckets(conn, throttle->of_user);
+    release_buckets(conn, throttle->of_account);
     rb_free(core->budget, throttle, sizeof(*throttle));
     conn->throttle = NULL;
 }

@@ -14,6 +14,8 @@
  * 5. Its backlog stays in its socket, which the budget can limit (sockets.h). Held input would use memory up.
  * 6. While its buckets have room, it leases a millisecond of each at once, and gives the rest back at the end of its input.
  *    A message within the lease needs no look at mappings and imports: if those make it an ack or pull, it is repaid.
+ * 7. A client may close while its messages still wait. From then on it does not count for max_connections, so it keeps no
+ *    other user out. Its own user is refused once it has left too many such connections.
  */
 #pragma once
 
@@ -25,6 +27,9 @@ struct rb_throttle_lease {
     uint64_t left[RB_RATE_UNITS];
     bool covers_last; /* it has paid for the last message */
 };
+
+/** Invariant 7: a user may leave so many, or as many as max_connections if that is more. */
+#define RB_THROTTLE_CLOSED_MIN 128
 
 struct rb_throttle_rates {
     struct rb_rates user, account;
@@ -85,6 +90,8 @@ RB_MUST_CHECK bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload
 bool rb_throttle_waits(struct rb_conn *conn);
 /** Call at the end of input, when none is held. */
 void rb_throttle_rest(struct rb_conn *conn);
+/** Invariant 7, for a client that logs in. */
+bool rb_throttle_has_left_too_many(const struct rb_conn *conn);
 /** True if it waits, or has waited within `span_ns`. */
 bool rb_throttle_was_held(const struct rb_conn *conn, uint64_t span_ns);
 

@@ -342,6 +342,39 @@ def test_a_held_client_is_not_stale(binary):
         assert held.wait(lambda _: "pong" in held.marks) and not held.got
 
 
+@each("transport", {"default": "", "epoll": "transport: epoll\n"})
+@each("limit", {"account": {"account": "max_connections: 2"}, "server": {}})
+def test_closed_publishers_keep_nobody_out(binary, limit, transport):
+    with Site() as site:
+        text = transport + "max_connections: 2\n" * (not limit)
+        node = site.node(binary, "one", text, accounts(user=TINY, **limit))
+        reader = site.client(node)
+        reader.sub("x", "x")
+        with natsclient.logged_in(node, "u") as debtor:
+            run_into_debt(debtor)
+
+        def is_admitted(user):
+            with natsclient.try_login(node, user) as client:
+                return client.admitted and (user == "a" or client.pub("x", "waits") is None)
+        for user in "uuua":
+            assert timing.until(lambda user=user: is_admitted(user)), "closed connections keep %s out" % user
+        node.rewrite(accounts(**limit) + text)
+        assert reader.wait(lambda _: len(reader.bodies("x")) == 3), "a closed publisher has lost its message"
+
+
+def test_a_user_leaves_a_bounded_number_of_closed_publishers(binary):
+    with Site() as site:
+        node = site.node(binary, "one", "", accounts("max_connections: 130", TINY))
+        run_into_debt(site.client(node, "u"))
+
+        def is_refused():
+            with natsclient.try_login(node, "u") as job:
+                job.pub("x", "waits")
+            return "too many closed connections of this user" in node.log()
+        assert timing.until(is_refused)
+        assert timing.until(lambda: site.try_login(node, "a").admitted)
+
+
 # Acks and pulls
 
 STREAM = {"name": "S", "subjects": ["s"], "storage": "memory"}
