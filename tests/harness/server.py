@@ -21,6 +21,7 @@ import sys
 import tempfile
 import threading
 import time
+import types
 
 from harness import TESTS, ports, timing
 from harness.natsclient import Client
@@ -37,6 +38,7 @@ PIPE_BYTES_MAX = 1 << 16  # what a pipe holds: one read empties it
 
 _running = set()  # the Server objects whose process may still run
 crashes = []  # the text of every ServerCrashed
+placement = types.SimpleNamespace(dealt_out=False, fixed_leaders=False)  # the marks of the running test
 
 
 def kill_running():
@@ -387,16 +389,16 @@ def balances(binary):
 
 
 def dealt_out(binary, config):
-    """A test that asks for shards wants its work on all of them, unless it sets balance_shards, or $RINGBUS_BALANCE is set."""
+    """With the mark `dealt_out`, a server whose configuration has `shards` gives work to all of them, unless it names balance_shards."""
     asked = re.search(r"\bshards: \d", config)
-    if not asked or "balance_shards" in config or os.environ.get("RINGBUS_BALANCE") or not balances(binary):
+    if not placement.dealt_out or not asked or "balance_shards" in config or not balances(binary):
         return config
     return config[:asked.start()] + "balance_shards: false, " + config[asked.start():]
 
 
 def with_fixed_leaders(binary, config):
-    """Tests rely on a leader that they have looked up. So leaders stay, unless the configuration names the option."""
-    if "routes" not in config or "balance_leaders" in config or not balances(binary):
+    """With the mark `fixed_leaders`, leaders stay, unless the configuration names the option."""
+    if not placement.fixed_leaders or "routes" not in config or "balance_leaders" in config or not balances(binary):
         return config
     return re.sub(r"\bjetstream:? \{(?=[^{}]*\bstore_dir\b)", r"\g<0> balance_leaders: false,", config)
 

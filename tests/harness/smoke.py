@@ -143,7 +143,7 @@ def run(binary, count):
     with tempfile.TemporaryDirectory(prefix="smoke-") as directory:
         nodes = {}
         for at in range(count):
-            config = 'server_name: n%d\nshards: 2\nbalance_shards: true\njetstream { store_dir: "%s/n%d" }\n' % (at, directory, at)
+            config = 'server_name: n%d\nshards: 2\njetstream { store_dir: "%s/n%d" }\n' % (at, directory, at)
             if count > 1:
                 config += cluster_block(ports[count + at], ports[count:])
             nodes["n%d" % at] = servers.Server(binary, config=servers.patient(config), base_args=("-a", "127.0.0.1", "-p", str(ports[at])))

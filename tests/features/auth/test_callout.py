@@ -38,6 +38,7 @@ def expect_refusal(node, client, reason):
     assert not node.ringbus or reason in node.log(), "the log lacks %r" % reason
 
 
+@pytest.mark.dealt_out
 @each("sealed", SEALED)
 def test_granted(binary, sealed):
     with OperatorSite(shards=4) as site:
@@ -205,6 +206,7 @@ def test_links(binary, certs):
         comes_to_reach(site.enter_context(logged_in(edge)), granted(site, first, service), "a")
 
 
+@pytest.mark.dealt_out
 @each("sealed", SEALED)
 def test_operator(binary, sealed):
     with OperatorSite(shards=4) as site:

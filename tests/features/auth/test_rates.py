@@ -21,7 +21,7 @@ from harness.server import try_config
 from harness.sites import Site
 from harness.tokens import Key
 
-pytestmark = pytest.mark.waits
+pytestmark = [pytest.mark.waits, pytest.mark.dealt_out]
 
 SHARDS = {"one shard": 1, "four shards": 4}
 TINY = "max_publish_bytes_rate: 1"

@@ -9,10 +9,14 @@ import json
 import re
 import tempfile
 
+import pytest
+
 from harness import server as servers
 from harness import timing, wire
 from harness.compare import scenario
 from harness.shares import FROM, SERVICE_NAMES, STREAM, STREAM_NAMES, TOGETHER, accounts, collect, exchange, forms, heard, received, user
+
+pytestmark = pytest.mark.dealt_out
 
 SHARDS = "shards: 3"
 

@@ -20,7 +20,7 @@ from harness.clusters import LOST, find_tool
 from harness.js_servers import error_of
 from harness.publisher import Publisher
 
-pytestmark = pytest.mark.part("clients")
+pytestmark = [pytest.mark.part("clients"), pytest.mark.fixed_leaders]
 
 
 def says(text, *patterns):

@@ -15,6 +15,8 @@ import subprocess
 import tempfile
 import threading
 
+import pytest
+
 from harness import natsclient, timing
 from harness import server as servers
 from harness.checks import Skipped, expect_recorded
@@ -321,6 +323,7 @@ accounts {
 """
 
 
+@pytest.mark.dealt_out
 def test_flow(binary, oracle):
     """Messages through imports and mappings while reloads come: none is lost, none comes twice."""
     if not servers.is_ringbus(binary):
@@ -384,6 +387,7 @@ def test_flow(binary, oracle):
             client.expect_pong()
 
 
+@pytest.mark.dealt_out
 def test_import_changes(binary, oracle):
     """A reload that takes an import away, and one that brings it back."""
     with_import = FLOW.replace("shards: 2\n", "") % ""
@@ -433,6 +437,7 @@ def traces_of(client, subject):
     return seen
 
 
+@pytest.mark.dealt_out
 def test_tracing(binary, oracle):
     """msg_trace of an account, allow_trace of an export and of an import are in force from the reload on."""
     steps = ((("", "", ""), [("trace.asked", ["in", "se"])], [("trace.asked", ["in", "si"])]),

@@ -18,7 +18,7 @@ from harness import server as servers
 from harness.checks import Skipped
 from harness.js_cluster import Rig, check, make_parts, work
 
-pytestmark = [pytest.mark.part("faults"), pytest.mark.timed]
+pytestmark = [pytest.mark.part("faults"), pytest.mark.timed, pytest.mark.fixed_leaders]
 
 
 def play(cluster, parts, faults):

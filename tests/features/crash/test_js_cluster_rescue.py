@@ -15,7 +15,7 @@ from harness.checks import until
 from harness.clusters import LOST
 from harness.js_servers import error_of
 
-pytestmark = [pytest.mark.part("crash"), pytest.mark.timed, pytest.mark.paired]
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed, pytest.mark.paired, pytest.mark.fixed_leaders]
 
 
 def reports(c, name, *texts):

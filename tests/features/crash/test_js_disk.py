@@ -33,7 +33,7 @@ from harness.jetstream import Js
 from harness.js_disk import BODY, MB, Disk, Ledger, expect_refusal, make, run, until_refused, until_taken
 from harness.js_kill import answer
 
-pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed, pytest.mark.dealt_out]
 
 ANSWER_SECONDS = 15  # a publish that waits longer for its answer is printed
 SLOW_BYTES = 8 * MB  # per second

@@ -24,7 +24,7 @@ from harness.cluster_load import S
 from harness.cluster_scene import STREAM, Scene, document, flip_bit, wait
 from harness.server import Server
 
-pytestmark = [pytest.mark.timed, pytest.mark.paired]
+pytestmark = [pytest.mark.timed, pytest.mark.paired, pytest.mark.fixed_leaders]
 
 CHECKS, SHORT = {}, set()
 SILENCE = 3.0 # seconds for what must not happen: longer than an election

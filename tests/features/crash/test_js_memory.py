@@ -26,7 +26,7 @@ from harness.jetstream import Js
 from harness.js_disk import MB, Ledger, expect_refusal, make, until_refused, until_taken
 from harness.js_kill import answer
 
-pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed, pytest.mark.dealt_out]
 
 USERS = "abcdef"
 ACCOUNTS = "accounts { SYS { users: [ { user: s, password: s } ] }, %s }\nsystem_account: SYS\n" % ", ".join(

@@ -17,7 +17,7 @@ from harness.js_disk import MB, Disk, Ledger, make, run, until_refused, until_ta
 from harness.ports import free_ports
 from harness.server import Server
 
-pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed, pytest.mark.dealt_out]
 
 FULL = ("storage_failed", "", "", "disk")
 

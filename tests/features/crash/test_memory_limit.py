@@ -18,7 +18,7 @@ from harness.jetstream import Js
 from harness.js_disk import MB, Disk, make
 from harness.memory_loads import Loads, publish
 
-pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed, pytest.mark.dealt_out]
 
 
 def key(number, streams=1):

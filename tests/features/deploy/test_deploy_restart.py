@@ -189,6 +189,7 @@ def wait_healthy(cluster):
         time.sleep(0.1)
 
 
+@pytest.mark.fixed_leaders
 def test_growth_and_restarts(cluster):
     api(cluster, "STREAM.DELETE.LAZY", {})  # persist_mode async is for one replica
     before = stored(cluster["n1"].port)

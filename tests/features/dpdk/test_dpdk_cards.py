@@ -13,7 +13,7 @@ from harness.dpdk_peer import Load, carry, flow, reply_to, try_peer
 from harness.guest import Guest, Ringbus, pci_name
 from harness.network import SERVER, SERVER6
 
-pytestmark = pytest.mark.part("cards")
+pytestmark = [pytest.mark.part("cards"), pytest.mark.dealt_out]
 
 MAX_PAYLOAD = 1 << 20
 SIZES = (0, 1, 1400, 1500, 9000, 70000, 900000, MAX_PAYLOAD)

@@ -178,6 +178,7 @@ def stream_outlives_its_leader(nodes):
             assert (got := peer.message()).head.endswith(b"\r\n\r\n") and got.body == body_of(number), "message %d is another" % number
 
 
+@pytest.mark.fixed_leaders
 @each("kinds", {"two shards each": [(2, 2), (2, 1), (2, 2)], "four, three and one shard": [(4, 4), (3, 2), (1, 1)], "with io_uring": [(4, 1), (2, 2), "uring"]})
 def test_of_ringbus(binary, kinds):
     with cluster([binary] * 3, kinds, True) as nodes:

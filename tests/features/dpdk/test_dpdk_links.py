@@ -26,6 +26,7 @@ def on_taps(binary, names, dpdk, config="shards: 2\nport: 4222\nhttp_port: 8222"
     return network.Monitored(binary, config="%s\ntransport { dpdk { eal: %s\n%s } }" % (config, json.dumps(eal), dpdk), base_args=())
 
 
+@pytest.mark.dealt_out
 @pytest.mark.parametrize("kind", ["af_packet", "tap"])
 def test_vlan(binary, kind, tmp_path):
     path = tmp_path / "port.pcap"
@@ -131,6 +132,7 @@ def test_cluster_over_ipv6_alone(binary):
             carry(sender, receiver, SIZES, wait=lambda: "carried" in nodes[0].page_text("/routez?subs=1"))
 
 
+@pytest.mark.dealt_out
 def test_capture_follows_reloads(binary, tmp_path):
     path, short = tmp_path / "port.pcap", tmp_path / "short.pcap"
     with Cabled(binary, "af_packet", "shards: 3") as server, dial((SERVER, 4222)) as sender, dial((SERVER, 4222)) as receiver:

@@ -18,7 +18,7 @@ from harness import server as servers
 from harness.dpdk_peer import carry, dial
 from harness.network import CLIENT, CLIENT6, ROUTER6, SERVER, SERVER6, Cabled, ip
 
-pytestmark = pytest.mark.part("dpdk")
+pytestmark = [pytest.mark.part("dpdk"), pytest.mark.dealt_out]
 
 GATEWAYS = 'gateway: ["%s", "%s"]\n' % (CLIENT, ROUTER6)
 TIMESTAMP = b"\x08\x0a"

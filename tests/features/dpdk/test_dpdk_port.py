@@ -26,7 +26,7 @@ from harness.checks import Skipped
 from harness.dpdk_peer import WebSocketLink, dial, flow, ping, reply_to
 from harness.network import OTHER, SERVER, Cabled
 
-pytestmark = pytest.mark.part("dpdk")
+pytestmark = [pytest.mark.part("dpdk"), pytest.mark.dealt_out]
 
 MIB = 1 << 20
 CROWD = 500

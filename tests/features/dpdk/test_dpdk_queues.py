@@ -16,7 +16,7 @@ from harness.checks import Skipped
 from harness.dpdk_peer import Load, carry, dial
 from harness.network import SERVER, SERVER6, Cabled
 
-pytestmark = pytest.mark.part("dpdk")
+pytestmark = [pytest.mark.part("dpdk"), pytest.mark.dealt_out]
 PORTS = [*itertools.product(("af_packet", "tap"), (1, 2, 4)), ("af_xdp", 1)]  # DPDK sees one queue of af_xdp on a veth
 
 SHARDS, CONNECTIONS, BUSIEST_MAX = 4, 64, 0.40

@@ -30,6 +30,7 @@ def start(site, binary, cluster, domain="", **options):
     return [start_gateway(site, binary, cluster, at, text=text(), **options) for at in range(len(site.route_ports[cluster]))]
 
 
+@pytest.mark.fixed_leaders
 def test_shared(binary, certs):
     """Streams are placed by cluster, and are used, mirrored and moved from the other one."""
     block = 'authorization { user: gate, password: secret }\n' + tls_block(certs, "peer-name")
@@ -92,6 +93,7 @@ def publishing(clients, pause=0.005):
             thread.join()
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_step_down(binary):
     """Each publish from another cluster is answered while the lead moves."""
@@ -282,6 +284,7 @@ def test_foreign(binary, nats, domain):
             expect_once([api, Api(site, nodes[0])])
 
 
+@pytest.mark.fixed_leaders
 def test_burst(binary):
     """Four times what may wait for a stream's disk comes over a gateway, which is slowed: each stream stores all of it."""
     count = 20000

@@ -44,6 +44,7 @@ def check_story(binaries, shards, certs=None):
             expect_recorded("routes", "story", routes.story(site, user, settle))
 
 
+@pytest.mark.dealt_out
 @mixtures("rrrr rnnr nrrr")
 def test_queues(binaries):
     """A group is served in the publisher's cluster, else in one other; a message names many groups."""
@@ -81,6 +82,7 @@ def serve(client, sid, count):
         client.pub(reply, b"answer")
 
 
+@pytest.mark.dealt_out
 @mixtures("rrr rnn nrr rnr")
 def test_replies(binaries):
     """Answers reach new inboxes on each server once, and so do other subscribers; also through imports, with their latency."""
@@ -161,6 +163,7 @@ def test_leaf_nodes(binaries):
         assert [len(client.got["all"]) for client in clients] == [6] * 3, "%r" % [client.got["all"] for client in clients]
 
 
+@pytest.mark.dealt_out
 @mixtures("rrr nrr")
 def test_interest(binaries):
     """Interest that was there before the connection, that has ended while it was lost, and of an account that a reload adds."""
@@ -332,6 +335,7 @@ def test_wrong_cluster(binary):
         east.wait_log('Attempt to connect to gateway "south" using wrong port')
 
 
+@pytest.mark.dealt_out
 def test_first_and_last(binary):
     """Subscribers on all shards are one RS+ and one RS-."""
     with Site(east=1) as site:
@@ -386,6 +390,7 @@ def test_nearest(binary):
         read_until(north, b"RMSG A work 0")
 
 
+@pytest.mark.dealt_out
 def test_mapped_reply(binary):
     """An answer finds its way although the other side never says that it wants it, and a request says where it is from."""
     with Site(east=1, west=1) as site:
@@ -407,6 +412,7 @@ def test_mapped_reply(binary):
         assert client.wait(lambda _: "newer" in client.got) and client.bodies("newer") == ["2"], "%r" % client.got
 
 
+@pytest.mark.dealt_out
 def test_dialled_before_reload(binary):
     """Only a connection that the server has chosen to make under a new login gets the password."""
     with Site(east=1, west=1) as site:
@@ -468,6 +474,7 @@ def test_story(binaries):
     check_story(binaries, 1)
 
 
+@pytest.mark.dealt_out
 @mixtures("rrr nrr rrn")
 def test_story_with_four_shards_and_tls(binaries, certs):
     check_story(binaries, 4, certs)

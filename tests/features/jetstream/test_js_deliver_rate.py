@@ -86,6 +86,7 @@ def test_why_names_the_rate_until_an_update_removes_it(binary):
         assert len(js.collect(sid, MESSAGES)) == MESSAGES, "the limit stays"
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.parametrize("config", [{}, {"ack_policy": "explicit", "ack_wait": LONG, "max_ack_pending": -1},
                                     {"ack_policy": "explicit", "ack_wait": 1_000_000, "deliver_subject": "push"}],
                          ids=["no_acks", "acks", "push_with_redeliveries"])

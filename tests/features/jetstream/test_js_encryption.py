@@ -173,6 +173,7 @@ def test_a_conversion_may_end_at_any_time(binary):
         assert not readable(store)
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_servers_with_different_keys_send_snapshots(binary):
     def start(name, keys):

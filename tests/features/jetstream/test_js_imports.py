@@ -2,11 +2,15 @@
 
 import json
 
+import pytest
+
 from harness import leaves, timing
 from harness.js_sites import wait_meta
 from harness.js_stage import serve
 from harness.leaves import wait_leafs
 from harness.sites import Site
+
+pytestmark = pytest.mark.dealt_out
 
 PULLS = "$JS.API.CONSUMER.MSG.NEXT.*.*"
 ACCOUNTS = """

@@ -4,6 +4,8 @@ import json
 import random
 import re
 
+import pytest
+
 from harness import js_servers
 from harness.checks import until
 from harness.clusters import LOST
@@ -31,6 +33,7 @@ def staged(node):
     return sum(map(int, re.findall(r"^ringbus_jetstream_staged_messages_total\S* (\d+)", node.page("/metrics"), re.M)))
 
 
+@pytest.mark.fixed_leaders
 def test_staged_bodies_reach_a_follower_and_survive_kills(binary):
     with js_servers.started(binary, 3) as c:
         until("the version", lambda: c.done("META.UPGRADE", user="sys"))
@@ -59,6 +62,7 @@ def test_staged_bodies_reach_a_follower_and_survive_kills(binary):
             assert "damaged" not in c[name].log(), c[name].log()
 
 
+@pytest.mark.fixed_leaders
 def test_only_the_leader_finds_objects(binary):
     def answering(stream):
         """The servers that have told others of their interest in its direct gets."""

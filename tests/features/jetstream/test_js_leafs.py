@@ -368,6 +368,7 @@ def test_restored_edge(binaries):
         assert new_messages() == [b"20", b"21"], "the hub has got %s" % new_messages()
 
 
+@pytest.mark.fixed_leaders
 @mixtures("rr nr")
 def test_migrate(binaries):
     def leader():

@@ -78,6 +78,7 @@ def test_start_with_little_memory(binary, folder):
         assert js.state("S")["messages"] == 8001
 
 
+@pytest.mark.fixed_leaders
 def test_placement_knows_reservations_and_failures(binary, folder):
     ports = free_ports(3)
     with contextlib.ExitStack() as stack:

@@ -17,6 +17,7 @@ def leader(c, stream="S", count=3):
     return c.settled(stream, count)[0]
 
 
+@pytest.mark.fixed_leaders
 def test_leads(binary):
     with js_servers.started(binary, 3) as c:
         c.add("S")
@@ -49,6 +50,7 @@ def test_leads(binary):
             assert leader(c, name, 1) == here
 
 
+@pytest.mark.fixed_leaders
 def test_health(binary):
     """New streams leave all servers healthy. A wiped one is healthy only with its replicas, also of streams that are new."""
     with js_servers.started(binary, 3) as c:
@@ -131,6 +133,7 @@ def test_without_a_majority(binary):
         assert sorted(one["name"] for one in c[left].page("/jsz")["meta_cluster"]["replicas"]) == lost
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_stream_without_a_majority(binary):
     with js_servers.started(binary, 5) as c:
@@ -140,6 +143,7 @@ def test_stream_without_a_majority(binary):
         until("the command", lambda: "nats request '$JS.API.ACCOUNT.STREAM.RESCUE.APP.S' ''" in c[left].ailment())
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_meta_lead_goes_to_any_server(binary):
     """Also to the two of nine that have no vote."""

@@ -93,6 +93,7 @@ def test_requests_of_the_gone(js, rec):
     rec("room", wait_for(lambda: told(js.fetch("S", "E", {"batch": 1, "expires": 200 * MS})) == ["408 Request Timeout"]))
 
 
+@pytest.mark.dealt_out
 @scenario()
 def test_shutdown(js, rec, running):
     """Whoever waits hears of it, on whatever shard."""

@@ -40,6 +40,7 @@ def test_pull_after_deletion(binary: str, deletion: str) -> None:
             assert [body[9:12] for _, _, body in served + refused] == ["404", "503"], "%r, then %r" % (served, refused)
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 @pytest.mark.parametrize("leads", [False, True])
 def test_removed_server_is_not_listed(binary: str, leads: bool) -> None:
@@ -64,6 +65,7 @@ def test_restore_is_announced_first(binary: str, replicas: int) -> None:
         assert kinds == ["RESTORE_CREATE", "CREATED", "LEADER_ELECTED"][:1 + replicas]
 
 
+@pytest.mark.dealt_out
 def test_restore_beyond_limits(binary: str) -> None:
     """A single server refuses it before the upload, whichever shards have the other streams."""
     with Site() as site:

@@ -8,11 +8,15 @@ import json
 import signal
 import tempfile
 
+import pytest
+
 from harness import jetstream, js_servers
 from harness.checks import until
 from harness.clusters import LOST
 from harness.jetstream import Js
 from harness.js_servers import alone, ask
+
+pytestmark = pytest.mark.dealt_out
 
 WORKERS = {"durable_name": "W", "ack_policy": "explicit", "ack_wait": jetstream.LONG, "max_deliver": 2,
            "metadata": {"ringbus.order_by": "2", "ringbus.dead_letter_stream": "DEAD"}}
@@ -125,6 +129,7 @@ def kill(c, name):
                                                for node in c.running.values() for route in node.page("/routez")["routes"]))
 
 
+@pytest.mark.fixed_leaders
 def test_all_three_outlive_a_kill_of_the_leader(binary):
     with js_servers.started(binary, 3) as c:
         c.add("VALUES", subjects=["value"], allow_direct=True, metadata={"ringbus.read_after_write": "true"})

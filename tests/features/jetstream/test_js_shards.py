@@ -15,6 +15,8 @@ from harness.checks import until
 from harness.jetstream import Js
 from harness.js_servers import alone, error_of
 
+pytestmark = pytest.mark.dealt_out
+
 NAMES = ["S%d" % number for number in range(8)]
 
 

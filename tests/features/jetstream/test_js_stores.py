@@ -260,6 +260,7 @@ def test_a_missing_marker_of_the_log_is_unhealthy_until_it_is_noted(binary, fold
     run(binary, "--check-store", folder)
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_a_replica_without_the_end_of_its_log_elects_nobody(binary, folder):
     """Only the leader and `hurt` have the messages from 6 on, and no running server has heard of them."""
@@ -289,6 +290,7 @@ def test_a_replica_without_the_end_of_its_log_elects_nobody(binary, folder):
         until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 10) and not c[hurt].ailment())
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_an_only_replica_without_the_end_of_its_log_is_unhealthy(binary, folder):
     with js_servers.started(binary, 3) as c:
@@ -346,6 +348,7 @@ def test_the_tool_restores_an_export_into_both_servers(binary, folder):
             assert js.about("S", "C")["num_ack_pending"] == 2, js.about("S", "C")
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_each_member_of_a_cluster_exports_its_replica(binary, folder):
     with js_servers.started(binary, 3) as c:
@@ -363,6 +366,7 @@ def test_each_member_of_a_cluster_exports_its_replica(binary, folder):
             assert expect_export(binary, folder / name / "APP/S", range(1, 21))["num_pending"] == 20, "the consumer is lost"
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_followers_take_what_a_reload_lets_the_leader_take(binary, folder):
     with js_servers.started(binary, 3) as c:
@@ -381,6 +385,7 @@ def test_followers_take_what_a_reload_lets_the_leader_take(binary, folder):
         until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 2))
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_a_stream_in_memory_holds_as_much_with_any_number_of_replicas(binary, folder):
     with js_servers.started(binary, 3) as c:
@@ -399,6 +404,7 @@ def test_a_stream_in_memory_holds_as_much_with_any_number_of_replicas(binary, fo
         assert set(seen) == {(80, 2000)}, seen
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_an_erasure_waits_for_no_follower_for_ever(binary, folder):
     def holds(name):

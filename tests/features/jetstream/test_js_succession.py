@@ -17,6 +17,8 @@ from harness import js_servers, timing
 from harness.checks import until
 from harness.relay import Relay
 
+pytestmark = pytest.mark.fixed_leaders
+
 MINUTE = 60 * 10**9
 WINDOW = 200
 

@@ -64,6 +64,7 @@ def test_single_edge(binary):
         far.holds("hub", 102)
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_answer_waits_for_the_route(binary):
     """The record of a move to the edge overtakes the meta leader's subscription to the answer."""
@@ -82,6 +83,7 @@ def test_answer_waits_for_the_route(binary):
         assert route.delay_at is None, "no subscription was late"
 
 
+@pytest.mark.fixed_leaders
 def test_server_without_jetstream(binary):
     """Its requests reach hub and edge."""
     with Site(3) as site:

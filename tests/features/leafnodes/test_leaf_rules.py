@@ -173,6 +173,7 @@ def test_names(binary):
         assert leaf.stop() == 0, "the silent name server holds up the end"
 
 
+@pytest.mark.dealt_out
 @mixtures("r n")
 def test_return(binaries):
     """A leaf node that returns takes the place of its old connection, which still hangs, on whatever shard."""
@@ -352,6 +353,7 @@ def test_isolated_messages(binary):
             assert raw.stream.count(b"LMSG") == 1, "an isolated leaf node got %r" % raw.stream
 
 
+@pytest.mark.dealt_out
 def test_isolated_clusters(binary):
     """Isolation holds across a gateway, also for a subject with the prefix of a reply."""
     accounts = ACCOUNTS.replace("{", "{ S {},", 1) + "system_account: S\n"
@@ -419,6 +421,7 @@ def test_forged_headers(binary):
         assert all('"acc":"A"' in body and '"B"' not in body for body in got), "the service got %r" % got
 
 
+@pytest.mark.dealt_out
 def test_interest_lines(binary):
     """Interest is announced for its first and last subscriber only, whatever shard or leaf node has them."""
     def news(raw):

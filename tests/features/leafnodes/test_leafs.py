@@ -134,6 +134,7 @@ def test_queue_order(binaries):
         assert counts[0] == 0 and sum(counts) == 1000 and 80 < counts[1] < 350, "1 and 4 members got %r" % counts
 
 
+@pytest.mark.dealt_out
 @mixtures("rr rn nr")
 def test_many_groups(binaries):
     """A message names 600 groups on its way from one leaf node through both hubs to another."""
@@ -264,6 +265,7 @@ def check_loop(binaries, names):
         assert timing.until(lambda: sum(len(leafs_of(node)) for node in nodes) < 2 * len(nodes)), "the loop stays"
 
 
+@pytest.mark.dealt_out
 @mixtures("rr rn nr")
 def test_trace(binaries):
     """Each server on the way reports, with the number of its hop."""

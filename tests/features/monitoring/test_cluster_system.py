@@ -254,6 +254,7 @@ def closed(conn):
         conn.sock.settimeout(timing.LIMIT)
 
 
+@pytest.mark.dealt_out
 def test_limits_meet(binary):
     """Two servers that are full on their own end what is too much when they meet; one that is killed leaves its room to the others."""
     port, = free_ports(1)

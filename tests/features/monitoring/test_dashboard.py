@@ -192,6 +192,7 @@ def test_who_is_held_back(binary):
             look(tab, "held-connections", width)
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_three_servers(binary):
     chromium = browser.find()

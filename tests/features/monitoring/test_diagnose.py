@@ -48,6 +48,7 @@ def test_exit_code_follows_the_findings(binary, folder):
         assert done.returncode == 1 and "stream FULL: it is full and refuses new messages: max_msgs of 1 is reached\n    remedy: Raise the limit" in done.stdout
 
 
+@pytest.mark.fixed_leaders
 def test_one_lost_server_is_one_finding(binary, folder):
     with Watched([binary] * 3) as watched:
         for name in ("COPY", "ALL"):

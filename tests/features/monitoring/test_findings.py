@@ -110,6 +110,7 @@ def test_certificates_and_links(binary, folder, certs):
         expect_findings(node, links)
 
 
+@pytest.mark.fixed_leaders
 def test_lost_servers(binary):
     with Watched([binary] * 3) as watched:
         leader = watched.leader()
@@ -191,6 +192,7 @@ def own_disk(folder):
         assert timing.until(lambda: subprocess.run(["umount", disk], check=False).returncode == 0), "the disk stays busy"
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_disk_that_fills_and_stands_still(binary, folder):
     ports = free_ports(3)

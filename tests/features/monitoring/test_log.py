@@ -29,6 +29,7 @@ def test_start_names_the_dashboard(binary):
         assert node.logged("The dashboard is off: .*-m 8222")
 
 
+@pytest.mark.fixed_leaders
 def test_each_change_of_leader_has_its_reason(binary):
     with Watched([binary] * 3) as watched:
         elected = "new stream leader for 'A > ORDERS': \\w+, because "
@@ -49,6 +50,7 @@ def test_each_change_of_leader_has_its_reason(binary):
         expect_line(watched.nodes, elected + third.name + " has disconnected")
 
 
+@pytest.mark.fixed_leaders
 def test_a_stop_logs_the_lines_that_wait(binary):
     with Watched([binary] * 3) as watched:
         node = watched.nodes[2]
@@ -60,6 +62,7 @@ def test_a_stop_logs_the_lines_that_wait(binary):
         assert re.search(r"steps down for 'A > .* because this server is shutting down", node.log())
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.part("long")
 def test_a_thousand_streams_take_few_lines(binary):
     with Watched([binary] * 3) as watched:

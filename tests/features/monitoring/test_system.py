@@ -21,6 +21,8 @@ from harness.marks import on_both
 from harness.server import Server
 from harness.system import answer_to, before_marker, document, probe
 
+pytestmark = pytest.mark.dealt_out
+
 CONFIG = """
 server_name: one
 server_tags: ["az:1", "east"]

@@ -672,8 +672,9 @@ WRONG_PACKETS = {
 }
 
 
+@pytest.mark.dealt_out
 def test_malformed(stage):
-    """Each ends its own connection, with a line in the log that has the client's address."""
+    """Each ends its own connection, with a line in the log that has the client's address. One shard would leave some lines out."""
     node, bystander = stage.serve(), stage.client()
     for name, (data, code) in (WRONG_CONNECTS | {name: (data, None) for name, data in WRONG_PACKETS.items()}).items():
         client, seen = stage.raw() if name in WRONG_CONNECTS else stage.client(), len(node.log())

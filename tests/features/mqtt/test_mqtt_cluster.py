@@ -34,6 +34,7 @@ def three_servers(t):
     return nodes
 
 
+@pytest.mark.fixed_leaders
 def test_cluster(stage):
     one, two, three = three_servers(stage)
     expect_messages(stage, one, two, "plain")
@@ -44,6 +45,7 @@ def test_cluster(stage):
         expect_version_5(stage, one, two)
 
 
+@pytest.mark.fixed_leaders
 def test_lost_server(stage):
     """Nothing that was acknowledged is lost with the server that the clients were on. That one serves them again when it is back."""
     lost, *others = three_servers(stage)

@@ -16,7 +16,7 @@ from harness.mqtt_wire import PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, V5, ack
 from harness.ports import free_ports
 from harness.relay import Relay
 
-pytestmark = [pytest.mark.part("migration"), pytest.mark.paired, pytest.mark.stage(5)]
+pytestmark = [pytest.mark.part("migration"), pytest.mark.paired, pytest.mark.stage(5), pytest.mark.fixed_leaders]
 
 
 def old_server():

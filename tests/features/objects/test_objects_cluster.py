@@ -55,6 +55,7 @@ def cluster(binary, mock):
         yield running
 
 
+@pytest.mark.fixed_leaders
 def test_a_wiped_replica_copies_no_remote_message(cluster, mock):
     leader, wiped, other = cluster.settled("S", 3)
     with cluster.connect() as js:
@@ -72,6 +73,7 @@ def test_a_wiped_replica_copies_no_remote_message(cluster, mock):
         expect_messages(js, range(1, 3000))
 
 
+@pytest.mark.fixed_leaders
 def test_the_next_leader_goes_on(cluster, mock):
     leader = cluster.settled("S", 3)[0]
     held, before = mock.fail("hold", math.inf, "PUT", "objects/"), len(mock.requests)
@@ -87,6 +89,7 @@ def test_the_next_leader_goes_on(cluster, mock):
         expect_messages(js, range(1, 3101))
 
 
+@pytest.mark.fixed_leaders
 def test_a_replica_that_was_away_gets_the_messages_back(cluster, mock):
     _, away, _ = cluster.settled("S", 3)
     cluster.kill(away)
@@ -100,6 +103,7 @@ def test_a_replica_that_was_away_gets_the_messages_back(cluster, mock):
         expect_messages(js, range(1, 3001))
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.parametrize("mistake", ["bucket", "key"])
 def test_a_replica_that_cannot_read_the_objects_keeps_its_messages(binary, mock, mistake):
     with s3.Mock() as other, cluster_of(binary, mock, last=buckets.block(other) if mistake == "bucket" else buckets.block(mock, key="own")) as cluster:
@@ -121,6 +125,7 @@ def test_a_replica_that_cannot_read_the_objects_keeps_its_messages(binary, mock,
             until("its eviction", lambda: local_bytes(cluster[reader]) == [0] and "objects_held_up" not in findings(cluster[reader]))
 
 
+@pytest.mark.fixed_leaders
 def test_off_is_refused_if_a_follower_lacks_the_space(binary, mock):
     with cluster_of(binary, mock, last="max_file_store: 2M, " + buckets.block(mock)) as cluster:
         cluster.start().wait_whole()
@@ -133,6 +138,7 @@ def test_off_is_refused_if_a_follower_lacks_the_space(binary, mock):
             assert "are available on server n3" in update(js, metadata={})["error"]["description"]
 
 
+@pytest.mark.fixed_leaders
 def test_only_a_deletion_frees_the_bucket(cluster, mock):
     for count in (1, 3):
         edit(cluster, num_replicas=count)

@@ -80,6 +80,7 @@ def test_default_permissions_and_mappings(binary):
         assert reaches(plain, own, "secret") and not plain.bodies("secret") and reaches(own, plain, "old.a"), "the new JWT does not hold"
 
 
+@pytest.mark.dealt_out
 def test_imports(binary):
     """The exporter has no client until the importer has subscribed, and comes after the importer."""
     with OperatorSite(shards=4) as site:
@@ -199,6 +200,7 @@ def test_jetstream_limits(binary):
         assert [client.ask("S", bytes(5000))["seq"], create(client, "T"), create(client, "T", max_bytes=1000)] == [2, 10113, 0]
 
 
+@pytest.mark.dealt_out
 def test_data_stays(binary):
     """Through expiry, deletion and a JWT without JetStream, with a restart in each state."""
     with OperatorSite(shards=4) as site:
@@ -260,10 +262,12 @@ def check_purge_after_deletion(binary, count=1):
         assert timing.until(lambda: not any(node.page("/jsz")["streams"] for node in nodes)), "the streams stay"
 
 
+@pytest.mark.fixed_leaders
 def test_purge_in_a_cluster(binary):
     check_purge_after_deletion(binary, 3)
 
 
+@pytest.mark.fixed_leaders
 def test_tiers(binary):
     with OperatorSite(3) as site:
         tiers = {"R1": JETSTREAM | {"streams": 1}, "R3": JETSTREAM | {"disk_storage": 10000, "mem_storage": 0}}
@@ -281,6 +285,7 @@ def test_tiers(binary):
         assert timing.until(lambda: usage() == {"R1": (1, 0, 0, -1), "R3": (2, 3, 10000, 10000)}), "the usage is %r" % usage()
 
 
+@pytest.mark.fixed_leaders
 @pytest.mark.timed
 def test_first_request_in_a_cluster(binary):
     """No server but the client's has loaded the account."""
@@ -293,5 +298,6 @@ def test_first_request_in_a_cluster(binary):
             assert (create(client, "S", num_replicas=1 + at // 3), client.ask("S", "m").get("seq")) == (0, 1)
 
 
+@pytest.mark.fixed_leaders
 def test_purge_after_deletion(binary):
     check_purge_after_deletion(binary)

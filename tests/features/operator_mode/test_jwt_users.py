@@ -230,6 +230,7 @@ def test_services_come_back(binary):
                 "an idle account keeps subscriptions"
 
 
+@pytest.mark.dealt_out
 def test_many_at_once(binary):
     """Each login of an account that is not loaded yet gets what it has sent behind CONNECT carried out, in order."""
     with OperatorSite(shards=4) as site:

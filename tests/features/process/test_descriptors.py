@@ -14,6 +14,8 @@ from harness.marks import LONG
 from harness.natsclient import Client
 from harness.server import ServerError, connect
 
+pytestmark = pytest.mark.dealt_out
+
 REFUSAL = b"-ERR 'maximum connections exceeded'\r\n"
 KINDS = {"uring": {}, "epoll": {"more": "transport: epoll"}, "encrypted": {"jetstream": 'key: "%s"' % ("0123456789abcdef" * 2)}}
 

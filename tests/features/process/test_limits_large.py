@@ -11,7 +11,7 @@ from harness.jetstream import Js
 from harness.memory_loads import Loads
 from harness.mqtt_wire import PUBREC, MqttClient
 
-pytestmark = [pytest.mark.part("limits"), pytest.mark.timed]
+pytestmark = [pytest.mark.part("limits"), pytest.mark.timed, pytest.mark.dealt_out]
 
 CONFIG = 'memory_budget: 32MB, jetstream { store_dir: "STORE/%d", max_file_store: 1G }, mqtt { listen: "127.0.0.1:-1" }'
 LISTS = {

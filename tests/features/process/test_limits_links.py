@@ -15,7 +15,7 @@ from harness.relay import Relay
 from harness.server import connect
 from harness.sites import Site
 
-pytestmark = [pytest.mark.part("limits"), pytest.mark.timed]
+pytestmark = [pytest.mark.part("limits"), pytest.mark.timed, pytest.mark.dealt_out]
 
 SMALL = 'memory_budget: 32MB, ping_interval: "1s", ping_max: 200\n'
 AGAIN = 1  # seconds after which until() sends a message again

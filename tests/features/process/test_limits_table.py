@@ -16,7 +16,7 @@ from harness.mqtt_wire import MqttClient
 from harness.natsclient import Client
 from harness.server import connect
 
-pytestmark = [pytest.mark.part("limits"), pytest.mark.timed]
+pytestmark = [pytest.mark.part("limits"), pytest.mark.timed, pytest.mark.dealt_out, pytest.mark.fixed_leaders]
 
 CONFIG = """
 jetstream { store_dir: "STORE/%(name)s", max_file_store: 1G }, unix_socket: "STORE/%(name)s.sock", mqtt { listen: "127.0.0.1:-1" }

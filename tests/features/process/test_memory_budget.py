@@ -16,6 +16,8 @@ from harness.memory_loads import MB, Loads, Peer, publish
 from harness.mqtt_wire import MqttClient
 from harness.server import Server
 
+pytestmark = pytest.mark.dealt_out
+
 BUDGET = 24 << 20
 SMALL = f'memory_budget: {BUDGET}, shards: 2, write_deadline: "100s", http: "127.0.0.1:-1", server_name: small\n'
 TUNSETIFF, IFF_TUN_WITHOUT_HEAD = 0x400454CA, 0x1001

@@ -219,6 +219,7 @@ def test_many_senders(binary):
             thread.join()
 
 
+@pytest.mark.dealt_out
 def test_large_payloads(binary):
     """Payloads stay in the buffers that received them until the last subscriber, on any shard, has read them."""
     chance = random.Random(1)
@@ -240,6 +241,7 @@ def test_large_payloads(binary):
         thread.join()
 
 
+@pytest.mark.dealt_out
 @pytest.mark.timed
 def test_burst_to_websocket(binary):
     """A burst of several times max_pending reaches a subscriber that reads 30 MB/s, and the monitor names who held it up."""

@@ -8,7 +8,7 @@ from harness.marks import each, on_both
 from harness.sites import Site
 from harness.superclusters import settle, start_gateway
 
-pytestmark = pytest.mark.paired
+pytestmark = [pytest.mark.paired, pytest.mark.dealt_out]
 
 SHARDS = 4
 ACCOUNTS = """

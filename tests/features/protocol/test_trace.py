@@ -6,8 +6,12 @@ subjects. Events about receivers have no order in either server and are sorted.
 
 import re
 
+import pytest
+
 from harness import compare
 from harness.trace import ACCOUNTS, ONLY, Tracer, dest
+
+pytestmark = pytest.mark.dealt_out
 
 SHARDS = "shards: 4"
 

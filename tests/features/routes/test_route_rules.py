@@ -57,6 +57,7 @@ def test_addresses(binaries):
         assert other.infos[-1].get("connect_urls") == ["127.0.0.1:%d" % cluster[0].port], repr(other.infos[-1])
 
 
+@pytest.mark.dealt_out
 def test_stop(binary):
     """The last INFO of a server that stops still has the others."""
     with Cluster([binary] * 2, shards=4) as cluster:

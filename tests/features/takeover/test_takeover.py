@@ -281,6 +281,7 @@ def test_own_streams(binary):
             expect_same(expected, shown(node))
 
 
+@pytest.mark.dealt_out
 def test_empty_ringbus(binary):
     """An earlier release was started there, and has no stream."""
     with Store(binary) as store, tempfile.TemporaryDirectory(prefix="interop-takeover-") as other:

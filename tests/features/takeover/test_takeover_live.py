@@ -397,6 +397,7 @@ def test_killed_under_load(binary, nats):
             assert " 0 damaged" in report_of(new)[-1], report_of(new)
 
 
+@pytest.mark.fixed_leaders
 def test_cluster_under_load(binary, nats):
     with js_servers.started(nats, 3, KEYS["aes"]) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
@@ -409,6 +410,7 @@ def test_cluster_under_load(binary, nats):
             load.expect_kept(cluster["n2"], acks=True)
 
 
+@pytest.mark.fixed_leaders
 def test_early_removals(binary, nats):
     """The raft log has a delete and a purge that name sequences which were used only later."""
     with js_servers.started(nats, 3) as cluster:
@@ -429,6 +431,7 @@ def test_early_removals(binary, nats):
         assert cluster.done("STREAM.INFO.S")["state"]["messages"] == 4, "a message is lost"
 
 
+@pytest.mark.fixed_leaders
 def test_cluster_and_back(binary, nats):
     with js_servers.started(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
