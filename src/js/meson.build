@@ -22,7 +22,7 @@ libraries += {'src/js': {
       'objects.c', 'positions.c', 'publish.c', 'saved.c', 'schedule.c', 'senders.c', 'state.c', 'tables.c', 'trim.c'],
     'leader': ['acks.c', 'batch.c', 'brake.c', 'fast_batch.c', 'handover.c', 'held_acks.c', 'ingest.c', 'leader.c', 'letters.c',
       'giver.c', 'heir.c', 'succession.c',
-      'listen.c', 'mqtt_fence.c', 'propose.c', 'puback.c', 'republish.c', 'schedules.c', 'timer.c', 'uploads.c'],
+      'listen.c', 'mqtt_fence.c', 'propose.c', 'puback.c', 'puts.c', 'republish.c', 'schedules.c', 'timer.c', 'uploads.c'],
     'source': ['source.c', 'source_compare.c', 'source_history.c', 'source_listen.c', 'source_message.c', 'source_request.c',
       'source_set.c'],
     'remote': ['delete.c', 'garbage.c', 'hot.c', 'manifest.c', 'prune.c', 'read.c', 'recall.c', 'remote.c', 'upload.c', 'verify.c'],

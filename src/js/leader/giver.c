@@ -186,7 +186,7 @@ static bool is_drained(struct rb_js_stream *stream)
     struct rb_js_giver *const giver = stream->giver;
     const struct rb_js *const js = stream->account->js;
     if (giver->fenced_ns == 0 && rb_js_party_fence(&giver->party) &&
-        !rb_js_uploads_wait(stream->leader)) {
+        !rb_js_uploads_wait(stream->leader) && !rb_js_puts_wait(stream->leader)) {
         giver->fenced_ns = js->now_ns;
         giver->index = rb_js_group_newest(&stream->group);
         return false; /* requests of this turn have yet to reach their barrier */

@@ -21,6 +21,7 @@ static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *
     struct rb_js_stream *stream = replier->ctx;
     if (stream->traits.objects && stream->leader != NULL) {
         rb_js_uploads_applied(stream->leader, err == RB_OK ? outcome : NULL);
+        rb_js_puts_applied(stream->leader, err != RB_OK);
     }
     if (err != RB_OK) {
         rb_js_stream_refuse(stream, replier->reply, err);
@@ -37,10 +38,15 @@ enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream, struct rb_command_
         rb_js_stream_step_later(stream);
     }
     rb_js_stream_stamp(stream, command);
-    return reply.len > 0 && !stream->config->no_ack
-               ? rb_js_group_propose_reply(&stream->group, RB_COMMAND_OF(command), published,
-                                           stream, reply)
-               : rb_js_group_propose(&stream->group, RB_COMMAND_OF(command), NULL);
+    if (!stream->traits.objects && (reply.len == 0 || stream->config->no_ack)) {
+        return rb_js_group_propose(&stream->group, RB_COMMAND_OF(command), NULL);
+    }
+    const enum rb_err err =
+        rb_js_group_propose_reply(&stream->group, RB_COMMAND_OF(command), published, stream, reply);
+    if (err == RB_OK && stream->traits.objects) {
+        rb_js_puts_proposed(stream->leader, command);
+    }
+    return err;
 }
 
 /* False: the publisher was told why not, and its batch goes on without the message. */

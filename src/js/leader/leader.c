@@ -21,6 +21,7 @@ enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream)
     rb_timer_init(&leader->alarm.timer, RB_JS_TIMER_STREAM);
     leader->alarm.owner = leader->stream = stream;
     rb_js_uploads_init(leader);
+    rb_js_puts_init(leader);
     if (!stream->account->hidden) {
         stream->epoch = 1 + (uint32_t)rb_env_below(js->env, UINT32_MAX);
         leader->owes_epoch = true;
@@ -38,6 +39,7 @@ void rb_js_leader_stop(struct rb_js_stream *stream)
         rb_js_schedules_stop(stream);
         rb_js_batches_drop(stream);
         rb_js_uploads_drop(stream->leader);
+        rb_js_puts_drop(stream->leader);
         rb_wheel_disarm(&stream->account->js->wheel, &stream->leader->alarm.timer);
     }
 }
@@ -138,7 +140,8 @@ bool rb_js_leader_is_idle(const struct rb_js_stream *stream)
             return false;
         }
     }
-    return leader == NULL || (leader->arming == NULL && rb_js_uploads_are_idle(leader));
+    return leader == NULL ||
+           (leader->arming == NULL && rb_js_uploads_are_idle(leader) && !rb_js_puts_wait(leader));
 }
 
 void rb_js_leader_leave(struct rb_js_stream *stream, struct rb_list *timers)

@@ -19,6 +19,25 @@ struct rb_js_passed {
 
 #define RB_JS_PASSED_COUNT 1024u
 
+/** The metadata of an object, on its way to the log. */
+struct rb_js_put {
+    struct rb_command_publish command;
+    struct rb_slice reply;
+    struct rb_slice chunks; /* their subject */
+    uint64_t chunk_count;   /* 0: there is nothing to count, as for a link or a deletion */
+    bool contested;         /* while it waits: as the stream's when it came */
+};
+
+/** puts.c */
+struct rb_js_puts {
+    struct rb_list waiting;
+    size_t waiting_bytes;
+    struct rb_chore chore;
+    uint64_t proposed_index, applied_index; /* of the last single message */
+    /* The commands from run_first to proposed_index are plain messages of one subject. 0: none. */
+    uint64_t run_first, run_hash;
+};
+
 struct rb_js_leader {
     struct rb_js_stream *stream;
     /* listen.c */
@@ -43,6 +62,7 @@ struct rb_js_leader {
     struct rb_list batches; /* struct rb_js_batch, longest silent first */
     uint32_t batch_count;
     struct rb_js_passed *passed; /* mqtt_fence.c; may be NULL */
+    struct rb_js_puts puts;
     /* uploads.c */
     struct rb_list uploads, busy_uploads;
     struct rb_map uploads_by_subject;
@@ -71,6 +91,21 @@ bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg);
 RB_MUST_CHECK enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream,
                                                struct rb_command_publish *command,
                                                struct rb_slice reply);
+
+/* puts.c: for an object store */
+void rb_js_puts_init(struct rb_js_leader *leader);
+/** As rb_js_ingest_propose(). It may copy the metadata, and propose or refuse it later. */
+RB_MUST_CHECK enum rb_err rb_js_puts_propose(struct rb_js_leader *leader, struct rb_js_put *put);
+/** Call when a single message was proposed, and when it is applied or the log has failed. */
+void rb_js_puts_proposed(struct rb_js_leader *leader, const struct rb_command_publish *command);
+void rb_js_puts_applied(struct rb_js_leader *leader, bool has_failed);
+/** True while metadata waits for earlier messages. */
+static inline bool rb_js_puts_wait(const struct rb_js_leader *leader)
+{
+    return !rb_list_empty(&leader->puts.waiting);
+}
+/** Metadata that waits gets no answer. */
+void rb_js_puts_drop(struct rb_js_leader *leader);
 
 /* uploads.c */
 /** Call after rb_js_handover_lead(). */

@@ -61,12 +61,13 @@ struct rb_js_upload {
 struct object_info {
     struct rb_slice nuid, digest, mtime;
     uint64_t chunks, size;
+    bool deleted;
 };
 #define DOC struct object_info
 static const struct rb_doc_field info_fields[] = {
     RB_DOC_FIELD("nuid", STRING, 0, nuid),   RB_DOC_FIELD("digest", STRING, 0, digest),
     RB_DOC_FIELD("mtime", STRING, 0, mtime), RB_DOC_FIELD("chunks", U64, 0, chunks),
-    RB_DOC_FIELD("size", U64, 0, size),
+    RB_DOC_FIELD("size", U64, 0, size),      RB_DOC_FIELD("deleted", BOOL, 0, deleted),
 };
 static const struct rb_doc_type info_type = RB_DOC_TYPE("ObjectInfo", DOC, info_fields);
 
@@ -119,19 +120,23 @@ static void finish_upload(struct rb_js_upload *upload, const char *why)
 {
     struct rb_js_stream *const stream = upload->leader->stream;
     struct rb_slice reply = upload->held.reply;
-    struct rb_command_publish command = { .subject = upload->held.subject,
+    struct rb_js_put put = { .command = { .subject = upload->held.subject,
                                           .payload = upload->held.payload,
-                                          .header_len = upload->held.header_len };
+                                          .header_len = upload->held.header_len },
+                             .reply = reply,
+                             .chunks = upload->subject,
+                             .chunk_count = upload->held.chunk_count };
     /* nats.go reports a put's last error, which must not hide a full bucket or disk. */
     const bool has_cause = stream->leader->refusal != NULL &&
                            upload->hashed_count < upload->held.chunk_count &&
                            stream->leader->refusal_ns >= upload->begin_ns;
     enum rb_err err = rb_js_stream_may_store(stream, false);
-    if (why == NULL && err == RB_OK) {
-        err = rb_js_ingest_propose(stream, &command, reply);
-    }
     stream->contested = upload->held.contested;
     upload->held.reply = rb_slice_of(NULL, 0);
+    rb_list_remove(&upload->busy); /* a refusal must not find it */
+    if (why == NULL && err == RB_OK) {
+        err = rb_js_puts_propose(stream->leader, &put);
+    }
     drop_upload(upload);
     if (why != NULL) {
         doubt_all(stream->leader);
@@ -331,8 +336,9 @@ static bool may_end_put(const struct rb_js_leader *leader, struct rb_slice subje
             last.time_ns + PUT_PAUSE_NS > stream->account->js->wall_ns);
 }
 
+/* `checked`: its chunks may have been repeated. */
 static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command_publish *command,
-                                struct rb_slice reply, const struct object_info *info)
+                                struct rb_slice reply, const struct object_info *info, bool checked)
 {
     struct rb_js_stream *const stream = leader->stream;
     struct rb_budget *const budget = stream->budget;
@@ -343,10 +349,17 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command_p
     (void)snprintf(text, sizeof(text), "$O.%.*s.C.%.*s", (int)(dot - bucket), (const char *)bucket,
                    RB_S_ARG(info->nuid));
     const struct rb_slice subject = rb_slice_text(text);
+    struct rb_js_put put = { .command = *command,
+                             .reply = reply,
+                             .chunks = subject,
+                             .chunk_count = info->deleted ? 0 : info->chunks };
+    if (!checked || info->deleted) {
+        return rb_js_puts_propose(leader, &put);
+    }
     struct rb_js_upload *upload = find_upload(leader, subject);
     const bool has_digest = read_digest(info, digest) && rb_subject_valid_literal(subject);
     if (upload != NULL && upload->held.reply.len > 0) {
-        return has_digest ? RB_ERR_FULL : rb_js_ingest_propose(stream, command, reply);
+        return has_digest ? RB_ERR_FULL : rb_js_puts_propose(leader, &put);
     }
     if (!has_digest ||
         (upload == NULL ? !may_end_put(leader, subject)
@@ -354,7 +367,7 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command_p
         if (upload != NULL) {
             drop_upload(upload);
         }
-        return rb_js_ingest_propose(stream, command, reply);
+        return rb_js_puts_propose(leader, &put);
     }
     if (upload == NULL && (upload = add(leader, subject)) == NULL) {
         return leader->uploads_by_subject.count == UPLOADS_MAX ? RB_ERR_FULL : RB_ERR_MEMORY;
@@ -401,8 +414,9 @@ enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command
         }
     }
     char error[RB_GOJSON_ERROR_MAX];
-    if (!checked || !rb_gojson_valid(body, error)) {
-        return rb_js_ingest_propose(stream, command, msg->reply);
+    if (!rb_gojson_valid(body, error)) {
+        return rb_js_puts_propose(leader,
+                                  &(struct rb_js_put){ .command = *command, .reply = msg->reply });
     }
     struct object_info info = { .nuid = RB_S("") };
     struct rb_arena *const texts = rb_doc_parse(&info_type, body, &info);
@@ -411,7 +425,7 @@ enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command
                             "the object's metadata has a wrong type, or memory was refused");
         return RB_OK;
     }
-    const enum rb_err err = propose_info(leader, command, msg->reply, &info);
+    const enum rb_err err = propose_info(leader, command, msg->reply, &info, checked);
     rb_arena_destroy(texts);
     return err;
 }

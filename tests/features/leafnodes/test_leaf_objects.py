@@ -63,8 +63,8 @@ def bucket_at_hub(binary):
 
 def test_digest_decides(bucket):
     _, own, edge = bucket
-    ends_with(None, edge, chunks("whole", b"1", b"", b"2") + metadata("whole"))
-    ends_with(None, edge, metadata("whole", name="renamed"))
+    ends_with(None, edge, chunks("whole", b"1", b"", b"2") + metadata("whole", chunks=3))
+    ends_with(None, edge, metadata("whole", name="renamed", chunks=3))
     ends_with(REFUSED, edge, chunks("wrong", b"2", b"2") + metadata("wrong"))
     ends_with(REFUSED, edge, metadata("wrong"))
     ends_with(REFUSED, edge, chunks("short", b"1") + metadata("short"))
@@ -73,9 +73,10 @@ def test_digest_decides(bucket):
     ends_with(None, edge, chunks("alike", b"1", b"1") + metadata("alike", b"11"))
     ends_with(REFUSED, edge, metadata("whole", chunks="two"))
     ends_with(REFUSED, edge, chunks("go", b"2") + metadata("go", size=1 << 30, mtime="0001-01-01T00:00:00Z"))
-    ends_with(None, edge, chunks("js", b"2") + metadata("js", size=1 << 30, mtime="2024-01-01T00:00:00Z"))
+    ends_with(None, edge, chunks("js", b"2", b"2") + metadata("js", size=1 << 30, mtime="2024-01-01T00:00:00Z"))
     ends_with(None, edge, metadata("deleted", chunks=0))
-    ends_with(None, own, chunks("own", b"2") + metadata("own"))
+    ends_with(REFUSED, own, chunks("few", b"2") + metadata("few"))
+    ends_with(None, own, chunks("own", b"2", b"2") + metadata("own"))
     names = own.until("STREAM.INFO.OBJ_f", {"subjects_filter": "$O.f.M.*"})["state"]["subjects"]
     assert sorted(names) == ["$O.f.M." + name for name in ("alike", "deleted", "empty", "js", "own", "renamed", "whole")], repr(names)
 
@@ -97,7 +98,7 @@ def test_only_stored_chunks_count(bucket):
     _, _, edge = bucket
     large = random.Random(1).randbytes(2 << 20)
     ends_with(10054, edge, chunks("large", b"1", large + large[:3 << 19]))
-    ends_with(None, edge, chunks("large", large, b"2") + metadata("large", b"1" + large + b"2"))
+    ends_with(None, edge, chunks("large", large, b"2") + metadata("large", b"1" + large + b"2", chunks=3))
 
 
 def test_full_bucket_is_named(bucket):
@@ -111,7 +112,7 @@ def test_waiting_metadata_does_not_undo_a_deletion(bucket):
     """It is stored first, or refused with the sequence 0."""
     _, _, edge = bucket
     large = bytes(2 << 20)
-    _, put, deletion = send(edge, chunks("x", large) + metadata("x", large) + metadata("x", chunks=0))
+    _, put, deletion = send(edge, chunks("x", large) + metadata("x", large, chunks=1) + metadata("x", chunks=0))
     assert put["seq"] < deletion["seq"], repr((put, deletion))
 
 
@@ -132,7 +133,7 @@ def test_put_across_a_restart(bucket):
     wait_leafs(hub, 1)
     edge.until("$O.f.M.empty")
     ends_with(REFUSED, edge, metadata("wrong"))
-    ends_with(None, edge, chunks("whole", b"2") + metadata("whole", b"".join(bodies) + b"2"))
+    ends_with(None, edge, chunks("whole", b"2") + metadata("whole", b"".join(bodies) + b"2", chunks=33))
 
 
 @pytest.mark.live
