@@ -5,7 +5,7 @@
  *                                               them gets each request. Answers may be a little older than the leader's
  *   no leader for a while                   --> advisories say so, until there is one; the meta leader is asked
  *                                               whether the group may go on without a majority (control/control.h);
- *                                               its consumers hear no pull requests
+ *                                               its consumers hear no pull requests, and it answers no gets
  *   any mirror that answers direct gets     --> answers for its origin, too, while that is offline */
 #include <string.h>
 
@@ -67,14 +67,15 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
             rb_js_advise_lost(stream, advisories);
         }
     }
-    rb_js_stream_overhear(stream, follower->alone_since_ns == 0 ||
-                                      now_ns < follower->alone_since_ns + LOST_NS);
+    const bool is_lost =
+        follower->alone_since_ns != 0 && now_ns >= follower->alone_since_ns + LOST_NS;
+    rb_js_stream_overhear(stream, !is_lost);
     rb_js_direct_follow(stream);
     bool reads =
         has_all(follower, stream, &status) && stream->config->allow_direct && !status.damaged;
     if (reads && !stream->reads) {
         (void)!rb_js_direct_open(stream); /* without memory the others answer */
-    } else if (stream->reads && !rb_js_group_may_serve_reads(&status)) {
+    } else if (stream->reads && (is_lost || !rb_js_group_may_serve_reads(&status))) {
         stream->reads = false;
         rb_js_direct_close(stream);
     }
@@ -127,6 +128,9 @@ static void look(struct rb_js_api_timed *timed)
     for (uint32_t i = 0; i < LOOKS_MAX && stream != NULL; i++) {
         rb_steps_take(1);
         look_at(stream, &advisories);
+        if (stream->reads && stream->follower.alone_since_ns != 0) {
+            api->calm_rounds = 0; /* its next campaign may come later than the end of its gets */
+        }
         api->follows_mirror |= stream->config != NULL && stream->config->mirror != NULL;
         last = stream->name;
         struct rb_list *next = stream->link.next;
