@@ -44,7 +44,7 @@ void rb_raft_slot_begin(struct rb_raft *raft, struct slot *slot, uint64_t now_ns
 {
     slot->match = slot->received = slot->round = slot->quiet_index = slot->told_commit = 0;
     slot->mark_index = slot->mark_ns = slot->gained = slot->read_ticket = 0;
-    slot->vote = false;
+    slot->vote = slot->doubted = false;
     slot->heard_ns = now_ns;
     probe(slot, raft->last + 1);
 }
@@ -218,6 +218,7 @@ enum rb_err rb_raft_on_answer(struct step *step, const struct rb_raft_message *m
         return RB_ERR_INVALID;
     }
     slot->heard_ns = step->now_ns;
+    slot->doubted = false;
     if (refused) {
         on_refusal(raft, slot, message);
         return RB_OK;
@@ -312,7 +313,7 @@ static bool is_calm(const struct step *step)
     for (uint32_t i = 0; i < raft->count; i++) {
         const struct slot *slot = &raft->slots[i];
         bool gone = !slot->member.voter && slot->heard_ns + raft->election_ns <= step->now_ns;
-        if (!is_self(raft, slot) && slot->match < raft->last && !gone) {
+        if (!is_self(raft, slot) && (slot->match < raft->last || slot->doubted) && !gone) {
             return false;
         }
     }

@@ -128,8 +128,8 @@ bool rb_raft_progress(const struct rb_raft *raft, uint32_t i, struct rb_raft_pro
     }
     const struct slot *slot = &raft->slots[i];
     bool self = rb_raft_same(slot->member.id, raft->self);
-    *ret_progress = (struct rb_raft_progress){ slot->member, self ? raft->durable : slot->match,
-                                               slot->heard_ns };
+    const uint64_t match = self ? raft->durable : slot->doubted ? 0 : slot->match;
+    *ret_progress = (struct rb_raft_progress){ slot->member, match, slot->heard_ns };
     return true;
 }
 

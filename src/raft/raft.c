@@ -256,6 +256,15 @@ static bool is_from_leader(enum rb_raft_message_kind kind)
            kind == RB_RAFT_CAMPAIGN_NOW;
 }
 
+/* A node that has lost its disk answers only when it has a snapshot. Until then the group stays awake. */
+static void doubt_node(struct rb_raft *raft, uint64_t node)
+{
+    struct slot *const slot = rb_raft_slot_of_node(raft, node);
+    if (raft->role == RB_RAFT_LEADER && slot != NULL && node != raft->self.node) {
+        slot->doubted = true;
+    }
+}
+
 /* The leader is the only one that can put a returned node among the learners. */
 static void hear_stranger(struct step *step, const struct rb_raft_message *message)
 {
@@ -424,6 +433,7 @@ static enum rb_err dispatch(struct step *step)
     case RB_RAFT_SNAPSHOT_READY:
         return rb_raft_snapshot_ready(step);
     case RB_RAFT_WAKE:
+        doubt_node(step->raft, step->event->member.id.node);
         rb_raft_ask_leader(step);
         rb_raft_wake(step);
         return RB_OK;

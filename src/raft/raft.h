@@ -142,7 +142,7 @@ enum rb_raft_event_kind {
     RB_RAFT_REMOVE,        /* `member.id.node` */
     RB_RAFT_SNAPSHOT_READY, /* state as of `index`, whose entry had `term`, with `members`, is
                                complete and durable */
-    RB_RAFT_WAKE,           /* ends the quiet: see above */
+    RB_RAFT_WAKE, /* ends the quiet: see above. `member` may name a node that has connected anew */
     RB_RAFT_GONE, /* the leader is gone, as far as this node knows: it campaigns after `random` ns, at most a quarter of `election_ns` */
     RB_RAFT_CAMPAIGN, /* begins a term without a pre-vote, which deposes a leader of an earlier one */
     RB_RAFT_CANVASS, /* asks for pre-votes without waiting for the timer; a candidate repeats its requests */
@@ -289,7 +289,7 @@ void rb_raft_members_get(const struct rb_raft *raft, struct rb_raft_members *ret
 /** A member of that list; the rest is what a leader knows of it. */
 struct rb_raft_progress {
     struct rb_raft_member member;
-    uint64_t match_index; /* confirmed */
+    uint64_t match_index; /* confirmed; 0 from when its node connects anew until it answers */
     uint64_t heard_ns;
 };
 /** The `i`th one; false: there are fewer. */

@@ -17,6 +17,7 @@ struct slot {
     struct rb_raft_member member, before; /* `before` is a list of its own that shares the array */
     enum feed feed;
     bool vote;
+    bool doubted;   /* its node may have lost its disk since its last answer */
     uint8_t stalls; /* answers in a row without news of entries that were sent */
     uint32_t flight_head, flight_count, flight_bytes;
     uint64_t match, next; /* durable there; to be sent next */

@@ -308,7 +308,8 @@ static void describe(const struct rb_js_meta *meta, const struct rb_js_group_sta
                                : other->facts.log_index;
     server->member = true;
     server->lag = status->commit_index > match ? status->commit_index - match : 0;
-    server->current = server->online && (self ? meta->group.ready : server->lag <= LAG_MAX);
+    server->current =
+        server->online && (self ? meta->group.ready : match > 0 && server->lag <= LAG_MAX);
 }
 
 void rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_stream *stream,

@@ -219,15 +219,20 @@ bool rb_js_peers_end(struct rb_js_peers *p, uint64_t home_key, uint64_t node,
     return peer != NULL;
 }
 
-static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone, uint32_t sums)
+enum node_news { NODE_DIFFERS, NODE_CAME, NODE_WENT };
+
+static void tell_groups(struct rb_js_peers *p, uint64_t node, enum node_news news, uint32_t sums)
 {
     uint32_t at = 0;
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
         bool follows = r->leader.node == node && r->role != RB_RAFT_LEADER;
         if (replica_runs(r) && (r->role == RB_RAFT_LEADER || follows) &&
             (sums >> r->number % RB_JS_SUMS & 1) != 0) {
-            (void)rb_js_replica_step(
-                r, (struct rb_raft_event){ .kind = gone && follows ? RB_RAFT_GONE : RB_RAFT_WAKE });
+            const struct rb_raft_event event = {
+                .kind = news == NODE_WENT && follows ? RB_RAFT_GONE : RB_RAFT_WAKE,
+                .member.id.node = news == NODE_CAME ? node : 0,
+            };
+            (void)rb_js_replica_step(r, event);
             group_want_turn(r->group);
         }
     }
@@ -235,7 +240,7 @@ static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone, uint32_
 
 void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node, uint32_t sums)
 {
-    tell_groups(p, node, false, sums);
+    tell_groups(p, node, NODE_DIFFERS, sums);
 }
 
 void rb_js_peers_turn_all(struct rb_js_peers *p)
@@ -302,7 +307,7 @@ static void changed(void *ctx, uint64_t number, uint32_t home_count)
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
         rb_js_replica_doubt_home(r, node);
     }
-    tell_groups(p, number, home_count == 0, UINT32_MAX);
+    tell_groups(p, number, home_count == 0 ? NODE_WENT : NODE_CAME, UINT32_MAX);
     if (p->options.snapshots.changed != NULL) {
         p->options.snapshots.changed(p->options.snapshots.ctx, number, home_count);
     }

@@ -37,7 +37,8 @@ static uint64_t since(const struct rb_js *js, uint64_t heard_ns)
     return heard_ns == 0 ? 0 : heard_ns < js->now_ns ? js->now_ns - heard_ns : 1;
 }
 
-/* A quiet group exchanges nothing. Then its members were heard of as lately as their servers. */
+/* A quiet group exchanges nothing. Then its members were heard of as lately as their servers. A follower knows
+ * what another one has only while the group is quiet. */
 static struct rb_js_member_state look_at(const struct rb_js_stream *stream, struct rb_slice name)
 {
     const struct rb_js *js = stream->account->js;
@@ -48,7 +49,7 @@ static struct rb_js_member_state look_at(const struct rb_js_stream *stream, stru
     struct rb_raft_progress member;
     if (rb_slice_equal(name, js->settings->server_name)) {
         replica.offline = false;
-        replica.current = true;
+        replica.current = status.leads || rb_js_group_may_serve_reads(&status);
         return replica;
     }
     if (!rb_js_group_find(&stream->group, rb_js_server_number(name), &member)) {
@@ -64,8 +65,10 @@ static struct rb_js_member_state look_at(const struct rb_js_stream *stream, stru
         replica.lag = status.commit_index - member.match_index;
         replica.late = member.match_index < rb_js_replica_earlier_commit(&stream->group);
     }
+    const bool has_all = status.leads ? replica.lag == 0
+                                      : status.quiet || status.leader.node == member.member.id.node;
     replica.current =
-        member.member.voter && replica.lag == 0 && !replica.offline && replica.active_ns < SEEN_NS;
+        member.member.voter && has_all && !replica.offline && replica.active_ns < SEEN_NS;
     return replica;
 }
 

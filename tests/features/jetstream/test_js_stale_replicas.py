@@ -35,3 +35,36 @@ def test_a_replica_without_a_leader_answers_no_get(binary, role):
         until("no responders", lambda: statuses(cluster, alone) == {"503"})
         cluster.start(*others)
         until("answers", lambda: statuses(cluster, alone) == {""})
+
+
+@pytest.mark.fixed_leaders
+def test_an_empty_replica_is_not_current(binary):
+    with js_servers.started(binary, 3) as cluster:
+        cluster.add("S")
+        cluster.fill("S", 1)
+        with cluster.connect() as js:
+            for _ in range(16):
+                js.store("S", bytes(500_000))
+            js.consumer("S", "C")
+        leader, emptied, third = cluster.settled("S", 3)
+
+        def views():
+            yield cluster.ask("STREAM.INFO.S", name=leader)
+            yield cluster.ask("CONSUMER.INFO.S.C", name=leader)
+            yield cluster[leader].page("/jsz?streams=1")["account_details"][0]["stream_detail"][0]
+
+        cluster.kill(emptied)
+        until("its absence", lambda: not any(one["current"] for one in next(views())["cluster"]["replicas"] if one["name"] == emptied))
+        cluster.wipe(emptied)
+        cluster.start(emptied)
+        lies = []
+
+        def is_current():
+            said = [one for view in views() for one in view.get("cluster", {}).get("replicas", []) if one["name"] == emptied and one["current"]]
+            if said and not cluster.holders("S").get(emptied):
+                lies.extend(said)
+            return len(said) == 3
+        until("a current replica", is_current)
+        assert not lies
+        until("the same at the other follower", lambda: [
+            one["current"] for one in cluster[third].page("/jsz?streams=1")["account_details"][0]["stream_detail"][0]["cluster"]["replicas"]] == [True] * 2)
