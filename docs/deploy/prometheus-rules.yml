@@ -129,3 +129,6 @@ groups:
         expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="objects_held_up"})
         for: 5m
         annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} cannot upload, recall or delete objects"}
+      - alert: RingbusBackupIncomplete
+        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="backup_incomplete"})
+        annotations: {summary: "the last backup of stream {{ $labels.stream_name }} of {{ $labels.account }} left out damaged messages"}

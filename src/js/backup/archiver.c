@@ -14,6 +14,8 @@
 #define MESSAGES_PER_CALL 512u
 #define CONSUMERS_PER_CALL 64u
 #define CONSUMER_BYTES_PER_CALL (128u << 10)
+#define LISTED_RUN_MAX 16u /* a longer run of damaged messages is written as a range */
+#define ITEM_TEXT_MAX 56u  /* of a range, and of the words that may follow it */
 
 void rb_js_archiver_init(struct rb_js_archiver *archiver, struct rb_js_stream *stream,
                          bool no_consumers)
@@ -39,8 +41,12 @@ void rb_js_archiver_deinit(struct rb_js_archiver *archiver)
 
 void rb_js_left_out_add(struct rb_js_left_out *left_out, uint64_t seq)
 {
-    if (left_out->count < RB_JS_LEFT_OUT_MAX) {
-        left_out->seqs[left_out->count] = seq;
+    const uint32_t count = left_out->run_count;
+    if (count > 0 && left_out->runs[count - 1].last + 1 == seq) {
+        left_out->runs[count - 1].last = seq;
+    } else if (count < RB_JS_LEFT_OUT_MAX) {
+        left_out->runs[count].first = left_out->runs[count].last = seq;
+        left_out->run_count++;
     }
     left_out->count++;
 }
@@ -50,11 +56,23 @@ const char *rb_js_left_out_text(const struct rb_js_left_out *left_out,
 {
     size_t len = (size_t)snprintf(out, RB_JS_LEFT_OUT_TEXT_MAX, "%" PRIu64 " damaged message%s",
                                   left_out->count, left_out->count == 1 ? "" : "s");
-    for (uint64_t i = 0; i < left_out->count && i < RB_JS_LEFT_OUT_MAX; i++) {
-        len += (size_t)snprintf(out + len, RB_JS_LEFT_OUT_TEXT_MAX - len, "%s %" PRIu64,
-                                i == 0 ? ":" : ",", left_out->seqs[i]);
+    uint64_t named = 0;
+    for (uint32_t i = 0; i < left_out->run_count; i++) {
+        const uint64_t first = left_out->runs[i].first, last = left_out->runs[i].last;
+        const bool is_long = last - first >= LISTED_RUN_MAX;
+        for (uint64_t at = 0;
+             at <= (is_long ? 0 : last - first) && len + ITEM_TEXT_MAX < RB_JS_LEFT_OUT_TEXT_MAX;
+             at++) {
+            len += (size_t)snprintf(out + len, RB_JS_LEFT_OUT_TEXT_MAX - len, "%s %" PRIu64,
+                                    named == 0 ? ":" : ",", first + at);
+            if (is_long) {
+                len +=
+                    (size_t)snprintf(out + len, RB_JS_LEFT_OUT_TEXT_MAX - len, "-%" PRIu64, last);
+            }
+            named += is_long ? last - first + 1 : 1;
+        }
     }
-    if (left_out->count > RB_JS_LEFT_OUT_MAX) {
+    if (named < left_out->count) {
         (void)snprintf(out + len, RB_JS_LEFT_OUT_TEXT_MAX - len, " and more");
     }
     return out;

@@ -18,13 +18,16 @@
 #include "js/stream/stream.h"
 #include "ringbus/msgpin.h"
 
-/** Damaged messages that are named; further ones are counted. */
-#define RB_JS_LEFT_OUT_MAX 16u
-#define RB_JS_LEFT_OUT_TEXT_MAX (64u + RB_JS_LEFT_OUT_MAX * 22u)
+/** Runs of damaged messages that are named, as far as the text has room; further ones are counted. */
+#define RB_JS_LEFT_OUT_MAX 128u
+#define RB_JS_LEFT_OUT_TEXT_MAX 900u
 
 struct rb_js_left_out {
     uint64_t count;
-    uint64_t seqs[RB_JS_LEFT_OUT_MAX];
+    uint32_t run_count;
+    struct {
+        uint64_t first, last;
+    } runs[RB_JS_LEFT_OUT_MAX];
 };
 
 enum rb_js_archiver_phase { RB_JS_ARCHIVER_COLLECTS, RB_JS_ARCHIVER_COPIES, RB_JS_ARCHIVER_READS };
@@ -72,6 +75,6 @@ void rb_js_archiver_put_message(struct rb_js_archiver *archiver, const struct rb
 void rb_js_archiver_put_end(struct rb_js_archiver *archiver);
 
 void rb_js_left_out_add(struct rb_js_left_out *left_out, uint64_t seq);
-/** Writes "2 damaged messages: 7, 9", and returns `out`. */
+/** Writes "2 damaged messages: 7, 9", a long run as "20-90", and returns `out`. */
 const char *rb_js_left_out_text(const struct rb_js_left_out *left_out,
                                 char out[RB_JS_LEFT_OUT_TEXT_MAX]);

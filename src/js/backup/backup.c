@@ -13,6 +13,7 @@
 #include "core/account/account.h"
 #include "js/backup/archiver.h"
 #include "js/backup/transfer_inside.h"
+#include "js/leader/leader.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
 
@@ -126,6 +127,7 @@ static void end_with_gaps(struct backup *backup)
     (void)rb_js_left_out_text(&backup->archiver.left_out, list);
     rb_log_wrn(account->js->text_log, RB_JS_STREAM_TEXT ": its backup leaves out %s",
                RB_JS_STREAM_ARGS(backup->transfer.stream), list);
+    rb_js_leader_note_backup(backup->transfer.stream, rb_slice_text(list));
     (void)snprintf(text, sizeof(text), "Ringbus-Left-Out: %s\r\n", list);
     rb_js_send_status(account, backup->deliver, RB_S(""), RB_S("204"), rb_slice_text(text));
     (void)snprintf(text, sizeof(text), "left out %s", list);
@@ -146,6 +148,7 @@ static void send_tail(struct backup *backup)
         end_with_gaps(backup);
         return;
     }
+    rb_js_leader_note_backup(backup->transfer.stream, RB_S(""));
     if (only) {
         rb_js_send_body(account, backup->deliver, RB_S(""));
     } else {

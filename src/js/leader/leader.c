@@ -52,6 +52,7 @@ void rb_js_leader_release(struct rb_js_stream *stream)
     if (leader != NULL) {
         rb_free(budget, leader->passed, RB_JS_PASSED_COUNT * sizeof(*leader->passed));
         rb_free(budget, leader->refusal, sizeof(*leader->refusal));
+        rb_slice_free(budget, &leader->backup_gaps);
         rb_free(budget, leader, sizeof(*leader));
     }
     stream->leader = NULL;
@@ -128,6 +129,18 @@ void rb_js_stream_ends_restore(struct rb_js_stream *stream)
     if (stream->leader != NULL) {
         stream->leader->ends_restore = true;
     }
+}
+
+void rb_js_leader_note_backup(struct rb_js_stream *stream, struct rb_slice gaps)
+{
+    if (stream->leader != NULL) { /* without memory the log and the advisory still say it */
+        (void)rb_slice_set(stream->budget, &stream->leader->backup_gaps, gaps);
+    }
+}
+
+struct rb_slice rb_js_leader_backup_gaps(const struct rb_js_stream *stream)
+{
+    return stream->leader == NULL ? RB_S("") : stream->leader->backup_gaps;
 }
 
 bool rb_js_leader_is_idle(const struct rb_js_stream *stream)

@@ -143,5 +143,8 @@ void rb_js_succession_note(struct rb_js *js, struct rb_home_id from, struct rb_s
 
 /** False while the leader works in slices. */
 bool rb_js_leader_is_idle(const struct rb_js_stream *stream);
+/** What the last backup of this lead has left out, in words; empty: nothing. */
+void rb_js_leader_note_backup(struct rb_js_stream *stream, struct rb_slice gaps);
+struct rb_slice rb_js_leader_backup_gaps(const struct rb_js_stream *stream);
 /** Opens the stream's gate, and moves the timers of leader and schedules to `timers`. */
 void rb_js_leader_leave(struct rb_js_stream *stream, struct rb_list *timers);

@@ -50,6 +50,7 @@ struct rb_js_leader {
     bool restoring;                /* rb_js_leader_restoring() */
     bool ends_restore;             /* the next configuration ends a restore: no advisory */
     enum rb_js_lead_reason reason; /* of the move that is under way */
+    struct rb_slice backup_gaps;   /* rb_js_leader_note_backup(); allocated */
     /* timer.c */
     struct rb_js_alarm alarm;
     bool expiring;

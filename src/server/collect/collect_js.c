@@ -3,6 +3,7 @@
 
 #include "base/duration.h"
 #include "base/steps.h"
+#include "js/leader/leader.h"
 #include "js/meta/assignment.h"
 #include "js/remote/remote.h"
 #include "js/request/documents.h"
@@ -221,6 +222,7 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
         to->why = rb_report_text(report, rb_slice_text(text));
         to->damaged = true;
     }
+    to->backup_gaps = rb_report_text(report, rb_js_leader_backup_gaps(stream));
     copy_replica(report, stream, to);
     struct rb_msgstore_state state;
     rb_msgstore_state(stream->store, &state);

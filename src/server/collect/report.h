@@ -121,6 +121,7 @@ struct rb_report_stream {
     bool offline, absent; /* absent: see rb_report_absent */
     bool served;          /* false: its figures are not known here */
     bool damaged;         /* it is served, and `why` says what it lacks */
+    struct rb_slice backup_gaps; /* what its last backup left out, in words */
     uint64_t created_ns, messages, bytes, first_seq, last_seq, consumer_count, subject_count;
     int64_t max_messages, max_bytes; /* -1: no limit */
     bool discards_new; /* at those limits it refuses messages; false if it is sealed */

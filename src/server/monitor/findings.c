@@ -45,6 +45,9 @@ static const struct {
                                     "readers of old messages wait, and the disk fills." },
     [RB_FINDING_OBJECTS_UNREADABLE] = { "objects_unreadable", NULL },
     [RB_FINDING_OBJECTS_HELD_UP] = { "objects_held_up", NULL },
+    [RB_FINDING_BACKUP_INCOMPLETE] = { "backup_incomplete",
+                                       "Keep an earlier backup that has those messages. Repair the "
+                                       "disk, or delete them; then make another backup." },
     [RB_FINDING_ORIGIN_DEAD] = { "origin_dead",
                                  "Check that the origin exists and has a leader, and the links, "
                                  "imports and permissions on the way to it." },

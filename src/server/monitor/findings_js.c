@@ -191,6 +191,10 @@ void rb_findings_of_stream(const struct rb_monitor_view *view,
         }
         find_dead_origins(view, place, sink);
         find_late_followers(place, sink);
+        if (place->stream->backup_gaps.len > 0) {
+            rb_finding_give(sink, at(RB_FINDING_BACKUP_INCOMPLETE, place),
+                            "its last backup left out %.*s", RB_S_ARG(place->stream->backup_gaps));
+        }
     }
 }
 

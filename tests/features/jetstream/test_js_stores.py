@@ -16,6 +16,7 @@ from harness import TESTS, jetstream, js_servers, timing
 from harness import server as servers
 from harness.checks import until
 from harness.clusters import find_tool
+from harness.dashboards import findings
 from harness.js_servers import error_of
 from harness.server import Server
 
@@ -157,6 +158,27 @@ def test_a_store_is_exported_in_the_middle_of_a_conversion(binary, folder):
         expect_export(binary, folder / name / "out/$G/S", seqs)
 
 
+def back_up(js):
+    """The answer to a backup of S, the archive, and the message that ends it."""
+    subject = js.inbox().replace("_INBOX.r", "backup")
+    sid, archive = js.subscribe(subject), b""
+    answer = js.raw("STREAM.SNAPSHOT.S", {"deliver_subject": subject})
+    while (one := js.next(sid)).body:
+        archive += one.body
+        js.publish(one.reply or "nowhere")
+    return answer, archive, one
+
+
+def test_a_backup_names_many_damaged_messages(binary, folder):
+    with server_of(binary, folder) as server, jetstream.Js(server) as js:
+        js.stream("S")
+        fill(js, "S", range(1, 61))
+    for seq in (2, 3, *range(11, 41), 55):
+        spoil(folder, seq)
+    with server_of(binary, folder) as server, jetstream.Js(server) as js:
+        assert back_up(js)[2].header("Ringbus-Left-Out") == "33 damaged messages: 2, 3, 11-40, 55"
+
+
 def test_backups_go_past_a_damaged_message(binary, folder):
     store = folder / "store"
     seqs = killed_store(binary, store)
@@ -167,12 +189,15 @@ def test_backups_go_past_a_damaged_message(binary, folder):
         assert re.search(r"^damage: .* 1 damaged messages?: 12$", said, re.MULTILINE), said
     expect_export(binary, folder / "out/$G/S", seqs)
     with server_of(binary, store) as server, jetstream.Js(server) as js:
-        sid, archive = js.subscribe("here"), b""
-        answer = js.raw("STREAM.SNAPSHOT.S", {"deliver_subject": "here"})
-        while (one := js.next(sid)).body:
-            archive += one.body
-            js.publish(one.reply or "nowhere")
-        assert one.status.startswith("204") and "12" in one.header("Ringbus-Left-Out"), one.record()
+        advisories = js.subscribe("$JS.EVENT.ADVISORY.STREAM.SNAPSHOT_COMPLETE.S")
+        answer, archive, last = back_up(js)
+        assert last.status.startswith("204") and "12" in last.header("Ringbus-Left-Out"), last.record()
+        assert json.loads(js.next(advisories).body)["error"] == "left out 1 damaged message: 12"
+        server.wait_log("its last backup left out 1 damaged message: 12")
+        assert ("backup_incomplete", "S", "", "") in findings(server)
+        assert js.raw("STREAM.MSG.DELETE.S", {"seq": 12, "no_erase": True})["success"]
+        assert back_up(js)[2].header("Ringbus-Left-Out") is None
+        until("no finding", lambda: ("backup_incomplete", "S", "", "") not in findings(server))
     (folder / "backup.json").write_text(json.dumps({"config": answer["config"], "state": answer["state"]}))
     (folder / "stream.arc.s2").write_bytes(archive)
     expect_export(binary, folder, seqs)
