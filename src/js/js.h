@@ -121,6 +121,9 @@ struct rb_js_lead_log {
     struct rb_log_batch batch;
 };
 
+/** With a home's number: a file in the store directory, which says that the home was missing. */
+#define RB_JS_MISSING_HOME "missing-home-"
+
 /** Counters that all shards of a node share; any thread reads and adds. */
 struct rb_js_shared {
     _Atomic int64_t memory, storage;                   /* bytes in use, whole server */
@@ -136,6 +139,7 @@ struct rb_js_shared {
     _Atomic bool has_neighbours;    /* another one has, too */
     _Atomic bool replicates; /* a stream of a client has had other replicas since the start */
     _Atomic uint64_t clock_error_ns; /* this server's clock less the cluster's time, modulo 2^64 */
+    _Atomic uint64_t missing_homes;  /* as bits: those with a file RB_JS_MISSING_HOME */
 };
 
 /** The limit that the server reports, and lets streams reserve. It rises to max_storage for streams that have more. */
@@ -356,6 +360,12 @@ static inline bool rb_js_leaves(const struct rb_js *js)
 static inline bool rb_js_is_alone(const struct rb_js *js)
 {
     return js->options.peers == NULL && !js->homes->options.clustered;
+}
+/** True until the operator has accepted that this home, or a file of its log, was missing. */
+static inline bool rb_js_home_was_missing(const struct rb_js *js)
+{
+    const uint64_t homes = atomic_load_explicit(&js->shared->missing_homes, memory_order_relaxed);
+    return (homes >> js->options.home & 1) != 0;
 }
 /** A call to the account's home. */
 static inline struct rb_js_call rb_js_call_to_account(const struct rb_js_account *account,

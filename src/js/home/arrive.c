@@ -77,7 +77,7 @@ static void free_arrival(struct rb_js *js, struct rb_js_moved_records *arrival)
 void rb_js_arrivals_turn(struct rb_js *js)
 {
     RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &rb_js_home(js)->start.arrivals, link) {
-        enum rb_err err = rb_js_home(js)->start.damages > 0
+        enum rb_err err = rb_js_home(js)->start.damages > 0 || rb_js_home_was_missing(js)
                               ? RB_ERR_CORRUPT
                               : rb_js_copy_write(js, &arrival->group, &arrival->records);
         if (err == RB_ERR_FULL || err == RB_ERR_BUSY) {

@@ -36,8 +36,9 @@ bool rb_js_migration_suits(const struct rb_js *js, bool has_files)
         return false;
     }
     rb_wal_stats(js->log, &log);
-    return !has_files || (log.damages == 0 && !log.stopped && !log.full && log.failure == RB_OK &&
-                          rb_js_space_left(js, RB_JS_ORDINARY) > SPARE_DISK_BYTES);
+    return !has_files ||
+           (log.damages == 0 && !rb_js_home_was_missing(js) && !log.stopped && !log.full &&
+            log.failure == RB_OK && rb_js_space_left(js, RB_JS_ORDINARY) > SPARE_DISK_BYTES);
 }
 
 /* For a step that has to wait, and can be given up. */

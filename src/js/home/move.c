@@ -7,7 +7,8 @@
  * 1. A marked group counts in the home that has its directory. So the rename alone moves the stream, and a crash or an
  *    error at any other step leaves it where it was. arrive.c removes the marks, and the copy that does not count.
  * 2. Streams move before they are opened: they have no raft state, subscription or timer.
- * 3. The marks of damage are those of one log and one opening of a store. So no stream leaves or enters a damaged log. */
+ * 3. The marks of damage are those of one log and one opening of a store. So no stream leaves or enters a damaged log,
+ *    or a home whose loss the operator has yet to accept. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -54,8 +55,8 @@ static bool can_move(const struct rb_js_stream *stream)
     uint64_t group = stream->group.options.id, applied = stream->group.applied;
     struct rb_wal_group_info info;
     if (stream->phase != RB_JS_STREAM_OPENING || stream->life->damaged ||
-        rb_js_home(js)->start.damages > 0 || rb_msgstore_lacks(stream->store) ||
-        !rb_wal_group(js->log, group, &info)) {
+        rb_js_home(js)->start.damages > 0 || rb_js_home_was_missing(js) ||
+        rb_msgstore_lacks(stream->store) || !rb_wal_group(js->log, group, &info)) {
         return false;
     }
     return stream->group_origin.len == 0 || (info.base <= applied && applied <= info.last);

@@ -176,7 +176,7 @@ static bool try_traced(struct rb_js_stream *stream, struct rb_slice subject,
         rb_js_stream_stamp(stream, &command);
         rb_js_publish_try(stream, &command, &outcome, &trial);
     } else {
-        rb_js_stream_error(&outcome.error, err);
+        rb_js_stream_store_error(stream, &outcome.error, err);
     }
     struct rb_out error;
     rb_out_init(&error, stream->account->js->budget);

@@ -75,8 +75,14 @@ bool rb_js_stream_expire_first(struct rb_js_stream *stream,
 /** The subject under which a message is stored: `subject`, or its transform in `out`. */
 struct rb_slice rb_js_stream_map(struct rb_js_stream *stream, struct rb_slice subject,
                                  uint8_t out[RB_MSGSTORE_SUBJECT_MAX]);
-/** Refuses messages that apply() could not handle; errors as of rb_js_group_propose(). */
+/**
+ * Refuses messages that apply() could not handle; errors as of rb_js_group_propose(). RB_ERR_MISSING: the operator
+ * has yet to accept the loss of a file of the log.
+ */
 RB_MUST_CHECK enum rb_err rb_js_stream_may_store(const struct rb_js_stream *stream, bool shrinks);
+/** As rb_js_stream_error(), also for the errors of rb_js_stream_may_store(). */
+void rb_js_stream_store_error(const struct rb_js_stream *stream, struct rb_js_error *error,
+                              enum rb_err err);
 /** The same for a message that no client publishes; reports a refusal. */
 RB_MUST_CHECK enum rb_err rb_js_stream_admit_own(const struct rb_js_stream *stream);
 /**

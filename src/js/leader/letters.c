@@ -85,7 +85,7 @@ void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
     } else if (stream->config->allow_msg_counter) { /* no update changes that */
         rb_js_error_set(&outcome.error, RB_JS_E_STORE, "it is a stream of counters");
     } else if (err != RB_OK) {
-        rb_js_stream_error(&outcome.error, err);
+        rb_js_stream_store_error(stream, &outcome.error, err);
     } else {
         letter->subject = rb_js_stream_map(stream, letter->subject, mapped);
         if (!is_too_large(stream, letter)) {

@@ -99,10 +99,37 @@ void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command_publish *
     rb_js_epoch_begin(stream); /* last, so that its command takes no room from the message */
 }
 
+/* A missing file of the log does not tell which sequences it had. A mirror has those of its origin, and a restore
+ * those of its archive. */
+static bool may_repeat_sequences(const struct rb_js_stream *stream)
+{
+    return rb_js_home_was_missing(stream->account->js) && !stream->replicated &&
+           !stream->in_memory && stream->config->mirror == NULL &&
+           !rb_js_stream_is_restoring(stream) && stream->refill != RB_JS_REFILL_RUNS;
+}
+
+void rb_js_stream_store_error(const struct rb_js_stream *stream, struct rb_js_error *error,
+                              enum rb_err err)
+{
+    const struct rb_js *const js = stream->account->js;
+    if (err != RB_ERR_MISSING || !rb_js_home_was_missing(js)) {
+        rb_js_stream_error(error, err);
+        return;
+    }
+    rb_js_error_format(error, RB_JS_E_STORE,
+                       "a log file was missing, so the stream might give out a sequence twice: to "
+                       "accept the loss, remove the file jetstream/" RB_JS_MISSING_HOME
+                       "%u in the store directory of server %.*s, and restart it",
+                       js->options.home, RB_S_ARG(js->settings->server_name));
+}
+
 enum rb_err rb_js_stream_may_store(const struct rb_js_stream *stream, bool shrinks)
 {
     if (stream->phase != RB_JS_STREAM_SERVING || stream->account->js->closing) {
         return RB_ERR_CANCELED;
+    }
+    if (may_repeat_sequences(stream)) {
+        return RB_ERR_MISSING;
     }
     return stream->group.no_space && !shrinks
                ? RB_ERR_SPACE

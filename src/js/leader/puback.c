@@ -108,7 +108,7 @@ void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enu
         return;
     }
     struct rb_js_error error;
-    rb_js_stream_error(&error, err);
+    rb_js_stream_store_error(stream, &error, err);
     answer_error(stream, reply,
                  err == RB_ERR_FULL ? RB_S("NATS/1.0 429 Too Many Requests\r\n\r\n") : RB_S(""),
                  &error);

@@ -75,7 +75,7 @@ static void not_proposed(struct rb_js_source *source, enum rb_err err)
         rb_js_source_failed(source); /* it will soon go on, here or on another server */
         return;
     }
-    rb_js_stream_error(&why, err);
+    rb_js_stream_store_error(source->stream, &why, err);
     not_stored(source, &why);
 }
 

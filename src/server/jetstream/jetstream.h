@@ -118,8 +118,6 @@ struct rb_jetstream_meta {
     const char *too_old_remedy;
 };
 #define RB_JETSTREAM_PROGRESS_MAX 256
-/** With a home's number: a file in the store directory, which says that the home was missing. */
-#define RB_JETSTREAM_MISSING_HOME "missing-home-"
 /** What files take for messages of 100 bytes, in percent of what limits count. */
 #define RB_JETSTREAM_FILE_PERCENT 145u
 /** JetStream of the server, as monitoring shows it. */

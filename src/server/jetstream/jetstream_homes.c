@@ -4,6 +4,7 @@
  *    there a home is missed if a later one has streams.
  * 2. The start makes a missing home anew, so a file "missing-home-N" keeps the finding until the operator
  *    removes it. The same file stands for a missing file of the home's log, which the log itself notices.
+ *    Meanwhile the home's streams with one replica give out no sequences (js/leader/propose.c).
  * 3. A server of a cluster gets its replicas back from the others (js/home/siblings.c). It notes only
  *    a missing file of a log that has streams without other replicas.
  * 4. A store without any home is new. No earlier release has to read it, so it gets the file ".packed-indexes".
@@ -53,7 +54,7 @@ static uint32_t read_count(int lock_fd)
 
 static void marker_of(const char *directory, uint32_t home, char out[PATH_BYTES])
 {
-    (void)snprintf(out, PATH_BYTES, "%s/" RB_JETSTREAM_MISSING_HOME "%u", directory, home);
+    (void)snprintf(out, PATH_BYTES, "%s/" RB_JS_MISSING_HOME "%u", directory, home);
 }
 
 uint64_t rb_jetstream_missing_homes(const char *directory, const char *homes, int lock_fd)
@@ -92,15 +93,16 @@ void rb_jetstream_miss_home(struct rb_jetstream *jetstream, uint32_t home)
     char marker[PATH_BYTES];
     const uint64_t bit = UINT64_C(1) << home;
     if (jetstream->options.simulated ||
-        (atomic_fetch_or(&jetstream->missing_homes, bit) & bit) != 0) {
+        (atomic_fetch_or(&jetstream->shared.missing_homes, bit) & bit) != 0) {
         return;
     }
     marker_of(jetstream->directory, home, marker);
     rb_log_err(
         jetstream->options.log,
         "JetStream: the log of home %u was missing in \"%s\", in whole or in part: its streams "
-        "are lost, or lack their newest messages. Put the directory back or restore them, "
-        "remove \"%s\", and restart",
+        "are lost, or may lack their newest messages, so those with one replica refuse publishes. "
+        "To accept the loss, remove \"%s\" and restart. If you have a copy of the directory, put "
+        "it back first",
         home, jetstream->homes_directory, marker);
     if (!put_marker(jetstream->directory, marker)) {
         rb_log_err(jetstream->options.log, "JetStream: \"%s\" cannot be made: %s", marker,

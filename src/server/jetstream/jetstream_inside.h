@@ -24,7 +24,6 @@ struct rb_jetstream {
     uint64_t disk_bytes; /* the size of its file system at the start; 0: not known */
     uint64_t free_bytes; /* on the disk, at the start */
     uint32_t home_count;
-    _Atomic uint64_t missing_homes; /* as bits */
     struct rb_js_shared shared;
     struct rb_js_homes *homes;
     struct rb_bucket *bucket;                     /* NULL: no object storage */

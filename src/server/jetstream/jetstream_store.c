@@ -184,8 +184,7 @@ static enum rb_err list_homes(const char *path, struct store_listing *ret_listin
         } else if (number >= (int)ret_listing->home_count) {
             ret_listing->home_count = (uint32_t)number + 1;
         } else if (number < 0 && entry->d_name[0] != '.' && strcmp(entry->d_name, "lock") != 0 &&
-                   strncmp(entry->d_name, RB_JETSTREAM_MISSING_HOME,
-                           strlen(RB_JETSTREAM_MISSING_HOME)) != 0) {
+                   strncmp(entry->d_name, RB_JS_MISSING_HOME, strlen(RB_JS_MISSING_HOME)) != 0) {
             (void)snprintf(ret_listing->foreign, sizeof(ret_listing->foreign), "%s", entry->d_name);
         }
     }
@@ -405,7 +404,7 @@ void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_pol
         .disk_full_until_ns = shared->resources.full_until_ns,
         .disk_full = shared->resources.full_homes != 0,
         .lacks_memory = shared->resources.short_homes != 0,
-        .missing_homes = jetstream->missing_homes,
+        .missing_homes = jetstream->shared.missing_homes,
         .streams = count_of(&shared->streams),
         .consumers = count_of(&shared->consumers),
         .messages = count_of(&shared->messages),

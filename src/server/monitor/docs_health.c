@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "js/js.h"
 #include "jwt/trust.h"
 #include "server/monitor/docs.h"
 
@@ -198,7 +199,7 @@ static void examine_jetstream(struct examination *e)
         const int home = __builtin_ctzll(e->view->jetstream.missing_homes);
         (void)found(e, 503, "JETSTREAM",
                     "JetStream storage: home %d was missing, in whole or in part "
-                    "(" RB_JETSTREAM_MISSING_HOME "%d)",
+                    "(" RB_JS_MISSING_HOME "%d)",
                     home, home);
     }
     if (options->js_meta_only) {

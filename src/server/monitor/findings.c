@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/number.h"
+#include "js/js.h"
 #include "proto/protocol.h"
 #include "server/text/text.h"
 
@@ -449,10 +450,18 @@ static void find_bad_storage(const struct rb_monitor_view *view, const struct rb
     }
     if (js->missing_homes != 0) {
         struct rb_finding finding = about(RB_FINDING_STORAGE_FAILED, "home");
-        finding.advice = "Put a copy in its place, restore its streams, or accept the loss; then "
-                         "remove the file " RB_JETSTREAM_MISSING_HOME "N (operations.md).";
-        rb_finding_give(sink, finding, "home %d of the store was missing, in whole or in part",
-                        __builtin_ctzll(js->missing_homes));
+        const int home = __builtin_ctzll(js->missing_homes);
+        char advice[256];
+        (void)snprintf(advice, sizeof(advice),
+                       "To accept the loss, remove the file jetstream/" RB_JS_MISSING_HOME
+                       "%d in the store directory, and restart the server. If you have a copy of "
+                       "the home, put it back first (operations.md).",
+                       home);
+        finding.advice = advice;
+        rb_finding_give(sink, finding,
+                        "home %d of the store was missing, in whole or in part, so its streams "
+                        "with one replica refuse publishes",
+                        home);
     }
 }
 

@@ -260,8 +260,9 @@ def test_a_missing_end_of_the_log_is_unhealthy_until_it_is_noted(binary, folder)
             path.unlink()
         assert lost[0].name + " is missing" in read_only(binary, store, "-c", config, "--check-store", store, code=1), "no finding"
         for _ in range(2):
-            with server_of(binary, store, keys) as server:
+            with server_of(binary, store, keys) as server, jetstream.Js(server) as js:
                 assert "home 0 was missing" in server.ailment() and "[ERR]" in server.log(), server.ailment() + server.log()
+                assert "remove the file jetstream/missing-home-0" in js.store("s.1")
         (store / "jetstream/missing-home-0").unlink()
         with server_of(binary, store, keys) as server, jetstream.Js(server) as js:
             assert not server.ailment()
@@ -269,6 +270,33 @@ def test_a_missing_end_of_the_log_is_unhealthy_until_it_is_noted(binary, folder)
             fill(js, "S", [21])
         if not idle:
             run(binary, "-c", config, "--check-store", store)
+
+
+def test_no_stream_leaves_a_missing_log_file_behind(binary, folder):
+    """Whatever the shards, each way of giving out a sequence waits for the operator. Reads, mirrors and memory streams go on."""
+    with server_of(binary, folder) as server, jetstream.Js(server) as js:
+        for name in "ABC":
+            js.stream(name)
+    killed_store(binary, folder)
+    newest_files(folder, 0)[0].unlink()
+    for more in ("shards: 1\n", "shards: 4, balance_shards: false\n"):
+        with server_of(binary, folder, more=more) as server, jetstream.Js(server) as js:
+            server.wait_log("To accept the loss, remove the file jetstream/missing-home-0")
+            for name in js.raw("STREAM.NAMES")["streams"]:
+                assert "missing-home-0" in js.store(name.lower() + ".1"), name
+            expect_stream(js, "S", range(1, 21))
+    with server_of(binary, folder) as server, jetstream.Js(server) as js:
+        js.stream("COPY", subjects=None, sources=[{"name": "S"}])
+        js.stream("MIRROR", subjects=None, mirror={"name": "S"})
+        js.stream("RAM", storage="memory")
+        assert json.loads(js.store("ram.1"))["seq"] == 1
+        until("the mirror", lambda: js.state("MIRROR")["messages"] == 20)
+        until("the source's error", lambda: "missing-home-0" in str(js.raw("STREAM.INFO.COPY")["sources"]))
+        assert js.state("COPY")["messages"] == 0
+    (folder / "jetstream/missing-home-0").unlink()
+    with server_of(binary, folder) as server, jetstream.Js(server) as js:
+        fill(js, "S", [21])
+        until("the source", lambda: js.state("COPY")["messages"] == 21)
 
 
 def test_a_missing_marker_of_the_log_is_unhealthy_until_it_is_noted(binary, folder):
@@ -330,6 +358,8 @@ def test_an_only_replica_without_the_end_of_its_log_is_unhealthy(binary, folder)
         for _ in range(2):
             c.start(name)
             until("a finding", lambda: "was missing" in c[name].ailment())
+            with c.connect() as js:
+                until("the refusal", lambda: "missing-home-" in js.store("S", seconds=2))
             c[name].stop()
         note, = pathlib.Path(c.store(name)).glob("jetstream/missing-home-*")
         note.unlink()
