@@ -12,6 +12,8 @@
  *    added.
  * 4. A message counts as delivered, and its ack wait begins, only when its receiver's window has room
  *    (core/conn/feeders.h). A receiver on another shard says so a little later, so a run ends after RUN_BYTES.
+ * 5. Redeliveries go first. Under a rate they take turns with new messages, since a refused message is back before the
+ *    rate allows the next delivery.
  */
 #include "base/chore.h"
 #include "base/duration.h"
@@ -138,15 +140,25 @@ static uint64_t next_new(struct rb_js_consumer *consumer)
     return seq;
 }
 
+/* Invariant 5. Where an ack also counts for earlier messages, none overtakes a first redelivery. */
+static bool lets_new_pass(const struct rb_js_consumer *consumer,
+                          const struct rb_js_unacked_entry *entry)
+{
+    return consumer->leader->has_repeated &&
+           (consumer->config->ack_policy == RB_JS_ACK_EXPLICIT || entry->count > 1);
+}
+
 static struct next_delivery choose(struct rb_js_consumer *consumer)
 {
-    struct next_delivery choice = { .entry = rb_js_unacked_queue_peek(&consumer->applied.unacked) };
-    if (choice.entry != NULL) {
-        choice.seq = choice.entry->seq;
-    } else if (!unacked_full(consumer) && consumer->leader->again_from == 0) {
-        choice.seq = next_new(consumer);
+    struct rb_js_unacked_entry *const entry = rb_js_unacked_queue_peek(&consumer->applied.unacked);
+    if ((entry == NULL || lets_new_pass(consumer, entry)) && !unacked_full(consumer) &&
+        consumer->leader->again_from == 0) {
+        const uint64_t seq = next_new(consumer);
+        if (seq != 0) {
+            return (struct next_delivery){ .seq = seq };
+        }
     }
-    return choice;
+    return (struct next_delivery){ .seq = entry == NULL ? 0 : entry->seq, .entry = entry };
 }
 
 static void pass(struct rb_js_consumer *consumer, uint64_t seq)
@@ -553,6 +565,12 @@ static enum delivery_step deliver_one(struct delivery_run *run)
         rb_js_pull_end(consumer, pull, RB_S("409 Message Size Exceeds MaxBytes"), true);
         return STEP_AGAIN;
     }
+    if (consumer->leader->has_repeated && choice.entry == NULL &&
+        consumer->config->replay_policy == RB_JS_REPLAY_ORIGINAL &&
+        replay_wait(run, &message) != 0) {
+        consumer->leader->has_repeated = false; /* no redelivery waits for its time */
+        return STEP_AGAIN;
+    }
     if (must_wait(run, &message, bytes, choice.entry != NULL)) {
         return STEP_STOP;
     }
@@ -566,6 +584,8 @@ static enum delivery_step deliver_one(struct delivery_run *run)
     if (pin.len > 0) {
         rb_js_consumer_pin_to(consumer, pull, pin);
     }
+    consumer->leader->has_repeated = choice.entry != NULL && (consumer->max_deliver_rate > 0 ||
+                                                              consumer->config->rate_limit_bps > 0);
     if (pull != NULL) {
         rb_js_pull_served(consumer, pull, bytes);
     } else {

@@ -56,6 +56,7 @@ struct rb_js_consumer_leader {
     uint64_t full_ns;        /* rate limit: when the bucket will be full again */
     uint64_t rate_full_ns;   /* the same for max_deliver_rate (rate.c) */
     uint64_t rate_due_ns;    /* when that empty bucket has a token again; 0: it has one */
+    bool has_repeated;       /* its last delivery was a redelivery, and it has a rate */
     uint64_t sending; /* sequence in rb_js_send, 0: none. Its ack may come before that returns */
     /* All redeliveries; the message that it has last delivered for a third time or more. */
     uint64_t redelivery_count, repeated_seq;

@@ -1,4 +1,5 @@
 /* The metadata key ringbus.max_deliver_rate, on the simulated clock. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "js_worker.h"
@@ -85,6 +86,35 @@ TEST(redeliveries_of_a_push_consumer_count)
         "\"deliver_subject\":\"in\",\"ack_wait\":1000000000,\"max_ack_pending\":30," RATE("10"));
     js_rig_advance(rig, 10 * SECOND + 10 * MS);
     assert_int_equal(count(rig, "in", NULL), 110);
+}
+
+/* Takes `count` deliveries one by one. The worker refuses the messages up to `failing`, and counts them. */
+static uint32_t work(struct js_rig *rig, uint32_t count, uint64_t failing)
+{
+    uint32_t refused = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        js_rig_advance(rig, SECOND);
+        const uint64_t seq = strtoull(worker_pull(rig, 1), NULL, 10);
+        assert_int_not_equal(seq, 0);
+        worker_reply(rig, seq, seq <= failing ? "-NAK" : "+ACK");
+        refused += seq <= failing;
+    }
+    return refused;
+}
+
+TEST(retries_and_new_messages_share_the_rate)
+{
+    struct js_rig *const rig = *state;
+    configure(rig, RATE("1"));
+    assert_int_equal(work(rig, 6, 3), 6); /* 1 1 2 1 3 2 */
+    assert_int_equal(work(rig, 40, 3), 20);
+}
+
+TEST(retries_take_the_rate_that_no_new_message_can_use)
+{
+    struct js_rig *const rig = *state;
+    configure(rig, "\"max_ack_pending\":1," RATE("1"));
+    assert_int_equal(work(rig, 10, 1), 10);
 }
 
 TEST(a_pull_without_a_client_costs_nothing)
