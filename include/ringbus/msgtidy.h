@@ -3,6 +3,7 @@
  * By itself a store compacts only segments that are sealed and at least half empty, and its index keeps
  * the size that it once had. After rb_msgtidy_begin() and two checkpoints, its segments take at most
  * one and a half times their messages, and its index about twice what it needs, packed if its form says so.
+ * Where the disk cannot spare that much, rb_msgtidy_set_need() asks for less.
  */
 #pragma once
 
@@ -30,9 +31,21 @@ void rb_msgtidy_set_form(struct rb_msgstore *store, enum rb_msgtidy_form form);
 /** True if the form is plain and the files are not. Two checkpoints make them so. */
 bool rb_msgtidy_must_unpack(const struct rb_msgstore *store);
 
+/** What the disk's free space allows. */
+struct rb_msgtidy_need {
+    uint32_t parts;          /* segments may waste 1 / parts of their messages; up to 2: a half */
+    uint64_t move_bytes_max; /* rb_msgtidy_begin() moves about so much; 0: no limit */
+};
+
+/** For the calls that follow. A new store has zeroes. */
+void rb_msgtidy_set_need(struct rb_msgstore *store, struct rb_msgtidy_need need);
+
 /** The bytes that this would free, and those that it would move for that. 0 for a store in memory. */
 uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_bytes);
-/** Begins to compact sparse segments, also the open one, and to build a sparse index anew. */
-void rb_msgtidy_begin(struct rb_msgstore *store);
+/**
+ * Begins to compact the sparsest segments, also the open one, and to build a sparse index anew.
+ * Returns the bytes that it will move.
+ */
+uint64_t rb_msgtidy_begin(struct rb_msgstore *store);
 /** True until that has ended, or waits for room. Two checkpoints then free the space. */
 bool rb_msgtidy_works(const struct rb_msgstore *store);

@@ -27,7 +27,7 @@ struct rb_space_share {
     uint64_t log_file_bytes_max;
     bool known;        /* the disk has told its free space */
     bool awaits_probe; /* the start has not looked for a quota yet, so compaction waits */
-    bool tight;        /* it is nearly full, so the log keeps only one spare file */
+    bool tight;        /* it is nearly full, so the log keeps one spare, and small files */
 };
 
 /**

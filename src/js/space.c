@@ -9,6 +9,7 @@
  *             those of commands that they have not applied yet
  *           + twice the bytes admitted here since the disk was asked (log and store)
  *           + what the ballast lacks (ballast.c)
+ *           + what half of the reserve lacks of two segments, since compaction needs room for one
  *
  * A home tells the others what it has yet to write whenever it asks the disk. Logs and compaction
  * claim their space from the same figures (ringbus/space.h).
@@ -45,6 +46,7 @@
 #define HOME_RESERVE_FILES 8
 #define SEGMENT_PARTS 128u /* of the disk: removed messages stay until their segment goes */
 #define SEGMENT_BYTES_MIN (UINT64_C(1) << 20)
+#define SEGMENT_BYTES_MAX (UINT64_C(32) << 20)
 #define LOGGED_PARTS 8u /* of the space left: a log and a store each keep two such spans */
 
 /* parts of the pool that streams leave free, so that those in files outlast those in memory */
@@ -176,10 +178,15 @@ uint64_t rb_js_space_left(const struct rb_js *js, enum rb_js_urgency urgency)
         atomic_load_explicit(&js->shared->resources.ballast_missing_bytes, memory_order_relaxed);
     const uint64_t needed_bytes =
         (space->reserve_bytes >> urgency) + space->others_bytes + unwritten_bytes(js) +
-        2 * space->used_bytes +
+        2 * space->used_bytes + (urgency == RB_JS_CRITICAL ? 0 : space->compaction_bytes) +
         (urgency == RB_JS_ORDINARY ? ballast_bytes + space->hidden_bytes : 0);
     return space->reserve_bytes == 0 ? INT64_MAX
                                      : space->free_bytes - rb_min(space->free_bytes, needed_bytes);
+}
+
+bool rb_js_space_runs_out(const struct rb_js *js)
+{
+    return rb_js_space_left(js, RB_JS_ORDINARY) < rb_js_space_margin(&js->space) / 2;
 }
 
 static void ask_if_out_of_date(struct rb_js *js)
@@ -271,13 +278,16 @@ static void on_answer(struct rb_js *js, const struct rb_msgstore_home_stats *sto
     space->used_bytes -= space->asking_bytes;
     space->reserve_bytes =
         rb_min((space->free_bytes + all->file_bytes) / RESERVE_PARTS + 1, RESERVE_MAX);
+    const uint64_t segment_bytes =
+        rb_min((free_bytes + all->file_bytes) / SEGMENT_PARTS, SEGMENT_BYTES_MAX);
+    space->compaction_bytes =
+        2 * segment_bytes - rb_min(2 * segment_bytes, space->reserve_bytes / 2);
     owe(&space->share, unwritten_bytes(js) + stores->moving_bytes + stores->index_growth_bytes +
                            spill_debt(js, stores));
     space->others_bytes = all->disk.owed_bytes - unwritten_bytes(js);
 
     const uint64_t left_bytes = rb_js_space_left(js, RB_JS_ORDINARY);
-    rb_msgstore_home_limit_segments(
-        js->store_home, rb_max((free_bytes + all->file_bytes) / SEGMENT_PARTS, SEGMENT_BYTES_MIN));
+    rb_msgstore_home_limit_segments(js->store_home, rb_max(segment_bytes, SEGMENT_BYTES_MIN));
     space->share.tight = left_bytes < 2 * space->reserve_bytes;
     space->log_bytes_max =
         rb_min(rb_max(left_bytes / LOGGED_PARTS / home_count, LOGGED_BYTES_MIN), LOGGED_BYTES_MAX);

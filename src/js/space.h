@@ -29,7 +29,8 @@ struct rb_js_resources {
     _Atomic uint64_t ballast_missing_bytes;     /* of a server that has given it up */
     _Atomic uint64_t owed_files;                /* that streams have yet to make */
     _Atomic int64_t spare_files;                /* free inodes that no stream has been promised */
-    _Atomic uint64_t state_bytes; /* of memory, for the next checkpoints and the next start */
+    _Atomic uint64_t state_bytes;      /* of memory, for the next checkpoints and the next start */
+    _Atomic uint32_t reclaiming_count; /* homes that free space on a nearly full disk */
     _Atomic uint64_t full_homes, short_homes, failed_homes; /* as bits: disk, memory, log */
     _Atomic uint64_t
         full_until_ns; /* a disk at its limit has room between two refusals, but counts as full */
@@ -43,19 +44,20 @@ struct rb_js_ballast {
 };
 
 struct rb_js_space {
-    struct rb_disk_op op;   /* asks the disk for its free space */
-    char log_file[40];      /* and whether this one is still there */
-    uint64_t log_serial;    /* of that file */
-    uint64_t probe_bytes;   /* and to allocate so much (quota.c) */
-    uint64_t told_bytes;    /* its answer */
-    uint64_t free_bytes;    /* that, or less under a quota */
-    uint64_t hidden_bytes;  /* of that, what old extents of the logs may take unseen (quota.c) */
-    uint64_t reserve_bytes; /* ordinary growth leaves this much free; 0: not known yet */
-    uint64_t used_bytes;    /* by growth since the disk was asked */
-    uint64_t asking_bytes;  /* `used_bytes` when the disk was asked */
-    uint64_t old_bytes;     /* with so much `used_bytes` the answer is out of date */
-    uint64_t others_bytes;  /* what other homes and compaction had yet to write at the answer */
-    uint64_t log_bytes_max; /* that a stream logs between two checkpoints */
+    struct rb_disk_op op;      /* asks the disk for its free space */
+    char log_file[40];         /* and whether this one is still there */
+    uint64_t log_serial;       /* of that file */
+    uint64_t probe_bytes;      /* and to allocate so much (quota.c) */
+    uint64_t told_bytes;       /* its answer */
+    uint64_t free_bytes;       /* that, or less under a quota */
+    uint64_t hidden_bytes;     /* of that, what old extents of the logs may take unseen (quota.c) */
+    uint64_t reserve_bytes;    /* ordinary growth leaves this much free; 0: not known yet */
+    uint64_t compaction_bytes; /* and so much more, so that the largest segment can be moved */
+    uint64_t used_bytes;       /* by growth since the disk was asked */
+    uint64_t asking_bytes;     /* `used_bytes` when the disk was asked */
+    uint64_t old_bytes;        /* with so much `used_bytes` the answer is out of date */
+    uint64_t others_bytes;     /* what other homes and compaction had yet to write at the answer */
+    uint64_t log_bytes_max;    /* that a stream logs between two checkpoints */
     uint64_t file_bytes, store_bytes, away_bytes; /* its parts of the server's */
     struct rb_space_share share;
     uint64_t asking_claimed_bytes; /* the share's claims when the disk was asked */
@@ -68,6 +70,7 @@ struct rb_js_space {
     bool refused;            /* the disk has refused a write since the last probe */
     bool index_pressed;      /* changed pages of indexes exceed their limit while memory is short */
     bool full, lacks_memory; /* its bits of full_homes and short_homes */
+    bool reclaims;           /* a home frees space, and publishers may wait for that */
     bool asks_early;         /* the question to the disk is from before the home could probe */
     struct rb_js_ballast ballast;
     struct rb_js_pace pace; /* bounds the memory of commands that wait for the log */
@@ -99,6 +102,13 @@ bool rb_js_has_memory(const struct rb_js *js, enum rb_js_urgency urgency, bool i
 
 /** What growth may still take; 0: refuse it. */
 uint64_t rb_js_space_left(const struct rb_js *js, enum rb_js_urgency urgency);
+/** With less left, the home frees space without a pause. */
+static inline uint64_t rb_js_space_margin(const struct rb_js_space *space)
+{
+    return space->reserve_bytes + 2 * space->compaction_bytes;
+}
+/** True if so little is left that publishers wait while the home `reclaims`. */
+bool rb_js_space_runs_out(const struct rb_js *js);
 /**
  * Counts `count` commands with so many bytes together, which go to the log and later to a store.
  * Asks the disk again when its last answer is out of date.

@@ -16,6 +16,7 @@
 
 #define SPAN_NS                                                                                    \
     UINT64_C(125000000) /* a longer one would make files that are zeroed and never used */
+#define TIGHT_BYTES (UINT64_C(1) << 20) /* on a nearly full disk the stores need the space more */
 #define FILES_MANY 16u
 #define BATCHES_MANY 512u /* in one file: a larger one would save little, and needs more zeroes */
 
@@ -115,7 +116,9 @@ void rb_wal_sizes_count(struct wal *w, const struct wal_batch *batch)
 static void end_period(struct wal *w, uint64_t now_ns)
 {
     struct wal_sizes *const s = &w->sizes;
-    const uint64_t size = rb_max(least_size(w), rb_wal_size_for(w, 2 * s->peak_bytes));
+    const bool tight = w->space != NULL && w->space->tight;
+    const uint64_t busy_bytes = rb_min(2 * s->peak_bytes, tight ? TIGHT_BYTES : UINT64_MAX);
+    const uint64_t size = rb_max(least_size(w), rb_wal_size_for(w, busy_bytes));
     if (size < s->file_bytes) {
         s->wanted_bytes = size;
     }

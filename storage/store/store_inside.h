@@ -293,6 +293,7 @@ struct rb_msgstore {
     uint8_t staged_slots, unstaged_slots;
     bool keeps_places; /* rb_msgstage_keep() */
     enum rb_msgtidy_form form;
+    struct rb_msgtidy_need need;
     enum store_state state;
     enum rb_err opened_err;
     uint32_t told;

@@ -1,16 +1,23 @@
 /* store_tidy.c - finds the disk space that a store can do without, and begins to free it (msgtidy.h).
  *
- * 1. Segments are left alone while all together have at most half as much again as their messages. So
- *    the oldest segment of a long stream empties by itself.
+ * 1. Segments are left alone while all together have at most half as much again as their messages, or
+ *    the smaller part that the disk can spare. So the oldest segment of a long stream empties by itself.
  * 2. A second index would keep the subjects of erased messages, so none is built while a wipe is due.
+ * 3. Padding that compaction would write again does not count as such a smaller part, so compaction ends.
+ * 4. A moved segment takes its space twice until two checkpoints are written. So the store moves a
+ *    limited amount at a time, and begins where that frees the most.
  */
 #include "ringbus/msgtidy.h"
 
+#include "base/number.h"
 #include "ringbus/msgstage.h"
 #include "storage/store/store_inside.h"
 
 #define GAIN_MIN (4 * RB_DISK_ALIGN) /* of one file; padding takes less */
 #define REBUILD_STEPS 1024u          /* messages in a poll */
+#define PARTS_MAX 128u               /* compaction writes at most so many bytes to free one */
+#define FIRST_BLOCKS 6u              /* of a compacted segment, which are smaller than the others */
+#define RANKS 64u
 
 static uint64_t disk_bytes_of(const struct store_segment *segment)
 {
@@ -22,20 +29,47 @@ static bool is_loose(uint64_t disk_bytes, uint64_t live_bytes)
     return disk_bytes > live_bytes + live_bytes / 2 && disk_bytes >= live_bytes + GAIN_MIN;
 }
 
-static bool is_movable(const struct store_segment *segment)
+/* Invariant 3. Compression leaves offsets as they are, so this is not what the disk gets back. */
+static uint64_t removed_bytes_of(const struct store_segment *segment)
 {
-    return !segment->missing && is_loose(disk_bytes_of(segment), segment->live_bytes) &&
-           (segment->sealed || !rb_msgstage_busy(segment->store));
+    const uint64_t blocks =
+        rb_min(segment->block_count, segment->bytes / (STORE_BLOCK_BYTES / 2) + FIRST_BLOCKS);
+    return segment->bytes - rb_min(segment->bytes, segment->live_bytes + blocks * RB_DISK_ALIGN);
+}
+
+static bool needs_space(const struct rb_msgstore *store)
+{
+    return store->need.parts > 2;
+}
+
+/* What compaction would free; 0: too little. */
+static uint64_t gain_of(const struct store_segment *segment)
+{
+    const struct rb_msgstore *const store = segment->store;
+    const uint64_t disk_bytes = disk_bytes_of(segment);
+    if (segment->missing || (!segment->sealed && rb_msgstage_busy(store))) {
+        return 0;
+    }
+    if (is_loose(disk_bytes, segment->live_bytes)) {
+        return disk_bytes - segment->live_bytes;
+    }
+    const uint64_t removed_bytes = needs_space(store) ? removed_bytes_of(segment) : 0;
+    return !segment->remote && removed_bytes >= GAIN_MIN &&
+                   removed_bytes > segment->live_bytes / rb_min(store->need.parts, PARTS_MAX)
+               ? removed_bytes * disk_bytes / segment->bytes
+               : 0;
 }
 
 /* Invariant 1. */
 static bool has_loose_segments(const struct rb_msgstore *store)
 {
-    uint64_t bytes = 0;
+    uint64_t bytes = 0, removed_bytes = 0;
     for (uint32_t i = 0; i < store->segment_count; i++) {
         bytes += disk_bytes_of(store->segments[i]);
+        removed_bytes += store->segments[i]->remote ? 0 : removed_bytes_of(store->segments[i]);
     }
-    return is_loose(bytes, store->live_bytes);
+    return is_loose(bytes, store->live_bytes) ||
+           (needs_space(store) && removed_bytes > store->live_bytes / store->need.parts);
 }
 
 static bool wipes(const struct rb_msgstore *store)
@@ -102,6 +136,11 @@ void rb_msgtidy_set_form(struct rb_msgstore *store, enum rb_msgtidy_form form)
     store->form = form;
 }
 
+void rb_msgtidy_set_need(struct rb_msgstore *store, struct rb_msgtidy_need need)
+{
+    store->need = need;
+}
+
 bool rb_msgtidy_must_unpack(const struct rb_msgstore *store)
 {
     return store->form == RB_MSGTIDY_PLAIN && (store->slots[0].sparse || store->slots[1].sparse);
@@ -119,35 +158,63 @@ uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_b
     }
     for (uint32_t i = has_loose_segments(store) ? store->segment_count : 0; i-- > 0;) {
         const struct store_segment *const segment = store->segments[i];
-        if (is_movable(segment)) {
-            bytes += disk_bytes_of(segment) - segment->live_bytes;
-            *ret_moved_bytes += segment->live_bytes;
+        const uint64_t gain_bytes = gain_of(segment);
+        bytes += gain_bytes;
+        *ret_moved_bytes += gain_bytes > 0 ? segment->live_bytes : 0;
+    }
+    return bytes;
+}
+
+/* The sparser, the higher; 0: the segment stays. */
+static uint32_t rank_of(const struct store_segment *segment)
+{
+    const uint64_t gain_bytes = segment == segment->store->moving ? 0 : gain_of(segment);
+    return gain_bytes == 0 ? 0 : 1 + (uint32_t)(gain_bytes * (RANKS - 2) / disk_bytes_of(segment));
+}
+
+/* Invariant 4. Returns the bytes to move. */
+static uint64_t choose_sparsest(struct rb_msgstore *store)
+{
+    uint64_t bytes_of_rank[RANKS] = { 0 };
+    for (uint32_t i = 0; i < store->segment_count; i++) {
+        bytes_of_rank[rank_of(store->segments[i])] += store->segments[i]->live_bytes;
+    }
+    const uint64_t bytes_max = rb_or_default(store->need.move_bytes_max, UINT64_MAX);
+    uint64_t bytes = 0;
+    uint32_t last_rank = RANKS - 1;
+    while (last_rank > 1 && bytes + bytes_of_rank[last_rank] < bytes_max) {
+        bytes += bytes_of_rank[last_rank--];
+    }
+    for (uint32_t i = 0; i < store->segment_count; i++) {
+        struct store_segment *const segment = store->segments[i];
+        const uint32_t rank = rank_of(segment);
+        const bool fits = bytes == 0 || bytes + segment->live_bytes <= bytes_max;
+        if (rank < last_rank || (rank == last_rank && !fits)) {
+            continue;
+        }
+        bytes += rank == last_rank ? segment->live_bytes : 0;
+        if (segment == store->open) {
+            rb_store_segment_seal(segment);
+        }
+        if (segment->sealed && !segment->dead) {
+            rb_store_compact_choose(segment);
         }
     }
     return bytes;
 }
 
-void rb_msgtidy_begin(struct rb_msgstore *store)
+uint64_t rb_msgtidy_begin(struct rb_msgstore *store)
 {
     store->tidied_at = store->appended;
     for (int i = 0; i < 2; i++) {
         store->slots[i].cut_wanted = wants_cut(store, i);
     }
-    if (has_loose_segments(store)) {
-        if (store->open != NULL && is_movable(store->open)) {
-            rb_store_segment_seal(store->open);
-        }
-        for (uint32_t i = 0; i < store->segment_count; i++) {
-            struct store_segment *const segment = store->segments[i];
-            if (segment->sealed && segment != store->moving && is_movable(segment)) {
-                rb_store_compact_choose(segment);
-            }
-        }
-    }
+    const uint64_t moved_bytes = has_loose_segments(store) ? choose_sparsest(store) : 0;
     if (index_waste(store) > 0) {
         rb_index_rebuild_begin(store->index);
         rb_store_wake(store);
     }
+    return moved_bytes;
 }
 
 bool rb_msgtidy_works(const struct rb_msgstore *store)

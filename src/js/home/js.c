@@ -167,6 +167,7 @@ static void on_completion(struct rb_js *js, struct rb_disk_op *op)
         rb_msgstore_home_complete(js->store_home, op);
     } else if (op == &js->space.op) {
         rb_js_space_complete(js);
+        rb_js_reclaim_notice(js);
     } else if (op == &js->space.ballast.op) {
         rb_js_ballast_complete(js);
     } else if (op->owner == js->peers) {

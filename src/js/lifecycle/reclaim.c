@@ -12,6 +12,11 @@
  * 4. The log's reserve for a full disk grows with the stores, since more of them need more deletes.
  * 5. A busy home spends no time on packing indexes, unless the disk is short of room. It does that when it is calm.
  *    A stream with a local limit always packs its index, which is most of what it has on the disk.
+ * 6. All stores together may waste only twice the space that is left for growth. Where that is less than they would
+ *    keep by themselves, a busy home reclaims what frees as much as its checkpoints cost.
+ * 7. Within the margin of a full disk (js/space.h) a home reclaims at any cost, and one round follows the other.
+ *    Its publishers wait for that, PUBLISHERS_WAIT_NS at a time, rather than be refused.
+ * 8. Compaction takes space before it frees some, so the homes together move half of what is left at a time.
  */
 #include "js/lifecycle/reclaim.h"
 
@@ -23,6 +28,7 @@
 #define ROUND_NS (5 * RB_SECOND_NS)
 #define STEP_NS (RB_SECOND_NS / 20)
 #define WAIT_NS (20 * RB_SECOND_NS)
+#define PUBLISHERS_WAIT_NS (2 * RB_SECOND_NS)
 #define WORKING_MAX 16u
 #define ATTEMPTS_MAX 3u
 #define LIST_ITEM_BYTES UINT64_C(48) /* in a checkpoint, as of an id of usual length */
@@ -60,6 +66,27 @@ void rb_js_reclaim_remove(struct rb_js *js, struct rb_js_waste *stream)
 static uint64_t own_slack(const struct rb_js *js)
 {
     return SLACK_BYTES / rb_js_catalog_sharers(&js->homes->catalog);
+}
+
+/* Invariant 7. */
+static bool is_nearly_full(const struct rb_js *js)
+{
+    return rb_js_space_left(js, RB_JS_ORDINARY) < rb_js_space_margin(&js->space);
+}
+
+/* Invariant 6, as in struct rb_msgtidy_need. */
+static uint32_t waste_parts(const struct rb_js *js)
+{
+    const uint64_t left_bytes = rb_js_space_left(js, RB_JS_ORDINARY);
+    return (uint32_t)rb_min(js->shared->resources.store_bytes / 2 / (left_bytes + 1), UINT32_MAX);
+}
+
+/* Invariant 8. On a full disk it comes from the reserve. */
+static uint64_t own_room_to_move(const struct rb_js *js)
+{
+    const uint64_t left_bytes = rb_js_space_left(js, RB_JS_ORDINARY);
+    const uint64_t bytes = left_bytes > 0 ? left_bytes / 2 : rb_js_space_margin(&js->space) / 4;
+    return bytes / rb_js_catalog_sharers(&js->homes->catalog) + 1;
 }
 
 /* Invariant 4. */
@@ -167,17 +194,20 @@ static uint64_t waste_of(const struct rb_js_stream *stream, uint64_t *ret_moved_
     const uint64_t bytes = rb_msgtidy_waste(stream->store, ret_moved_bytes) + list_waste(stream);
     waste->attempts = bytes == waste->waste_bytes ? waste->attempts : 0;
     waste->waste_bytes = bytes;
-    const bool matters = bytes >= WASTE_MIN && bytes > own_slack(js) / js->reclaim->stream_count;
+    const bool matters =
+        bytes >= WASTE_MIN && (bytes > own_slack(js) / js->reclaim->stream_count || js->space.full);
     return matters && waste->attempts < ATTEMPTS_MAX ? bytes : 0;
 }
 
-/* Invariants 2 and 3. */
+/* Invariants 2, 3 and 6. */
 static bool pay(struct rb_js_stream *stream, uint64_t gain_bytes, uint64_t moved_bytes)
 {
-    struct rb_js_reclaim *const reclaim = stream->account->js->reclaim;
+    const struct rb_js *const js = stream->account->js;
+    struct rb_js_reclaim *const reclaim = js->reclaim;
     const uint64_t cost_bytes = SYNCS_BYTES + 2 * rb_msgstore_checkpoint_bytes(stream->store);
     if (reclaim->busy) {
-        return gain_bytes >= BUSY_PARTS * cost_bytes + moved_bytes;
+        return gain_bytes >=
+               (waste_parts(js) > 2 ? cost_bytes : BUSY_PARTS * cost_bytes + moved_bytes);
     }
     if (gain_bytes < cost_bytes && reclaim->debt_bytes >= DEBT_MAX) {
         return false;
@@ -187,22 +217,27 @@ static bool pay(struct rb_js_stream *stream, uint64_t gain_bytes, uint64_t moved
 }
 
 /* True: the stream has begun to work. */
-static bool look_at(struct rb_js_stream *stream)
+static bool look_at(struct rb_js_stream *stream, uint64_t move_bytes_max)
 {
     const struct rb_js *const js = stream->account->js;
     if (!has_files(stream)) {
         return false;
     }
     rb_js_reclaim_choose_form(stream, false);
+    rb_msgtidy_set_need(
+        stream->store,
+        (struct rb_msgtidy_need){ .parts = waste_parts(js), .move_bytes_max = move_bytes_max });
+    stream->life->waste.moved_bytes = 0;
     uint64_t moved_bytes;
     const uint64_t waste_bytes = waste_of(stream, &moved_bytes);
     const bool holds_log = js->reclaim->log_due &&
                            !(js->reclaim->log_due_early && has_lagging_follower(stream)) &&
                            rb_js_checkpoint_trim(stream);
     const uint64_t log_bytes = holds_log ? js->reclaim->log_gain_bytes : 0;
-    if (waste_bytes > 0 && pay(stream, waste_bytes + log_bytes, moved_bytes)) {
+    if (waste_bytes > 0 &&
+        (is_nearly_full(js) || pay(stream, waste_bytes + log_bytes, moved_bytes))) {
         stream->life->waste.attempts++;
-        rb_msgtidy_begin(stream->store);
+        stream->life->waste.moved_bytes = rb_msgtidy_begin(stream->store);
     } else if (!rb_msgtidy_must_unpack(stream->store) &&
                (!holds_log || !pay(stream, log_bytes, 0))) {
         return false;
@@ -237,6 +272,33 @@ static void move_to(struct rb_list *list, struct rb_js_waste *waste)
     rb_list_append(list, &waste->link);
 }
 
+/* Invariant 7. The homes share the disk, so each holds its publishers while any of them works. */
+static void hold_publishers(struct rb_js *js, bool works)
+{
+    struct rb_js_reclaim *const reclaim = js->reclaim;
+    _Atomic uint32_t *const count = &js->shared->resources.reclaiming_count;
+    if (works != reclaim->counted) {
+        reclaim->counted = works;
+        *count += works ? 1 : UINT32_MAX;
+    }
+    works = *count > 0 && is_nearly_full(js);
+    if (!js->space.reclaims || !rb_js_space_runs_out(js)) {
+        reclaim->holding_ns = js->now_ns;
+    }
+    js->space.reclaims = works && js->now_ns < reclaim->holding_ns + PUBLISHERS_WAIT_NS;
+}
+
+void rb_js_reclaim_notice(struct rb_js *js)
+{
+    struct rb_js_reclaim *const reclaim = js->reclaim;
+    if (reclaim->stream_count > 0 && js->ready_to_serve && !js->closing && is_nearly_full(js)) {
+        reclaim->look_again = true;
+        if (!rb_timer_armed(&reclaim->timer)) {
+            rb_wheel_arm(&js->wheel, &reclaim->timer, js->now_ns);
+        }
+    }
+}
+
 void rb_js_reclaim_step(struct rb_js *js)
 {
     struct rb_js_reclaim *const reclaim = js->reclaim;
@@ -244,30 +306,44 @@ void rb_js_reclaim_step(struct rb_js *js)
     rb_msgstore_home_stats(js->store_home, &stores);
     size_log(js, stores.disk_bytes);
     if (js->closing || reclaim->stream_count == 0) {
+        hold_publishers(js, false);
+        js->space.reclaims = false;
         return;
     }
-    if (rb_list_empty(&reclaim->unseen) && js->now_ns >= reclaim->begun_ns + ROUND_NS) {
-        begin_round(js, stores.disk_bytes);
-    }
     uint32_t count = 0;
+    uint64_t moved_bytes = 0;
     RB_LIST_EACH_SAFE (struct rb_js_waste, waste, &reclaim->working, link) {
         if (work_on(stream_of(waste))) {
             count++;
+            moved_bytes += waste->moved_bytes;
         } else {
             move_to(&reclaim->seen, waste);
             rb_js_space_ask(js); /* its compaction may have taken the last space for publishes */
         }
     }
+    if (rb_list_empty(&reclaim->unseen) && js->now_ns >= reclaim->begun_ns + ROUND_NS) {
+        begin_round(js, stores.disk_bytes);
+    } else if (rb_list_empty(&reclaim->unseen) && reclaim->look_again) {
+        reclaim->look_again = reclaim->log_due = false;
+        rb_list_splice(&reclaim->unseen, &reclaim->seen);
+    }
+    const uint64_t room_bytes = own_room_to_move(js);
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
-    while (count < WORKING_MAX && !rb_list_empty(&reclaim->unseen) &&
+    while (count < WORKING_MAX && moved_bytes < room_bytes && !rb_list_empty(&reclaim->unseen) &&
            rb_msgstore_home_affords_checkpoint(js->store_home) && rb_pass_goes_on(&pass)) {
         struct rb_js_waste *const waste =
             RB_CONTAINER(reclaim->unseen.next, struct rb_js_waste, link);
-        const bool works = look_at(stream_of(waste)) && work_on(stream_of(waste));
+        const bool works =
+            look_at(stream_of(waste), room_bytes - moved_bytes) && work_on(stream_of(waste));
         move_to(works ? &reclaim->working : &reclaim->seen, waste);
         count += works;
+        moved_bytes += works ? waste->moved_bytes : 0;
     }
-    if (count > 0 || !rb_list_empty(&reclaim->unseen)) {
+    hold_publishers(js, count > 0 && is_nearly_full(js));
+    if (js->space.reclaims) {
+        rb_js_space_ask(js);
+    }
+    if (count > 0 || js->space.reclaims || !rb_list_empty(&reclaim->unseen)) {
         rb_wheel_arm(&js->wheel, &reclaim->timer, js->now_ns + STEP_NS);
     }
 }

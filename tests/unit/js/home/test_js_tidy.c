@@ -126,6 +126,106 @@ TEST(overwrites_free_the_disk)
     expect_freed(rig, 64, true, 4);
 }
 
+static void limit_disk(struct js_rig *rig, uint64_t bytes)
+{
+    rb_sim_disk_set(rig->disk, &(struct rb_sim_disk_options){ .delay_min_ns = 10000,
+                                                              .delay_max_ns = 100000,
+                                                              .capacity_bytes = bytes });
+    js_rig_advance(rig, 2 * SECOND_NS);
+}
+
+/* False: the stream has refused it. */
+static bool put(struct js_rig *rig, const char *name, uint32_t key)
+{
+    static char body[BODY_BYTES];
+    char subject[32];
+    memset(body, 'v', sizeof(body) - 1);
+    snprintf(subject, sizeof(subject), "%s.%u", name, key);
+    const bool stored = strstr(js_rig_request(rig, subject, NULL, body), "error") == NULL;
+    js_rig_forget(rig);
+    return stored;
+}
+
+static bool put_soon(struct js_rig *rig, const char *name, uint32_t key)
+{
+    if (put(rig, name, key)) {
+        return true;
+    }
+    js_rig_advance(rig, 3 * SECOND_NS);
+    return put(rig, name, key);
+}
+
+/* No segment gets a third empty before the disk is full. */
+TEST(overwrites_go_on_in_buckets_that_take_most_of_the_disk)
+{
+    struct js_rig *const rig = *state;
+    const uint32_t keys = 500;
+    make(rig, "S", ",\"max_msgs_per_subject\":1");
+    make(rig, "T", ",\"max_msgs_per_subject\":1");
+    limit_disk(rig, UINT64_C(48) << 20);
+    for (uint32_t i = 0; i < 2 * keys; i++) {
+        assert_true(put_soon(rig, i % 2 == 0 ? "S" : "T", i / 2));
+    }
+    for (uint32_t i = 0; i < 2 * keys; i++) {
+        assert_true(put_soon(rig, i % 2 == 0 ? "S" : "T", i / 2 * 137 % keys));
+    }
+    assert_int_equal(state_of(rig).messages, keys);
+}
+
+static void purge_a_twentieth_of_a_full_disk(struct js_rig *rig, bool restarts)
+{
+    uint32_t count = 0;
+    make(rig, "S", "");
+    limit_disk(rig, UINT64_C(32) << 20);
+    while (put_soon(rig, "S", count % 20)) {
+        assert_true(++count < 2000);
+    }
+    js_rig_expect(rig, "$JS.API.STREAM.PURGE.S", NULL, "{\"filter\":\"S.7\"}", "\"success\":true");
+    if (restarts) {
+        js_rig_cut(rig, true);
+        js_rig_open(rig);
+    }
+    js_rig_advance(rig, 10 * SECOND_NS);
+    for (uint32_t i = 0; i < count / 50; i++) {
+        assert_true(put_soon(rig, "S", 0));
+    }
+}
+
+TEST(a_scattered_purge_frees_a_full_disk)
+{
+    purge_a_twentieth_of_a_full_disk(*state, false);
+}
+
+TEST(a_start_on_a_full_disk_frees_what_was_purged)
+{
+    purge_a_twentieth_of_a_full_disk(*state, true);
+}
+
+/* Else a full disk would be written for ever. */
+TEST(a_full_disk_without_removed_messages_comes_to_rest)
+{
+    struct js_rig *const rig = *state;
+    make(rig, "S", "");
+    limit_disk(rig, UINT64_C(16) << 20);
+    for (uint32_t count = 0; put_soon(rig, "S", 0); count++) {
+        assert_true(count < 1000);
+    }
+    js_rig_advance(rig, 20 * SECOND_NS);
+    const uint64_t before = checkpoints(rig);
+    js_rig_advance(rig, 20 * SECOND_NS);
+    assert_int_equal(checkpoints(rig), before);
+}
+
+/* Half of the reserve is less than a segment there. */
+TEST(a_large_disk_keeps_room_for_two_segments)
+{
+    struct js_rig *const rig = *state;
+    make(rig, "S", "");
+    limit_disk(rig, UINT64_C(100) << 30);
+    assert_true(rig->js->space.free_bytes - rb_js_space_left(rig->js, RB_JS_URGENT) >= UINT64_C(64)
+                                                                                           << 20);
+}
+
 static void acknowledge_all(struct js_rig *rig, const char *retention)
 {
     make(rig, "S", retention);
