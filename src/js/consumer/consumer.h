@@ -26,16 +26,18 @@ void rb_js_consumer_imported(struct rb_js_consumer *consumer);
 void rb_js_consumer_opened(struct rb_js_consumer *consumer);
 /** False on a follower, and until a new leader has opened it. */
 bool rb_js_consumer_is_open(const struct rb_js_consumer *consumer);
-/** Call when the stream loses the lead: pulls get 409 Leadership Change, and what the log lacks is forgotten. */
+/** Call when the stream loses the lead: pulls end, and what the log lacks is forgotten. */
 void rb_js_consumer_shut(struct rb_js_consumer *consumer);
 
 /* A planned change of leader (leader/succession.h) */
 /** As rb_js_pulls_give(); this replica then knows those pulls as a follower does. */
 void rb_js_consumer_give_pulls(struct rb_js_consumer *consumer, struct rb_out *out);
-/** Call when the heir will not serve the given and diverted pulls: they get 409 Leadership Change. */
+/** Call when the heir will not serve the given and diverted pulls, which then end. */
 void rb_js_consumers_end_given(struct rb_js_stream *stream);
 /** An open consumer takes a pull that was diverted to this replica. */
 void rb_js_consumer_take_diverted(struct rb_js_consumer *consumer, const struct rb_msg *msg);
+/** Any other consumer ends it, so that its client asks again. */
+void rb_js_consumer_refuse_diverted(struct rb_js_consumer *consumer, const struct rb_msg *msg);
 
 /* Requests of the API */
 /**

@@ -2,7 +2,7 @@
  *
  * Only the leader serves pull requests, and no log has them. When it dies or hangs, their clients
  * would wait until their own timeouts. So followers listen, too, and keep the reply subjects. The
- * next leader ends those pulls with 409 Leadership Change, and their clients ask again.
+ * next leader ends those pulls (delivery/pull.c), and their clients ask again.
  *
  * 1. A follower does not know which pulls were served. It keeps the newest max_waiting of those that
  *    have not expired and whose clients still listen; a status for one that was served does no harm.
@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/delivery/leader.h"
 #include "js/stream/growth.h"
@@ -21,11 +22,14 @@
 #define UNDERWAY_NS UINT64_C(100000000)
 /* Of the newest pulls; an older one with the same inbox is kept beside it. */
 #define COMPARED_MAX 512u
+#define REST_MAX ((uint64_t)INT32_MAX / 2) /* libraries read a rest as a 32-bit number */
 
 struct overheard {
     struct rb_list link; /* in consumer->life->overheard, oldest first */
     uint64_t heard_ns, expires_ns;
     size_t reply_len;
+    uint64_t batch, bytes;         /* of all pulls with this reply subject */
+    uint64_t batch_max, bytes_max; /* of one of them */
     bool diverted;
     uint8_t reply[];
 };
@@ -49,16 +53,34 @@ static bool may_be_open(const struct rb_js_consumer *consumer, const struct over
            rb_account_wanted(account->account, rb_slice_of(one->reply, one->reply_len));
 }
 
-/* Keeps the reply subject of a pull that the leader may hold for `wait_ns`. */
-static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice reply, uint64_t wait_ns,
-                           bool diverted)
+/* A client that is told too small a rest waits for the difference. Libraries fill a buffer with
+ * their first pull and top it up with the later ones, so the sum has a bound. */
+static void add_rest(struct overheard *one, struct rb_js_pull_rest rest)
 {
+    one->batch_max = rb_max(one->batch_max, rb_min(rest.batch, REST_MAX));
+    one->bytes_max = rb_max(one->bytes_max, rb_min(rest.bytes, REST_MAX));
+    one->batch = rb_min(one->batch + rest.batch, 2 * one->batch_max);
+    one->bytes = rb_min(one->bytes + rest.bytes, 2 * one->bytes_max);
+}
+
+static void turn_away(struct rb_js_consumer *consumer, const struct overheard *one)
+{
+    rb_js_pull_turn_away(consumer, rb_slice_of(one->reply, one->reply_len),
+                         (struct rb_js_pull_rest){ .batch = one->batch, .bytes = one->bytes });
+}
+
+/* `msg` is NULL for a pull that this replica had as the leader. */
+static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice reply,
+                           struct rb_js_pull_rest rest, const struct rb_msg *msg)
+{
+    struct overheard before = { 0 };
     struct rb_js_consumer_life *life = consumer->life;
     struct rb_js *js = rb_js_consumer_js(consumer);
     uint32_t compared = 0;
     for (struct rb_list *at = life->overheard.prev;
          at != &life->overheard && compared++ < COMPARED_MAX; at = at->prev) {
         if (rb_slice_equal(rb_slice_of(of_link(at)->reply, of_link(at)->reply_len), reply)) {
+            before = js->now_ns < of_link(at)->expires_ns ? *of_link(at) : before;
             forget(consumer, of_link(at));
             break;
         }
@@ -75,9 +97,11 @@ static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice repl
     if (one == NULL) {
         return;
     }
+    *one = before;
+    add_rest(one, rest);
     one->heard_ns = js->now_ns;
-    one->expires_ns = wait_ns > UINT64_MAX - js->now_ns ? UINT64_MAX : js->now_ns + wait_ns;
-    one->diverted = diverted;
+    one->expires_ns = js->now_ns + rb_min(rest.wait_ns, UINT64_MAX - js->now_ns);
+    one->diverted = msg != NULL && (msg->flags & RB_MSG_REFUSED) != 0;
     one->reply_len = reply.len;
     memcpy(one->reply, reply.ptr, reply.len);
     rb_list_append(&life->overheard, &one->link);
@@ -94,8 +118,7 @@ void rb_js_consumer_end_overheard(struct rb_js_consumer *consumer, bool tell)
             stream->inherited_ns != 0 && (one->diverted || one->heard_ns <= stream->inherited_ns);
         if (tell && !inherited && one->heard_ns + UNDERWAY_NS >= given_ns &&
             may_be_open(consumer, one)) {
-            rb_js_send_status(stream->account, rb_slice_of(one->reply, one->reply_len), RB_S(""),
-                              RB_S("409 Leadership Change"), RB_S(""));
+            turn_away(consumer, one);
         }
         forget(consumer, one);
     }
@@ -104,7 +127,6 @@ void rb_js_consumer_end_overheard(struct rb_js_consumer *consumer, bool tell)
 static bool on_next(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_consumer *consumer = ctx;
-    uint64_t wait_ns;
     const bool diverted = (msg->flags & RB_MSG_REFUSED) != 0;
     if (diverted && consumer->opened && consumer->stream->inherited_ns != 0) {
         return true; /* the heir has its own copy */
@@ -112,15 +134,19 @@ static bool on_next(struct rb_account *account, void *ctx, const struct rb_msg *
     if (msg->reply.len > 0 && consumer->opened && !diverted) {
         rb_js_stream_works(consumer->stream, 0, msg->from);
         rb_js_pull_on_message(consumer, msg);
-    } else if (msg->reply.len > 0 && (wait_ns = rb_js_pull_wait_ns(rb_msg_body(msg))) != 0) {
-        keep_overheard(consumer, msg->reply, wait_ns, diverted);
+    } else if (msg->reply.len > 0) {
+        const struct rb_js_pull_rest rest = rb_js_pull_rest_of(rb_msg_body(msg));
+        if (rest.wait_ns != 0) {
+            keep_overheard(consumer, msg->reply, rest, msg);
+        }
     }
     return true;
 }
 
-static void keep_given(struct rb_js_consumer *consumer, struct rb_slice reply, uint64_t wait_ns)
+static void keep_given(struct rb_js_consumer *consumer, struct rb_slice reply,
+                       struct rb_js_pull_rest rest)
 {
-    keep_overheard(consumer, reply, wait_ns, false);
+    keep_overheard(consumer, reply, rest, NULL);
 }
 
 void rb_js_consumer_give_pulls(struct rb_js_consumer *consumer, struct rb_out *out)
@@ -138,6 +164,11 @@ void rb_js_consumers_end_given(struct rb_js_stream *stream)
 void rb_js_consumer_take_diverted(struct rb_js_consumer *consumer, const struct rb_msg *msg)
 {
     rb_js_pull_on_message(consumer, msg);
+}
+
+void rb_js_consumer_refuse_diverted(struct rb_js_consumer *consumer, const struct rb_msg *msg)
+{
+    rb_js_pull_turn_away(consumer, msg->reply, rb_js_pull_rest_of(rb_msg_body(msg)));
 }
 
 enum rb_err rb_js_listen_for_pulls(struct rb_js_account *account, struct rb_slice domain,

@@ -94,9 +94,14 @@ void rb_js_consumer_info(struct rb_js_consumer *consumer, struct rb_js_consumer_
 struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, size_t cap);
 struct rb_js_consumer_health rb_js_consumer_health(const struct rb_js_consumer *consumer);
 
+/** What a pull may still get. */
+struct rb_js_pull_rest {
+    uint64_t wait_ns, batch, bytes;
+};
+
 /** Writes the consumer's pin and waiting pulls for the next leader. Each pull ends in silence, after `given`. */
 void rb_js_pulls_give(struct rb_js_consumer *consumer, struct rb_out *out,
                       void (*given)(struct rb_js_consumer *consumer, struct rb_slice reply,
-                                    uint64_t wait_ns));
+                                    struct rb_js_pull_rest rest));
 /** An open consumer takes those bytes, which are input, and were written at `given_ns`. */
 void rb_js_pulls_take(struct rb_js_consumer *consumer, struct rb_slice bytes, uint64_t given_ns);

@@ -181,6 +181,8 @@ void rb_js_outbox_status(struct rb_js_consumer *consumer, struct rb_slice to, st
 bool rb_js_outbox_send(struct rb_js_consumer *consumer, uint32_t max);
 /** Sends what is committed and drops the rest; pull requests that lose their end get `line`. */
 void rb_js_outbox_end(struct rb_js_consumer *consumer, struct rb_slice line);
+/** Likewise, but it sends the statuses, and gives each dropped message back to its pull as a rest. */
+void rb_js_outbox_refund(struct rb_js_consumer *consumer);
 
 /* ack.c */
 /** Confirms an ack, or (not `stored`) tells its client to repeat it. `reply` may be empty. */

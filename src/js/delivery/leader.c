@@ -164,7 +164,7 @@ void rb_js_consumer_leader_shut(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_leader *leader = consumer->leader;
     rb_assert(!leader->running);
-    rb_js_pulls_end(consumer, RB_S("409 Leadership Change"));
+    rb_js_pulls_turn_away(consumer);
     if (leader->batch != NULL) {
         rb_js_acks_answer(leader->batch, false);
     }

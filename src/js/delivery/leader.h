@@ -112,8 +112,15 @@ void rb_js_consumer_arm(struct rb_js_consumer *consumer, uint64_t due_ns);
 
 /* Clients */
 void rb_js_pulls_end(struct rb_js_consumer *consumer, struct rb_slice line);
-/** How long a leader may hold a pull with this body; 0: it cannot be read. */
-uint64_t rb_js_pull_wait_ns(struct rb_slice text);
+/** Of a new pull with this body; all zero: it cannot be read. */
+struct rb_js_pull_rest rb_js_pull_rest_of(struct rb_slice text);
+/** True for a pull consumer that has one replica in its client's view, and so no leader that could change. */
+bool rb_js_consumer_hides_leader(const struct rb_js_consumer *consumer);
+/** Ends a pull that a change of leader has left unserved, so that its client asks again. */
+void rb_js_pull_turn_away(struct rb_js_consumer *consumer, struct rb_slice reply,
+                          struct rb_js_pull_rest rest);
+/** Does so for the leader's own pulls. */
+void rb_js_pulls_turn_away(struct rb_js_consumer *consumer);
 /** Handles a message to MSG.NEXT that has a reply subject. */
 void rb_js_pull_on_message(struct rb_js_consumer *consumer, const struct rb_msg *msg);
 bool rb_js_group_name_valid(struct rb_slice name);

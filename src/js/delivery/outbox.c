@@ -205,3 +205,24 @@ void rb_js_outbox_end(struct rb_js_consumer *consumer, struct rb_slice line)
     }
     leader->running = running;
 }
+
+void rb_js_outbox_refund(struct rb_js_consumer *consumer)
+{
+    struct rb_js_consumer_leader *const leader = consumer->leader;
+    const bool running = leader->running;
+    rb_js_outbox_flush(consumer, consumer->applied.delivered.consumer_seq);
+    leader->running = true;
+    while (leader->outbox.count > 0) {
+        const struct outbox_item *const item = first_item(&leader->outbox);
+        if (item->consumer_seq == 0) { /* a status */
+            send_first(consumer);
+            continue;
+        }
+        const struct rb_js_pull_rest rest = {
+            .batch = 1, .bytes = (uint64_t)item->subject_len + item->reply_len + item->payload_len
+        };
+        rb_js_pull_turn_away(consumer, rb_slice_of(item + 1, item->to_len), rest);
+        drop_first(consumer);
+    }
+    leader->running = running;
+}

@@ -6,6 +6,9 @@
  * 2. Pulls of clients that no longer listen are detected when a message for them is not
  *    received, when the queue is full, and when the count of pulls is needed. They end silently,
  *    or with 408 Interest Expired if they came through an import.
+ * 3. A change of leader ends pulls with 409 Leadership Change, which libraries report as an error.
+ *    Ordered consumers and others with one replica never get that from nats-server. Their pulls end
+ *    as if they had expired: libraries subtract the rest from what they await, and ask again.
  */
 #include <stdarg.h>
 #include <stdio.h>
@@ -22,6 +25,8 @@
 #include "proto/header.h"
 
 #define STATUS_LINE_MAX 600
+#define REST_FIELDS_MAX 96
+#define LEADER_CHANGED RB_S("409 Leadership Change")
 #define NO_WAIT_NS (5 * RB_SECOND_NS)
 
 struct pull_body {
@@ -68,20 +73,23 @@ static void free_pull(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
     rb_free(consumer->stream->budget, pull, pull->alloc_bytes);
 }
 
+static struct rb_slice write_rest(char fields[REST_FIELDS_MAX], uint64_t batch, uint64_t bytes)
+{
+    (void)snprintf(fields, REST_FIELDS_MAX,
+                   "Nats-Pending-Messages: %llu\r\nNats-Pending-Bytes: %llu\r\n",
+                   (unsigned long long)batch, (unsigned long long)bytes);
+    return rb_slice_text(fields);
+}
+
 void rb_js_pull_end(struct rb_js_consumer *consumer, struct rb_js_pull *pull, struct rb_slice line,
                     bool with_rest)
 {
-    char fields[96];
-    int len = 0;
-    if (with_rest) {
-        len = snprintf(fields, sizeof(fields),
-                       "Nats-Pending-Messages: %llu\r\nNats-Pending-Bytes: %llu\r\n",
-                       (unsigned long long)(pull->unsaid ? 0 : pull->batch),
-                       (unsigned long long)(pull->sized ? pull->bytes : 0));
-    }
+    char fields[REST_FIELDS_MAX];
     if (line.len > 0) {
-        rb_js_outbox_status(consumer, rb_js_pull_reply(pull), RB_S(""), line,
-                            rb_slice_of(fields, (size_t)len), true);
+        const struct rb_slice rest = with_rest ? write_rest(fields, pull->unsaid ? 0 : pull->batch,
+                                                            pull->sized ? pull->bytes : 0)
+                                               : RB_S("");
+        rb_js_outbox_status(consumer, rb_js_pull_reply(pull), RB_S(""), line, rest, true);
     }
     free_pull(consumer, pull);
 }
@@ -96,14 +104,50 @@ static bool end_unheard(struct rb_js_consumer *consumer, struct rb_js_pull *pull
     return true;
 }
 
-void rb_js_pulls_end(struct rb_js_consumer *consumer, struct rb_slice line)
+static void end_queued(struct rb_js_consumer *consumer, struct rb_slice line, bool with_rest)
 {
-    bool rest = rb_slice_equal(line, RB_S("409 Server Shutdown"));
-    rb_js_outbox_end(consumer, line);
     while (!rb_list_empty(&consumer->leader->pulls)) {
         rb_js_pull_end(consumer,
                        RB_CONTAINER(consumer->leader->pulls.next, struct rb_js_pull, link), line,
-                       rest);
+                       with_rest);
+    }
+}
+
+void rb_js_pulls_end(struct rb_js_consumer *consumer, struct rb_slice line)
+{
+    rb_js_outbox_end(consumer, line);
+    end_queued(consumer, line, rb_slice_equal(line, RB_S("409 Server Shutdown")));
+}
+
+/* Invariant 3. */
+bool rb_js_consumer_hides_leader(const struct rb_js_consumer *consumer)
+{
+    const struct rb_js_consumer_config *const config = consumer->config;
+    return !rb_js_consumer_is_push(consumer) &&
+           consumer->stream->config->retention == RB_JS_LIMITS &&
+           (config->num_replicas == 1 ||
+            (config->num_replicas == 0 && config->durable_name.len == 0));
+}
+
+void rb_js_pull_turn_away(struct rb_js_consumer *consumer, struct rb_slice reply,
+                          struct rb_js_pull_rest rest)
+{
+    char fields[REST_FIELDS_MAX];
+    if (rb_js_consumer_hides_leader(consumer)) {
+        rb_js_send_status(consumer->stream->account, reply, RB_S(""), RB_S("408 Request Timeout"),
+                          write_rest(fields, rest.batch, rest.bytes));
+    } else {
+        rb_js_pull_refuse(consumer, reply, LEADER_CHANGED);
+    }
+}
+
+void rb_js_pulls_turn_away(struct rb_js_consumer *consumer)
+{
+    if (rb_js_consumer_hides_leader(consumer)) {
+        rb_js_outbox_refund(consumer);
+        end_queued(consumer, RB_S("408 Request Timeout"), true);
+    } else {
+        rb_js_pulls_end(consumer, LEADER_CHANGED);
     }
 }
 
@@ -124,20 +168,23 @@ void rb_js_pulls_prune(struct rb_js_consumer *consumer)
 
 /* Receiving */
 
+static bool parse_body(struct rb_arena *arena, struct rb_slice text, struct pull_body *ret_body,
+                       char error[RB_DOC_ERROR_MAX])
+{
+    uint64_t batch;
+    *ret_body = (struct pull_body){ .batch = 1, .plain = text.len == 0 || text.ptr[0] != '{' };
+    if (ret_body->plain && rb_slice_decimal(text, 9, &batch)) {
+        ret_body->batch = (int64_t)batch;
+    }
+    return ret_body->plain || rb_doc_read(arena, &body_type, text, false, ret_body, error);
+}
+
 static bool read_body(struct rb_js_consumer *consumer, struct rb_arena *arena,
                       struct rb_slice reply, struct rb_slice text, struct pull_body *ret_body)
 {
     char error[RB_DOC_ERROR_MAX];
-    uint64_t batch;
-    *ret_body = (struct pull_body){ .batch = 1, .plain = text.len == 0 || text.ptr[0] != '{' };
-    if (!ret_body->plain) {
-        if (!rb_doc_read(arena, &body_type, text, false, ret_body, error)) {
-            return refuse_format(consumer, reply, "400 Bad Request - %s", error);
-        }
-    } else if (rb_slice_decimal(text, 9, &batch)) {
-        ret_body->batch = (int64_t)batch;
-    }
-    return true;
+    return parse_body(arena, text, ret_body, error) ||
+           refuse_format(consumer, reply, "400 Bad Request - %s", error);
 }
 
 static bool check_pull_limits(struct rb_js_consumer *consumer, struct rb_slice reply,
@@ -279,7 +326,7 @@ static void on_deferred(struct rb_js_account *account, struct rb_js_stream *stre
     if (consumer == NULL || consumer->leader->doomed) {
         rb_js_send_status(account, msg->reply, RB_S(""), RB_S("409 Consumer Deleted"), RB_S(""));
     } else if (!consumer->opened || !rb_js_stream_leads(stream)) {
-        rb_js_send_status(account, msg->reply, RB_S(""), RB_S("409 Leadership Change"), RB_S(""));
+        rb_js_pull_turn_away(consumer, msg->reply, rb_js_pull_rest_of(msg->payload));
     } else {
         rb_js_pull_on_request(consumer, NULL, msg->reply, msg->payload, true);
     }
@@ -324,25 +371,31 @@ static bool level_too_high(const struct rb_msg *msg)
 }
 
 /* A pull that does not wait is answered at once, but not by a leader that has just gone. */
-uint64_t rb_js_pull_wait_ns(struct rb_slice text)
+struct rb_js_pull_rest rb_js_pull_rest_of(struct rb_slice text)
 {
     struct rb_arena *arena;
-    struct pull_body body = { 0 };
+    struct pull_body body;
     char error[RB_DOC_ERROR_MAX];
     if (rb_arena_create(512, &arena) != RB_OK) {
-        return 0;
+        return (struct rb_js_pull_rest){ 0 };
     }
-    const bool valid = text.len == 0 || text.ptr[0] != '{' ||
-                       rb_doc_read(arena, &body_type, text, false, &body, error);
-    const uint64_t default_ns = body.no_wait ? NO_WAIT_NS : UINT64_MAX;
+    const bool valid = parse_body(arena, text, &body, error);
     rb_arena_destroy(arena);
-    return !valid ? 0 : body.expires > 0 ? (uint64_t)body.expires : default_ns;
+    if (!valid) {
+        return (struct rb_js_pull_rest){ 0 };
+    }
+    const uint64_t default_ns = body.no_wait ? NO_WAIT_NS : UINT64_MAX;
+    return (struct rb_js_pull_rest){
+        .wait_ns = body.expires > 0 ? (uint64_t)body.expires : default_ns,
+        .batch = body.batch > 0 ? (uint64_t)body.batch : 1,
+        .bytes = body.max_bytes > 0 ? (uint64_t)body.max_bytes : 0,
+    };
 }
 
 void rb_js_pull_on_message(struct rb_js_consumer *consumer, const struct rb_msg *msg)
 {
     if (!rb_js_stream_leads(consumer->stream)) { /* it will be shut */
-        rb_js_pull_refuse(consumer, msg->reply, RB_S("409 Leadership Change"));
+        rb_js_pull_turn_away(consumer, msg->reply, rb_js_pull_rest_of(rb_msg_body(msg)));
     } else if (rb_js_consumer_is_push(consumer)) {
         rb_js_pull_refuse(consumer, msg->reply, RB_S("409 Consumer is push based"));
     } else if (level_too_high(msg)) {
@@ -490,7 +543,7 @@ static uint64_t time_left(uint64_t due_ns, uint64_t since_ns)
 
 void rb_js_pulls_give(struct rb_js_consumer *consumer, struct rb_out *out,
                       void (*given)(struct rb_js_consumer *consumer, struct rb_slice reply,
-                                    uint64_t wait_ns))
+                                    struct rb_js_pull_rest rest))
 {
     const uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns;
     rb_js_put_text(out, rb_js_consumer_pinned(consumer));
@@ -512,7 +565,10 @@ void rb_js_pulls_give(struct rb_js_consumer *consumer, struct rb_out *out,
         rb_js_put_number(out, pull->no_wait);
         rb_js_put_number(out, pull->served);
         rb_js_put_number(out, time_left(pull->next_beat_ns, now_ns));
-        given(consumer, rb_js_pull_reply(pull), rb_or_default(left_ns, UINT64_MAX));
+        given(consumer, rb_js_pull_reply(pull),
+              (struct rb_js_pull_rest){ .wait_ns = rb_or_default(left_ns, UINT64_MAX),
+                                        .batch = pull->batch,
+                                        .bytes = pull->bytes });
         free_pull(consumer, pull);
     }
 }

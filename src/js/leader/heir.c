@@ -66,6 +66,8 @@ static void dispatch_pull(struct rb_js_stream *stream, const struct rb_msg *msg,
                           rb_slice_text(fields));
     } else if (leads && rb_js_consumer_is_open(consumer)) {
         rb_js_consumer_take_diverted(consumer, msg);
+    } else if (consumer != NULL) {
+        rb_js_consumer_refuse_diverted(consumer, msg);
     } else {
         rb_js_send_status(stream->account, msg->reply, RB_S(""), RB_S("409 Leadership Change"),
                           RB_S(""));
