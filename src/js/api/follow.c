@@ -70,6 +70,7 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
     const bool is_lost =
         follower->alone_since_ns != 0 && now_ns >= follower->alone_since_ns + LOST_NS;
     rb_js_stream_overhear(stream, !is_lost);
+    rb_js_stream_end_missed(stream, &status);
     rb_js_direct_follow(stream);
     bool reads =
         has_all(follower, stream, &status) && stream->config->allow_direct && !status.damaged;

@@ -28,6 +28,9 @@ void rb_js_consumer_opened(struct rb_js_consumer *consumer);
 bool rb_js_consumer_is_open(const struct rb_js_consumer *consumer);
 /** Call when the stream loses the lead: pulls end, and what the log lacks is forgotten. */
 void rb_js_consumer_shut(struct rb_js_consumer *consumer);
+/** True once the clients of a new leader have had the time to pull again. From then on, a consumer that is shut ends the pulls that the leader may have missed. */
+bool rb_js_follower_has_settled(const struct rb_js_stream *stream,
+                                const struct rb_js_group_status *status);
 
 /* A planned change of leader (leader/succession.h) */
 /** As rb_js_pulls_give(); this replica then knows those pulls as a follower does. */

@@ -9,7 +9,10 @@
  * 2. A leader that gives its lead away ends the pulls that it has. Only those that may have been on
  *    their way to it are left for the next one. An heir serves those that it has inherited.
  * 3. Followers of a group that stays without a leader stop listening, so clients hear that nobody
- *    responds.
+ *    responds. They keep the reply subjects, since libraries then wait for a missed heartbeat.
+ * 4. The next leader may have been down, cut off or deaf when a pull came. So a follower ends the pulls
+ *    from before an election, too, and those that it has heard without a leader. It waits SETTLE_NS:
+ *    a client that the leader has told has replaced its pull by then.
  */
 #include <stdio.h>
 #include <string.h>
@@ -20,6 +23,9 @@
 #include "js/stream/growth.h"
 
 #define UNDERWAY_NS UINT64_C(100000000)
+#define SETTLE_NS UINT64_C(400000000)
+#define FINDING_NS                                                                                 \
+    UINT64_C(1000000000) /* in which a server that has started finds a leader that is there */
 /* Of the newest pulls; an older one with the same inbox is kept beside it. */
 #define COMPARED_MAX 512u
 #define REST_MAX ((uint64_t)INT32_MAX / 2) /* libraries read a rest as a 32-bit number */
@@ -30,7 +36,10 @@ struct overheard {
     size_t reply_len;
     uint64_t batch, bytes;         /* of all pulls with this reply subject */
     uint64_t batch_max, bytes_max; /* of one of them */
+    uint64_t
+        missed_ns; /* a leader that is found from this time on may lack it; UINT64_MAX: only after an election */
     bool diverted;
+    bool stranded; /* invariant 3 */
     uint8_t reply[];
 };
 
@@ -69,6 +78,17 @@ static void turn_away(struct rb_js_consumer *consumer, const struct overheard *o
                          (struct rb_js_pull_rest){ .batch = one->batch, .bytes = one->bytes });
 }
 
+/* The server that a pull enters sends it to all replicas that it can reach. If that is another
+ * server, a leader that this one has merely not heard of yet has the pull. */
+static uint64_t missed_from(const struct rb_js_stream *stream, const struct rb_msg *msg)
+{
+    const struct rb_js_group_status status = rb_js_group_status(&stream->group);
+    if (msg == NULL || status.leader.node != 0 || status.transfers) {
+        return UINT64_MAX;
+    }
+    return stream->account->js->now_ns + (msg->origin.kind == RB_ORIGIN_ROUTE ? FINDING_NS : 0);
+}
+
 /* `msg` is NULL for a pull that this replica had as the leader. */
 static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice reply,
                            struct rb_js_pull_rest rest, const struct rb_msg *msg)
@@ -102,6 +122,8 @@ static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice repl
     one->heard_ns = js->now_ns;
     one->expires_ns = js->now_ns + rb_min(rest.wait_ns, UINT64_MAX - js->now_ns);
     one->diverted = msg != NULL && (msg->flags & RB_MSG_REFUSED) != 0;
+    one->missed_ns = one->diverted ? UINT64_MAX : missed_from(consumer->stream, msg);
+    one->stranded = false;
     one->reply_len = reply.len;
     memcpy(one->reply, reply.ptr, reply.len);
     rb_list_append(&life->overheard, &one->link);
@@ -240,14 +262,61 @@ void rb_js_consumer_unlisten(struct rb_js_consumer *consumer)
     }
 }
 
+bool rb_js_follower_has_settled(const struct rb_js_stream *stream,
+                                const struct rb_js_group_status *status)
+{
+    return status->leader.node != 0 && status->leader.node != status->self.node &&
+           stream->account->js->now_ns >= status->found_ns + SETTLE_NS;
+}
+
+/* Invariant 4. */
+static void end_missed(struct rb_js_consumer *consumer)
+{
+    const struct rb_js_group_status status = rb_js_group_status(&consumer->stream->group);
+    if (!rb_js_follower_has_settled(consumer->stream, &status)) {
+        return;
+    }
+    RB_LIST_EACH_SAFE (struct overheard, one, &consumer->life->overheard, link) {
+        if (one->heard_ns <= status.elected_ns || one->missed_ns <= status.found_ns) {
+            if (may_be_open(consumer, one)) {
+                turn_away(consumer, one);
+            }
+            forget(consumer, one);
+        }
+    }
+}
+
+/* Invariant 3. A client that would see no change of leader on nats-server is left waiting. */
+static void strand(struct rb_js_consumer *consumer)
+{
+    RB_LIST_EACH_SAFE (struct overheard, one, &consumer->life->overheard, link) {
+        if (!may_be_open(consumer, one)) {
+            forget(consumer, one);
+        } else if (!one->stranded) {
+            one->stranded = true;
+            one->diverted = false;
+            one->expires_ns = UINT64_MAX;
+            one->missed_ns = rb_js_consumer_js(consumer)->now_ns;
+            if (!rb_js_consumer_hides_leader(consumer)) {
+                turn_away(consumer, one);
+            }
+        }
+    }
+}
+
 void rb_js_consumer_overhear(struct rb_js_consumer *consumer)
 {
     const struct rb_js_stream *stream = consumer->stream;
-    if (stream->replicated && !rb_js_stream_leads(stream) && !stream->deaf &&
-        !rb_js_consumer_is_push(consumer)) {
-        rb_js_consumer_listen(consumer);
-    } else {
+    if (!stream->replicated || rb_js_stream_leads(stream) || rb_js_consumer_is_push(consumer)) {
         rb_js_consumer_unlisten(consumer);
         rb_js_consumer_end_overheard(consumer, true);
+    } else if (stream->deaf) {
+        rb_js_consumer_unlisten(consumer);
+        strand(consumer);
+    } else {
+        rb_js_consumer_listen(consumer);
+        if (consumer->life->overheard_count > 0) {
+            end_missed(consumer);
+        }
     }
 }

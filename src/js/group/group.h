@@ -268,7 +268,11 @@ struct rb_js_group_status {
     /* it has what a leader had at some moment since its start, and needs no snapshot */
     bool caught_up;
     uint64_t given_ns; /* when the leader before gave it the lead of this term; 0: none did */
-    bool voter;        /* and its log has no damaged entry that is still to be applied */
+    uint64_t found_ns; /* when it last learned of a leader */
+    uint64_t
+        elected_ns; /* the last such time after it was asked to vote, other than in a transfer */
+    bool transfers; /* the lead of this term is given, not won */
+    bool voter;     /* and its log has no damaged entry that is still to be applied */
     bool quiet;
     bool damaged;  /* its state is, and another voter can lead */
     bool changing; /* the last change of members is not committed: another leader may not have it */

@@ -225,6 +225,8 @@ void rb_js_stream_confirm(struct rb_js_stream *stream);
 void rb_js_stream_follow(struct rb_js_stream *stream);
 /** Whether the consumers of a follower hear pull requests (consumer/listen.c). At first they do. */
 void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears);
+/** A follower ends the pulls that its new leader may have missed (consumer/listen.c). Call now and then. */
+void rb_js_stream_end_missed(struct rb_js_stream *stream, const struct rb_js_group_status *status);
 /** Stops answering direct gets. */
 void rb_js_stream_stop_reads(struct rb_js_stream *stream);
 /** That, and ends the leader's subscriptions, timers, batches and sources. The role stays. */

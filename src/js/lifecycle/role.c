@@ -253,6 +253,16 @@ void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears)
     }
 }
 
+void rb_js_stream_end_missed(struct rb_js_stream *stream, const struct rb_js_group_status *status)
+{
+    if (stream->follower.found_ns != status->found_ns && stream->life->changing == NULL &&
+        rb_js_follower_has_settled(stream, status)) {
+        stream->follower.found_ns = status->found_ns;
+        rb_chore_cancel(&stream->life->role_chore);
+        change(stream, stream->account->js->core->chores.slice_steps);
+    }
+}
+
 void rb_js_stream_restoring(struct rb_js_stream *stream, bool restoring)
 {
     if (rb_js_stream_leads(stream)) {

@@ -20,6 +20,9 @@ struct rb_js_group_status rb_js_replica_get_status(const struct rb_js_group *gro
         status.changing = raft.changing;
     }
     status.given_ns = r->given_term == r->term ? r->given_ns : 0;
+    status.found_ns = r->found_ns;
+    status.elected_ns = r->elected_ns;
+    status.transfers = r->transfer_term != 0 && r->transfer_term == r->term;
     status.caught_up = replica_leads(r) || (r->goal != 0 && group->applied >= r->goal);
     status.damaged = r->damage.in_state && rb_js_replica_is_damaged(r);
     return status;

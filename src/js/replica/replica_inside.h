@@ -189,8 +189,11 @@ struct rb_js_replica {
     uint64_t heir_latest_ns;       /* then also if the owner is not ready */
     bool sealed;                   /* rb_js_replica_seal() */
     uint64_t given_ns, given_term; /* of the last transfer to this replica */
-    uint64_t former;               /* as in struct rb_js_lead_change */
-    bool former_lost_link;         /* likewise */
+    uint64_t vote_term,
+        transfer_term; /* of the last request for its vote: in an election, in a transfer */
+    uint64_t found_ns, elected_ns;           /* as in struct rb_js_group_status */
+    uint64_t former;                         /* as in struct rb_js_lead_change */
+    bool former_lost_link;                   /* likewise */
     uint64_t offered_to, offered_ns;         /* of the last transfer by this replica */
     struct rb_raft_id returned;              /* to be made a learner */
     struct rb_list removed;                  /* own commands that the next leader removed */

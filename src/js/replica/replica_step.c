@@ -116,6 +116,11 @@ static void set_role(struct rb_js_replica *r, const struct rb_raft_effects *effe
     if (effects->leader.node != 0 && effects->role != RB_RAFT_LEADER) {
         r->former_lost_link = false;
     }
+    if (effects->leader.node != 0 && effects->leader.node != r->leader.node) {
+        r->found_ns = r->peers->now_ns;
+        r->elected_ns = r->vote_term == effects->term ? r->found_ns : r->elected_ns;
+        r->vote_term = 0;
+    }
     r->role = effects->role;
     r->leader = effects->leader;
     r->peers->sums_due = true;
@@ -353,6 +358,9 @@ void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *messag
     if (raft->kind == RB_RAFT_CAMPAIGN_NOW && raft->term >= r->term) {
         r->given_ns = r->peers->now_ns;
         r->given_term = raft->term + 1;
+    }
+    if (raft->kind == RB_RAFT_VOTE && raft->term >= r->term) {
+        *(raft->transfer ? &r->transfer_term : &r->vote_term) = raft->term;
     }
     group_want_turn(group);
     if (r->leader.node == 0) {

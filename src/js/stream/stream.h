@@ -108,6 +108,7 @@ struct rb_js_follower {
     bool caught_up;          /* at the last look */
     uint64_t alone_since_ns; /* no leader is known; 0: there is one */
     uint64_t told_ns;        /* when advisories last began to say so */
+    uint64_t found_ns;       /* of the last leader for which it has ended missed pulls */
     uint32_t told_consumers; /* about which they have said so since */
 };
 

@@ -517,7 +517,8 @@ static void pull(struct world *w, const char *reply)
                     "{\"expires\":120000000000}");
 }
 
-/* One pull is open when the leader begins to hang, another one comes afterwards. */
+/* One pull is open when the leader begins to hang, another one comes afterwards. The other follower
+ * repeats the status for a client that has not pulled again. */
 TEST(next_leader_ends_open_pulls)
 {
     struct world *w = *state;
@@ -527,9 +528,86 @@ TEST(next_leader_ends_open_pulls)
     leader->paused_until = w->all.now_ns + 10000 * SERVERS_MS;
     run(w, 100);
     pull(w, "in.later");
-    run(w, 5000);
+    for (uint32_t ms = 0; statuses(w, "in.open", "409 Leadership Change") == 0; ms += 20) {
+        assert_true(ms < 5000);
+        run(w, 20);
+    }
+    pull(w, "in.open");
+    run(w, 3000);
     assert_int_equal(statuses(w, "in.open", "409 Leadership Change"), 1);
-    assert_int_equal(statuses(w, "in.later", "409 Leadership Change"), 1);
+    assert_int_equal(statuses(w, "in.later", "409 Leadership Change"), 2);
+}
+
+static void hold_down(struct server *server)
+{
+    server->held = true;
+    server_crash(server, true);
+}
+
+/* Each server is back first once, so some of the pulls meet a leader that has not heard them. */
+TEST(a_pull_that_only_one_replica_has_heard_ends)
+{
+    struct world *w = *state;
+    char inbox[16];
+    (void)make_with_consumer(w);
+    for (uint32_t round = 0; round < 2 * SERVERS; round++) {
+        struct server *const first = &w->all.server[round % SERVERS];
+        for (uint32_t i = 0; i < SERVERS; i++) {
+            w->all.server[i].held = true;
+            server_close(&w->all.server[i]);
+        }
+        run(w, 3000);
+        server_start(first);
+        run(w, 1000);
+        (void)snprintf(inbox, sizeof(inbox), "in.%u", round);
+        pull(w, inbox);
+        for (uint32_t i = 1; i < SERVERS; i++) {
+            server_start(&w->all.server[(round + i) % SERVERS]);
+        }
+        run(w, 3900);
+        assert_non_null(servers_stream_leader(&w->all, "S"));
+        assert_int_equal(statuses(w, inbox, "409 Leadership Change"), 1);
+    }
+}
+
+/* Its client got 503 for the next pull, and would wait for a missed heartbeat. */
+TEST(a_pull_ends_again_when_a_long_outage_is_over)
+{
+    struct world *w = *state;
+    const uint32_t leader = make_with_consumer(w)->number;
+    pull(w, "in.open");
+    run(w, 100);
+    hold_down(&w->all.server[leader]);
+    hold_down(&w->all.server[(leader + 1) % SERVERS]);
+    run(w, 10000);
+    assert_int_equal(statuses(w, "in.open", "409 Leadership Change"), 1);
+    server_start(&w->all.server[leader]);
+    run(w, 5000);
+    assert_int_equal(statuses(w, "in.open", "409 Leadership Change"), 2);
+}
+
+/* Its library subtracts the rest from what it awaits, so a smaller one would leave it waiting. */
+TEST(a_consumer_with_one_replica_sees_no_change_of_leader)
+{
+    struct world *w = *state;
+    expect(w, "STREAM.CREATE.S", STREAM("S", 3), "\"did_create\":true");
+    expect(w, "CONSUMER.CREATE.S.c", CONSUMER("c", 1), "\"created\"");
+    servers_publish(&w->all, "$JS.API.CONSUMER.MSG.NEXT.S.c", "in.planned", NULL,
+                    "{\"batch\":7,\"max_bytes\":900}");
+    run(w, 500);
+    expect(w, "STREAM.LEADER.STEPDOWN.S", "", "\"success\":true");
+    assert_int_equal(
+        statuses(w, "in.planned",
+                 "408 Request Timeout\r\nNats-Pending-Messages: 7\r\nNats-Pending-Bytes: 900\r\n"),
+        1);
+    servers_publish(&w->all, "$JS.API.CONSUMER.MSG.NEXT.S.c", "in.open", NULL, "500");
+    servers_publish(&w->all, "$JS.API.CONSUMER.MSG.NEXT.S.c", "in.open", NULL, "251");
+    run(w, 100);
+    hold_down(servers_stream_leader(&w->all, "S"));
+    run(w, 5000);
+    assert_true(statuses(w, "in.open", "408 Request Timeout\r\nNats-Pending-Messages: 751\r\n") >
+                0);
+    assert_int_equal(statuses(w, "in.open", "409 Leadership Change"), 0);
 }
 
 /* Once by the leader that steps down; and by the last replica, when no leader can be elected. */
