@@ -118,7 +118,6 @@ static bool find_checked(const struct rb_js_stream *stream, const struct rb_js_r
         *ret_seq = rb_msgstore_next(stream->store, walk->at + 1);
         return true;
     }
-    *steps += *steps == 0; /* or a short slice would make no progress */
     return rb_msgstore_cursor_find(walk->cursor, walk->at + 1, steps, ret_seq);
 }
 
@@ -175,11 +174,12 @@ bool rb_js_remove_unwanted(struct rb_js_stream *stream, struct rb_js_release_wal
     }
     stream->removals.acking = walk->leaves ? walk->consumer : NULL;
     bool done = false;
-    while (!done && rb_js_take_step(stream, steps)) {
+    while (!done && *steps > 0) {
         uint64_t seq;
         if (!find_checked(stream, walk, steps, &seq)) {
             break;
         }
+        (void)rb_js_take_step(stream, steps); /* the search may have had the last one */
         done = seq == 0;
         if (!done && !is_needed(stream, seq, walk->consumer, walk->leaves)) {
             walk->removed += rb_msgstore_remove(stream->store, seq, false);

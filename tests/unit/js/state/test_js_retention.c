@@ -142,6 +142,36 @@ TEST(interest_of_another_filter)
     assert_int_equal(messages(rig, "I"), 3);
 }
 
+/* Another consumer stays, so each message is looked at. */
+static void expect_removal_in_slices(struct js_rig *rig, const char *subject, const char *body)
+{
+    const int count = 4 * (int)(rig->core.chores.turn_steps + rig->core.chores.slice_steps);
+    api(rig, "$JS.API.STREAM.CREATE.I",
+        "{\"name\":\"I\",\"subjects\":[\"i.*\"],\"retention\":\"interest\",\"storage\":"
+        "\"memory\"}");
+    consumer(rig, "I", "all", "i.*");
+    consumer(rig, "I", "one", "i.b");
+    publish(rig, "i.a", count);
+    js_rig_publish(rig, subject, "pull.done", NULL, body);
+    for (uint64_t left = messages(rig, "I"), turns = 0; left > 0; left = messages(rig, "I")) {
+        assert_true(turns++ < 100000);
+        js_rig_turn(rig);
+        assert_true(left - messages(rig, "I") <= (uint64_t)count / 2);
+    }
+}
+
+TEST(a_deleted_consumer_releases_its_messages_in_slices)
+{
+    expect_removal_in_slices(*state, "$JS.API.CONSUMER.DELETE.I.all", "");
+}
+
+TEST(a_narrowed_filter_releases_its_messages_in_slices)
+{
+    expect_removal_in_slices(*state, "$JS.API.CONSUMER.CREATE.I.all",
+                             "{\"stream_name\":\"I\",\"config\":{\"durable_name\":\"all\","
+                             "\"ack_policy\":\"explicit\",\"filter_subject\":\"i.c\"}}");
+}
+
 TEST(limits_become_interest)
 {
     struct js_rig *rig = *state;
