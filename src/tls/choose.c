@@ -122,6 +122,20 @@ static bool client_can_use(SSL *ssl, const struct rb_tls_pair *pair)
            (flags & CERT_PKEY_EE_SIGNATURE) != 0;
 }
 
+const struct rb_tls_pair *rb_tls_pair_named(const struct rb_tls_context *context, const char *host)
+{
+    const struct rb_tls_pair *best = NULL;
+    int best_rank = -1;
+    for (uint32_t i = 0; i < context->pair_count; i++) {
+        const int rank = context->client ? 0 : rank_by_name(context->pairs[i].leaf, host);
+        if (rank > best_rank) {
+            best = &context->pairs[i];
+            best_rank = rank;
+        }
+    }
+    return best;
+}
+
 int rb_tls_choose_pair(SSL *ssl, void *opaque)
 {
     const struct rb_tls_context *context = opaque;

@@ -495,8 +495,8 @@ static void set_behaviour(struct rb_tls_context *context)
     SSL_CTX_set_info_callback(ssl, rb_tls_info);
     if (!context->client) {
         SSL_CTX_set_client_hello_cb(ssl, rb_tls_check_hello, context);
-        SSL_CTX_set_keylog_callback(ssl, rb_tls_take_secret);
     }
+    SSL_CTX_set_keylog_callback(ssl, rb_tls_take_secret);
     if (context->verifies) {
         int needed = context->verifies_if_given ? 0 : SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
         SSL_CTX_set_verify(ssl, SSL_VERIFY_PEER | needed, NULL);
@@ -542,7 +542,7 @@ static enum rb_err fill(struct rb_tls_context *context, const struct rb_tls_opti
 {
     context->bio = rb_tls_bio_method();
     context->ssl = SSL_CTX_new(context->client ? TLS_client_method() : TLS_server_method());
-    if (context->bio == NULL || context->ssl == NULL) {
+    if (context->bio == NULL || context->ssl == NULL || !rb_tls_renewal_offer(context)) {
         return RB_ERR_MEMORY;
     }
     if (options->server_name != NULL) {

@@ -48,6 +48,7 @@ struct rb_tls {
         *agreed; /* TLS 1.3, during the handshake: secrets on their way to `records` */
     struct rb_tls_context *context;
     struct rb_tls_inquiry *inquiry; /* with OCSP, during the handshake */
+    struct rb_tls_renewal *renewal; /* NULL: the two sides have not agreed on renewals */
     /* Borrowed, during one call only. */
     struct rb_slice *in;
     rb_tls_sink sink;
@@ -61,9 +62,11 @@ struct rb_tls {
     uint8_t first_len; /* how much of `first` is there */
     uint8_t first[7];  /* the peer's first record: header, and the alert if it is one */
     uint8_t alert_sent;
-    char authority_key[65]; /* SHA-256 of the key at the end of the verified chain */
-    bool authority_added;   /* the peer has not sent the last certificate of `peer` */
+    uint64_t authorities_hash; /* of the context that has verified `peer` */
+    char authority_key[65];    /* SHA-256 of the key at the end of the verified chain */
+    bool authority_added;      /* the peer has not sent the last certificate of `peer` */
     bool sink_failed, host_set, verified, alert_was_sent, said_goodbye;
+    bool allows_renewal, renews; /* this side; both sides */
 };
 
 /* pem_text.c */
@@ -82,6 +85,14 @@ void rb_tls_take_secret(const SSL *ssl, const char *line);
 /* choose.c: callbacks of OpenSSL */
 int rb_tls_choose_pair(SSL *ssl, void *context);
 int rb_tls_check_hello(SSL *ssl, int *alert, void *context);
+/** The pair that fits a client's server name best, whatever that client supports. `host` may be NULL. */
+const struct rb_tls_pair *rb_tls_pair_named(const struct rb_tls_context *context, const char *host);
+
+/* renewal.c; false: no memory */
+bool rb_tls_renewal_offer(struct rb_tls_context *context);
+/** At the end of a handshake that `renews`. */
+bool rb_tls_renewal_begin(struct rb_tls *tls);
+void rb_tls_renewal_end(struct rb_tls *tls);
 
 /* verify.c: a callback of OpenSSL */
 int rb_tls_judge_peer(X509_STORE_CTX *store, void *unused);
@@ -99,6 +110,9 @@ void rb_tls_status_end(struct rb_tls *tls);
 /* peer.c */
 /** Copies the peer's certificates into tls->peer. False: no memory. */
 bool rb_tls_peer_keep(struct rb_tls *tls);
+/** Likewise for a chain that was verified later. `sent`: what the peer has sent, from its leaf on. */
+bool rb_tls_peer_replace(struct rb_tls *tls, const STACK_OF(X509) * chain,
+                         const STACK_OF(X509) * sent);
 /** Lower-case hex of SHA-256. False: no memory. */
 bool rb_tls_spki_sha256(const X509 *cert, char ret_hex[65]);
 bool rb_tls_cert_sha256(const X509 *cert, char ret_hex[65]);

@@ -74,49 +74,59 @@ static size_t put_cert(uint8_t *out, size_t at, X509 *cert)
     return at + sizeof(uint32_t) + (size_t)len;
 }
 
-/* The verified chain. Only a client that verifies nobody has none, and keeps what it was sent. */
-static size_t put_all(uint8_t *out, const struct rb_tls *tls)
+/* `chain` may lack the leaf in its first place. */
+static size_t put_all(uint8_t *out, X509 *leaf, const STACK_OF(X509) * chain)
 {
-    const STACK_OF(X509) *chain =
-        tls->verified ? SSL_get0_verified_chain(tls->ssl) : SSL_get_peer_cert_chain(tls->ssl);
-    size_t at = put_cert(out, 0, SSL_get0_peer_certificate(tls->ssl));
+    size_t at = put_cert(out, 0, leaf);
     for (int i = 1; i < sk_X509_num(chain); i++) {
         at = put_cert(out, at, sk_X509_value(chain, i));
     }
     return at;
 }
 
-static const X509 *authority_of(const struct rb_tls *tls)
+static bool was_sent(const X509 *cert, const X509 *leaf, const STACK_OF(X509) * sent)
 {
-    const STACK_OF(X509) *const chain = SSL_get0_verified_chain(tls->ssl);
-    return sk_X509_value(chain, sk_X509_num(chain) - 1);
-}
-
-static bool has_sent_authority(const struct rb_tls *tls)
-{
-    const STACK_OF(X509) *sent = SSL_get_peer_cert_chain(tls->ssl);
-    const X509 *last = authority_of(tls);
-    bool found = last == SSL_get0_peer_certificate(tls->ssl);
+    bool found = cert == leaf;
     for (int i = 0; !found && i < sk_X509_num(sent); i++) {
-        found = X509_cmp(sk_X509_value(sent, i), last) == 0;
+        found = X509_cmp(sk_X509_value(sent, i), cert) == 0;
     }
     return found;
 }
 
-bool rb_tls_peer_keep(struct rb_tls *tls)
+/* Only a client that verifies nobody has no `verified` chain, and keeps what it was sent. */
+static bool keep_chain(struct rb_tls *tls, X509 *leaf, const STACK_OF(X509) * verified,
+                       const STACK_OF(X509) * sent)
 {
-    if (SSL_get0_peer_certificate(tls->ssl) == NULL) {
-        return true;
-    }
-    tls->authority_added = tls->verified && !has_sent_authority(tls);
-    size_t bytes = put_all(NULL, tls);
+    const STACK_OF(X509) *const chain = verified != NULL ? verified : sent;
+    const X509 *const authority =
+        verified == NULL ? NULL : sk_X509_value(verified, sk_X509_num(verified) - 1);
+    const size_t bytes = put_all(NULL, leaf, chain);
     rb_assert(bytes > 0 && bytes < UINT32_MAX); /* see SSL_CTX_set_max_cert_list in context.c */
-    tls->peer = malloc(bytes);
-    if (tls->peer == NULL) {
+    uint8_t *const peer = malloc(bytes);
+    if (peer == NULL) {
         return false;
     }
-    tls->peer_bytes = (uint32_t)put_all(tls->peer, tls);
-    return !tls->verified || rb_tls_spki_sha256(authority_of(tls), tls->authority_key);
+    free(tls->peer);
+    tls->peer = peer;
+    tls->peer_bytes = (uint32_t)put_all(peer, leaf, chain);
+    tls->verified = verified != NULL;
+    tls->authority_added = authority != NULL && !was_sent(authority, leaf, sent);
+    return authority == NULL || rb_tls_spki_sha256(authority, tls->authority_key);
+}
+
+bool rb_tls_peer_keep(struct rb_tls *tls)
+{
+    X509 *const leaf = SSL_get0_peer_certificate(tls->ssl);
+    tls->authorities_hash = tls->context->authorities_hash;
+    return leaf == NULL ||
+           keep_chain(tls, leaf, tls->verified ? SSL_get0_verified_chain(tls->ssl) : NULL,
+                      SSL_get_peer_cert_chain(tls->ssl));
+}
+
+bool rb_tls_peer_replace(struct rb_tls *tls, const STACK_OF(X509) * chain,
+                         const STACK_OF(X509) * sent)
+{
+    return keep_chain(tls, sk_X509_value(chain, 0), chain, sent);
 }
 
 /* ---------------------------------------------------------------- reading */
@@ -124,7 +134,7 @@ bool rb_tls_peer_keep(struct rb_tls *tls)
 struct whole {
     struct rb_tls_peer peer;   /* first: what the caller sees */
     struct rb_arena *arena;    /* has all that the peer points to, and this struct */
-    uint64_t authorities_hash; /* of the context of the handshake */
+    uint64_t authorities_hash; /* of the context that has verified it */
     char authority_key[65];
 };
 
@@ -250,7 +260,7 @@ struct rb_tls_peer *rb_tls_peer_read(const struct rb_tls *tls)
         return NULL;
     }
     whole->arena = arena;
-    whole->authorities_hash = tls->context->authorities_hash;
+    whole->authorities_hash = tls->authorities_hash;
     memcpy(whole->authority_key, tls->authority_key, sizeof(whole->authority_key));
     ERR_clear_error();
     bool ok = read_all(tls, whole);

@@ -66,6 +66,9 @@ struct rb_tls_records {
     uint32_t partial_len;
     uint8_t *rest; /* opened and not yet read */
     uint32_t rest_at, rest_len;
+    bool allows_renewal;
+    uint32_t renewal_len;
+    uint8_t *renewal;
 };
 
 /* ---------------------------------------------------------------- life */
@@ -128,6 +131,7 @@ void rb_tls_records_destroy(struct rb_tls_records *records)
     }
     drop_rest(records);
     drop_partial(records);
+    free(records->renewal);
     rb_tls_half_deinit(&records->read);
     rb_tls_half_deinit(&records->write);
     free(records);
@@ -284,6 +288,14 @@ enum rb_tls_result rb_tls_records_write(struct rb_tls_records *records, struct r
     return RB_TLS_DONE;
 }
 
+void rb_tls_records_send_renewal(struct rb_tls_records *records, struct rb_slice message,
+                                 const struct rb_tls_flow *flow)
+{
+    if (records->ending != RB_TLS_FAILED && !send_record(records, TYPE_HANDSHAKE, message, flow)) {
+        records->ending = RB_TLS_FAILED; /* the peer could open no later record */
+    }
+}
+
 void rb_tls_records_refuse(struct rb_tls_records *records, const struct rb_tls_flow *flow)
 {
     (void)send_alert(records, LEVEL_FATAL, ALERT_BAD_CERTIFICATE, flow); /* may not arrive */
@@ -338,7 +350,29 @@ static enum rb_tls_result update_keys(struct rb_tls_records *records,
     return RB_TLS_MORE;
 }
 
-/* After the handshake a client of TLS 1.3 may say KeyUpdate and nothing else. */
+void rb_tls_records_allow_renewal(struct rb_tls_records *records)
+{
+    records->allows_renewal = true;
+}
+
+struct rb_slice rb_tls_records_renewal(const struct rb_tls_records *records)
+{
+    return rb_slice_of(records->renewal, records->renewal_len);
+}
+
+static enum rb_tls_result keep_renewal(struct rb_tls_records *records, struct rb_slice plain,
+                                       const struct rb_tls_flow *flow)
+{
+    uint8_t *const copy = realloc(records->renewal, plain.len);
+    if (copy == NULL) {
+        return fail_text(records, "out of memory", flow);
+    }
+    records->renewal = memcpy(copy, plain.ptr, plain.len);
+    records->renewal_len = (uint32_t)plain.len;
+    return RB_TLS_MORE;
+}
+
+/* After the handshake a peer of TLS 1.3 may say KeyUpdate, and show a renewed certificate if that was agreed. */
 static enum rb_tls_result take_message(struct rb_tls_records *records, struct rb_slice plain,
                                        const struct rb_tls_flow *flow)
 {
@@ -346,6 +380,10 @@ static enum rb_tls_result take_message(struct rb_tls_records *records, struct rb
     if (!records->newer) { /* a client of TLS 1.2 wants to renegotiate */
         bool sent = send_alert(records, LEVEL_WARNING, ALERT_NO_RENEGOTIATION, flow);
         return sent ? RB_TLS_MORE : fail_text(records, "out of memory", flow);
+    }
+    if (records->allows_renewal && records->message_len == 0 &&
+        plain.ptr[0] == RB_TLS_MESSAGE_RENEWAL) {
+        return keep_renewal(records, plain, flow);
     }
     for (size_t i = 0; i < plain.len; i++) {
         size_t at = records->message_len;

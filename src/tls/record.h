@@ -1,5 +1,5 @@
 /* record.h - the record layer of a server after its handshake, for the AEAD suites
- * (docs/internals/connections.md). */
+ * (docs/internals/connections.md). A client uses it for TLS 1.3 with another ringbus. */
 #pragma once
 
 #include "tls/tls.h"
@@ -34,6 +34,15 @@ enum rb_tls_result rb_tls_records_read(struct rb_tls_records *records, uint8_t *
                                        size_t *ret_len, const struct rb_tls_flow *flow);
 enum rb_tls_result rb_tls_records_write(struct rb_tls_records *records, struct rb_slice plain,
                                         const struct rb_tls_flow *flow);
+/** The type of the private handshake message that renewal.c writes. One record has all of it. */
+#define RB_TLS_MESSAGE_RENEWAL 250
+#define RB_TLS_MESSAGE_BYTES_MAX 16384
+/** From now on the peer may send that message. */
+void rb_tls_records_allow_renewal(struct rb_tls_records *records);
+/** The last one that has come, with its type; empty: none. Valid until the next read. */
+struct rb_slice rb_tls_records_renewal(const struct rb_tls_records *records);
+void rb_tls_records_send_renewal(struct rb_tls_records *records, struct rb_slice message,
+                                 const struct rb_tls_flow *flow);
 /** Sends the fatal alert bad_certificate. */
 void rb_tls_records_refuse(struct rb_tls_records *records, const struct rb_tls_flow *flow);
 /** Sends close_notify. */

@@ -128,6 +128,7 @@ void rb_tls_destroy(struct rb_tls *tls)
         return;
     }
     rb_tls_status_end(tls);
+    rb_tls_renewal_end(tls);
     SSL_free(tls->ssl);
     rb_tls_records_destroy(tls->records);
     OPENSSL_clear_free(tls->agreed, sizeof(*tls->agreed));
@@ -373,10 +374,11 @@ static bool pinned(const struct rb_tls *tls)
 void rb_tls_take_secret(const SSL *ssl, const char *line)
 {
     struct rb_tls *tls = rb_tls_of(ssl);
-    bool read = strncmp(line, "CLIENT_TRAFFIC_SECRET_0 ", 24) == 0;
-    bool write = strncmp(line, "SERVER_TRAFFIC_SECRET_0 ", 24) == 0;
+    const bool of_client = strncmp(line, "CLIENT_TRAFFIC_SECRET_0 ", 24) == 0;
+    const bool of_server = strncmp(line, "SERVER_TRAFFIC_SECRET_0 ", 24) == 0;
+    const bool read = of_client != tls->context->client;
     const char *secret = strrchr(line, ' ');
-    if ((!read && !write) || secret == NULL) {
+    if ((!of_client && !of_server) || secret == NULL) {
         return;
     }
     if (tls->agreed == NULL) {
@@ -416,18 +418,21 @@ static bool gather_agreed(struct rb_tls *tls)
 /*
  * Hands a server's connection over to record.c where it can take it; else OpenSSL goes on. OpenSSL
  * is between two records here: it has read no further than Finished, and sends no tickets behind
- * its own.
+ * its own. A client's connection goes there only for renewals; its peer is such a server.
  */
 static enum rb_err leave_openssl(struct rb_tls *tls)
 {
     enum rb_err err = RB_ERR_UNSUPPORTED;
-    bool able = !tls->context->client && SSL_has_pending(tls->ssl) == 0 &&
+    bool able = (!tls->context->client || tls->renews) && SSL_has_pending(tls->ssl) == 0 &&
                 SSL_SESSION_get_max_fragment_length(SSL_get_session(tls->ssl)) == 0;
     if (able && gather_agreed(tls)) {
         err = rb_tls_records_create(tls->agreed, &tls->records);
     }
     OPENSSL_clear_free(tls->agreed, sizeof(*tls->agreed));
     tls->agreed = NULL;
+    if (err == RB_OK && tls->renews && !rb_tls_renewal_begin(tls)) {
+        return RB_ERR_MEMORY;
+    }
     if (err == RB_OK) {
         SSL_free(tls->ssl);
         tls->ssl = NULL;

@@ -2,6 +2,9 @@
  *
  * Names count as in nats-server: e-mail addresses, DNS names, URIs and the subject's text can be the
  * cluster's user; a DNS name can be the host of a configured route.
+ *
+ * A reload may refuse the certificate of a link's handshake. The link stays if its peer has shown a
+ * renewed one since (tls/renewal.c) that the new options accept.
  */
 #include "auth/tlsmap.h"
 #include "cluster/link/link.h"
@@ -59,19 +62,56 @@ bool rb_link_is_certified(const struct rb_link *link)
            (has_user(options, &subject.with_domain, 1) || has_user(options, &subject.text, 1));
 }
 
+static bool are_equal(const struct rb_slice *a, uint32_t a_count, const struct rb_slice *b,
+                      uint32_t b_count)
+{
+    bool equal = a_count == b_count;
+    for (uint32_t i = 0; equal && i < a_count; i++) {
+        equal = rb_slice_equal(a[i], b[i]);
+    }
+    return equal;
+}
+
+static bool has_same_names(const struct rb_tls_peer *a, const struct rb_tls_peer *b)
+{
+    return rb_slice_equal(a->certs[0].subject, b->certs[0].subject) &&
+           are_equal(a->emails, a->email_count, b->emails, b->email_count) &&
+           are_equal(a->dns_names, a->dns_count, b->dns_names, b->dns_count) &&
+           are_equal(a->uris, a->uri_count, b->uris, b->uri_count);
+}
+
+/* A leaf node's user may have been chosen by any name, also by an auth callout. */
+static bool takes_renewal(struct rb_link *link, const struct rb_tls_context *tls)
+{
+    struct rb_conn *const conn = &link->conn;
+    const struct rb_link_options options = rb_link_options(link);
+    struct rb_tls_peer *const former = rb_codec_take_renewal(conn, tls);
+    if (former == NULL) {
+        return false;
+    }
+    const bool is_user =
+        (conn->type & RB_TYPE_LEAF) != 0 && conn->identity_kind != RB_IDENTITY_NONE;
+    const bool fits = link->dialled || (is_user ? has_same_names(former, rb_codec_peer(conn->codec))
+                                                : !(options.tls_map || options.tls_known_urls) ||
+                                                      rb_link_is_certified(link));
+    rb_tls_peer_free(former);
+    return fits;
+}
+
 bool rb_link_check_certificate(struct rb_link *link)
 {
     struct rb_conn *conn = &link->conn;
     const struct rb_link_options options = rb_link_options(link);
-    const struct rb_tls_context *tls = link->dialled ? options.tls_dial
-                                       : conn->type == RB_TYPE_LEAFNODE_WS
-                                           ? conn->core->settings->ws_tls
-                                           : options.tls_accept;
+    struct rb_tls_context *tls = link->dialled                       ? options.tls_dial
+                                 : conn->type == RB_TYPE_LEAFNODE_WS ? conn->core->settings->ws_tls
+                                                                     : options.tls_accept;
     /* A leaf node has a context for each remote, in case that one asks for TLS. */
     const bool plain_remote =
         link->dialled && (conn->type & RB_TYPE_LEAF) != 0 && !rb_codec_is_tls(conn->codec);
     const bool pinned = rb_conn_is_pinned(conn, tls);
-    if (plain_remote || (pinned && rb_tls_trusts(tls, rb_codec_peer(conn->codec), true))) {
+    if (plain_remote || (pinned && rb_tls_trusts(tls, rb_codec_peer(conn->codec), true)) ||
+        takes_renewal(link, tls)) {
+        rb_codec_show_renewal(conn, tls);
         return true;
     }
     rb_conn_log(conn, RB_LOG_ERR, "certificate not %s", pinned ? "trusted" : "pinned");

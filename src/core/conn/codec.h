@@ -91,8 +91,16 @@ const char *rb_codec_tls_version(const struct rb_codec *codec);
 const char *rb_codec_tls_cipher(const struct rb_codec *codec);
 bool rb_codec_tls_first(const struct rb_codec *codec);
 bool rb_codec_is_tls(const struct rb_codec *codec);
-/** The peer's certificates; NULL: none. Lives as long as the codec. */
+/** The peer's certificates; NULL: none. Lives until the codec ends or takes a renewal. */
 const struct rb_tls_peer *rb_codec_peer(const struct rb_codec *codec);
+/** Shows the peer of a link the certificate of `context`, if that is a new one (tls/trust.h). */
+void rb_codec_show_renewal(struct rb_conn *conn, struct rb_tls_context *context);
+/**
+ * Makes a certificate that the peer has shown since its handshake the peer's, if `context` accepts it.
+ * Gives the former one, for rb_tls_peer_free(); NULL: nothing has changed.
+ */
+struct rb_tls_peer *rb_codec_take_renewal(struct rb_conn *conn,
+                                          const struct rb_tls_context *context);
 /** Credentials from cookies; empty: none. */
 struct rb_codec_cookies {
     struct rb_slice jwt, user, pass, token;

@@ -4,6 +4,7 @@
 
 #include "core/conn/admit.h"
 #include "core/conn/codec_inside.h"
+#include "tls/trust.h"
 #include "ringbus/check.h"
 
 /* What OpenSSL allocates for a connection, and in addition until its handshake ends. */
@@ -41,7 +42,14 @@ static bool create_tls(struct rb_conn *conn, struct rb_tls_context *context)
     }
     conn->codec->tls_bytes += bytes;
     conn->core->tls_bytes += bytes;
-    return rb_tls_create(context, &conn->codec->tls) == RB_OK;
+    if (rb_tls_create(context, &conn->codec->tls) != RB_OK) {
+        return false;
+    }
+    if ((conn->type & RB_TYPE_LINK) != 0 ||
+        rb_codec_websocket(conn)) { /* which may become a leaf node */
+        rb_tls_allow_renewal(conn->codec->tls);
+    }
+    return true;
 }
 
 void rb_codec_uncount_tls(struct rb_conn *conn, uint32_t bytes)
@@ -257,4 +265,29 @@ bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const
 const char *rb_codec_tls_error(const struct rb_codec *codec)
 {
     return codec != NULL && codec->handshake_failed ? rb_tls_error(codec->tls) : NULL;
+}
+
+void rb_codec_show_renewal(struct rb_conn *conn, struct rb_tls_context *context)
+{
+    if (rb_codec_is_tls(conn->codec)) {
+        const uint64_t before = conn->codec->wire_bytes;
+        rb_tls_show_renewal(conn->codec->tls, context, rb_codec_sink, conn);
+        if (conn->codec->wire_bytes != before) {
+            rb_conn_written(conn);
+        }
+    }
+}
+
+struct rb_tls_peer *rb_codec_take_renewal(struct rb_conn *conn,
+                                          const struct rb_tls_context *context)
+{
+    struct rb_codec *const codec = conn->codec;
+    struct rb_tls_peer *const former = rb_codec_is_tls(codec) ? codec->peer : NULL;
+    struct rb_tls_peer *const renewed =
+        former == NULL ? NULL : rb_tls_take_renewal(codec->tls, context);
+    if (renewed == NULL) {
+        return NULL;
+    }
+    codec->peer = renewed;
+    return former;
 }

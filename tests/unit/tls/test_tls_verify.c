@@ -10,6 +10,7 @@
 #include "test.h"
 #include "tls_pair.h"
 #include "tls_rig.h"
+#include "tls/trust.h"
 
 TEST_GROUP(.setup = make_certs, .teardown = remove_certs);
 
@@ -326,4 +327,51 @@ TEST(peers_are_described_as_nats_server_does)
     assert_int_equal(peer->email_count + peer->dns_count + peer->uri_count, 0);
     rb_tls_peer_free(peer);
     rb_tls_peer_free(NULL);
+}
+
+/* ------------------------------------------------------------------ renewed certificates */
+
+/* One side shows `cert` after the handshake. True if the other side takes it. */
+static bool renews(bool agreed, bool by_client, const char *cert)
+{
+    struct rb_tls_context *const server = create_server("server-ecdsa", true, NULL);
+    struct rb_tls_context *const client = create_client("client");
+    struct rb_tls_context *const later =
+        by_client ? create_client(cert) : create_server(cert, true, NULL);
+    struct tls_pair pair;
+    tls_pair_init(&pair, client, server, "localhost");
+    rb_tls_allow_renewal(pair.client);
+    if (agreed) {
+        rb_tls_allow_renewal(pair.server);
+    }
+    tls_pair_shake(&pair, ANY_STEP);
+    assert_shaken(&pair);
+    rb_tls_show_renewal(by_client ? pair.client : pair.server, later, wire_sink,
+                        by_client ? &pair.to_server : &pair.to_client);
+    exchange(&pair, 100);
+    struct rb_tls_peer *const peer =
+        rb_tls_take_renewal(by_client ? pair.server : pair.client, by_client ? server : client);
+    const bool taken = peer != NULL;
+    rb_tls_peer_free(peer);
+    tls_pair_deinit(&pair);
+    rb_tls_context_release(later);
+    rb_tls_context_release(client);
+    rb_tls_context_release(server);
+    return taken;
+}
+
+TEST(a_renewed_certificate_must_pass_as_in_a_handshake)
+{
+    assert_true(renews(true, true, "peer"));
+    assert_false(renews(true, true, "other-client"));
+    assert_false(renews(true, true, "client-expired"));
+    assert_false(renews(true, true, "client-server-eku"));
+    assert_true(renews(true, false, "server-rsa"));
+    assert_false(renews(true, false, "server-name")); /* of another host */
+}
+
+TEST(a_peer_that_has_not_agreed_gets_no_renewal)
+{
+    assert_false(renews(false, true, "peer"));
+    assert_false(renews(false, false, "server-rsa"));
 }
