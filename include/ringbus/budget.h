@@ -18,7 +18,7 @@
 #define RB_BUDGET_RANK_NONE UINT64_MAX
 
 struct rb_budget_pool_options {
-    uint64_t total_bytes;
+    _Atomic uint64_t total_bytes; /* rb_budget_pool_resize() changes it */
     uint32_t shard_count;
     /** Makes that shard take a turn. Thread: any. */
     void (*wake)(void *ctx, uint32_t shard);
@@ -39,6 +39,7 @@ struct rb_budget_part {
     _Alignas(64) _Atomic uint64_t rank; /* of what its cache would evict next */
     _Atomic uint64_t held_bytes, peak_bytes, index_bytes;
     _Atomic uint64_t buffer_bytes, weight, waiting_bytes; /* core/conn/buffers.h */
+    _Atomic uint64_t floor_bytes;                         /* that the shard counts with */
     uint64_t cached_bytes;
     uint64_t most_bytes; /* in use, since the shard last asked for a trim */
     struct rb_budget_user *users;
@@ -46,7 +47,8 @@ struct rb_budget_part {
 
 struct rb_budget_pool {
     struct rb_budget_pool_options options;
-    uint64_t floor_bytes, lendable_bytes, chunk_bytes;
+    _Atomic uint64_t floor_bytes, lendable_bytes, chunk_bytes;
+    _Atomic uint64_t memory_bytes; /* rb_machine_memory() at the last look; 0: nobody looks */
     _Alignas(64) _Atomic uint64_t lent_bytes;
     _Atomic uint64_t held_bytes, peak_bytes, cached_bytes, index_bytes; /* sums of the parts */
     _Atomic uint64_t machine_bytes; /* what the machine leaves to the caches */
@@ -164,6 +166,11 @@ uint64_t rb_budget_index_limit(struct rb_budget *budget, struct rb_budget_user *
 
 /* For the thread that watches the machine. */
 
+/**
+ * Takes a step towards another total. A lower one holds as far as the shards have given memory back:
+ * until then they refuse growth, but finish what they have accepted. False: call again soon.
+ */
+bool rb_budget_pool_resize(struct rb_budget_pool *pool, uint64_t total_bytes);
 /** True if there is nothing to watch; then `notify` is called when that changes. */
 bool rb_budget_pool_rests(struct rb_budget_pool *pool);
 /** Lets the caches grow by `more_bytes` at most, or with a negative number makes them shrink. */

@@ -9,6 +9,8 @@
  *    first what they have used once, then anything.
  * 5. Pages have PAGE_FLOOR_BYTES beside the budget, so that a server at its limit can say so. For more
  *    they borrow, and leave so much of the pool that nobody else is refused.
+ * 6. Another total changes the floors first. Each shard borrows what its floor loses, so its limit stays.
+ *    Then the pool shrinks, but only until a small part of it is free: applying a command must not fail.
  */
 #include "ringbus/budget.h"
 #include "base/number.h"
@@ -23,6 +25,7 @@
 #define HEADROOM_PARTS 8u
 #define LAG_PARTS 32u
 #define TRIM_PARTS 16u
+#define SHRUNK_FREE_PARTS 8u /* of the pool; with its reserve, too little for streams in memory */
 #define PAGE_FLOOR_BYTES (UINT64_C(8) << 20)
 #define PAGE_FREE_PARTS 4u
 /* A shard evicts this far beyond the next one's rank, so that the two seldom wake each other. */
@@ -41,23 +44,35 @@ static uint64_t equal_part(const struct rb_budget_pool *pool)
     return pool->options.total_bytes / pool->options.shard_count;
 }
 
+static uint64_t floor_of(const struct rb_budget_pool *pool, uint64_t total_bytes)
+{
+    return rb_min(total_bytes / pool->options.shard_count / FLOOR_PARTS, FLOOR_MAX);
+}
+
+static void divide(struct rb_budget_pool *pool, uint64_t total_bytes, uint64_t floor_bytes)
+{
+    rb_assert(floor_bytes >= CHUNK_PARTS);
+    pool->options.total_bytes = total_bytes;
+    pool->lendable_bytes = total_bytes - floor_bytes * pool->options.shard_count;
+    pool->chunk_bytes = rb_min(floor_bytes / CHUNK_PARTS, CHUNK_MAX);
+    pool->floor_bytes = floor_bytes;
+}
+
 void rb_budget_pool_init(struct rb_budget_pool *pool, const struct rb_budget_pool_options *options)
 {
     rb_assert(options->shard_count > 0 && options->shard_count <= RB_SHARDS_MAX);
     *pool = (struct rb_budget_pool){ .options = *options, .machine_bytes = UINT64_MAX };
     pool->pages = (struct rb_budget){ .pool = pool, .of_pages = true };
-    pool->floor_bytes = rb_min(equal_part(pool) / FLOOR_PARTS, FLOOR_MAX);
-    pool->chunk_bytes = rb_min(pool->floor_bytes / CHUNK_PARTS, CHUNK_MAX);
-    pool->lendable_bytes = options->total_bytes - pool->floor_bytes * options->shard_count;
-    rb_assert(pool->chunk_bytes > 0);
+    divide(pool, options->total_bytes, floor_of(pool, options->total_bytes));
     for (uint32_t i = 0; i < options->shard_count; i++) {
         pool->parts[i].rank = RB_BUDGET_RANK_NONE;
+        pool->parts[i].floor_bytes = pool->floor_bytes;
     }
 }
 
 void rb_budget_join(struct rb_budget *budget, struct rb_budget_pool *pool, uint32_t shard)
 {
-    *budget = (struct rb_budget){ .limit_bytes = pool->floor_bytes,
+    *budget = (struct rb_budget){ .limit_bytes = pool->parts[shard].floor_bytes,
                                   .pool = pool,
                                   .shard = shard,
                                   .spare_bytes = pool->lendable_bytes,
@@ -275,6 +290,25 @@ bool rb_budget_borrow(struct rb_budget *budget, uint64_t bytes)
     return true;
 }
 
+/* Half of the floor, at most. */
+static uint64_t reserve_of(uint64_t floor_bytes)
+{
+    return rb_min(floor_bytes * FLOOR_PARTS / RESERVE_PARTS, RESERVE_MAX);
+}
+
+/* Invariant 6. */
+static void take_floor(struct rb_budget *budget, uint64_t floor_bytes)
+{
+    struct rb_budget_pool *const pool = budget->pool;
+    const uint64_t own_bytes = budget->limit_bytes - budget->borrowed_bytes - budget->cache_bytes;
+    budget->reserve_bytes = budget->reserve_bytes == 0 ? 0 : reserve_of(floor_bytes);
+    const uint64_t lost_bytes = less(own_bytes, floor_bytes - budget->reserve_bytes);
+    budget->borrowed_bytes += lost_bytes;
+    pool->lent_bytes += lost_bytes;
+    budget->limit_bytes =
+        floor_bytes - budget->reserve_bytes + budget->borrowed_bytes + budget->cache_bytes;
+}
+
 void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns)
 {
     struct rb_budget_pool *const pool = budget == NULL ? NULL : budget->pool;
@@ -285,6 +319,12 @@ void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns)
     if ((pool->asked & bit) != 0) {
         pool->asked &= ~bit;
     }
+    struct rb_budget_part *const part = &pool->parts[budget->shard];
+    const uint64_t floor_bytes = pool->floor_bytes;
+    const bool resizes = floor_bytes != part->floor_bytes && budget->open_count == 0;
+    if (resizes) {
+        take_floor(budget, floor_bytes);
+    }
     const uint64_t unused = less(budget->limit_bytes, budget->used_bytes);
     if (budget->used_bytes > budget->limit_bytes) { /* refills the reserve */
         (void)borrow(budget, 1, budget->used_bytes - budget->limit_bytes);
@@ -294,7 +334,11 @@ void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns)
         budget->limit_bytes -= back;
         pool->lent_bytes -= back;
     }
+    if (resizes) {
+        part->floor_bytes = floor_bytes; /* now the pool knows what the shard needs */
+    }
     budget->spare_bytes = less(ordinary_bytes(budget), pool->lent_bytes);
+    budget->reach_bytes = pool->lendable_bytes + floor_bytes;
     tell(budget, 0);
     plan_shedding(budget, now_ns);
 }
@@ -347,8 +391,9 @@ void rb_budget_give_for_page(struct rb_budget_pool *pool, uint64_t bytes)
 void rb_budget_reserve(struct rb_budget *budget)
 {
     if (budget != NULL && budget->reserve_bytes == 0) {
-        const uint64_t part = budget->pool == NULL ? budget->limit_bytes : equal_part(budget->pool);
-        budget->reserve_bytes = rb_min(part / RESERVE_PARTS, RESERVE_MAX);
+        budget->reserve_bytes = budget->pool == NULL
+                                    ? rb_min(budget->limit_bytes / RESERVE_PARTS, RESERVE_MAX)
+                                    : reserve_of(budget->pool->parts[budget->shard].floor_bytes);
         budget->limit_bytes -= budget->reserve_bytes;
     }
 }
@@ -407,6 +452,28 @@ uint64_t rb_budget_index_limit(struct rb_budget *budget, struct rb_budget_user *
 }
 
 /* ---- the machine ---- */
+
+/* Invariant 6. */
+bool rb_budget_pool_resize(struct rb_budget_pool *pool, uint64_t total_bytes)
+{
+    const uint32_t count = pool->options.shard_count;
+    const uint64_t before = pool->options.total_bytes, floor_bytes = floor_of(pool, total_bytes);
+    bool settled = true;
+    for (uint32_t i = 0; i < count; i++) {
+        settled &= pool->parts[i].floor_bytes == floor_bytes;
+    }
+    const uint64_t lent = pool->lent_bytes;
+    const uint64_t needed = floor_bytes * count + lent + lent / (SHRUNK_FREE_PARTS - 1);
+    const uint64_t total = rb_max(total_bytes, settled ? rb_min(before, needed) : before);
+    if (total != before || floor_bytes != pool->floor_bytes) {
+        divide(pool, total, floor_bytes);
+        pool->wants_trim = pool->wants_trim || total < before;
+        for (uint32_t i = 0; i < count; i++) {
+            rb_budget_wake(pool, i);
+        }
+    }
+    return settled;
+}
 
 bool rb_budget_pool_rests(struct rb_budget_pool *pool)
 {

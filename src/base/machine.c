@@ -168,9 +168,17 @@ static uint64_t cgroup_limit(const char *root, const char *controller, limit_rea
     return limit;
 }
 
+/* Reserved huge pages of all sizes, which ordinary allocations cannot get. */
+static uint64_t read_huge_kib(const char *root)
+{
+    const uint64_t kib = read_keys(root, "proc/meminfo", "Hugetlb:", NULL);
+    return kib == UINT64_MAX ? 0 : kib;
+}
+
 uint64_t rb_machine_memory(const char *root)
 {
     uint64_t memory = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    memory -= rb_min(memory, read_huge_kib(root) * 1024);
     return rb_min(memory, cgroup_limit(root, "memory", read_memory));
 }
 
@@ -180,7 +188,8 @@ int64_t rb_machine_spare(const char *root)
     const uint64_t all_kib = read_keys(root, "proc/meminfo", "MemTotal:", NULL);
     const uint64_t available_kib = read_keys(root, "proc/meminfo", "MemAvailable:", NULL);
     if (all_kib != UINT64_MAX && available_kib != UINT64_MAX) {
-        spare = rb_min(spare, SPARE_ZERO + (available_kib - all_kib / FREE_PARTS) * 1024);
+        const uint64_t usable_kib = all_kib - rb_min(all_kib, read_huge_kib(root));
+        spare = rb_min(spare, SPARE_ZERO + (available_kib - usable_kib / FREE_PARTS) * 1024);
     }
     return (int64_t)(rb_min(spare, 2 * SPARE_ZERO) - SPARE_ZERO);
 }

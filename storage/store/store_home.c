@@ -31,6 +31,10 @@ static void set_limits(struct rb_msgstore_home *home)
     const uint64_t scale = rb_budget_scale(home->budget);
     home->cache_max = rb_min(home->options.cache_bytes, scale / CACHE_SHARE);
     home->behind_max = rb_min(home->options.behind_bytes, scale / INDEX_SHARE);
+    if (home->index_follows_budget) {
+        const uint64_t total = rb_budget_total(home->budget);
+        home->options.index_bytes = total == UINT64_MAX ? UINT64_MAX : total / INDEX_SHARE;
+    }
     rb_store_limit_index(home);
 }
 
@@ -48,10 +52,7 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
     if (o->index_cache_bytes == 0) {
         o->index_cache_bytes = o->index_bytes == 0 ? INDEX_CACHE_BYTES_DEFAULT : o->index_bytes;
     }
-    const uint64_t total = rb_budget_total(o->budget);
-    if (o->index_bytes == 0) {
-        o->index_bytes = total == UINT64_MAX ? UINT64_MAX : total / INDEX_SHARE;
-    }
+    home->index_follows_budget = o->index_bytes == 0;
     o->segment_bytes = o->segment_bytes == 0 ? SEGMENT_BYTES_DEFAULT : o->segment_bytes;
     o->segment_bytes = o->segment_bytes < SEGMENT_BYTES_MIN ? SEGMENT_BYTES_MIN : o->segment_bytes;
     o->segment_bytes = o->segment_bytes > SEGMENT_BYTES_MAX ? SEGMENT_BYTES_MAX : o->segment_bytes;

@@ -401,6 +401,7 @@ struct rb_msgstore_home {
     uint32_t work_bytes; /* what is left of them */
     uint32_t pack_bytes; /* bytes that may still be compressed in this turn */
     uint64_t behind_bytes, moving_bytes, disk_bytes, slot_growth_bytes;
+    bool index_follows_budget;      /* options.index_bytes was not given */
     uint64_t cache_max, behind_max; /* those of the options, as far as the budget allows now */
     uint32_t store_count;
     uint32_t relieve_count;     /* stores that the clock has yet to visit, since the limit fell */

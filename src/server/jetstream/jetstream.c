@@ -62,9 +62,11 @@ struct rb_jetstream_part {
     struct rb_keying *keying; /* NULL: there are no keys */
     enum home_phase phase;
     bool changed, closing, failed;
-    bool takes_frames;    /* of other servers */
-    uint64_t progress_ns; /* time of the next line about recovery */
-    struct rb_chore tell; /* tells the homes of accounts: from this home and account on */
+    bool takes_frames;     /* of other servers */
+    bool follows_memory;   /* max_mem_store has its default */
+    uint64_t memory_bytes; /* of the machine or container, when the homes last got their settings */
+    uint64_t progress_ns;  /* time of the next line about recovery */
+    struct rb_chore tell;  /* tells the homes of accounts: from this home and account on */
     uint32_t home_at, account_at;
     uint32_t count;
     struct home homes[];
@@ -312,6 +314,8 @@ enum rb_err rb_jetstream_part_create(struct rb_jetstream *jetstream, struct rb_c
         return RB_ERR_MEMORY;
     }
     part->jetstream = jetstream;
+    part->follows_memory =
+        jetstream->options.config->jetstream.max_memory < 0 && !jetstream->options.simulated;
     part->core = core;
     part->phase = rb_jetstream_has_keys(jetstream) ? CONVERTS : RECOVERING;
     part->keying = part->phase == CONVERTS ? rb_keying_create(jetstream, core, count) : NULL;
@@ -485,6 +489,21 @@ static void tell_accounts(struct rb_jetstream_part *part)
     }
 }
 
+/* The default limit of streams in memory follows the container's. */
+static void follow_memory(struct rb_jetstream_part *part)
+{
+    const struct rb_budget_pool *const pool = part->core->budget->pool;
+    struct rb_jetstream *const jetstream = part->jetstream;
+    if (pool != NULL && pool->memory_bytes != part->memory_bytes) {
+        pthread_mutex_lock(&jetstream->lock);
+        part->memory_bytes = pool->memory_bytes;
+        const int64_t max_memory = (int64_t)(part->memory_bytes / 4 * 3);
+        jetstream->settings.max_memory = max_memory;
+        pthread_mutex_unlock(&jetstream->lock);
+        part->changed |= part->count > 0 && part->homes[0].settings.max_memory != max_memory;
+    }
+}
+
 static void destroy_home(struct home *home)
 {
     rb_js_destroy(home->js);
@@ -612,6 +631,9 @@ bool rb_jetstream_part_turn(struct rb_jetstream_part *part)
         }
     }
     tell_refusal(part);
+    if (part->follows_memory) {
+        follow_memory(part);
+    }
     if (part->changed && part->phase == SERVES && !part->closing) {
         tell_accounts(part);
     }

@@ -30,8 +30,6 @@
 #define ANNOUNCE_NS INT64_C(1000000000)
 #define QUICK_START_NS INT64_C(2000000000)
 #define CANCEL_POLL_NS INT64_C(20000000)
-#define UNCOUNTED_BYTES (UINT64_C(48) << 20)
-#define SHARD_UNCOUNTED_BYTES (UINT64_C(6) << 20) /* of a busy one: rings, buffers, mail */
 
 uint64_t rb_node_wall_ns(void)
 {
@@ -252,24 +250,6 @@ struct node_config *rb_node_config_make(const struct rb_config *config, uint64_t
     return made;
 }
 
-/* Returns 3/4 of the memory that the budget can count. The rest is for the program, thread stacks
- * and the kernel's buffers, which a container counts too. The default number of shards follows the
- * budget; a configured one lowers it. */
-static uint64_t default_budget(struct rb_log *log, uint32_t configured_shards)
-{
-    const uint64_t memory = rb_machine_memory("");
-    const uint64_t of_shards = configured_shards * SHARD_UNCOUNTED_BYTES;
-    const uint64_t uncounted = rb_max(rb_min(memory / 4, UNCOUNTED_BYTES), of_shards);
-    if (of_shards > memory / 2) {
-        rb_log_wrn(log,
-                   "%u busy shards need %llu MiB beside memory_budget, and the server has %llu "
-                   "MiB: lower \"shards\", or the system may kill the server",
-                   configured_shards, (unsigned long long)(of_shards >> 20),
-                   (unsigned long long)(memory >> 20));
-    }
-    return (memory - rb_min(uncounted, memory / 2)) / 4 * 3;
-}
-
 static enum rb_err make_node(const struct rb_node_options *options, struct rb_node **ret_node,
                              char error[RB_NODE_ERROR_MAX])
 {
@@ -297,8 +277,9 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     const struct rb_config *config = &node->current->config;
     int cpus[RB_SHARDS_MAX];
     uint32_t cpu_count = usable_cpus(cpus);
-    uint64_t memory = config->memory_budget_bytes == 0 ? default_budget(node->log, config->shards)
-                                                       : config->memory_budget_bytes;
+    uint64_t memory = config->memory_budget_bytes == 0
+                          ? rb_node_default_budget(node->log, config->shards)
+                          : config->memory_budget_bytes;
     uint32_t count =
         config->shards == 0 ? rb_machine_shards("", cpu_count, memory) : config->shards;
     if (config->balance_shards && count > 1) {

@@ -46,6 +46,10 @@ struct node_memory {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     bool watches, ends;
+    bool asked; /* to look at once */
+    struct rb_log *log;
+    bool is_configured;    /* the budget does not follow the machine */
+    uint64_t budget_bytes; /* that the pool has, or is on its way to */
 };
 
 enum node_state { NODE_SERVES, NODE_LAME_DUCK, NODE_ENDED };
@@ -122,6 +126,10 @@ RB_MUST_CHECK enum rb_err rb_node_descriptors_open(struct rb_node *node,
 
 /* node_memory.c; `memory` may be NULL */
 RB_MUST_CHECK enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes);
+/** The budget without memory_budget, for the machine as it is now. Warns of too many shards. */
+uint64_t rb_node_default_budget(struct rb_log *log, uint32_t configured_shards);
+/** Has the memory's thread look at the machine now. */
+void rb_node_memory_look(struct node_memory *memory);
 /** Ends its thread, which wakes shards. */
 void rb_node_memory_stop(struct node_memory *memory);
 void rb_node_memory_destroy(struct node_memory *memory);

@@ -179,6 +179,7 @@ static enum rb_err reload_locked(struct rb_node *node, struct node_config *fresh
         return err;
     }
     rb_ocsp_commit(node->ocsp);
+    rb_node_memory_look(node->memory);
     if (node->jetstream != NULL) {
         rb_jetstream_reload(node->jetstream, now);
     }

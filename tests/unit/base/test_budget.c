@@ -47,6 +47,49 @@ static uint64_t take_all(struct rb_budget *budget, uint64_t piece)
     return budget->used_bytes - before;
 }
 
+static void resize(uint64_t total_bytes)
+{
+    for (uint32_t round = 0; round < 3; round++) {
+        assert_true(rb_budget_pool_resize(&pool, total_bytes) || round == 0);
+        for (uint32_t i = 0; i < pool.options.shard_count; i++) {
+            rb_budget_settle(&budgets[i], NOW);
+        }
+    }
+}
+
+TEST(another_total_holds_like_one_from_the_start)
+{
+    static const uint64_t totals[][2] = { { 1024 * MIB, 128 * MIB }, { 128 * MIB, 1024 * MIB } };
+    for (uint32_t i = 0; i < 2; i++) {
+        begin(totals[i][1], 4);
+        rb_budget_reserve(&budgets[0]);
+        const uint64_t expected = take_all(&budgets[0], MIB);
+        begin(totals[i][0], 4);
+        rb_budget_reserve(&budgets[0]);
+        resize(totals[i][1]);
+        assert_int_equal(rb_budget_total(&budgets[0]), totals[i][1]);
+        assert_int_equal(take_all(&budgets[0], MIB), expected);
+        assert_true(wakes[3] > 0);
+    }
+}
+
+TEST(a_total_below_the_use_stops_growth_and_follows_the_use_down)
+{
+    begin(1024 * MIB, 4);
+    rb_budget_reserve(&budgets[0]);
+    assert_true(rb_budget_take(&budgets[0], 400 * MIB));
+    resize(128 * MIB);
+    assert_in_range(rb_budget_total(&budgets[0]), 400 * MIB, 500 * MIB);
+    assert_false(rb_budget_has_room(&budgets[0], 8));
+    const uint64_t total = rb_budget_total(&budgets[0]);
+    assert_true(rb_budget_take(&budgets[0], 10 * MIB)); /* accepted work goes on */
+    resize(128 * MIB);
+    assert_int_equal(rb_budget_total(&budgets[0]), total);
+    rb_budget_give(&budgets[0], 400 * MIB);
+    resize(128 * MIB);
+    assert_int_equal(rb_budget_total(&budgets[0]), 128 * MIB);
+}
+
 static void cache(struct rb_budget *budget, uint64_t bytes, uint64_t rank)
 {
     if (bytes > budget->cache_bytes) {

@@ -53,6 +53,13 @@ TEST(no_cgroups)
     assert_int_equal(rb_machine_memory(root), machine());
 }
 
+TEST(reserved_huge_pages_do_not_count)
+{
+    put("proc/meminfo", "MemTotal:  1126400 kB\nMemAvailable:  204800 kB\nHugetlb:  102400 kB\n");
+    assert_int_equal(rb_machine_memory(root), machine() - 100 * MIB);
+    assert_int_equal(rb_machine_spare(root), 100 * MIB);
+}
+
 TEST(version_2)
 {
     put("proc/self/cgroup", "0::/a.slice/b.service\n");
