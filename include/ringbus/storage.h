@@ -150,6 +150,7 @@ struct rb_wal_stats {
     uint64_t log_bytes;       /* to be scanned, once that is known; changes until the log is open */
     uint64_t carried;         /* states written again so that their file could be reused */
     uint64_t recycled, created; /* files */
+    uint64_t making_bytes;      /* of a file that may be on its way; the disk may not show it yet */
     uint64_t waiting;           /* writes without their event */
     uint64_t durable; /* number of the last batch with records that is durable: only grows... */
     uint64_t found; /* ...and the same when the log was opened. Less than `durable` was before: the

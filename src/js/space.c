@@ -236,7 +236,8 @@ void rb_js_space_ask(struct rb_js *js)
     }
     space->op.owner = js;
     space->asking_bytes = space->used_bytes;
-    space->asking_claimed_bytes = space->share.claimed_bytes;
+    space->asking_claimed_bytes =
+        space->share.claimed_bytes - rb_min(space->share.claimed_bytes, log.making_bytes);
     /* less counts only with the new answer */
     owe(&space->share, rb_max(unwritten_bytes(js), space->share.owed_bytes));
     space->log_serial = log.serial;
