@@ -86,6 +86,14 @@ def no_crash():
     assert not crashes, "\n".join(crashes)
 
 
+@pytest.fixture(scope="session", autouse=True)
+def state_home():
+    """A server without store_dir leaves the user's home alone."""
+    with tempfile.TemporaryDirectory(prefix="state-") as path, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_STATE_HOME", path)
+        yield
+
+
 @pytest.fixture(scope="session")
 def options(pytestconfig):
     return pytestconfig.option

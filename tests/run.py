@@ -398,6 +398,7 @@ def main():
     logs, began, built, results, together = pathlib.Path("build-logs", suite), time.monotonic(), {}, [], []
     shares_machine = suite in (*BUDGETS, "coverage")
     with scratch_folder() as scratch:
+        os.environ["XDG_STATE_HOME"] = scratch + "/state"  # a server without store_dir leaves the user's home alone
         if shares_machine:
             os.environ["TMPDIR"] = scratch
             subprocess.run(["sh", "tests/support/certs.sh", scratch + "/certs"], check=True)

@@ -18,7 +18,8 @@ import (
 const AnyPort = -1
 
 // Config describes a server. Fields that are not zero override ConfigText.
-// The zero Config listens on port 4222 of all interfaces, asks for no login, and has JetStream with a temporary store.
+// The zero Config listens on port 4222 of all interfaces, asks for no login, and has JetStream with its store in the user's state directory.
+// With AnyPort and without StoreDir the store is temporary, and ends with the server.
 type Config struct {
 	// Name is needed for JetStream in a cluster.
 	Name string

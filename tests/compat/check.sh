@@ -7,6 +7,7 @@ kit=$(cd "$(dirname "$0")" && pwd) || exit 2
 build=$(cd "$1" && pwd) || exit 2
 source=$(cd "${2:-$build/..}" && pwd) || exit 2
 scratch=$(mktemp -d) || exit 2
+export XDG_STATE_HOME="$scratch/state" # a server without store_dir leaves the user's home alone
 at_once=4 # checks mostly wait: for elections, the disk, timeouts
 running='' begun=0 passed=0 failed=0 skipped=0
 # shellcheck disable=SC2086 # a list of process ids

@@ -167,7 +167,7 @@ static const char usage_text[] =
     "JetStream Options:\n"
     "    -js, --jetstream                 Streams and consumers\n"
     "    -sd, --store_dir <dir>           Where they are kept (default: $STATE_DIRECTORY, else\n"
-    "                                     nats in the temporary directory)\n"
+    "                                     ~/.local/state/ringbus)\n"
     "        --take-over <dir>            Add the streams in this store_dir of a nats-server\n"
     "        --check-store <dir>          Verify a stopped store, and exit; exit code 1: damage.\n"
     "                                     For a store of nats-server: report what a take-over\n"

@@ -214,9 +214,8 @@ struct rb_config_jetstream {
     bool temporary;        /* the store is deleted with the server */
     bool acks_name_domain; /* the feature flag js_ack_fc_v2 */
     bool lazy; /* sync_interval was given as a duration: acknowledge before the data is on disk */
-    char
-        store_dir[RB_CONFIG_TEXT_MAX *
-                  4]; /* empty: "nats" in the temporary directory; the data is in its "jetstream" */
+    /** Empty: the user's state directory. The data is in its "jetstream". */
+    char store_dir[RB_CONFIG_TEXT_MAX * 4];
     char
         take_over[RB_CONFIG_TEXT_MAX * 4]; /* store_dir of a nats-server; empty: nobody has asked */
     char domain[RB_CONFIG_TEXT_MAX];       /* empty: none */

@@ -87,43 +87,86 @@ static void name_directory(const char *store_dir, size_t len, char out[DIRECTORY
     (void)snprintf(out, DIRECTORY_BYTES, "%.*s/jetstream", (int)len, store_dir);
 }
 
-/* A service's temporary directory may end with each stop, so its state directory comes first. But a
- * store that nats-server or an earlier release has left in the temporary one stays in use. */
-static void find_default(struct rb_log *log, char out[DIRECTORY_BYTES])
+/* The directory of a systemd service, or else the user's by the XDG Base Directory Specification, which ignores
+ * relative paths. False: there is neither. */
+static bool name_state_directory(char out[DIRECTORY_BYTES])
 {
-    const char *const tmp = getenv("TMPDIR"), *const state = getenv("STATE_DIRECTORY");
+    const char *const service = getenv("STATE_DIRECTORY"), *const state = getenv("XDG_STATE_HOME");
+    const char *const home = getenv("HOME");
+    if (service != NULL && service[0] == '/') {
+        name_directory(service, strcspn(service, ":"), out);
+        return true;
+    }
+    if (state != NULL && state[0] == '/') {
+        return snprintf(out, DIRECTORY_BYTES, "%s/ringbus/jetstream", state) < DIRECTORY_BYTES;
+    }
+    /* A user without a home has "/nonexistent", or in a container "/". */
+    return home != NULL && home[0] == '/' && home[1] != '\0' && access(home, F_OK) == 0 &&
+           snprintf(out, DIRECTORY_BYTES, "%s/.local/state/ringbus/jetstream", home) <
+               DIRECTORY_BYTES;
+}
+
+/* A cleaner may have left the directory without its files. */
+static bool is_usable_store(const char *path)
+{
+    DIR *const directory = access(path, W_OK) == 0 ? opendir(path) : NULL;
+    bool found = false;
+    if (directory != NULL) {
+        for (struct dirent *entry; !found && (entry = readdir(directory)) != NULL;) {
+            found = strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
+        }
+        (void)closedir(directory);
+    }
+    return found;
+}
+
+/* A new store never begins in the temporary directory, which a reboot may empty. But a store that nats-server or an
+ * earlier release has left there stays in use. False: there is no place. */
+static bool find_default(struct rb_log *log, char out[DIRECTORY_BYTES])
+{
+    const char *const tmp = getenv("TMPDIR");
     char temporary[DIRECTORY_BYTES];
     (void)snprintf(temporary, sizeof(temporary), "%s/nats/jetstream",
                    tmp == NULL || tmp[0] == '\0' ? "/tmp" : tmp);
-    if (state != NULL && state[0] == '/') {
-        name_directory(state, strcspn(state, ":"), out);
-        if (access(temporary, W_OK) != 0) {
-            return;
-        }
-        if (access(out, F_OK) == 0) {
-            rb_log_wrn(
-                log,
-                "The store \"%s\" is not used, because \"%s\" exists; choose one with store_dir",
-                temporary, out);
-            return;
-        }
+    const bool has_state = name_state_directory(out);
+    if (!is_usable_store(temporary)) {
+        return has_state;
+    }
+    if (has_state && access(out, F_OK) == 0) {
+        rb_log_wrn(log,
+                   "The store \"%s\" is not used, because \"%s\" exists; choose one with store_dir",
+                   temporary, out);
+        return true;
+    }
+    if (has_state) {
         rb_log_wrn(log, "To keep the streams, stop the server and move \"%s\" to \"%s\"", temporary,
                    out);
     }
     memcpy(out, temporary, sizeof(temporary));
     rb_log_wrn(log, "Temporary storage directory used, data could be lost on system reboot, or "
                     "when the service or container stops");
+    return true;
 }
 
 static enum rb_err set_directory(struct rb_jetstream *jetstream, char *error)
 {
     const char *const given = jetstream->options.config->jetstream.store_dir;
-    if (given[0] == '\0') {
-        find_default(jetstream->options.log, jetstream->directory);
-    } else {
+    if (given[0] != '\0') {
         name_directory(given, strlen(given), jetstream->directory);
+        return make_directories(jetstream->directory, error);
     }
-    return make_directories(jetstream->directory, error);
+    if (!find_default(jetstream->options.log, jetstream->directory)) {
+        return refuse(error, RB_ERR_INVALID,
+                      "no directory for the store: set store_dir (-sd), or $XDG_STATE_HOME or "
+                      "$HOME to a directory that lasts");
+    }
+    const enum rb_err err = make_directories(jetstream->directory, error);
+    if (err != RB_OK) {
+        const size_t len = strlen(error);
+        (void)snprintf(error + len, RB_JETSTREAM_ERROR_MAX - len,
+                       "; set store_dir (-sd) to another directory");
+    }
+    return err;
 }
 
 static enum rb_err take_lock(struct rb_jetstream *jetstream, int flags, char *error)

@@ -54,10 +54,9 @@ static void warn_of_place(const struct rb_jetstream *jetstream, uint32_t type)
         rb_log_wrn(jetstream->options.log,
                    "The store \"%s\" is on %s: it takes memory, and a reboot loses all streams",
                    directory, type == TMPFS_TYPE ? "tmpfs" : "ramfs");
-    } else if (config->store_dir[0] != '\0' && /* the default one has its own warning */
-               (rb_jetstream_lies_in(directory, getenv("TMPDIR")) ||
-                rb_jetstream_lies_in(directory, "/tmp") ||
-                rb_jetstream_lies_in(directory, "/var/tmp"))) {
+    } else if (rb_jetstream_lies_in(directory, getenv("TMPDIR")) ||
+               rb_jetstream_lies_in(directory, "/tmp") ||
+               rb_jetstream_lies_in(directory, "/var/tmp")) {
         rb_log_wrn(jetstream->options.log,
                    "The store \"%s\" is in a temporary directory: a cleaner or a reboot may remove "
                    "its streams",

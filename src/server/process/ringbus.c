@@ -120,12 +120,13 @@ static void pass_decide(void *ctx, const struct rb_auth_offer *offer, struct rb_
 
 /* The store */
 
-/* Gives the server a store of its own, since several servers of a process, or of a machine, must
- * not share one. */
+/* A server on any free port is one of many, as in tests, and gets a store of its own that ends with it. Any other has
+ * the default store of the program ringbus. */
 static enum rb_err need_store(struct rb_server *server, struct rb_config *config)
 {
     const char *tmp = getenv("TMPDIR");
-    if (!config->jetstream.enabled || config->jetstream.store_dir[0] != '\0') {
+    if (!config->jetstream.enabled || config->jetstream.store_dir[0] != '\0' ||
+        config->port != -1) {
         return RB_OK;
     }
     if (server->temporary[0] == '\0') {

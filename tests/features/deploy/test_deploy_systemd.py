@@ -39,7 +39,8 @@ def make_single_package(root: pathlib.Path, tree: pathlib.Path) -> None:
     output_of("dpkg-deb", "-R", root / "ringbus.deb", tree)
     output_of("dpkg-deb", "-x", root / "libringbus.deb", tree)
     output_of("sed", "-i", "s/^Version:.*/Version: 0.4.0/", tree / "DEBIAN/control")
-    output_of("sed", "-i", "/^Restart=/a ExecStopPost=\\nUnsetEnvironment=STATE_DIRECTORY RUNTIME_DIRECTORY",
+    output_of("sed", "-i", "/^Restart=/a ExecStopPost=\\nUnsetEnvironment=STATE_DIRECTORY RUNTIME_DIRECTORY\\n"
+              "ExecStartPre=/usr/bin/install -D -m 0640 /dev/null /tmp/nats/jetstream/lock",  # the server begins no store there by itself
               tree / "usr/lib/systemd/system/ringbus.service")
     output_of("dpkg-deb", "--root-owner-group", "-Znone", "--build", tree, root / "single.deb")
 

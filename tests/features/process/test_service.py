@@ -9,7 +9,8 @@ import subprocess
 import pytest
 
 from harness import prom, timing
-from harness.server import Server
+from harness.jetstream import Js
+from harness.server import Server, ServerError
 
 
 def service(binary: str, *args: str, **variables: object) -> Server:
@@ -35,8 +36,31 @@ def test_default_store_is_the_first_state_directory(binary: str, folder: pathlib
     assert stores(folder) == {"named", "first"} and "Temporary" not in log, log
 
 
+@pytest.mark.parametrize("state, place", [("", ".local/state"), ("relative", ".local/state"), ("{}/xdg", "xdg")])
+def test_default_store_is_in_the_users_state_directory(binary: str, folder: pathlib.Path, state: str, place: str) -> None:
+    (folder / "tmp/nats/jetstream").mkdir(parents=True)  # as a cleaner leaves it
+    variables = {"TMPDIR": folder / "tmp", "HOME": folder, "XDG_STATE_HOME": state.format(folder), "STATE_DIRECTORY": ""}
+    with service(binary, "-js", **variables) as server, Js(server) as js:
+        js.stream("KEPT")
+        js.store("kept.a", "one")
+    assert [path.parent for path in folder.rglob("lock")] == [folder / place / "ringbus/jetstream"]
+    with service(binary, "-js", **variables) as server, Js(server) as js:
+        assert js.raw("STREAM.INFO.KEPT")["state"]["messages"] == 1
+
+
+@pytest.mark.parametrize("home", ["", "/", "{}/absent", "{}/file"])
+def test_start_without_a_place_for_the_store_says_what_to_set(binary: str, folder: pathlib.Path, home: str) -> None:
+    (folder / "file").touch()
+    variables = {"TMPDIR": folder, "HOME": home.format(folder), "XDG_STATE_HOME": "", "STATE_DIRECTORY": ""}
+    with pytest.raises(ServerError, match="set store_dir"):
+        start_log(binary, **variables)
+    assert list(folder.iterdir()) == [folder / "file"]
+    start_log(binary, "-sd", f"{folder}/nats", **variables)
+    assert f'Store Directory: "{folder}/nats/jetstream"' in start_log(binary, **variables)
+
+
 def test_temporary_store_is_used_or_named(binary: str, folder: pathlib.Path) -> None:
-    start_log(binary, TMPDIR=folder, STATE_DIRECTORY="")
+    start_log(binary, "-sd", f"{folder}/nats")
     log = start_log(binary, TMPDIR=folder, STATE_DIRECTORY=folder / "state")
     assert stores(folder) == {"nats"} and f'move "{folder}/nats/jetstream" to "{folder}/state/jetstream"' in log, log
     (folder / "state/jetstream").mkdir(parents=True)

@@ -572,6 +572,18 @@ TEST(jetstream_is_on)
     assert_non_null(strstr(error, "is in use by another server"));
     rb_server_stop(server);
     assert_int_equal(access(path, F_OK), 0);
+    assert_int_equal(setenv("STATE_DIRECTORY", directory, 1), 0);
+    options.jetstream = RB_JETSTREAM_OFF;
+    server = start_with(&options);
+    options.jetstream = RB_JETSTREAM_ON;
+    options.store_dir = NULL;
+    options.port = rb_server_port(server); /* a fixed port: the default store, which stays */
+    rb_server_stop(server);
+    server = start_with(&options);
+    assert_int_equal(unsetenv("STATE_DIRECTORY"), 0);
+    assert_string_equal(rb_server_store_directory(server), path);
+    rb_server_stop(server);
+    assert_int_equal(access(path, F_OK), 0);
     options.jetstream = 7;
     refused(&options, "jetstream 7 is no choice");
     char command[600];
