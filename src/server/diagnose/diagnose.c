@@ -3,12 +3,15 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <pwd.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/diagnose/diagnose_inside.h"
 
-#define ANSWER_S 15 /* the server waits 2 s for a shard, and 3 s for its cluster */
+#define SERVICE_USER "ringbus" /* of docs/deploy/ringbus.service */
+#define ANSWER_S 15            /* the server waits 2 s for a shard, and 3 s for its cluster */
 #define ANSWER_BYTES_MAX (128u << 20)
 #define LISTENING 0x10000u /* the flag __SO_ACCEPTCON in /proc/net/unix */
 
@@ -36,8 +39,36 @@ static const char *exchange(int fd, const char *request, struct rb_out *ret_text
     return ret_text->failed ? "its answer is too large" : NULL;
 }
 
-static void ask_process(struct inquiry *inquiry, int fd, long pid)
+static bool is_trusted(uid_t uid)
 {
+    if (uid == 0 || uid == geteuid()) {
+        return true;
+    }
+    const struct passwd *const service = getpwnam(SERVICE_USER);
+    return service != NULL && service->pw_uid == uid;
+}
+
+static bool runs_this_program(long pid)
+{
+    char path[40];
+    struct stat own, other;
+    (void)snprintf(path, sizeof(path), "/proc/%ld/exe", pid);
+    return stat("/proc/self/exe", &own) == 0 && stat(path, &other) == 0 &&
+           own.st_dev == other.st_dev && own.st_ino == other.st_ino;
+}
+
+static void ask_process(struct inquiry *inquiry, int fd, const struct ucred *peer)
+{
+    const long pid = peer->pid, uid = peer->uid;
+    const bool trusted = is_trusted(peer->uid);
+    if (!trusted && inquiry->pid == 0 && !runs_this_program(pid)) {
+        (void)json_array_append_new(
+            inquiry->failures,
+            json_sprintf("did not ask pid %ld, which user %ld runs; if it is a server, run "
+                         "--diagnose as that user, or as root with -P and its pid file",
+                         pid, uid));
+        return;
+    }
     struct rb_out text = { .max = ANSWER_BYTES_MAX };
     const char *why = exchange(fd, inquiry->request, &text);
     /* Some figures have more than the 63 bits of jansson's integers. */
@@ -49,10 +80,13 @@ static void ask_process(struct inquiry *inquiry, int fd, long pid)
     }
     if (why != NULL) {
         (void)json_array_append_new(
-            inquiry->failures, json_sprintf("cannot ask the server with pid %ld: %s", pid, why));
+            inquiry->failures,
+            json_sprintf("cannot ask the server with pid %ld of user %ld: %s", pid, uid, why));
     } else if (json_object_size(answer) > 0) {
         (void)json_object_set_new(json_object_get(answer, "server"), "pid", json_integer(pid));
-        (void)json_array_append(inquiry->answers, answer);
+        if (json_object_set_new(answer, "other_user", json_integer(trusted ? 0 : uid)) == 0) {
+            (void)json_array_append(inquiry->answers, answer);
+        }
     }
     json_decref(answer);
     rb_out_deinit(&text);
@@ -71,7 +105,7 @@ static void ask_socket(struct inquiry *inquiry, const char *name)
         connect(fd, (const struct sockaddr *)&addr, len) == 0 &&
         getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &peer_len) == 0) {
         if (inquiry->pid == 0 || inquiry->pid == peer.pid) {
-            ask_process(inquiry, fd, peer.pid);
+            ask_process(inquiry, fd, &peer);
         }
     } else if (errno != ECONNREFUSED) { /* else it has just ended */
         (void)json_array_append_new(inquiry->failures,

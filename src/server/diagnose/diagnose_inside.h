@@ -7,6 +7,10 @@
  * /proc/net/unix lists all servers. It answers only root and its own user. Both sides use JSON, since the program may
  * have been upgraded while the server runs.
  *
+ * Any user can listen under such a name, and root acts on remedies. So the command trusts root, its own user and the
+ * service's. It asks another user's process only if that runs the same program, or a pid file names it. Since that user
+ * still controls the process, the answer gets the member "other_user", and each of its findings is printed with that id.
+ *
  * request: "report": true, and the members of the answer's "server" that must be equal
  * answer:  "server": name, port, http_port and config; "servers", as of /dashboardz?cluster=1; for a report also "process",
  *          "varz", "jsz" and "routez". Or only "error"; or no member, if the request is for another server.

@@ -15,6 +15,7 @@ struct merged_findings {
     json_t *slow;    /* the names of those with a replica that lags, likewise */
     json_t *unheard; /* by name: why a server's part is missing */
     uint64_t unsent[RB_FINDING_KINDS], unsent_effects[RB_FINDING_KINDS];
+    json_t *other_user; /* of the answer that is being merged */
 };
 
 static const char *text_of(const json_t *object, const char *key)
@@ -80,7 +81,8 @@ static void merge_finding(struct merged_findings *merged, json_t *finding, const
                            (kind_in(finding, "kind") == RB_FINDING_LIMIT_NEAR &&
                             text_of(finding, "account")[0] != '\0');
     const char *const cluster = text_of(data, "cluster");
-    (void)snprintf(key, sizeof(key), "%s\n%s\n%s\n%s\n%s\n%s\n%s",
+    (void)snprintf(key, sizeof(key), "%lld\n%s\n%s\n%s\n%s\n%s\n%s\n%s",
+                   (long long)json_integer_value(merged->other_user),
                    cluster[0] != '\0' ? cluster : text_of(data, "server_id"),
                    text_of(finding, "kind"), text_of(finding, "account"),
                    text_of(finding, "stream"), text_of(finding, "consumer"),
@@ -89,6 +91,7 @@ static void merge_finding(struct merged_findings *merged, json_t *finding, const
     if (kept == NULL && json_object_set_new_nocheck(merged->by_key, key, json_copy(finding)) == 0) {
         kept = json_object_get(merged->by_key, key);
         (void)json_object_set_new(kept, "servers", json_object());
+        (void)json_object_set(kept, "other_user", merged->other_user);
         merge_lagging(merged, kept);
     }
     if (!is_shared || cluster[0] == '\0') {
@@ -132,6 +135,14 @@ static void merge_server(struct merged_findings *merged, const json_t *server)
 
 /* Printing */
 
+static void print_other_user(FILE *out, const char *before, const json_t *object)
+{
+    if (count_of(object, "other_user") != 0) {
+        (void)fprintf(out, "%s user %llu", before,
+                      (unsigned long long)count_of(object, "other_user"));
+    }
+}
+
 static void print_finding(json_t *finding, bool is_effect, FILE *out)
 {
     json_t *const servers = json_object_get(finding, "servers");
@@ -147,9 +158,12 @@ static void print_finding(json_t *finding, bool is_effect, FILE *out)
     print_member(out, ", account ", finding, "label");
     print_member(out, ", stream ", finding, "stream");
     print_member(out, ", consumer ", finding, "consumer");
+    print_other_user(out, ", as told by", finding);
     print_member(out, ": ", finding, "cause");
-    if (!is_effect) {
-        print_member(out, "\n    remedy: ", finding, "advice");
+    if (!is_effect && text_of(finding, "advice")[0] != '\0') {
+        (void)fputs("\n    remedy", out);
+        print_other_user(out, ", as told by", finding);
+        print_member(out, ": ", finding, "advice");
     }
     (void)fputc('\n', out);
 }
@@ -216,7 +230,9 @@ static void print_server(const json_t *answer, FILE *out)
     const json_t *const server = json_object_get(answer, "server");
     const json_t *const own = json_array_get(json_object_get(answer, "servers"), 0);
     const json_t *const data = json_object_get(json_object_get(own, "answer"), "data");
-    print_member(out, "Asked server ", server, "name");
+    (void)fputs("Asked server", out);
+    print_other_user(out, " of", answer);
+    print_member(out, count_of(answer, "other_user") != 0 ? ", named " : " ", server, "name");
     (void)fprintf(out, ": pid %llu, port %llu", (unsigned long long)count_of(server, "pid"),
                   (unsigned long long)count_of(server, "port"));
     print_member(out, ", ringbus ", data, "ringbus_version");
@@ -232,6 +248,7 @@ int64_t rb_diagnose_print(const json_t *answers, FILE *out)
         for (size_t i = 0; i < json_array_size(answers); i++) {
             const json_t *const servers = json_object_get(json_array_get(answers, i), "servers");
             print_server(json_array_get(answers, i), out);
+            merged.other_user = json_object_get(json_array_get(answers, i), "other_user");
             for (size_t k = 0; k < json_array_size(servers); k++) {
                 merge_server(&merged, json_array_get(servers, k));
             }

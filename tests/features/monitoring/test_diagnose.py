@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import subprocess
+import sys
 
 import pytest
 
@@ -15,6 +16,21 @@ from harness.server import Server
 from harness.watched import Watched
 
 pytestmark = pytest.mark.waits
+
+# A process of another user that answers as a server does.
+IMPOSTOR = """
+import json, os, socket
+os.setuid(65534)
+listener = socket.socket(socket.AF_UNIX)
+listener.bind("\\0ringbus/diagnose/IMPOSTOR")
+listener.listen()
+print(flush=True)
+finding = {"kind": "storage_failed", "severity": "critical", "cause": "invented cause", "advice": "invented remedy", "other_user": 0}
+while True:
+    with listener.accept()[0] as asker:
+        if asker.makefile("rb").read():
+            asker.sendall(json.dumps({"other_user": 0, "servers": [{"answer": {"data": {"findings": [finding]}}}]}).encode())
+"""
 
 
 def run(binary, *words, launcher=()):
@@ -108,6 +124,25 @@ def test_other_users_get_no_answer(binary, folder):
         assert (done.returncode, done.stdout) == (2, "") and "it answers only root and its own user" in done.stderr
     with Server(binary, launcher=confined.NOBODY) as node:
         assert [diagnose(binary, node, folder, launcher=who).returncode for who in (confined.NOBODY, ())] == [0, 0]
+
+
+@pytest.mark.skipif(not confined.NOBODY, reason="only root can ask as another user")
+@pytest.mark.part("long")
+def test_other_users_are_not_believed(binary, folder):
+    """The impostor has a network namespace of its own, where no other test meets it."""
+    with subprocess.Popen(["unshare", "--net", sys.executable, "-c", IMPOSTOR], stdout=subprocess.PIPE) as impostor:
+        try:
+            assert impostor.stdout.readline()
+            beside = ["nsenter", "--net", "--target", str(impostor.pid)]
+            done = run(binary, "--diagnose", "-n", "n1", launcher=beside)
+            assert (done.returncode, done.stdout) == (2, "") and "did not ask pid %d, which user 65534 runs" % impostor.pid in done.stderr
+            done = diagnose(binary, impostor, folder, launcher=beside)
+            assert "as told by user 65534: invented cause\n    remedy, as told by user 65534: invented remedy" in done.stdout
+        finally:
+            impostor.kill()
+    with Server(binary, launcher=confined.NOBODY) as node:
+        done = run(binary, "--diagnose", "-p", node.port)
+        assert done.returncode == 0 and done.stdout.startswith("Asked server of user 65534, named "), done.stdout + done.stderr
 
 
 @pytest.mark.part("long")
