@@ -231,6 +231,7 @@ struct rb_config_jetstream {
     uint64_t max_buffered_bytes;
     uint64_t max_index_bytes; /* of indexes in memory; 0: a quarter of the memory budget */
     int64_t request_queue_limit, info_queue_limit; /* 0 or less: the default */
+    bool has_key;                                  /* `key` was given, perhaps empty */
     /** Of encryption at rest; empty: none. */
     char key[RB_CONFIG_TEXT_MAX * 4], prev_key[RB_CONFIG_TEXT_MAX * 4];
     enum { RB_HINT_NONE, RB_HINT_NO_EXTEND, RB_HINT_WILL_EXTEND } extension_hint;

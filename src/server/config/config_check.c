@@ -293,6 +293,21 @@ static bool check_mqtt(const struct rb_config *config, char *error)
            refuse(error, "mqtt requires JetStream to be enabled if running in standalone mode");
 }
 
+/** A secret that is missing must not turn encryption off. */
+static bool check_encryption(const struct rb_config_jetstream *jetstream, char *error)
+{
+    if (!jetstream->enabled || jetstream->key[0] != '\0') {
+        return true;
+    }
+    if (jetstream->has_key) {
+        return refuse(error, "jetstream: `key` is empty; give it a secret, or remove it for a "
+                             "store without encryption");
+    }
+    return jetstream->cipher == RB_CONFIG_CIPHER_ANY ||
+           refuse(error, "jetstream: `cipher` needs a `key`; add one, or remove `cipher` for a "
+                         "store without encryption");
+}
+
 static bool check_jetstream(const struct rb_config *config, char *error)
 {
     const struct rb_policy *policy = config->policy;
@@ -306,7 +321,7 @@ static bool check_jetstream(const struct rb_config *config, char *error)
         policy->accounts[policy->system_account].jetstream != NULL && config->jetstream.enabled) {
         return refuse(error, "jetstream can not be enabled on the system account");
     }
-    return true;
+    return check_encryption(&config->jetstream, error);
 }
 
 /** Checks accounts with a route of their own. */
@@ -334,6 +349,34 @@ static bool check_pinned(const struct rb_config *config, const struct rb_cluster
     return true;
 }
 
+/** For URLs without a tls block: only that block encrypts a route or gateway, whatever the scheme says. */
+static bool check_plain_urls(const char *what, const char *block,
+                             const struct rb_cluster_route *urls, uint32_t count, char *error)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (urls[i].tls) {
+            return refuse(error,
+                          "%s %s asks for TLS, but `%s` has no `tls` block; add one, or write "
+                          "nats:// for a link without encryption",
+                          what, urls[i].shown, block);
+        }
+    }
+    return true;
+}
+
+static bool check_gateway_tls(const struct rb_config *config, char *error)
+{
+    const struct rb_config_gateway *const gateway =
+        config->lists == NULL ? NULL : config->lists->gateway;
+    bool ok = true;
+    for (uint32_t i = 0; gateway != NULL && i < gateway->options.remote_count && ok; i++) {
+        const struct rb_gateway_remote *const remote = &gateway->options.remotes[i];
+        ok = gateway->tls.set || gateway->remote_tls[i].set ||
+             check_plain_urls("gateway", "gateway", remote->urls, remote->url_count, error);
+    }
+    return ok;
+}
+
 static bool check_cluster_tls(const struct rb_config_lists *lists, char *error)
 {
     const struct rb_tls_config *tls = &lists->cluster_tls;
@@ -342,7 +385,8 @@ static bool check_cluster_tls(const struct rb_config_lists *lists, char *error)
         return refuse(error, "missing '%s' in TLS configuration of the cluster",
                       rb_config_tls_has_cert(tls) ? "key_file" : "cert_file");
     }
-    return true;
+    return tls->set || check_plain_urls("route", "cluster", lists->cluster->routes,
+                                        lists->cluster->route_count, error);
 }
 
 /** Servers of a cluster know each other's JetStream by their names. */
@@ -417,6 +461,6 @@ enum rb_err rb_config_check(const struct rb_config *config, char error[RB_CONFIG
                 check_address(config, error) && check_monitor(config, error) &&
                 check_syslog(config, error) && check_websocket(config, error) &&
                 check_mqtt(config, error) && check_jetstream(config, error) &&
-                check_cluster(config, error);
+                check_cluster(config, error) && check_gateway_tls(config, error);
     return fine ? RB_OK : RB_ERR_INVALID;
 }

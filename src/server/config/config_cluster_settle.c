@@ -63,6 +63,10 @@ static enum rb_err lay_listen(struct rb_config *config, struct rb_cluster_option
     if (problem != NULL) {
         return refuse_url(config, "cluster", rb_slice_text(listen), problem, error);
     }
+    if (url.tls && !config->lists->cluster_tls.set) {
+        return refuse_url(config, "cluster", rb_slice_text(listen),
+                          "it asks for TLS, but `cluster` has no `tls` block", error);
+    }
     if (url.user != NULL && url.pass == NULL) {
         snprintf(error, RB_CONFIG_ERROR_MAX, "expected cluster password to be set");
         return RB_ERR_INVALID;

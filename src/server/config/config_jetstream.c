@@ -176,6 +176,12 @@ static void set_cipher(struct rb_load *load, const struct rb_conf_entry *entry, 
     }
 }
 
+static void set_key(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_config_jetstream *const block = base;
+    block->has_key = rb_load_text(load, entry, block->key, sizeof(block->key));
+}
+
 static void refuse_store_dir(const struct rb_diff *diff)
 {
     rb_diff_refuse(diff, diff->wanted->jetstream.store_dir[0] == 0 ? "jetstream storage dir"
@@ -246,7 +252,8 @@ const struct rb_option rb_jetstream_options[] = {
     { "meta_compact_sync", NO_EFFECT, TUNING(BOOL) },
     { "extension_hint", RESTART_AS("JetStreamExtHint"), CALL(set_extension_hint),
       OF(extension_hint) },
-    { "key ek encryption_key", RESTART_AS("JetStreamKey"), FIELD(TEXT, key), .unshown = true },
+    { "key ek encryption_key", RESTART_AS("JetStreamKey"), CALL(set_key), OF(key),
+      .unshown = true },
     { "prev_key prev_ek prev_encryption_key", RESTART_AS("JetStreamOldKey"), FIELD(TEXT, prev_key),
       .unshown = true },
     { "object_storage", COMPARED(rb_diff_bucket), LATER(object_storage) },

@@ -127,6 +127,7 @@ static const char *parse_route_url(struct rb_arena *arena, struct rb_slice text,
         *c = (char)tolower((unsigned char)*c);
     }
     url.scheme = all;
+    url.tls = strcmp(all, "tls") == 0 || strcmp(all, "wss") == 0;
     const char *at = strrchr(authority, '@');
     const char *problem =
         at == NULL ? NULL : read_login(arena, authority, (size_t)(at - authority), &url);
@@ -170,7 +171,8 @@ static const char *make_route(struct rb_arena *arena, struct rb_slice text,
                                             .user = url->user,
                                             .pass = url->pass,
                                             .shown = shown,
-                                            .port = (uint16_t)url->port };
+                                            .port = (uint16_t)url->port,
+                                            .tls = url->tls };
     return NULL;
 }
 
@@ -196,10 +198,8 @@ const char *rb_leaf_url_read(struct rb_arena *arena, struct rb_slice text,
         }
     }
     problem = make_route(arena, text, &url, ret_route);
-    if (problem == NULL) {
-        bool wss = strcmp(url.scheme, "wss") == 0;
-        ret_route->tls = wss || strcmp(url.scheme, "tls") == 0;
-        ret_route->ws_path = wss || strcmp(url.scheme, "ws") == 0 ? url.path : NULL;
+    if (problem == NULL && (strcmp(url.scheme, "ws") == 0 || strcmp(url.scheme, "wss") == 0)) {
+        ret_route->ws_path = url.path;
     }
     return problem;
 }

@@ -15,6 +15,7 @@ struct rb_route_url {
     const char *host;        /* without brackets; empty in "nats://:6222" */
     const char *user, *pass; /* decoded; NULL: not given */
     int32_t port;            /* -1 to 65535 */
+    bool tls;                /* the scheme asks for it */
 };
 
 /**

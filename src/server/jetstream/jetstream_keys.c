@@ -126,10 +126,6 @@ enum rb_err rb_jetstream_take_keys(struct rb_jetstream *jetstream,
                        cipher_name(cipher));
         return RB_ERR_UNSUPPORTED;
     }
-    if (!encrypts(jetstream) && config->cipher != RB_CONFIG_CIPHER_ANY) {
-        rb_log_wrn(jetstream->options.log,
-                   "JetStream has a `cipher` and no `key`: its files are not encrypted");
-    }
     if (jetstream->options.simulated) {
         return RB_OK;
     }

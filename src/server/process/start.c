@@ -119,22 +119,6 @@ static void log_no_effect(struct rb_log *log, const struct rb_config_lists *list
     for (uint32_t i = 0; i < lists->tuning_count; i++) {
         rb_log_wrn(log, RB_CONFIG_TUNING_TEXT, lists->tuning[i].name, lists->tuning[i].why);
     }
-    for (uint32_t i = 0; lists->cluster != NULL && i < lists->cluster->route_count; i++) {
-        const char *url = lists->cluster->routes[i].shown;
-        if (!lists->cluster_tls.set && strncasecmp(url, "tls:", 4) == 0) {
-            rb_log_wrn(log, "route %s is not encrypted: that needs a tls block in the cluster's",
-                       url);
-        }
-    }
-    const struct rb_config_gateway *gateway = lists->gateway;
-    for (uint32_t i = 0; gateway != NULL && !gateway->tls.set && i < gateway->options.remote_count;
-         i++) {
-        const char *url = gateway->options.remotes[i].urls[0].shown;
-        if (!gateway->remote_tls[i].set && strncasecmp(url, "tls:", 4) == 0) {
-            rb_log_wrn(log, "gateway %s is not encrypted: that needs a tls block in the gateway's",
-                       url);
-        }
-    }
 }
 
 /* Reload */

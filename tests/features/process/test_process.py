@@ -213,15 +213,13 @@ def test_monitor_waits(binary):
 
 
 def test_tuning(binary):
-    """Options that only tune nats-server, busy_poll, and a scheme that does not encrypt, get a line each."""
+    """Options that only tune nats-server, and busy_poll, get a line each."""
     config = """connect_error_reports: 10, prof_block_rate: 0, jetstream { enabled: false, max_outstanding_catchup: "64M" }
-busy_poll: false
-cluster { listen: "127.0.0.1:-1", routes: ["tls://a:hidden@127.0.0.1:%d"] }""" % free_ports(1)[0]
+busy_poll: false"""
     with Server(binary, config=config) as server:
         said = re.findall(r'option "(\w+)" has no effect here', server.log())
         assert said == ["connect_error_reports", "max_outstanding_catchup", "busy_poll"], server.log()
         assert '"busy_poll" has no effect here: shards do not poll' in server.log(), server.log()
-        assert "is not encrypted" in server.log() and "hidden" not in server.log(), server.log()
 
 
 def test_connect_line(binary):

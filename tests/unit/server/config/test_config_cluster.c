@@ -252,7 +252,7 @@ TEST(schemes_and_paths_mean_nothing)
 {
     const struct rb_cluster_options *c = cluster(
         "cluster {port: 1, routes: [\"nats-router://u:p@h:5\", \"nats-routes://h:5/x?y#z\", "
-        "\"tls://h:5\", \"\\t//h:5\\n\", \"nats://[fe80::1%25eth0]:6\"]}");
+        "\"http://h:5\", \"\\t//h:5\\n\", \"nats://[fe80::1%25eth0]:6\"]}");
     for (uint32_t i = 0; i < 4; i++) {
         assert_string_equal(c->routes[i].host, "h");
         assert_int_equal(c->routes[i].port, 5);
