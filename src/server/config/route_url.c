@@ -19,6 +19,7 @@
 
 #define HOST_LEN_MAX 253
 #define LEAF_PORT_DEFAULT 7422
+#define HIDDEN "[REDACTED]"
 #define NO_MEMORY "out of memory"
 #define NO_SCHEME "it must begin with a scheme, as in nats://host:6222"
 #define NO_PORT "it needs a host and a port, as in nats://host:6222"
@@ -206,24 +207,30 @@ const char *rb_leaf_url_read(struct rb_arena *arena, struct rb_slice text,
 
 const char *rb_route_url_show(struct rb_arena *arena, struct rb_slice text)
 {
-    static const char hidden[] = "[REDACTED]";
-    char *all = rb_arena_copy(arena, rb_slice_trim(text, rb_is_white));
-    if (all == NULL) {
+    char *const all = rb_arena_copy(arena, rb_slice_trim(text, rb_is_white));
+    const size_t cap = text.len + 2 * sizeof(HIDDEN);
+    char *const out = rb_arena_take(arena, cap);
+    if (all == NULL || out == NULL) {
         return NULL;
     }
-    const char *at = strrchr(all, '@');
+    const char *const at = strrchr(all, '@');
+    char *const query = strpbrk(all, "?#");
+    const char *const end = query == NULL ? "" : HIDDEN;
+    if (query != NULL) {
+        query[1] = '\0';
+    }
     if (at == NULL) {
-        return all;
+        (void)snprintf(out, cap, "%s%s", all, end);
+        return out;
     }
-    const char *slashes = strstr(all, "://");
-    const char *login = slashes == NULL || slashes > at ? all : slashes + 3;
-    const char *colon = memchr(login, ':', (size_t)(at - login));
-    size_t head = (size_t)((colon == NULL ? login : colon + 1) - all), tail = strlen(at) + 1;
-    char *out = rb_arena_take(arena, head + sizeof(hidden) - 1 + tail);
-    if (out != NULL) {
-        memcpy(out, all, head);
-        memcpy(out + head, hidden, sizeof(hidden) - 1);
-        memcpy(out + head + sizeof(hidden) - 1, at, tail);
-    }
+    const char *const slashes = strstr(all, "://");
+    const char *const login = slashes == NULL || slashes > at ? all : slashes + 3;
+    const size_t user_len = strcspn(login, ":");
+    const bool has_user = login[user_len] == ':' && login + user_len < at;
+    /* Behind a "?", the "@" may end a password or be part of the query. */
+    const bool is_clear = query == NULL || query > at;
+    (void)snprintf(out, cap, "%.*s" HIDDEN "%s%s",
+                   (int)(login + (has_user ? user_len + 1 : 0) - all), all, is_clear ? at : "",
+                   is_clear ? end : "");
     return out;
 }

@@ -35,7 +35,7 @@ RB_MUST_CHECK rb_url_reader rb_route_read;
 /** Of a leaf node's remote: the port is 7422 unless given; the scheme chooses TLS and WebSocket. */
 RB_MUST_CHECK rb_url_reader rb_leaf_url_read;
 /**
- * Returns `text`, malformed or not, with "[REDACTED]" for its password, or for a user without one,
- * which is a token. NULL: no memory.
+ * Returns `text`, malformed or not, with "[REDACTED]" for its query, its fragment and its password,
+ * or for a user without one, which is a token. NULL: no memory.
  */
 const char *rb_route_url_show(struct rb_arena *arena, struct rb_slice text);

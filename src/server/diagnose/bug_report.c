@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "base/number.h"
 #include "server/diagnose/diagnose_inside.h"
 
 #define FIRST_BYTES "{\n \"ringbus_report\""
@@ -45,15 +46,30 @@ static size_t len_without_details(const char *cause)
     return len;
 }
 
+/* A URL at the end of a cause keeps its scheme, host and port: a user's name or a path may be a secret. */
+static json_t *copy_cause(const char *cause)
+{
+    const char *const end = cause + len_without_details(cause);
+    const char *const slashes = memmem(cause, (size_t)(end - cause), "//", 2);
+    if (slashes == NULL) {
+        return json_stringn(cause, (size_t)(end - cause));
+    }
+    const char *const at = memrchr(slashes, '@', (size_t)(end - slashes));
+    const char *const host = at != NULL ? at + 1 : slashes + 2;
+    return json_sprintf("%.*s%.*s", (int)(slashes + 2 - cause), cause,
+                        (int)rb_min(strcspn(host, "/?#"), (size_t)(end - host)), host);
+}
+
 static json_t *copy_scalar(const char *key, const json_t *value)
 {
     const char *const text = json_string_value(value);
     const double number = json_real_value(value);
     if (text != NULL) {
-        return text[0] != '\0' && is_among(safe_keys, sizeof(safe_keys) / sizeof(safe_keys[0]), key)
-                   ? json_stringn(text, strcmp(key, "cause") == 0 ? len_without_details(text)
-                                                                  : strlen(text))
-                   : NULL;
+        if (text[0] == '\0' ||
+            !is_among(safe_keys, sizeof(safe_keys) / sizeof(safe_keys[0]), key)) {
+            return NULL;
+        }
+        return strcmp(key, "cause") == 0 ? copy_cause(text) : json_string(text);
     }
     return json_is_real(value) && number > -1e18 && number < 1e18 &&
                    number == (double)(json_int_t)number

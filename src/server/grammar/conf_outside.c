@@ -84,8 +84,10 @@ const struct rb_conf_value *rb_conf_resolve_variable(struct rb_conf_parser *p,
         return NULL;
     }
     const char *text = p->load->closed ? NULL : getenv(copy);
-    if (text == NULL) {
-        rb_conf_fail_here(p, "variable reference for '%.200s' on line %u can not be found", copy,
+    if (text == NULL) { /* the name is not shown: it may be a password that begins with "$" */
+        rb_conf_fail_here(p,
+                          "variable reference on line %u can not be found; set the variable, or "
+                          "put a text that begins with '$' in quotes",
                           p->line);
         return NULL;
     }

@@ -232,7 +232,8 @@ TEST(variables_look_outwards_then_at_the_environment)
     expect_int("a: $RB_TEST_FIVE", 5);
     expect_text("a: '$RB_TEST_FIVE'", "$RB_TEST_FIVE");
     expect_error("x: 1\na: $RB_TEST_NONE",
-                 "variable reference for 'RB_TEST_NONE' on line 2 can not be found (t.conf:2:17)");
+                 "variable reference on line 2 can not be found; set the variable, or put a text "
+                 "that begins with '$' in quotes (t.conf:2:17)");
     expect_error(
         "a: $RB_TEST_WORDS",
         "variable reference for 'RB_TEST_WORDS' on line 1 could not be parsed: Parse error "
@@ -414,9 +415,8 @@ TEST(includes_do_not_see_outer_variables)
     write_file("one.conf", "o: $x\n");
     snprintf(path, sizeof(path), "%s/main.conf", folder);
     assert_int_equal(rb_conf_parse_file(path, &conf, error, sizeof(error)), RB_ERR_INVALID);
-    assert_non_null(strstr(error,
-                           "error parsing include file 'one.conf', variable reference for 'x' "
-                           "on line 1 can not be found"));
+    assert_non_null(strstr(error, "error parsing include file 'one.conf', variable reference "
+                                  "on line 1 can not be found"));
 }
 
 TEST(includes_end)

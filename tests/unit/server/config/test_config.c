@@ -486,7 +486,7 @@ TEST(closed_texts_read_nothing_else)
     assert_non_null(strstr(error, "files can not be included here"));
     assert_int_equal(rb_config_load_closed(&config, "t.conf", RB_S("port: $PATH"), error),
                      RB_ERR_INVALID);
-    assert_non_null(strstr(error, "variable reference for 'PATH'"));
+    assert_non_null(strstr(error, "variable reference on line"));
     assert_int_equal(
         rb_config_load_closed(&config, "t.conf",
                               RB_S("tls {cert_file: \"/no/such\", key_file: \"/no/such\"}"), error),
