@@ -12,6 +12,7 @@
 #include <openssl/evp.h>
 
 #include "base/base64.h"
+#include "proto/origin.h"
 #include "proto/ws.h"
 #include "ringbus/check.h"
 #include "ringbus/transport.h"
@@ -29,94 +30,23 @@
 
 /* ---------------------------------------------------------------- origins */
 
-struct web_origin {
-    struct rb_slice scheme, host;
-    uint32_t port;
-};
-
-static bool parse_port(struct rb_slice text, uint32_t *ret_port)
-{
-    uint64_t port = 0;
-    if (!rb_slice_decimal(text, 5, &port)) {
-        return false;
-    }
-    *ret_port = (uint32_t)port;
-    return port <= UINT16_MAX;
-}
-
-/* "host", "host:port", "[v6]", "[v6]:port"; the host may be empty. */
-static bool split_host(struct rb_slice text, uint32_t port_default, struct web_origin *origin)
-{
-    size_t end = 0;
-    *origin = (struct web_origin){ .scheme = origin->scheme, .port = port_default };
-    if (text.len == 0) {
-        return true; /* its pointer may be NULL */
-    }
-    bool bracket = text.ptr[0] == '[';
-    while (end < text.len && text.ptr[end] != (bracket ? ']' : ':')) {
-        end++;
-    }
-    if (bracket && end == text.len) {
-        return false;
-    }
-    origin->host = rb_slice_of(text.ptr + bracket, end - bracket);
-    end += bracket;
-    if (end == text.len) {
-        return true;
-    }
-    return text.ptr[end] == ':' &&
-           parse_port(rb_slice_of(text.ptr + end + 1, text.len - end - 1), &origin->port);
-}
-
-/* "scheme://host[:port]", a path behind it is left out. */
-static bool parse_origin(struct rb_slice text, struct web_origin *origin)
-{
-    const uint8_t *mark = memmem(text.ptr, text.len, "://", 3);
-    if (mark == NULL || mark == text.ptr) {
-        return false;
-    }
-    origin->scheme = rb_slice_of(text.ptr, (size_t)(mark - text.ptr));
-    struct rb_slice rest = rb_slice_of(mark + 3, text.len - origin->scheme.len - 3);
-    size_t len = 0;
-    while (len < rest.len && (rest.ptr[len] == 0 || strchr("/?#", rest.ptr[len]) == NULL)) {
-        if (rest.ptr[len] <= ' ' || rest.ptr[len] >= 0x7f ||
-            strchr("@\\%", rest.ptr[len]) != NULL) {
-            return false; /* nothing that two readers might understand differently */
-        }
-        len++;
-    }
-    bool https = rb_slice_equal_fold(origin->scheme, RB_S("https"));
-    return split_host(rb_slice_of(rest.ptr, len), https ? 443 : 80, origin) && origin->host.len > 0;
-}
-
-static bool same_place(const struct web_origin *a, const struct web_origin *b)
-{
-    return a->port == b->port && rb_slice_equal_fold(a->host, b->host) &&
-           rb_slice_equal_fold(a->scheme, b->scheme);
-}
-
-static bool origin_listed(const struct rb_ws_options *options, const struct web_origin *origin)
+static bool origin_listed(const struct rb_ws_options *options, const struct rb_web_origin *origin)
 {
     for (uint32_t i = 0; i < options->origin_count; i++) {
-        struct web_origin allowed;
-        if (parse_origin(options->origins[i], &allowed) && same_place(origin, &allowed)) {
+        struct rb_web_origin allowed;
+        if (rb_web_origin_parse(options->origins[i], &allowed) &&
+            rb_web_origin_equal(origin, &allowed)) {
             return true;
         }
     }
     return false;
 }
 
-static struct rb_slice find_host(const struct rb_http_request *request)
-{
-    struct rb_slice host;
-    return rb_http_authority(request, &host) ? host : rb_http_find(request, "Host");
-}
-
 /* NULL when the page that the request comes from may connect. */
 static const char *check_origin(const struct rb_http_request *request,
                                 const struct rb_ws_options *options)
 {
-    struct web_origin origin, own;
+    struct rb_web_origin origin, own;
     if (!options->same_origin && options->origin_count == 0) {
         return NULL;
     }
@@ -127,17 +57,17 @@ static const char *check_origin(const struct rb_http_request *request,
     if (text.len == 0) {
         return NULL; /* not a browser */
     }
-    if (!parse_origin(text, &origin)) {
+    if (!rb_web_origin_parse(text, &origin)) {
         return "origin not allowed: invalid URI for request";
     }
     if (options->same_origin) {
         own.scheme = options->tls ? RB_S("https") : RB_S("http");
         uint32_t port = options->tls ? 443 : 80;
-        if (!split_host(find_host(request), port, &own) ||
-            (own.host.len == 0 && !split_host(options->host, port, &own))) {
+        if (!rb_web_origin_parse_host(rb_web_origin_host_of(request), port, &own) ||
+            (own.host.len == 0 && !rb_web_origin_parse_host(options->host, port, &own))) {
             return "origin not allowed: invalid host in request";
         }
-        if (!same_place(&origin, &own)) {
+        if (!rb_web_origin_equal(&origin, &own)) {
             return "origin not allowed: not same origin";
         }
     }
@@ -184,7 +114,7 @@ static int judge(const struct rb_http_request *request, const struct rb_ws_optio
     }
     struct rb_slice key = rb_http_find(request, "Sec-WebSocket-Key");
     const char *error = NULL;
-    if (find_host(request).len == 0) {
+    if (rb_web_origin_host_of(request).len == 0) {
         error = "'Host' missing in request";
     } else if (!rb_http_has_token(request, "Upgrade", "websocket")) {
         error = "invalid value for header 'Upgrade'";

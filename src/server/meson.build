@@ -27,7 +27,7 @@ libraries += {'src/server': {
       'jetstream_keys.c', 'jetstream_store.c', 'jetstream_takeover.c', 'jetstream_volume.c'],
     'shard': ['balance.c', 'closed.c', 'conn_moves.c', 'mailbox.c', 'plan.c', 'records.c', 'shard.c', 'trim.c'],
     'collect': ['collect.c', 'collect_gateways.c', 'collect_js.c', 'collect_routes.c', 'report.c', 'trends.c'],
-    'monitor': ['count_subs.c', 'dashboard.c', 'dashboard_accounts.c', 'dashboard_conns.c', 'dashboard_js.c', 'dashboard_streams.c', 'docs.c',
+    'monitor': ['access.c', 'count_subs.c', 'dashboard.c', 'dashboard_accounts.c', 'dashboard_conns.c', 'dashboard_js.c', 'dashboard_streams.c', 'docs.c',
       'docs_accounts.c', 'docs_connz.c', 'docs_health.c', 'docs_js.c', 'docs_links.c', 'docs_options.c', 'docs_process.c',
       'docs_subs.c', 'docs_varz.c', 'findings.c', 'findings_js.c', 'history.c', 'http_host.c', 'http_server.c', 'metrics_findings.c',
       'metrics_balance.c', 'metrics_bucket.c', 'metrics_js.c', 'metrics_links.c', 'metrics_replicas.c', 'metrics_routes.c', 'metrics_text.c',

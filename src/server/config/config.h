@@ -23,6 +23,7 @@
 #define RB_NATS_VERSION "2.15.3"
 
 #define RB_CONFIG_TEXT_MAX 256
+#define RB_CONFIG_HTTP_ALLOWED_MAX 2048
 /** The longest path and a whole reason, also if it contains paths. */
 #define RB_CONFIG_ERROR_MAX 8192
 #define RB_CONFIG_CONNECTIONS 65536 /* max_connections unless configured */
@@ -255,9 +256,11 @@ struct rb_config {
     int32_t http_port, https_port;      /* 0: off; -1: any free one */
     bool http_port_implied;             /* by the environment: nobody named it */
     char http_base_path[RB_CONFIG_TEXT_MAX]; /* "/" or "/base" */
-    char health_host[RB_CONFIG_TEXT_MAX];    /* ringbus only: where /healthz alone is served */
-    int32_t health_port;                     /* 0: off; -1: any free one */
-    uint32_t max_closed_clients;             /* 10000 */
+    /** ringbus only: the origins and hosts that the monitor allows, with a blank between them. */
+    char http_allowed[RB_CONFIG_HTTP_ALLOWED_MAX];
+    char health_host[RB_CONFIG_TEXT_MAX]; /* ringbus only: where /healthz alone is served */
+    int32_t health_port;                  /* 0: off; -1: any free one */
+    uint32_t max_closed_clients;          /* 10000 */
     uint64_t lame_duck_duration_ns, lame_duck_grace_ns; /* 2 m, 10 s */
     bool proxy_protocol, allow_non_tls;
     bool no_fast_producer_stall;

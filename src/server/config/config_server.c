@@ -8,6 +8,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "proto/origin.h"
 #include "server/config/config.h"
 
 /* ------------------------------------------------------------------ address */
@@ -61,6 +62,51 @@ static void set_http_base_path(struct rb_load *load, const struct rb_conf_entry 
     }
     snprintf(config->http_base_path, sizeof(config->http_base_path), "/%s",
              path + strspn(path, "/"));
+}
+
+/** Returns what is wrong with an entry of http_allowed; NULL: nothing. */
+static const char *judge_allowed(const char *text)
+{
+    const char *const slashes = strstr(text, "://");
+    struct rb_slice place = rb_slice_text(slashes == NULL ? text : slashes + 3);
+    struct rb_web_origin origin = { 0 };
+    place.len -= slashes != NULL && rb_slice_ends(place, RB_S("/"));
+    if (strchr(text, '*') != NULL) {
+        return "has a wildcard; name each host";
+    }
+    if (slashes != NULL && strncasecmp(text, "http://", 7) != 0 &&
+        strncasecmp(text, "https://", 8) != 0) {
+        return "has another scheme than http and https";
+    }
+    return rb_http_is_authority(place) && strpbrk(text, ",;%") == NULL &&
+                   rb_web_origin_parse_host(place, 0, &origin) && origin.host.len > 0
+               ? NULL
+               : "is neither a host such as ops.example.com, nor an origin without a path such as "
+                 "https://ops.example.com";
+}
+
+static void set_http_allowed(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    char *const list = field;
+    const char **texts;
+    uint32_t count;
+    size_t len = 0;
+    if (!rb_load_strings(load, entry, &texts, &count)) {
+        return;
+    }
+    list[0] = '\0';
+    for (uint32_t i = 0; i < count && len < RB_CONFIG_HTTP_ALLOWED_MAX; i++) {
+        const char *const why = judge_allowed(texts[i]);
+        if (why != NULL) {
+            rb_load_error(load, entry, "%.*s: \"%s\" %s", RB_KEY(entry), texts[i], why);
+        }
+        len += (size_t)snprintf(list + len, RB_CONFIG_HTTP_ALLOWED_MAX - len, "%s%s",
+                                i == 0 ? "" : " ", texts[i]);
+    }
+    if (len >= RB_CONFIG_HTTP_ALLOWED_MAX) {
+        rb_load_error(load, entry, "%.*s is longer than %d bytes", RB_KEY(entry),
+                      RB_CONFIG_HTTP_ALLOWED_MAX - 1);
+    }
 }
 
 /* ------------------------------------------------------------------ tags */
@@ -363,6 +409,7 @@ const struct rb_option rb_top_options[] = {
     { "feature_flags", LIVE_AS("Reloaded: feature_flags.js_ack_fc_v2 ="), CALL(set_feature_flags),
       OF(jetstream.acks_name_domain) },
     /* ringbus's own */
+    { "http_allowed", LIVE, CALL_ON(set_http_allowed, http_allowed) },
     { "unix_socket", RESTART, FIELD(TEXT, unix_socket) },
     { "balance_shards", RESTART, FIELD(BOOL, balance_shards), .preset = true },
     { "pin_shards", RESTART, FIELD(BOOL, pin_shards) },

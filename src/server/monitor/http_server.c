@@ -29,7 +29,7 @@
 #include "ringbus/check.h"
 #include "tls/tls.h"
 
-#define HEAD_BYTES 512
+#define HEAD_BYTES 768
 #define BACKLOG 128
 #define CIPHER_MAX (1024 * 1024) /* a piece of an answer and what TLS adds */
 #define UNSENT_BYTES 65536       /* in the kernel; the rest of an answer stays in its budget */
@@ -233,16 +233,17 @@ static void format_head(struct rb_http_server *server, struct conn *conn,
     }
     int len = snprintf(
         conn->head, sizeof(conn->head),
-        "HTTP/1.1 %s\r\n%s%sContent-Type: %s\r\n%s%s%s%sDate: %s\r\nContent-Length: %zu\r\n%s\r\n",
+        "HTTP/1.1 %s\r\n%s%s\r\n%sContent-Type: %s\r\n%s%s%s%sDate: %s\r\nContent-Length: "
+        "%zu\r\n%s\r\n",
         rb_http_status_text(response->status),
-        response->any_origin ? "Access-Control-Allow-Origin: *\r\n" : "",
-        response->status == 200 ? "Cache-Control: no-store\r\n" : "", response->content_type,
-        response->no_sniff ? "X-Content-Type-Options: nosniff\r\n" : "",
+        response->origin[0] != '\0' ? "Vary: Origin\r\nAccess-Control-Allow-Origin: "
+                                    : "Cross-Origin-Resource-Policy: same-origin",
+        response->origin, response->status == 200 ? "Cache-Control: no-store\r\n" : "",
+        response->content_type, response->no_sniff ? "X-Content-Type-Options: nosniff\r\n" : "",
         response->allow == NULL ? "" : "Allow: ", response->allow == NULL ? "" : response->allow,
         response->allow == NULL ? "" : "\r\n", date, response->body.len,
         conn->last ? "Connection: close\r\n" : "");
-    rb_assert(len > 0 &&
-              (size_t)len < sizeof(conn->head)); /* every part is a constant or a number */
+    rb_assert(len > 0 && (size_t)len < sizeof(conn->head)); /* every part has a bound */
     conn->head_len = (size_t)len;
 }
 
@@ -250,7 +251,6 @@ void rb_http_plain(struct rb_http_response *response, int status, const char *te
 {
     response->status = status;
     response->content_type = "text/plain; charset=utf-8";
-    response->any_origin = false;
     rb_out_puts(&response->body, text);
 }
 

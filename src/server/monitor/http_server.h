@@ -19,6 +19,7 @@
 #include "server/text/text.h"
 
 #define RB_HTTP_CONNS_MAX 128
+#define RB_HTTP_ORIGIN_MAX 288 /* a scheme, the longest host name and a port */
 #define RB_HTTP_HEAD_TIMEOUT_NS (5 * UINT64_C(1000000000))
 #define RB_HTTP_IDLE_TIMEOUT_NS (60 * UINT64_C(1000000000))
 #define RB_HTTP_SEND_TIMEOUT_NS (10 * UINT64_C(1000000000))
@@ -29,7 +30,8 @@
 struct rb_http_response {
     int status;
     const char *content_type; /* static */
-    bool any_origin;          /* Access-Control-Allow-Origin: * */
+    char origin
+        [RB_HTTP_ORIGIN_MAX]; /* whose pages may read the answer; empty: only the server's own */
     bool no_sniff;            /* X-Content-Type-Options: nosniff */
     const char *allow;        /* static; NULL: no such header */
     struct rb_out body;       /* taken by the server */

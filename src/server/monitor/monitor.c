@@ -1,7 +1,7 @@
 /* monitor.c - the monitor's thread, its listeners, and the pages by path.
  *
  * 1. The monitor listens on 127.0.0.1 and ::1 through the kernel and nowhere else: there is no
- *    login.
+ *    login. For the same reason it keeps its pages from the web pages of other sites (access.h).
  * 2. A second thread makes the pages, one at a time; shards are only asked for snapshots. /healthz
  *    is made on the first one, so that a probe is answered while a page of many connections takes
  *    its time.
@@ -23,6 +23,7 @@
 #include "ringbus/budget.h"
 #include "ringbus/check.h"
 #include "base/thread.h"
+#include "server/monitor/access.h"
 #include "server/monitor/docs.h"
 #include "server/monitor/findings.h"
 #include "server/monitor/http_host.h"
@@ -66,9 +67,10 @@ struct rb_monitor {
     pthread_cond_t changed;
     /* Under the lock; NULL: http. Never switches between http and https. */
     struct rb_tls_context *tls;
-    struct rb_list asked, made; /* jobs, under the lock */
-    uint32_t asked_count;       /* same; with those in `gathering` */
-    struct rb_list gathering;   /* of the second thread */
+    char allowed[RB_CONFIG_HTTP_ALLOWED_MAX]; /* under the lock */
+    struct rb_list asked, made;               /* jobs, under the lock */
+    uint32_t asked_count;                     /* same; with those in `gathering` */
+    struct rb_list gathering;                 /* of the second thread */
     uint16_t port;
     bool ipv6, secure;
     _Atomic bool stopping;
@@ -196,8 +198,7 @@ static void serve_doc(const struct page_maker *reader, enum rb_monitor_page page
     }
     response->body.indent = options.of_cluster ? 0 : page_table[page].indent;
     response->content_type = "application/json";
-    response->any_origin = !options.of_cluster; /* no other site's script reads a whole cluster */
-    if (options.of_cluster) {                   /* end_cluster_page() closes these */
+    if (options.of_cluster) { /* end_cluster_page() closes these */
         rb_json_object(&response->body);
         rb_json_set_array(&response->body, "servers");
         rb_json_object(&response->body);
@@ -215,7 +216,6 @@ static void serve_doc(const struct page_maker *reader, enum rb_monitor_page page
         log_health(reader->monitor, &options, &error);
     } else if (kind == RB_DOC_EXPVARZ) {
         response->content_type = "application/json; charset=utf-8";
-        response->any_origin = false;
     }
 }
 
@@ -257,7 +257,6 @@ static void serve_page(const struct page_maker *reader, enum rb_monitor_page pag
     case RB_PAGE_STACKSZ:
         /* nats-server has the same type for its text. */
         response->content_type = "application/json";
-        response->any_origin = true;
         rb_page_stacksz(&response->body);
         break;
     case RB_PAGE_METRICS:
@@ -445,6 +444,26 @@ static void send_made(struct rb_monitor *monitor)
     }
 }
 
+/* A prober may name any host, as Kubernetes names the pod. It gets the verdict without the names of accounts and streams. */
+static void serve_foreign_host(struct rb_monitor *monitor, enum rb_monitor_page page,
+                               struct rb_slice query, struct rb_http_response *response)
+{
+    char account[2] = "";
+    (void)rb_http_query(query, "account", account, sizeof(account));
+    if (page != RB_PAGE_HEALTHZ || account[0] != '\0' || monitor->health.source.open == NULL) {
+        rb_http_plain(response, 403,
+                      "the monitor does not answer for this Host: use localhost, or add the name "
+                      "to the option http_allowed\n");
+        return;
+    }
+    rb_counter_add(&monitor->options.requests[page], 1);
+    make_page(&monitor->health, page, query, response);
+    response->body.len = 0;
+    response->content_type = "application/json";
+    rb_out_printf(&response->body, "{\"status\":\"%s\"}",
+                  response->status == 200 ? "ok" : "unavailable");
+}
+
 static void handle(void *ctx, const struct rb_http_request *request,
                    struct rb_http_response *response)
 {
@@ -454,6 +473,14 @@ static void handle(void *ctx, const struct rb_http_request *request,
     if (rb_http_unescape(request->path, path, sizeof(path))) {
         page = find_page(monitor, path);
     }
+    pthread_mutex_lock(&monitor->lock);
+    const struct rb_monitor_access access = rb_monitor_access_of(request, monitor->allowed);
+    pthread_mutex_unlock(&monitor->lock);
+    if (!access.host) {
+        serve_foreign_host(monitor, page, request->query, response);
+        return;
+    }
+    (void)snprintf(response->origin, sizeof(response->origin), "%.*s", RB_S_ARG(access.origin));
     if (page == RB_PAGE_COUNT) {
         rb_http_plain(response, 404, "404 page not found\n");
         response->no_sniff = true;
@@ -467,6 +494,13 @@ static void handle(void *ctx, const struct rb_http_request *request,
     } else {
         ask_for_page(monitor, page, request->query, response);
     }
+}
+
+void rb_monitor_set_allowed(struct rb_monitor *monitor, const char *allowed)
+{
+    pthread_mutex_lock(&monitor->lock);
+    (void)snprintf(monitor->allowed, sizeof(monitor->allowed), "%s", rb_chars_or_empty(allowed));
+    pthread_mutex_unlock(&monitor->lock);
 }
 
 /* TLS */
@@ -672,6 +706,7 @@ enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
     rb_env_init_system(&monitor->env);
     (void)pthread_mutex_init(&monitor->lock, NULL);
     rb_cond_init(&monitor->changed); /* on the clock of monitor->env */
+    rb_monitor_set_allowed(monitor, options->allowed);
     const enum rb_err err = start_up(monitor, error);
     if (err != RB_OK) {
         free_monitor(monitor);

@@ -234,6 +234,7 @@ struct rb_monitor_options {
     const char *asked_host; /* host in configuration or flags; empty or NULL: none */
     int32_t port;           /* -1: any free one */
     const char *base_path;  /* "/", "" or "/base" */
+    const char *allowed;    /* as rb_config.http_allowed; may be NULL */
     struct rb_tls_context *tls; /* NULL: http; else https, see rb_monitor_set_tls */
     /** Passes a query for /dashboardz on to the cluster (peer_pages.h), and gives a count; NULL: no memory. May be NULL: there is no cluster. */
     struct rb_peer_pages *(*ask_peers)(void *ctx, struct rb_slice query);
@@ -257,6 +258,8 @@ RB_MUST_CHECK enum rb_err rb_monitor_start(const struct rb_monitor_options *opti
  * count of its own. Thread: any.
  */
 void rb_monitor_set_tls(struct rb_monitor *monitor, struct rb_tls_context *tls);
+/** Replaces the option `allowed`. Thread: any. */
+void rb_monitor_set_allowed(struct rb_monitor *monitor, const char *allowed);
 /** Returns the bound port. */
 uint16_t rb_monitor_port(const struct rb_monitor *monitor);
 /** Requests per counted page so far. */

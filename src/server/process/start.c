@@ -193,6 +193,9 @@ static void applied(void *ctx, const struct rb_config *before, const struct rb_c
 {
     struct rb_running *running = ctx;
     log_no_effect(running->log, now->lists);
+    if (running->monitor != NULL) {
+        rb_monitor_set_allowed(running->monitor, now->http_allowed);
+    }
     if (running->next_tls != NULL) {
         rb_monitor_set_tls(running->monitor, running->next_tls);
         rb_tls_context_release(running->next_tls);
@@ -308,6 +311,7 @@ static enum rb_err start_monitor(struct rb_running *running, const struct rb_con
                                           .asked_host = config->http_host,
                                           .port = secure ? config->https_port : config->http_port,
                                           .base_path = config->http_base_path,
+                                          .allowed = config->http_allowed,
                                           .ask_peers = rb_ask_peers,
                                           .peers_ctx = running->node };
     enum rb_err err = rb_node_source(running->node, &running->source);

@@ -267,6 +267,7 @@ TABLES = {
         "pid_file": Change("<folder>/pid", has_file("pid")), "ports_file_dir": Change("<folder>", has_file("*.ports")),
         "http": "localhost:-1", "http_port": Change(1, beside={"http": "127.0.0.1:1"}), "https_port": Change(1, beside={"https": "127.0.0.1:1"}, scene="secure"),
         "http_base_path": "/a", "health": 1,
+        "http_allowed": Change("ops.example", shown_by="security/test_safe_defaults.py::test_reload_changes_who_may_read_the_monitor"),
         "max_connections": Change(1, refuses_second_client), "max_subscriptions": 1, "max_sub_tokens": 5,
         "max_control_line": Change(200, answers("maximum control line", b"SUB %s 1\r\n" % (b"a" * 300))),
         "max_connect_line": Change(200, answers("maximum control line", **LONG_CONNECT)),

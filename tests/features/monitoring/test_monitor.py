@@ -149,7 +149,9 @@ def compare_objects(where, ours, theirs, faults):
 
 
 def check_heads(ours, theirs, faults):
-    for name in ("status", "type", "cors", "sniff"):
+    if ours.cors is not None:  # nats-server allows any origin
+        faults.append("cors: " + ours.cors)
+    for name in ("status", "type", "sniff"):
         if getattr(ours, name) != getattr(theirs, name):
             faults.append("%s: %s here, %s there" % (name, getattr(ours, name), getattr(theirs, name)))
 

@@ -31,7 +31,7 @@ static void handle(void *ctx, const struct rb_http_request *request,
     struct fixture *f = ctx;
     f->handled++;
     (void)snprintf(f->last_target, sizeof(f->last_target), "%.*s", RB_S_ARG(request->target));
-    response->any_origin = true;
+    (void)snprintf(response->origin, sizeof(response->origin), "http://a");
     if (rb_slice_equal(request->path, RB_S("/later"))) {
         f->later[f->later_count++] = *response;
         response->later = true;
@@ -165,7 +165,7 @@ TEST(answers_and_keeps_alive)
     struct peer peer = dial(f);
     const char *text = ask(f, &peer, "GET /varz?x=1 HTTP/1.1\r\nHost: h\r\n\r\n");
     assert_true(starts(text, "HTTP/1.1 200 OK\r\n"));
-    assert_non_null(strstr(text, "\r\nAccess-Control-Allow-Origin: *\r\n"));
+    assert_non_null(strstr(text, "\r\nAccess-Control-Allow-Origin: http://a\r\n"));
     assert_non_null(strstr(text, "\r\nContent-Length: 24\r\n"));
     assert_non_null(strstr(text, "\r\n\r\nyou asked for /varz?x=1\n"));
     assert_null(strstr(text, "Connection: close"));
@@ -387,7 +387,6 @@ TEST(too_large_answers_become_500)
     const char *text = ask(f, &peer, "GET / HTTP/1.1\r\nHost: h\r\n\r\n");
     assert_true(starts(text, "HTTP/1.1 500 "));
     assert_non_null(strstr(text, "use limit and offset"));
-    assert_null(strstr(text, "Access-Control"));
     f->fail = false;
     assert_true(starts(ask(f, &peer, "GET / HTTP/1.1\r\nHost: h\r\n\r\n"), "HTTP/1.1 200 "));
     hang_up(&peer);

@@ -128,7 +128,7 @@ static int ask(struct fixture *f, const char *target)
     int fd = dial("127.0.0.1", rb_monitor_port(f->monitor));
     assert_true(fd >= 0);
     int len = snprintf(request, sizeof(request),
-                       "GET %s HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", target);
+                       "GET %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", target);
     assert_int_equal(write(fd, request, (size_t)len), len);
     return fd;
 }
@@ -198,8 +198,7 @@ TEST(gives_each_page)
         (void)snprintf(head, sizeof(head), "\r\nContent-Type: %s\r\n", cases[i].type);
         assert_non_null(strstr(answer, head));
         assert_non_null(strstr(answer, cases[i].holds));
-        bool json = strcmp(cases[i].type, "application/json") == 0;
-        assert_int_equal(strstr(answer, "\r\nAccess-Control-Allow-Origin: *\r\n") != NULL, json);
+        assert_null(strstr(answer, "Access-Control-Allow-Origin"));
     }
 }
 
@@ -454,17 +453,18 @@ TEST(serves_https)
     https = context_of(&server);
     start(f, "", "/");
     assert_non_null(strstr(f->lines, "3 Starting https monitor on 127.0.0.1:"));
-    const char *answer =
-        get_secure(f, client, "GET /healthz HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    const char *answer = get_secure(
+        f, client, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     assert_true(starts(answer, "HTTP/1.1 200 OK\r\n"));
     assert_non_null(strstr(answer, "\r\n\r\n{\"status\":\"ok\"}"));
     f->fake.many_conns = 500; /* an answer of several pieces */
-    answer = get_secure(f, client, "GET /connz HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    answer = get_secure(f, client,
+                        "GET /connz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     assert_non_null(strstr(answer, "\"num_connections\": 503,"));
     assert_string_equal(answer + strlen(answer) - 6, "\n  ]\n}");
     /* Two at once, the second the last one. */
     answer = get_secure(f, client,
-                        "GET /jsz HTTP/1.1\r\nHost: h\r\n\r\n"
+                        "GET /jsz HTTP/1.1\r\nHost: localhost\r\n\r\n"
                         "GET /leafz HTTP/1.0\r\n\r\n");
     assert_non_null(strstr(answer, "\"disabled\": true"));
     assert_non_null(strstr(answer, "\"leafs\": []"));

@@ -333,7 +333,7 @@ TEST(log_and_facts)
     assert_int_equal(strncmp(rb_server_websocket_url(server), "ws://127.0.0.1:", 15), 0);
     assert_int_equal(strncmp(rb_server_monitor_url(server), "http://127.0.0.1:", 17), 0);
     int monitor = dial((uint16_t)atoi(rb_server_monitor_url(server) + 17));
-    say(monitor, "GET /varz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    say(monitor, "GET /varz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     expect(monitor, "\"server_name\": \"embedded\"");
     (void)close(monitor);
     int fd = dial(rb_server_port(server));
