@@ -109,11 +109,48 @@ TEST(refuses_a_profile_that_cannot_sign)
     expect_refused("[pp]\n[\naws_access_key_id=A", "there is no such profile");
     expect_refused("[p]\naws_access_key_id=A\n[q]\naws_secret_access_key=s",
                    "the secret key is missing");
-    expect_refused("[p]\naws_access_key_id\naws_secret_access_key=s", "the access key is missing");
+    expect_refused("[p]\naws_access_key_id\naws_secret_access_key=s",
+                   "the access key is missing; line 2 has no \"=\"");
     (void)snprintf(text, sizeof(text), "[p]\naws_access_key_id=A\naws_secret_access_key=%0255d", 0);
     assert_true(rb_s3_credentials_parse(rb_slice_text(text), "p", &credentials, error));
     (void)snprintf(text, sizeof(text), "[p]\naws_secret_access_key=%0256d", 0);
     expect_refused(text, "aws_secret_access_key is longer than 255 bytes");
+}
+
+TEST(reads_quotes_and_comments_as_amazons_tools)
+{
+    static const char *const texts[] = {
+        "[p]\naws_access_key_id = A # mine\naws_secret_access_key = s#;:= ; "
+        "new\naws_security_token = t",
+        "[p]\raws_access_key_id: \"A\"\raws_secret_access_key='s#;:=' # new\raws_session_token: "
+        "t\raws_security_token: old\r",
+    };
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        assert_true(rb_s3_credentials_parse(rb_slice_text(texts[i]), "p", &credentials, error));
+        assert_string_equal(credentials.access_key, "A");
+        assert_string_equal(credentials.secret_key, "s#;:=");
+        assert_string_equal(credentials.session_token, "t");
+    }
+}
+
+TEST(names_the_line_that_it_cannot_use)
+{
+    static const char *const cases[][2] = {
+        { "[p]\r\n\r\naws_secret_access_key = \"s", "line 3 has a quote that is not closed" },
+        { "[p]\naws_secret_access_key = \"s\"t", "line 2 has text behind" },
+        { "[p]\naws_secret_access_key = \xe2\x80\x9cs\xe2\x80\x9d", "line 2 has a typographic" },
+        { "\n[profile p]", "no such profile; line 2 has the word \"profile\"" },
+        { "[P]", "no such profile; line 1 has its name in another letter case" },
+        { "export AWS_ACCESS_KEY_ID=A", "no such profile; line 1 is a shell's" },
+        { "[P]\n[p]\nrole_arn = arn:aws:iam::1:role/a", "missing; line 3 asks for a role" },
+        { "[p]\ncredential_process = get", "missing; line 2 asks for a role, a process" },
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        assert_false(rb_s3_credentials_parse(rb_slice_text(cases[i][0]), "p", &credentials, error));
+        assert_non_null(strstr(error, cases[i][1]));
+    }
+    assert_false(rb_s3_credentials_parse(RB_S("\xff\xfe[\0p\0]\0"), "p", &credentials, error));
+    assert_non_null(strstr(error, "UTF-16"));
 }
 
 TEST(reads_an_error)
