@@ -2,26 +2,25 @@
 #include "jwt/jwt_inside.h"
 
 #include "base/number.h"
+#include "base/typed.h"
 
 #define TAG_PREFIX "ringbus."
 #define TAG_SHOWN_MAX 96
+#define REPEATED "sets the same limit as another tag"
 
-/* Reads -1, or a whole number that may have a unit. */
-static bool read_amount(struct rb_slice text, int64_t *ret_amount)
+/* Returns what is wrong with the value; NULL: nothing. */
+static const char *read_rate(struct rb_slice text, uint64_t *ret_rate)
 {
-    if (rb_slice_equal(text, RB_S("-1"))) {
-        *ret_amount = -1;
-        return true;
-    }
-    return rb_parse_size(text, ret_amount);
+    int64_t rate = 0;
+    const char *const why = rb_typed_rate(text, &rate);
+    *ret_rate = rate < 0 ? 0 : (uint64_t)rate;
+    return why != NULL || rate > 0 || rate == -1 ? why : "must be positive, or -1 for no limit";
 }
 
-static bool read_rate(struct rb_slice text, uint64_t *ret_rate)
+static const char *read_size(struct rb_slice text, int64_t *ret_bytes)
 {
-    int64_t amount = 0;
-    const bool valid = read_amount(text, &amount) && amount != 0;
-    *ret_rate = amount < 0 ? 0 : (uint64_t)amount;
-    return valid;
+    const char *const why = rb_typed_size(text, ret_bytes);
+    return why != NULL || *ret_bytes >= -1 ? why : "is negative, and not -1 for no limit";
 }
 
 static bool tag_starts(struct rb_slice tag, struct rb_slice start)
@@ -32,7 +31,7 @@ static bool tag_starts(struct rb_slice tag, struct rb_slice start)
 static void refuse_tag(struct rb_jwt_reader *reader, const struct rb_jwt *jwt, const char *what,
                        struct rb_slice tag, const char *problem)
 {
-    rb_jwt_fail(reader, "tag \"%.*s\" of %s %.*s: %s", (int)rb_min(tag.len, TAG_SHOWN_MAX),
+    rb_jwt_fail(reader, "tag \"%.*s\" of %s %.*s %s", (int)rb_min(tag.len, TAG_SHOWN_MAX),
                 (const char *)tag.ptr, what, RB_S_ARG(jwt->subject), problem);
 }
 
@@ -48,15 +47,14 @@ static const char *read_rate_tag(struct rb_slice setting, bool seen[RB_RATE_UNIT
             continue;
         }
         if (seen[unit]) {
-            return "another tag sets the same limit";
+            return REPEATED;
         }
         seen[unit] = true;
-        return colon != NULL && read_rate(rb_slice_of(colon + 1, setting.len - name_len - 1),
-                                          &rates->per_second[unit])
-                   ? NULL
-                   : "its value must be a positive whole number, or -1 for no limit";
+        return colon == NULL ? "has no colon and value"
+                             : read_rate(rb_slice_of(colon + 1, setting.len - name_len - 1),
+                                         &rates->per_second[unit]);
     }
-    return "the limits are max_publish_rate and max_publish_bytes_rate";
+    return "is neither max_publish_rate nor max_publish_bytes_rate";
 }
 
 struct rb_rates rb_jwt_read_rates(struct rb_jwt_reader *reader, const struct rb_jwt *jwt,
@@ -89,13 +87,13 @@ int64_t rb_jwt_read_max_remote(struct rb_jwt_reader *reader, const struct rb_jwt
         if (!tag_starts(tag, name)) {
             continue;
         }
-        if (seen) {
-            refuse_tag(reader, jwt, "account", tag, "another tag sets the same limit");
-        } else if (tag.len == name.len || tag.ptr[name.len] != ':' ||
-                   !read_amount(rb_slice_of(tag.ptr + name.len + 1, tag.len - name.len - 1),
-                                &bytes)) {
-            refuse_tag(reader, jwt, "account", tag,
-                       "its form is " TAG_PREFIX "max_remote:SIZE, with -1 for no limit");
+        const char *const problem =
+            seen ? REPEATED
+            : tag.len == name.len || tag.ptr[name.len] != ':'
+                ? "is not of the form " TAG_PREFIX "max_remote:SIZE"
+                : read_size(rb_slice_of(tag.ptr + name.len + 1, tag.len - name.len - 1), &bytes);
+        if (problem != NULL) {
+            refuse_tag(reader, jwt, "account", tag, problem);
         }
         seen = true;
     }

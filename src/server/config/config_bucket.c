@@ -135,6 +135,18 @@ static void set_bucket_ca_file(struct rb_load *load, const struct rb_conf_entry 
     (void)fclose(file);
 }
 
+static void set_upload_interval(struct rb_load *load, const struct rb_conf_entry *entry,
+                                void *field)
+{
+    uint64_t *const ns = field;
+    char shown[RB_DURATION_TEXT_MAX];
+    if (rb_load_own_duration(load, entry, ns) &&
+        (*ns < RB_SECOND_NS / 100 || *ns > 24 * 3600 * RB_SECOND_NS)) {
+        rb_load_error(load, entry, "upload_interval must be from 10ms to 24h, not %s",
+                      rb_duration_text((int64_t)*ns, shown));
+    }
+}
+
 #define BLOCK struct rb_config_bucket
 
 static const struct rb_option bucket_options[] = {
@@ -144,7 +156,7 @@ static const struct rb_option bucket_options[] = {
     { "region", RESTART, CALL_ON(set_bucket_word, region) },
     { "addressing", RESTART, CALL_ON(set_bucket_addressing, addressing) },
     { "ca_file", RESTART, CALL_ON(set_bucket_ca_file, ca_file) },
-    { "upload_interval", RESTART, FIELD(DURATION, upload_interval_ns) },
+    { "upload_interval", RESTART, CALL_ON(set_upload_interval, upload_interval_ns) },
     { "key", RESTART, FIELD(STRING, key), .unshown = true },
     { "access_key", LIVE, FIELD(TEXT, credentials.access_key), .unshown = true },
     { "secret_key", LIVE, FIELD(TEXT, credentials.secret_key), .unshown = true },
@@ -243,10 +255,6 @@ void rb_load_bucket(struct rb_load *load, const struct rb_conf_entry *entry)
     } else if (block->key == NULL && load->config->jetstream.key[0] != '\0') {
         rb_load_error(load, entry,
                       "object_storage needs a key, because JetStream has encryption at rest");
-    }
-    if (block->upload_interval_ns != 0 && (block->upload_interval_ns < RB_SECOND_NS / 100 ||
-                                           block->upload_interval_ns > 24 * 3600 * RB_SECOND_NS)) {
-        rb_load_error(load, entry, "object_storage: upload_interval must be from 10ms to 24h");
     }
     settle_addressing(load, entry, block);
     settle_region(load, entry, block);

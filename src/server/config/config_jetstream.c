@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "server/config/config_load.h"
 #include "server/text/text.h"
 
@@ -112,6 +113,19 @@ static void set_max_buffered_msgs(struct rb_load *load, const struct rb_conf_ent
     int64_t count = *(uint32_t *)base;
     read_count(load, entry, &count);
     *(uint32_t *)base = count < 0 ? 0 : count > UINT32_MAX ? UINT32_MAX : (uint32_t)count;
+}
+
+/* A text such as "5G" counts in powers of 1024, as for the other sizes of this block. */
+static void set_max_index_mem(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    const struct rb_slice text = entry->value->kind == RB_CONF_TEXT ? entry->value->text : RB_S("");
+    const struct rb_slice unit = rb_slice_trim(text, rb_is_digit);
+    int64_t bytes = 0;
+    if (text.len == 0 || (unit.len == 1 && strchr("KMGT", unit.ptr[0]) != NULL)
+            ? rb_load_storage(load, entry, "max_index_mem", &bytes)
+            : rb_load_own_size(load, entry, &bytes)) {
+        *(uint64_t *)field = bytes < 0 ? 0 : (uint64_t)bytes;
+    }
 }
 
 #define BLOCK struct rb_config_jetstream
@@ -241,7 +255,7 @@ const struct rb_option rb_jetstream_options[] = {
       PARTS(limit_options, "Expected a map to define JetStreamLimits, got") },
     { "max_buffered_size", RESTART_AS("StreamMaxBufferedSize"),
       FIELD(STORAGE, max_buffered_bytes) },
-    { "max_index_mem max_index_memory", RESTART, FIELD(STORAGE, max_index_bytes) },
+    { "max_index_mem max_index_memory", RESTART, CALL_ON(set_max_index_mem, max_index_bytes) },
     { "max_buffered_msgs", RESTART_AS("StreamMaxBufferedMsgs"),
       CALL_ON(set_max_buffered_msgs, max_buffered_msgs) },
     { "request_queue_limit", LIVE, CALL_ON(read_count, request_queue_limit) },
@@ -391,8 +405,7 @@ static void account_cluster_traffic(struct rb_load *load, const struct rb_conf_e
 static void account_max_remote(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
     int64_t *const bytes = field;
-    read_count(load, entry, bytes);
-    if (*bytes < -1) {
+    if (rb_load_own_size(load, entry, bytes) && *bytes < -1) {
         rb_load_error(load, entry, "max_remote %lld is no size, nor -1 for no limit",
                       (long long)*bytes);
     }

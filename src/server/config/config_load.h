@@ -12,6 +12,7 @@
 
 #include "auth/nkey.h"
 #include "base/duration.h"
+#include "base/typed.h"
 #include "jwt/token.h"
 #include "ringbus/mem.h"
 #include "server/config/option.h"
@@ -162,6 +163,20 @@ bool rb_load_port(struct rb_load *load, const struct rb_conf_entry *entry, int32
 /** Reads bytes: a number, or a text such as "5G". `name` begins the error. */
 bool rb_load_storage(struct rb_load *load, const struct rb_conf_entry *entry, const char *name,
                      int64_t *ret_bytes);
+
+/** One of the functions of base/typed.h. */
+typedef const char *rb_typed_reader(struct rb_slice text, int64_t *ret_value);
+/**
+ * For ringbus's own options: reads a whole number, or a text by `read`. `what` follows "must be" in
+ * the error.
+ */
+bool rb_load_typed(struct rb_load *load, const struct rb_conf_entry *entry, rb_typed_reader *read,
+                   const char *what, int64_t *ret_value);
+/** The same for bytes. */
+bool rb_load_own_size(struct rb_load *load, const struct rb_conf_entry *entry, int64_t *ret_bytes);
+/** The same for a duration; a bare integer is as for rb_load_duration. */
+bool rb_load_own_duration(struct rb_load *load, const struct rb_conf_entry *entry,
+                          uint64_t *ret_ns);
 
 /** Gives a block the defaults of its table. */
 void rb_load_presets(const struct rb_option *options, void *base);

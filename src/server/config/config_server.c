@@ -417,7 +417,7 @@ const struct rb_option rb_top_options[] = {
     { "shards", RESTART, FIELD(RANGE, shards), .min = 1, .max = RB_SHARDS_MAX, .nonzero = true },
     { "transport", COMPARED(rb_diff_transport), CALL(rb_load_transport) },
     { "memory_budget", RESTART, FIELD(RANGE, memory_budget_bytes), .min = 1 << 20, .max = INT64_MAX,
-      .nonzero = true },
+      .nonzero = true, .is_size = true },
     /* known to nats-server 2.15 */
     { "disable_sublist_cache no_sublist_cache", NO_EFFECT, TUNING(BOOL) },
     { "prof_block_rate connect_error_reports reconnect_error_reports", NO_EFFECT, TUNING(INT) },

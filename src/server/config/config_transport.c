@@ -201,7 +201,7 @@ static void set_idle_max(struct rb_load *load, const struct rb_conf_entry *entry
 {
     char shown[RB_DURATION_TEXT_MAX];
     uint64_t ns;
-    if (!rb_load_duration(load, entry, 0, &ns)) {
+    if (!rb_load_own_duration(load, entry, &ns)) {
         return;
     }
     if (ns != 0 && (ns < IDLE_MAX_MIN_NS || ns > IDLE_MAX_MAX_NS)) {
@@ -261,8 +261,9 @@ static const struct rb_option dpdk_bond_options[] = {
 static const struct rb_option dpdk_capture_options[] = {
     { "file", ELSEWHERE, FIELD(STRING, capture_file) },
     { "max_size", ELSEWHERE, FIELD(RANGE, capture_bytes_max), .min = CAPTURE_BYTES_MIN,
-      .max = INT64_MAX },
-    { "snaplen", ELSEWHERE, FIELD(RANGE, capture_snaplen), .min = SNAPLEN_MIN, .max = SNAPLEN_MAX },
+      .max = INT64_MAX, .is_size = true },
+    { "snaplen", ELSEWHERE, FIELD(RANGE, capture_snaplen), .min = SNAPLEN_MIN, .max = SNAPLEN_MAX,
+      .is_size = true },
     { NULL },
 };
 
@@ -319,7 +320,8 @@ static const struct rb_option dpdk_options[] = {
     { "tx_descriptors", RESTART, FIELD(RANGE, tx_descriptors), .min = DESCRIPTORS_MIN,
       .max = DESCRIPTORS_MAX },
     { "mbufs", RESTART, FIELD(RANGE, mbufs), .min = MBUFS_MIN, .max = MBUFS_MAX },
-    { "window", RESTART, FIELD(RANGE, window_bytes), .min = WINDOW_MIN, .max = WINDOW_MAX },
+    { "window", RESTART, FIELD(RANGE, window_bytes), .min = WINDOW_MIN, .max = WINDOW_MAX,
+      .is_size = true },
     { "max_connections max_conn", RESTART, FIELD(RANGE, conns_max), .min = 1,
       .max = CONNECTIONS_MAX },
     { "idle", RESTART, CALL(set_idle), OF(busy), .unshown = true },

@@ -243,13 +243,17 @@ void rb_load_set_permissions(struct rb_load *load, const struct rb_conf_entry *e
 
 void rb_load_set_rate(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
-    const struct rb_conf_value *const value = entry->value;
-    if (value->kind != RB_CONF_INT || value->integer == 0 || value->integer < -1) {
-        rb_load_error(load, entry, "%.*s must be a positive whole number, or -1 for no limit",
-                      RB_KEY(entry));
+    static const char what[] = "a positive whole number, or -1 for no limit";
+    int64_t rate = 0;
+    if (!rb_load_typed(load, entry, rb_typed_rate, what, &rate)) {
         return;
     }
-    *(uint64_t *)field = value->integer < 0 ? 0 : (uint64_t)value->integer;
+    if (rate == 0 || rate < -1) {
+        rb_load_error(load, entry, "%.*s must be %s, not %lld", RB_KEY(entry), what,
+                      (long long)rate);
+        return;
+    }
+    *(uint64_t *)field = rate < 0 ? 0 : (uint64_t)rate;
 }
 
 #define BLOCK struct rb_policy_user

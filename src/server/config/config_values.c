@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "base/utf8.h"
 #include "json/write.h"
 
@@ -210,6 +211,11 @@ static const char *cure_of(const struct rb_conf_value *value, enum rb_conf_kind 
         return simple && wanted == RB_CONF_TEXT ? "; put it in quotes" : "";
     }
     struct rb_slice text = value->text;
+    int64_t size;
+    if (wanted == RB_CONF_INT && rb_typed_size(text, &size) == NULL && size >= 0 &&
+        !rb_parse_size(text, &size)) {
+        return "; write it without fraction or blank and without quotes";
+    }
     bool fits = wanted == RB_CONF_INT
                     ? text.len > 0 && strchr("-0123456789", text.ptr[0]) != NULL &&
                           memchr(text.ptr, ':', text.len) == NULL
@@ -589,4 +595,39 @@ bool rb_load_storage(struct rb_load *load, const struct rb_conf_entry *entry, co
                       wrong == problem ? "; write a size as in 10GB, without quotes" : "");
     }
     return wrong == NULL;
+}
+
+/* ------------------------------------------------------------------ ringbus's own options */
+
+bool rb_load_typed(struct rb_load *load, const struct rb_conf_entry *entry, rb_typed_reader *read,
+                   const char *what, int64_t *ret_value)
+{
+    const struct rb_conf_value *const value = entry->value;
+    char shown[RB_SHOWN_MAX];
+    if (value->kind == RB_CONF_INT) {
+        return rb_load_int(load, entry, ret_value);
+    }
+    const char *const why = value->kind == RB_CONF_TEXT    ? read(value->text, ret_value)
+                            : value->kind == RB_CONF_FLOAT ? "has a fraction without a unit"
+                                                           : "is no number";
+    return why == NULL || rb_load_error(load, entry, "%.*s must be %s, but \"%s\" %s",
+                                        RB_KEY(entry), what, rb_load_show(value, shown), why);
+}
+
+bool rb_load_own_size(struct rb_load *load, const struct rb_conf_entry *entry, int64_t *ret_bytes)
+{
+    return rb_load_typed(load, entry, rb_typed_size, "a size such as 10GB", ret_bytes);
+}
+
+bool rb_load_own_duration(struct rb_load *load, const struct rb_conf_entry *entry, uint64_t *ret_ns)
+{
+    int64_t ns = 0;
+    if (entry->value->kind == RB_CONF_INT) {
+        return rb_load_duration(load, entry, 0, ret_ns);
+    }
+    if (!rb_load_typed(load, entry, rb_typed_duration, "a duration such as \"30s\"", &ns)) {
+        return false;
+    }
+    *ret_ns = (uint64_t)ns;
+    return true;
 }

@@ -56,8 +56,8 @@ static void read_number(struct rb_load *load, const struct rb_conf_entry *entry,
                         const struct rb_option *option, void *field)
 {
     const int64_t max = option->max != 0 ? option->max : INT32_MAX;
-    int64_t number;
-    if (!rb_load_int(load, entry, &number)) {
+    int64_t number = 0;
+    if (!(option->is_size ? rb_load_own_size : rb_load_int)(load, entry, &number)) {
         return;
     }
     number = option->kind == RB_OPTION_LIMIT && number < 0 ? 0 : number;

@@ -111,6 +111,7 @@ struct rb_option {
     int64_t min, max, preset;
     const char *preset_text; /* of a TEXT; an empty one gives it, too */
     bool nonzero;
+    bool is_size; /* a RANGE of bytes, which may be typed as in base/typed.h */
     enum rb_conf_kind takes;
     const struct rb_option *parts;
     const char *expects; /* of a BLOCK: the error for another value */

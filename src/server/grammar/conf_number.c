@@ -6,8 +6,11 @@
 
 #include "base/number.h"
 #include "base/time_text.h"
+#include "base/typed.h"
 #include "server/grammar/conf.h"
 #include "server/grammar/conf_chars.h"
+
+#define UNIT_BYTES_MAX 16 /* more than any unit has */
 
 static void skip_digits(struct rb_conf_parser *p)
 {
@@ -44,6 +47,27 @@ static const struct rb_conf_value *new_integer(struct rb_conf_parser *p, struct 
     return result;
 }
 
+/**
+ * Behind a number: passes the unit of a size or rate such as "1.5GB" or "10 MiB/s". That is a text,
+ * and a syntax error for nats-server. False: no such unit follows.
+ */
+static bool pass_typed_unit(struct rb_conf_parser *p, size_t begin)
+{
+    size_t end = p->at;
+    int64_t size;
+    while (end < p->len && rb_conf_is_blank(p->text[end])) {
+        end++;
+    }
+    const size_t unit = end;
+    while (end - unit < UNIT_BYTES_MAX && !rb_conf_ends_number(p, end)) {
+        end++;
+    }
+    const bool found =
+        end > unit && rb_typed_rate(rb_slice_of(p->text + begin, end - begin), &size) == NULL;
+    p->at = found ? end : p->at;
+    return found;
+}
+
 static const struct rb_conf_value *parse_float_end(struct rb_conf_parser *p, size_t begin)
 {
     struct rb_slice text = rb_conf_slice_from(p, begin);
@@ -75,7 +99,8 @@ static const struct rb_conf_value *parse_fraction(struct rb_conf_parser *p, size
     }
     skip_digits(p);
     if (rb_conf_peek(p) != '.') {
-        return parse_float_end(p, begin);
+        return pass_typed_unit(p, begin) ? rb_conf_new_text(p->load, rb_conf_slice_from(p, begin))
+                                         : parse_float_end(p, begin);
     }
     while (rb_is_digit(rb_conf_peek(p)) || rb_conf_peek(p) == '.' || rb_conf_peek(p) == ':' ||
            rb_conf_peek(p) == '-') {
@@ -193,6 +218,9 @@ const struct rb_conf_value *rb_conf_parse_digits(struct rb_conf_parser *p)
     }
     if (rb_conf_peek(p) == '.') {
         return parse_fraction(p, begin);
+    }
+    if (rb_conf_is_blank(rb_conf_peek(p)) && pass_typed_unit(p, begin)) {
+        return rb_conf_new_text(p->load, rb_conf_slice_from(p, begin));
     }
     struct rb_slice digits = rb_conf_slice_from(p, begin);
     int64_t factor = 1;

@@ -1,6 +1,7 @@
 /* test_encodings.c - base64, varints, UTF-8 and the errors of durations. */
 #include "base/base64.h"
 #include "base/duration.h"
+#include "base/typed.h"
 #include "base/utf8.h"
 #include "base/varint.h"
 #include "test.h"
@@ -81,4 +82,84 @@ TEST(durations_name_their_fault)
         assert_string_equal(text, cases[i][1]);
     }
     assert_string_equal(rb_duration_text(INT64_MIN, text), "-2562047h47m16.854775808s");
+}
+
+struct typed_case {
+    const char *text;
+    int64_t value;
+    const char *cause; /* its beginning; NULL: the text is right */
+};
+
+static void expect_typed(const char *(*read)(struct rb_slice, int64_t *),
+                         const struct typed_case *cases)
+{
+    for (; cases->text != NULL; cases++) {
+        int64_t value = 0;
+        const char *const why = read(rb_slice_text(cases->text), &value);
+        if (value != cases->value || (why == NULL) != (cases->cause == NULL) ||
+            (why != NULL && !rb_slice_starts(rb_slice_text(why), rb_slice_text(cases->cause)))) {
+            fail_msg("'%s' gives %lld, %s", cases->text, (long long)value, rb_chars_or_empty(why));
+        }
+    }
+}
+
+TEST(typed_durations)
+{
+    const int64_t hour = 3600 * RB_SECOND_NS;
+    const struct typed_case cases[] = {
+        { "7d", 168 * hour },
+        { "1w", 168 * hour },
+        { "24H", 24 * hour },
+        { "1.5 Days", 36 * hour },
+        { " '1w 2d3h' ", 219 * hour },
+        { "1h30m", hour * 3 / 2 },
+        { ".5ms", 500000 },
+        { "0", 0 },
+        { "", 0, "is empty" },
+        { "30", 0, "has no unit" },
+        { "1h30", 0, "has no unit" },
+        { "1M", 0, "has M" },
+        { "1y", 0, "has months" },
+        { "1x", 0, "has an unknown unit" },
+        { "1,5h", 0, "has a comma" },
+        { "-1d", 0, "is negative" },
+        { "day", 0, "lacks a number" },
+        { "15251w", 0, "is too large" },
+        { NULL },
+    };
+    expect_typed(rb_typed_duration, cases);
+}
+
+TEST(typed_sizes_and_rates)
+{
+    const struct typed_case sizes[] = {
+        { "512B", 512 },
+        { "10 GiB", INT64_C(10) << 30 },
+        { "1.5GB", 3 << 29 },
+        { "\"10g\"", INT64_C(10000000000) },
+        { "0.1k", 100 },
+        { "0.3 KB", 307 },
+        { "-1", -1 },
+        { "7.5EB", INT64_C(15) << 59 },
+        { "9223372036854775807", INT64_MAX },
+        { "9223372036854775808", 0, "is too large" },
+        { "8EB", 0, "is too large" },
+        { "1.000", 0, "has a fraction" },
+        { "1,5GB", 0, "has a comma" },
+        { "1 000", 0, "has more than one" },
+        { "1Mbit", 0, "has an unknown unit" },
+        { "GB", 0, "lacks a number" },
+        { "\"\"", 0, "is empty" },
+        { NULL },
+    };
+    const struct typed_case rates[] = {
+        { "1MB/s", 1 << 20 },
+        { "'1.5k / sec'", 1500 },
+        { "60/m", 0, "has another period" },
+        { NULL },
+    };
+    expect_typed(rb_typed_size, sizes);
+    expect_typed(rb_typed_rate, sizes);
+    expect_typed(rb_typed_rate, rates);
+    assert_non_null(rb_typed_size(RB_S("1MB/s"), &(int64_t){ 0 }));
 }

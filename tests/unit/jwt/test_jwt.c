@@ -127,6 +127,7 @@ TEST(a_tag_sets_max_remote)
         "\"ringbus.max_remote_bytes:1\"", "\"ringbus.max_remote:1\",\"ringbus.max_remote:2\"",
     };
     assert_int_equal(max_remote_of("\"team:a\""), 0);
+    assert_int_equal(max_remote_of("\"ringbus.max_remote: 1.5 gb\""), 3 << 29);
     assert_int_equal(max_remote_of("\"ringbus.max_remote:0\""), 0);
     assert_int_equal(max_remote_of("\"ringbus.max_remote:-1\""), -1);
     assert_int_equal(max_remote_of("\"team:a\",\"RINGBUS.MAX_REMOTE:10GB\""), INT64_C(10) << 30);

@@ -470,9 +470,9 @@ TEST(long_names_do_not_cut_the_reason)
                      RB_ERR_INVALID);
     assert_non_null(strstr(error, "nnn: file name too long (t.conf:1:"));
     snprintf(text, sizeof(text), "%s/t.conf", name);
-    assert_int_equal(rb_conf_parse(text, RB_S("a: 1 b"), &conf, error, sizeof(error)),
+    assert_int_equal(rb_conf_parse(text, RB_S("a: 1 x"), &conf, error, sizeof(error)),
                      RB_ERR_INVALID);
-    assert_non_null(strstr(error, "but got 'b' instead.' (nnn"));
+    assert_non_null(strstr(error, "but got 'x' instead.' (nnn"));
     assert_non_null(strstr(error, "nnn/t.conf:1:5)"));
 }
 

@@ -133,6 +133,25 @@ TEST(only_a_server_without_accounts_may_use_a_bucket_by_default)
                  "t.conf:1:26: max_remote -2 is no size, nor -1 for no limit");
 }
 
+TEST(own_sizes_and_rates_are_read_as_typed)
+{
+    const struct rb_policy_account *const accounts =
+        load("memory_budget: 1.5GB # bare\njetstream {max_index_mem: 10 MiB}\n"
+             "accounts {A: {jetstream: {max_remote: \"100GB\"}\n"
+             " limits {max_publish_rate: \"1k\", max_publish_bytes_rate: 0.5 MB/s}}}")
+            ->accounts;
+    assert_int_equal(config.memory_budget_bytes, 3 << 29);
+    assert_int_equal(config.jetstream.max_index_bytes, 10 << 20);
+    assert_int_equal(accounts[2].jetstream->max_remote, INT64_C(100) << 30);
+    assert_int_equal(accounts[2].limits.rates.per_second[RB_RATE_MSGS], 1000);
+    assert_int_equal(accounts[2].limits.rates.per_second[RB_RATE_BYTES], 1 << 19);
+    expect_error("memory_budget: \"1 000\"", "t.conf:1:0: memory_budget must be a size such as "
+                                             "10GB, but \"1 000\" has more than one number");
+    expect_error("max_payload: 1.5MB",
+                 "t.conf:1:0: \"max_payload\" takes a whole number, not a text; write it without "
+                 "fraction or blank and without quotes");
+}
+
 TEST(accounts_are_checked)
 {
     (void)state;
