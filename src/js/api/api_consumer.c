@@ -239,7 +239,9 @@ static void create(struct rb_js_request *request, enum create_form form)
         return;
     }
     struct rb_js_error error;
-    if (!check_names(request, doc, form, &error)) {
+    if (!check_names(request, doc, form, &error) ||
+        !rb_js_metadata_respell(&doc->config.metadata, request->arena, RB_JS_E_CONSUMER_CREATE,
+                                &error)) {
         rb_js_answer_error(request, &error);
         return;
     }

@@ -57,6 +57,12 @@ static struct rb_js_stream_config *read_config(struct rb_js_request *request)
     if (doc == NULL || !rb_js_request_read(request, &config_request_type, false, doc)) {
         return NULL;
     }
+    struct rb_js_error error;
+    if (!rb_js_metadata_respell(&doc->config.metadata, request->arena, RB_JS_E_STREAM_CONFIG,
+                                &error)) {
+        rb_js_answer_error(request, &error);
+        return NULL;
+    }
     doc->config.pedantic = doc->pedantic;
     return &doc->config;
 }

@@ -1,15 +1,27 @@
 /* metadata.c - reads and checks the settings in metadata (metadata.h). */
 #include "js/stream/metadata.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/duration.h"
 #include "base/number.h"
+#include "base/typed.h"
 #include "js/stream/rules.h"
 #include "js/stream/stream.h"
 
 #define PREFIX RB_S("ringbus.")
 #define KEY_SHOWN_MAX 128
+#define VALUE_SHOWN_MAX 40
 #define TOKEN_MAX 32
 #define RATE_MAX 1000000000u /* a delivery costs at least a nanosecond */
+#define STORED_TEXT_MAX RB_DURATION_TEXT_MAX
+#define STORED_SIZE_MAX INT64_C(999999999999999999) /* rb_parse_size reads 18 digits */
+
+#define A_SIZE " must be a size, such as 10GB"
+#define AN_AGE " must be a positive duration, such as 24h or 7d"
+#define A_TRUTH " must be true or false"
+#define A_RATE " must be a whole number of deliveries a second, from 1 to 1000000000"
 
 static bool is_key(const struct rb_doc_pair *pair, const char *key)
 {
@@ -53,14 +65,14 @@ static const char *read_local_limit(const struct rb_js_stream_config *config,
     if (is_key(pair, RB_JS_LOCAL_BYTES)) {
         int64_t bytes;
         if (!rb_parse_size(pair->value, &bytes)) {
-            return " must be a size, such as 10GB";
+            return A_SIZE;
         }
         local->bytes = (uint64_t)bytes;
         return NULL;
     }
     int64_t age_ns;
     if (!rb_duration_parse(pair->value, &age_ns) || age_ns <= 0) {
-        return " must be a positive duration, such as 24h";
+        return AN_AGE;
     }
     local->age_ns = (uint64_t)age_ns;
     return NULL;
@@ -79,7 +91,7 @@ static const char *read_stream_pair(const struct rb_js_stream_config *config,
                ", " RB_JS_LOCAL_BYTES " and " RB_JS_LOCAL_AGE;
     }
     if (!rb_slice_equal(pair->value, RB_S("true"))) {
-        return rb_slice_equal(pair->value, RB_S("false")) ? NULL : " must be true or false";
+        return rb_slice_equal(pair->value, RB_S("false")) ? NULL : A_TRUTH;
     }
     if (config->mirror != NULL) {
         return " does not work on a mirror, which is behind its origin";
@@ -195,7 +207,7 @@ static const char *read_consumer_pair(struct rb_slice stream,
     if (is_key(pair, RB_JS_MAX_DELIVER_RATE)) {
         uint64_t rate;
         if (!rb_slice_decimal(pair->value, 10, &rate) || rate == 0 || rate > RATE_MAX) {
-            return " must be a whole number of deliveries a second, from 1 to 1000000000";
+            return A_RATE;
         }
         settings->max_deliver_rate = (uint32_t)rate;
         return NULL;
@@ -247,6 +259,123 @@ bool rb_js_consumer_metadata_check(struct rb_slice stream,
             !accept(pair, read_consumer_pair(stream, config, pair, &settings),
                     RB_JS_E_CONSUMER_CREATE, error)) {
             return false;
+        }
+    }
+    return true;
+}
+
+/* ---- requests ---- */
+
+/* Returns why `typed` is wrong; NULL: it is not. Then `stored` has its stored form, or stays empty if `typed` has that. */
+typedef const char *respeller(struct rb_slice typed, char stored[STORED_TEXT_MAX]);
+
+static const char *respell_size(struct rb_slice typed, char stored[STORED_TEXT_MAX])
+{
+    static const char *const units[] = { "", "KB", "MB", "GB", "TB", "PB", "EB" };
+    int64_t size = 0;
+    size_t unit = 0;
+    if (rb_parse_size(typed, &size)) {
+        return NULL;
+    }
+    const char *const why = rb_typed_size(typed, &size);
+    for (; size > 0 && size % 1024 == 0; size /= 1024) {
+        unit++;
+    }
+    (void)snprintf(stored, STORED_TEXT_MAX, "%" PRId64 "%s", size, units[unit]);
+    return why != NULL              ? why
+           : size < 0               ? "is negative"
+           : size > STORED_SIZE_MAX ? "is too large"
+                                    : NULL;
+}
+
+static const char *respell_age(struct rb_slice typed, char stored[STORED_TEXT_MAX])
+{
+    int64_t ns = 0;
+    if (!rb_duration_parse(typed, &ns)) {
+        const char *const why = rb_typed_duration(typed, &ns);
+        if (why != NULL) {
+            return why;
+        }
+        (void)rb_duration_text(ns, stored);
+    }
+    return ns < 0 ? "is negative" : ns == 0 ? "is zero" : NULL;
+}
+
+static const char *respell_rate(struct rb_slice typed, char stored[STORED_TEXT_MAX])
+{
+    int64_t rate = 0;
+    const char *const why = rb_typed_rate(typed, &rate);
+    (void)snprintf(stored, STORED_TEXT_MAX, "%" PRId64, rate);
+    return why != NULL || (rate > 0 && rate <= RATE_MAX) ? why : "is outside of that range";
+}
+
+static const char *respell_truth(struct rb_slice typed, char stored[STORED_TEXT_MAX])
+{
+    const bool truth = rb_slice_equal_fold(rb_typed_bare(typed), RB_S("true"));
+    (void)snprintf(stored, STORED_TEXT_MAX, "%s", truth ? "true" : "false");
+    return rb_slice_equal_fold(rb_typed_bare(typed), rb_slice_text(stored)) ? NULL : "is neither";
+}
+
+static const struct own_key {
+    const char *name;
+    respeller *respell; /* NULL: the value has one spelling */
+    const char *rule;
+} own_keys[] = {
+    { RB_JS_LOCAL_BYTES, respell_size, A_SIZE },
+    { RB_JS_LOCAL_AGE, respell_age, AN_AGE },
+    { RB_JS_READ_AFTER_WRITE, respell_truth, A_TRUTH },
+    { RB_JS_MAX_DELIVER_RATE, respell_rate, A_RATE },
+    { RB_JS_ORDER_BY, NULL, NULL },
+    { RB_JS_DEAD_LETTER_STREAM, NULL, NULL },
+};
+
+/* Counts only ASCII letters and digits, so it passes over blanks and separators, also those beyond ASCII. */
+static bool has_same_letters(struct rb_slice key, const char *name)
+{
+    for (size_t i = 0; i < key.len; i++) {
+        const uint8_t byte = rb_byte_fold(key.ptr[i]);
+        if (rb_is_digit(byte) || (byte >= 'a' && byte <= 'z')) {
+            name += *name == '.' || *name == '_';
+            if (byte != (uint8_t)*name++) {
+                return false;
+            }
+        }
+    }
+    return *name == '\0';
+}
+
+static bool respell_pair(const struct own_key *own, struct rb_doc_pair *pair,
+                         struct rb_arena *arena, uint16_t code, struct rb_js_error *error)
+{
+    char stored[STORED_TEXT_MAX] = "", words[256];
+    if (!is_key(pair, own->name)) {
+        (void)snprintf(words, sizeof(words), " is misspelt; write \"%s\"", own->name);
+        return accept(pair, words, code, error);
+    }
+    const char *const why = own->respell == NULL ? NULL : own->respell(pair->value, stored);
+    if (why != NULL) {
+        uint8_t value[VALUE_SHOWN_MAX];
+        const size_t len = rb_format_quoted(value, sizeof(value), pair->value);
+        (void)snprintf(words, sizeof(words), "%s, but \"%.*s\" %s", own->rule, (int)len,
+                       (const char *)value, why);
+        return accept(pair, words, code, error);
+    }
+    if (stored[0] != '\0') {
+        pair->value = rb_slice_text(rb_arena_copy(arena, rb_slice_text(stored)));
+        return pair->value.len > 0 || rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
+    }
+    return true;
+}
+
+bool rb_js_metadata_respell(struct rb_doc_map *metadata, struct rb_arena *arena, uint16_t code,
+                            struct rb_js_error *error)
+{
+    for (uint32_t i = 0; i < metadata->count; i++) {
+        for (size_t k = 0; k < sizeof(own_keys) / sizeof(own_keys[0]); k++) {
+            if (has_same_letters(metadata->items[i].key, own_keys[k].name) &&
+                !respell_pair(&own_keys[k], &metadata->items[i], arena, code, error)) {
+                return false;
+            }
         }
     }
     return true;

@@ -2,7 +2,10 @@
  * consumer, so every client can set them (docs/jetstream.md).
  *
  * A request with a wrong key or value is refused. A stored configuration may have one, since release 0.2.0 and
- * nats-server accept any metadata: that key has no effect, and the leader logs it. */
+ * nats-server accept any metadata: that key has no effect, and the leader logs it.
+ *
+ * All replicas must read the same from a stored value, also those of an earlier release. So stored values have a narrow
+ * syntax that never grows, and rb_js_metadata_respell() brings those of a request into it. */
 #pragma once
 
 #include "js/js.h"
@@ -18,6 +21,13 @@
 #define RB_JS_LETTERS_DENIED                                                                       \
     "metadata key " RB_JS_DEAD_LETTER_STREAM                                                       \
     " needs the permission to publish to $JS.API.STREAM.DEAD_LETTER."
+
+/**
+ * For a client's request to create or update a stream or consumer: rewrites values as people type them, such as "7d",
+ * into their stored form in `arena`. False: a value is wrong or a key misspelt, and `error` has `code` and the cause.
+ */
+bool rb_js_metadata_respell(struct rb_doc_map *metadata, struct rb_arena *arena, uint16_t code,
+                            struct rb_js_error *error);
 
 bool rb_js_reads_after_write(const struct rb_js_stream_config *config);
 

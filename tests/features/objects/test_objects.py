@@ -129,6 +129,29 @@ def test_refusals(js, config, words):
     assert "ringbus.local_" in error["description"] and words in error["description"]
 
 
+@pytest.mark.parametrize("key, typed, stored", [
+    (LOCAL, "10 GiB", "10GB"), (LOCAL, "1.5GB", "1536MB"), (LOCAL, '"512B"', "512"), (LOCAL, "10Gi", "10Gi"), ("ringbus.local_age", "7d", "168h0m0s"),
+    ("ringbus.local_age", "24H", "24h0m0s"), ("ringbus.local_age", "90m", "90m"), ("ringbus.read_after_write", "False", "false")])
+def test_typed_value_is_stored_as_each_release_reads_it(js, key, typed, stored):
+    for verb in ("CREATE", "CREATE", "UPDATE"):
+        assert js.raw("STREAM.%s.S" % verb, {"name": "S", "metadata": {key: typed}})["config"]["metadata"][key] == stored
+
+
+def test_misspelt_key_is_refused_with_the_right_spelling(js):
+    js.stream("S", metadata={"ringbus_owner": "me", "local_bytes": "any", "ringbus_local_bytes2": "any"})
+    for key in ("Ringbus.local_bytes", "RINGBUS.LOCAL_BYTES", " ringbus.local_bytes", "ringbus_local_bytes", "ringbus.localBytes", "ringbus.local-bytes\u00a0"):
+        for request in ("CREATE.T", "UPDATE.S"):
+            error = js.raw("STREAM." + request, {"name": request[-1], "metadata": {key: "0"}})["error"]
+            assert 'is misspelt; write "ringbus.local_bytes"' in error["description"]
+
+    def consumer(metadata):
+        return js.raw("CONSUMER.CREATE.S.c", {"stream_name": "S", "config": {"durable_name": "c", "ack_policy": "explicit", "metadata": metadata}})
+
+    assert 'write "ringbus.order_by"' in consumer({"ringbus_order_by": "1"})["error"]["description"]
+    assert '"60/m" has another period' in consumer({"ringbus.max_deliver_rate": "60/m"})["error"]["description"]
+    assert consumer({"ringbus.max_deliver_rate": "1.5k/s"})["config"]["metadata"]["ringbus.max_deliver_rate"] == "1500"
+
+
 def test_on_and_off(server, js, mock):
     js.stream("S")
     fill(js, range(1, 3001))

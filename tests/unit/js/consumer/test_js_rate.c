@@ -182,7 +182,7 @@ TEST(a_wrong_rate_is_refused)
         RATE("0"),
         RATE("-1"),
         RATE("1.5"),
-        RATE("10/s"),
+        RATE("10/m"),
         RATE("1000000001"),
         RATE("18446744073709551617"),
     };
