@@ -35,7 +35,7 @@ RELEASES = ("e4f690b", "967e7b5", "6f508f9")  # 0.4.0, from which a cluster is u
 # The two suites of the gate, with the seconds of CPU time that each part may take on a 2 GHz Xeon, from a fresh clone.
 BUDGETS = {
     "quick": {"build": 250, "compat": 140, "features": 50, "smoke": 5, "embed": 10, "sim": 10, "unit": 70},
-    "full": {"build": 750, "rolling": 20, "lint": 300, "kept": 120, "tsan": 60, "smoke": 5, "interop": 560, "sim": 220, "unit": 390, "corpus": 5},
+    "full": {"build": 750, "rolling": 20, "compat": 240, "lint": 300, "kept": 120, "tsan": 60, "smoke": 5, "interop": 560, "sim": 220, "unit": 390, "corpus": 5},
 }
 GATE_SCRATCH_BYTES = 4 << 30
 
@@ -140,8 +140,8 @@ def wal_kill(*words):
     return Job("wal_kill", ["tests/crash/wal_kill", *words], directory="build", summary=True)
 
 
-def compat(env=None):
-    return [Job("compat", ["sh", "tests/compat/check.sh", "build"], env or {}, summary=True)]
+def compat(env):
+    return [Job("compat", ["sh", "tests/compat/check.sh", "build"], env, summary=True)]
 
 
 def with_keys(column, build="build-asan"):
@@ -296,7 +296,7 @@ def untimed_parts(variant):
 # suite: {part: (the variants of "./dev build" that it needs, a function that returns its jobs)}
 SUITES = {
     "quick": {
-        "compat": (["quick"], compat),
+        "compat": (["quick"], lambda: compat({"RINGBUS_COMPAT": "quick"})),
         "features": (["quick"], lambda: [pytest("features", "interop", RELEASE, *("features/" + path for path in QUICK_FEATURES), workers=4)]),
         "smoke": (["quick"], lambda: smoke(RELEASE)),
         "embed": (["quick"], lambda: [pytest("embed", "embed", RELEASE, "features/embedding")]),
@@ -305,6 +305,7 @@ SUITES = {
     },
     "full": {
         "rolling": (["shipped", *("release-" + commit for commit in RELEASES[:1] if has_commit(commit))], lambda: [upgrade(RELEASES[0])]),
+        "compat": (["shipped"], lambda: compat({"RINGBUS_COMPAT": "rest"})),
         "lint": ([], lambda: [Job("lint", ["./dev", "lint", "--no-analyzer"])]),
         "kept": (["simulators"], lambda: kept_seeds(LONG_LISTS, "build")),
         "tsan": (["tsan-tables"], lambda: tsan(TABLE_FEATURES, TABLE_TESTS)),

@@ -1,8 +1,9 @@
 #!/bin/sh
 # check.sh BUILD_DIR [SOURCE_DIR]: what earlier releases stored, and programs, flags, options and monitor pages of theirs, against this build.
 # BUILD_DIR has the server `ringbus` and the library; SOURCE_DIR (default: above BUILD_DIR) has include/ and packaging/. One line a check, "N passed, N failed" last.
+# With RINGBUS_COMPAT=quick it checks only a few of the archives, and with RINGBUS_COMPAT=rest only the other archives.
 set -u
-[ $# -ge 1 ] || { sed -n '2,3s/^# //p' "$0" >&2; exit 2; }
+[ $# -ge 1 ] || { sed -n '2,4s/^# //p' "$0" >&2; exit 2; }
 kit=$(cd "$(dirname "$0")" && pwd) || exit 2
 build=$(cd "$1" && pwd) || exit 2
 source=$(cd "${2:-$build/..}" && pwd) || exit 2
@@ -40,6 +41,21 @@ check() {
     running="$running$! " begun=$((begun + 1))
 }
 
+finish() {
+    while [ -n "$running" ]; do
+        report
+    done
+    echo "$passed passed, $failed failed$([ "$skipped" -eq 0 ] || echo ", $skipped skipped")"
+    [ "$failed" -eq 0 ]
+}
+
+is_chosen() {
+    case ${1##*/} in
+    store-*-kill.* | store-*-bucket.* | cluster-7a3c307-kill.*) [ "${RINGBUS_COMPAT:-}" != rest ] ;;
+    *) [ "${RINGBUS_COMPAT:-}" != quick ] ;;
+    esac
+}
+
 # embed PROGRAM INCLUDE: compiles a program with the headers in INCLUDE and runs it with this build's library
 embed() {
     "${CC:-cc}" -O1 -I"$2" -o "$scratch/program" "$1" -L"$build" -lringbus -Wl,-rpath,"$build" -pthread &&
@@ -73,11 +89,14 @@ python=$(python3 -c 'import sys; print(sys.executable)') && ln -s "$python" "$sc
 PATH=$scratch:$PATH
 
 for archive in "$kit"/cluster-*.tar.gz; do
+    is_chosen "$archive" || continue
     check "cluster: $(basename "$archive" .tar.gz) forms, serves all and goes on" python3 -B "$kit/check_cluster.py" "$build/ringbus" "$archive"
 done
 for archive in "$kit"/store-*.tar.gz; do
+    is_chosen "$archive" || continue
     check "store: $(basename "$archive" .tar.gz) opens whole and goes on" python3 -B "$kit/check_store.py" "$build/ringbus" "$archive"
 done
+[ "${RINGBUS_COMPAT:-}" != rest ] || { finish; exit; }
 for program in "$kit"/embed*.c; do
     release=$(basename "$program" .c | sed 's/^embed-*//')
     release=${release:-51561d7}
@@ -102,7 +121,7 @@ done
 for program in "$kit"/embed-*.py; do
     set -- env PYTHONPATH="$source/packaging/python" LD_LIBRARY_PATH="$build" "$python" -B "$program"
     check_unless "${no_library:-$no_python}" "Python: $(basename "$program")" "$@"
-    check_unless "${no_library:-${no_python:-$no_pytest}}" "Python: the same with the fixtures for pytest" "$@" fixtures
+    ! grep -q pytest "$program" || check_unless "${no_library:-${no_python:-$no_pytest}}" "Python: the same with the fixtures for pytest" "$@" fixtures
 done
 for file in "$kit"/flags-*.txt; do
     check "flags: $(basename "$file")" python3 -B "$kit/check_flags.py" "$build/ringbus" --new "$file"
@@ -110,12 +129,8 @@ done
 for file in "$kit"/options-*.conf; do
     check "options: $(basename "$file")" python3 -B "$kit/check_options.py" "$build/ringbus" --new "$file"
 done
-for kind in '' -cluster -links -views; do # one look serves all releases
+for kind in '' -cluster -links -views -limits; do # one look serves all releases
     set -- "$kit"/monitor-???????$kind.json
     check "monitor: monitor-R$kind.json of $# release(s)" python3 -B "$kit/check_monitor.py" "$build/ringbus" "$@"
 done
-while [ -n "$running" ]; do
-    report
-done
-echo "$passed passed, $failed failed$([ "$skipped" -eq 0 ] || echo ", $skipped skipped")"
-[ "$failed" -eq 0 ]
+finish

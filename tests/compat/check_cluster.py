@@ -6,9 +6,10 @@ that it has, and all is compared with expected-*-cluster.json. Then the cluster 
 replicas, a publish while a server is away. All is read again after a restart of all three. Differences are printed; exit code 1 when there is one.
 An archive with an edge is read on both sides instead, and goes on with publishes, fetches and a new stream at the edge.
 An election changes what fetches give, so unless RINGBUS_CHECKS is "timed" or "all" a cluster goes on with that last publish alone, and an edge is only read.
+One with a bucket goes on with uploads and deletions, and with those checks also with publishes and fetches. Then n3 loses its store, and has to serve all again.
 --record writes the expected file instead: only with the release that made the archives.
 """
-import contextlib, os, signal, sys, tempfile
+import contextlib, os, shutil, signal, sys, tempfile
 
 import check_store, make_store, mqtt
 from check_store import compare
@@ -123,11 +124,19 @@ def observe_edge(cluster, edge, asked):
     return seen
 
 
+def seen_alone(binary, configuration, folder):
+    """What an edge that has left its hub shows to its own account APP, which no link has bound to the hub's."""
+    with Server(binary, configuration, ("-shards", "1"), shutil.copytree(os.path.join(folder, "edge"), os.path.join(folder, "alone"))) as edge:
+        answer = Client(edge.port, user="stranger", **{"pass": "stranger"}).request("$JS.API.STREAM.MSG.GET.FEW", '{"seq":1}')
+    return ["an edge without its hub gives the hub's messages to another account"] * (b'"message"' in answer.body)
+
+
 def use_edge(binary, description, folder, wanted):
+    leaks = seen_alone(binary, description["alone"], folder) if "alone" in description else []
     with extended(binary, description, folder) as (cluster, edge):
         seen = observe_edge(cluster, edge, edge)
         stored = wanted["stored"] if wanted else seen
-        wrong = compare(stored, seen, "at the edge") + compare(stored, observe_edge(cluster, edge, cluster.servers["n2"]), "at the hub")
+        wrong = leaks + compare(stored, seen, "at the edge") + compare(stored, observe_edge(cluster, edge, cluster.servers["n2"]), "at the hub")
         if wanted and not TIMED:
             return None, wrong
         with client_of(edge) as c:
@@ -137,12 +146,34 @@ def use_edge(binary, description, folder, wanted):
     return dict(stored=stored, more=more), wrong + (compare(wanted["more"], more, "going on") if wanted else [])
 
 
+def use_bucket(binary, description, folder, wanted):
+    stored, wrong = wanted and wanted["stored"], []
+    with Cluster(binary, description["configuration"], folder, description["shards"]) as cluster:
+        for name in cluster.servers:
+            cluster.lead(name)
+            seen = observe(cluster, name, ["app"])
+            stored = stored or seen
+            wrong += differences(stored, seen, "led by " + name)
+            if wrong:
+                return None, wrong
+        with cluster.client("n2") as c:
+            more = check_store.go_on(c, description["publish"], stored["app"], wanted and wanted["more"]) if TIMED or not wanted else None
+            check_store.uploaded(c, os.path.join(folder, "bucket"), description["garbage"])
+        last = observe(cluster, "n1", ["app"])
+        cluster.servers["n3"].end()
+        shutil.rmtree(os.path.join(folder, "n3", "store"))
+        cluster.servers["n3"].start()
+        cluster.lead("n3")
+        wrong += differences(last, observe(cluster, "n3", ["app"]), "led by n3, which had lost its store")
+    return dict(stored=stored, more=more), wrong + (compare(wanted["more"], more, "going on") if wanted and more else [])
+
+
 def use(binary, archive, wanted):
     """Opens one archive and goes on with it. Gives what was seen, and in words what is not as `wanted` (None: nothing is expected)."""
     with tempfile.TemporaryDirectory(prefix="compat-") as folder:
         description = check_store.unpack(archive, folder)
-        if "edge" in description:
-            return use_edge(binary, description, folder, wanted)
+        if "edge" in description or "garbage" in description:
+            return (use_edge if "edge" in description else use_bucket)(binary, description, folder, wanted)
         plans, wrong = description["publish"], []
         stored = wanted and wanted["stored"]
         with Cluster(binary, description["configuration"], folder, description["shards"]) as cluster:
@@ -153,6 +184,8 @@ def use(binary, archive, wanted):
                 wrong += tail_kept(cluster, name, description) + differences(stored, seen, "led by " + name)
                 if wrong:
                     return None, wrong
+            if min(make_store.metric(server, "meta_version") for server in cluster.servers.values()) < description.get("version", 0):
+                wrong.append("the cluster's version is lower than it was")
             more = go_on(cluster, description, stored, wanted and wanted["more"]) if TIMED or not wanted else None
             if more is None and publish_without_n1(cluster) != stored["app"]["THREE"]["state"]["last_seq"] + 1:
                 wrong.append("THREE does not go on at its next sequence")

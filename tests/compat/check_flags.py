@@ -19,16 +19,19 @@ Each release's file begins with the lines of the one before. --new leaves those 
   other log PATTERN    ends with code 0, and the server that runs as @PID@ logs this
   other ends CODE      the same, and that server ends with this code
 @NATS@ is a store of nats-server with the stream 'APP > FEW'. @OWN@ is a stopped store of ringbus with '$G > FEW', and @AES@/aes an encrypted one.
+@FAR@/own is one whose '$G > FAR' is in the bucket of @DIR@/bucket.conf, and @MANIFEST@ is a manifest there.
 """
 import glob, json, os, re, shutil, socket, subprocess, sys, tarfile, time
 
+import s3
 from check_store import unpack
 from kit import HERE, LIMIT, Client, Refused, Server, expect, held_port, until
 
 FILES = sorted(glob.glob(os.path.join(HERE, "flags-*.txt")))
 GOOD = 'max_payload: 5000\n'
-OTHERS = {"changed.conf": 'max_payload: 6000\n', "renamed.conf": GOOD + 'server_name: renamed\n', "key.conf": 'jetstream { key: "no secret" }\n'}  # in @DIR@, beside good.conf
-STORES = {"OWN": "store-e4f690b-mishaps.tar.gz", "AES": "store-e4f690b-aes.tar.gz"}
+OTHERS = {"changed.conf": 'max_payload: 6000\n', "renamed.conf": GOOD + 'server_name: renamed\n', "key.conf": 'jetstream { key: "no secret" }\n',
+          "bucket.conf": 'jetstream { object_storage { @BUCKET@, prefix: "site/one" } }\n'}  # in @DIR@, beside good.conf
+STORES = {"OWN": "store-e4f690b-mishaps.tar.gz", "AES": "store-e4f690b-aes.tar.gz", "FAR": "store-7a3c307-bucket.tar.gz"}
 
 
 def has(path, pattern):
@@ -95,6 +98,8 @@ def store_of_nats(folder):
 def store_of(folder, name):
     if name == "NATS":
         return store_of_nats(folder)
+    if name == "MANIFEST":
+        return s3.names(os.path.join(store_of(folder, "FAR"), "bucket"), "site/one/manifests/")[0]
     if not os.path.exists(os.path.join(folder, name)):
         os.mkdir(os.path.join(folder, name))
         unpack(os.path.join(HERE, STORES[name]), os.path.join(folder, name))
@@ -181,7 +186,7 @@ def check(binary, path, only_new):
                 shutil.copy(os.path.join(other.dir, "server.conf"), os.path.join(other.dir, "good.conf"))
                 for name, text in OTHERS.items():
                     with open(os.path.join(other.dir, name), "w") as f:
-                        f.write(text)
+                        f.write(s3.fill_in(text, os.path.join(other.dir, "FAR", "store", "bucket")))
             try:
                 case(binary, other, line)
             except (Refused, OSError, ValueError, EOFError, subprocess.TimeoutExpired) as e:

@@ -1,7 +1,9 @@
 """What the checks share: start a server or three, speak the NATS protocol to them, read their monitors."""
 import base64, collections, contextlib, hashlib, http.client, itertools, json, os, shutil, signal, socket, subprocess, sys, tempfile, time
 
-RELEASE = "e4f690b"
+import s3
+
+RELEASE = "7a3c307"
 HERE = os.path.dirname(os.path.abspath(__file__))
 LIMIT = 120  # seconds for anything that must happen; shorter times only say when a request is sent again
 TIMED = os.environ.get("RINGBUS_CHECKS") in ("timed", "all")  # docs/internals/testing.md
@@ -15,7 +17,7 @@ class Refused(Exception):
 
 
 class Server:
-    """A server on loopback. `text` is its configuration; @DIR@ in it and in `args` is its folder."""
+    """A server on loopback. `text` is its configuration; @DIR@ in it and in `args` is its folder, and @BUCKET@ names store/bucket there."""
 
     def __init__(self, binary, text="", args=(), folder=None, timeout=LIMIT):
         self.own = folder is None
@@ -27,7 +29,7 @@ class Server:
         if text is not None:
             path = os.path.join(self.dir, "server.conf")
             with open(path, "w") as f:
-                f.write(text.replace("@DIR@", self.dir))
+                f.write(s3.fill_in(text, os.path.join(self.dir, "store", "bucket")).replace("@DIR@", self.dir))
             self.args += ["-c", path]
         try:
             self.start()
@@ -44,7 +46,7 @@ class Server:
             self.process = subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT, cwd=self.dir)
         end = time.monotonic() + self.timeout
         while time.monotonic() < end:
-            names = [n for n in os.listdir(ports) if n.endswith(".ports")]
+            names = [n for n in os.listdir(ports) if n.endswith(".ports") and os.path.getsize(os.path.join(ports, n))]  # nats-server's is empty at first
             if names:
                 with open(os.path.join(ports, names[0])) as f:
                     self.urls = json.load(f)
@@ -289,7 +291,7 @@ def held_port():
 
 
 class Cluster:
-    """Three servers on loopback, each in a folder of its name below `folder`. In `text`, @NAME@, @PORT@ and @ROUTES@ are filled in."""
+    """Three servers on loopback, each in a folder of its name below `folder`. In `text`, @NAME@, @PORT@, @ROUTES@ and @BUCKET@ are filled in."""
 
     SHARDS = {"n1": 1, "n2": 2, "n3": 2}
     TEXT = """server_name: @NAME@
@@ -312,6 +314,7 @@ system_account: SYS
         self.holders, self.servers = {name: held_port() for name in shards}, {}
         ports = {name: str(holder.getsockname()[1]) for name, holder in self.holders.items()}
         routes = ", ".join('"nats://route:secret@127.0.0.1:%s"' % port for port in ports.values())
+        text = s3.fill_in(text, os.path.join(self.dir, "bucket"))
         try:
             for name, count in shards.items():
                 os.makedirs(os.path.join(self.dir, name), exist_ok=True)
