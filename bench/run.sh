@@ -170,7 +170,7 @@ mosquitto=${MOSQUITTO:-$(command -v mosquitto)}
 [ -x "$ringbus" ] || fail "no $ringbus: build it first (meson setup build && ninja -C build)"
 [ -x "$load" ] || fail "no $load: build it first (meson setup build && ninja -C build)"
 [ -x "$nats" ] || fail "no nats-server in \$NATS_SERVER, PATH, build-tools/bin or ~/go/bin. Install it with
-    go install github.com/nats-io/nats-server/v2@v2.15.3"
+    go install github.com/nats-io/nats-server/v2@v2.15.4"
 
 # The servers inherit the limit; the conns scenario needs 20,000 and some.
 # shellcheck disable=SC3045 # not in POSIX, but in every sh of Linux
@@ -572,7 +572,7 @@ while [ $round -lt "$rounds" ]; do
         esac
         echo "round $round of $rounds: $scenario" >&2
         case $scenario in
-        *cli_*) ! lacks "$tool" "needs the nats tool (go install github.com/nats-io/natscli/nats@v0.5.0)" || continue ;;
+        *cli_*) ! lacks "$tool" "needs the nats tool (go install github.com/nats-io/natscli/nats@v0.5.1)" || continue ;;
         *app_*|*neighbour_*) ! lacks "$apps_tool" "needs Go, with which ./dev bench builds bench/apps" || continue ;;
         esac
         case $scenario in

@@ -20,7 +20,7 @@
  * The release of nats-server whose behaviour ringbus follows. Clients are told, because they enable
  * features by it.
  */
-#define RB_NATS_VERSION "2.15.3"
+#define RB_NATS_VERSION "2.15.4"
 
 #define RB_CONFIG_TEXT_MAX 256
 #define RB_CONFIG_HTTP_ALLOWED_MAX 2048

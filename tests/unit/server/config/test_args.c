@@ -149,8 +149,8 @@ TEST(words_after_the_flags)
 TEST(versions)
 {
     (void)state;
-    static const char own[] = "ringbus: v" RB_VERSION " (compatible with nats-server v2.15.3)\n";
-    static const char other[] = "nats-server: v2.15.3\nringbus: v" RB_VERSION "\n";
+    static const char own[] = "ringbus: v" RB_VERSION " (compatible with nats-server v2.15.4)\n";
+    static const char other[] = "nats-server: v2.15.4\nringbus: v" RB_VERSION "\n";
     expect("ringbus -v", RB_ARGS_EXIT_OK, own);
     expect("ringbus version", RB_ARGS_EXIT_OK, own);
     expect("ringbus -c none.conf --version", RB_ARGS_EXIT_OK, own);
