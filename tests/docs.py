@@ -14,7 +14,7 @@ from pathlib import Path
 ROOT, PROGRAM = (Path(word).resolve() for word in sys.argv[1:3])
 CODE = ('include', 'src', 'storage', 'transport', 'tests', 'bench', 'packaging', 'docs')
 FILES = [path for folder in CODE for path in (ROOT / folder).rglob('*') if 'node_modules' not in path.parts]
-PAGES = {path: path.read_text() for path in [ROOT / 'README.md', ROOT / 'CONTRIBUTING.md', *FILES]
+PAGES = {path: path.read_text() for path in [ROOT / 'README.md', ROOT / 'CHANGELOG.md', ROOT / 'CONTRIBUTING.md', *FILES]
          if path.suffix == '.md' and not re.match(r'\d{4}-\d\d-\d\d', path.name)}  # not the reports of bench/run.sh
 SOURCES = {path: path.read_text() for path in FILES if path.suffix in ('.c', '.h')}
 CONFIG = ROOT / 'src/server/config'
@@ -64,7 +64,7 @@ def check_links() -> Iterator[str]:
     for page in PAGES:
         yield from (f'{page}: no {target}#{anchor}' for target, anchor in links(page) if link_fault(target, anchor))
     index = {target for target, _ in links(ROOT / 'README.md')}
-    for page in PAGES.keys() - index - {ROOT / 'README.md'}:
+    for page in PAGES.keys() - index - {ROOT / 'README.md', ROOT / 'CHANGELOG.md'}:
         if page.parent.name != 'decisions' or page.parent not in index:
             yield f'README.md does not link {page}'
     # Comments, log lines and manifests name pages, too. The headers of earlier releases stay as they were.
@@ -205,7 +205,7 @@ def check_error_texts() -> Iterator[str]:
 def check_releases() -> Iterator[str]:
     for page in PAGES:
         if page.is_relative_to(ROOT / 'docs') and page.name not in ('upgrading.md', 'SECURITY.md'):
-            yield from (f'{page}: release {found} belongs in upgrading.md' for found in set(re.findall(r'(?<![\d.])0\.[1-4]\.0(?!\.?\d)', PAGES[page])))
+            yield from (f'{page}: release {found} belongs in CHANGELOG.md or upgrading.md' for found in set(re.findall(r'(?<![\d.])0\.[1-4]\.0(?!\.?\d)', PAGES[page])))
 
 
 def main() -> int:
