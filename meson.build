@@ -1,5 +1,5 @@
 project('ringbus', 'c',
-  version: '0.5.0',
+  version: '0.6.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0.0',
   default_options: ['c_std=gnu2x', 'warning_level=2', 'b_pie=true', 'optimization=2', 'debug=false', 'b_ndebug=false',

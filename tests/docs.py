@@ -64,7 +64,7 @@ def check_links() -> Iterator[str]:
     for page in PAGES:
         yield from (f'{page}: no {target}#{anchor}' for target, anchor in links(page) if link_fault(target, anchor))
     index = {target for target, _ in links(ROOT / 'README.md')}
-    for page in PAGES.keys() - index - {ROOT / 'README.md', ROOT / 'CHANGELOG.md'}:
+    for page in PAGES.keys() - index - {ROOT / 'README.md'}:
         if page.parent.name != 'decisions' or page.parent not in index:
             yield f'README.md does not link {page}'
     # Comments, log lines and manifests name pages, too. The headers of earlier releases stay as they were.

@@ -2,7 +2,7 @@
 # The image: "./dev package", then "docker load -i build/package/ringbus-*.oci.tar". Clients connect to ports 4222, 4223 and 4224.
 name: ringbus
 x-server: &server
-  image: localhost/ringbus:0.5.0
+  image: localhost/ringbus:0.6.0
   restart: unless-stopped
   stop_grace_period: 3m   # clients move away first
   mem_limit: 1g           # else each server's memory budget is 3/4 of the machine

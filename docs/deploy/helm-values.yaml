@@ -10,7 +10,7 @@ config:
 container:
   image:
     repository: localhost/ringbus   # from "./dev package": import it on each node, or name your registry
-    tag: 0.5.0
+    tag: 0.6.0
   resources:   # the memory budget follows the limit, and the cache fills it: keep the request equal
     requests: {cpu: "1", memory: 2Gi}
     limits: {memory: 2Gi}

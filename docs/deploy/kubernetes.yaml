@@ -85,7 +85,7 @@ spec:
             matchLabels: {app: ringbus}
       containers:
         - name: ringbus
-          image: localhost/ringbus:0.5.0   # from "./dev package": import it on each node, or name your registry
+          image: localhost/ringbus:0.6.0   # from "./dev package": import it on each node, or name your registry
           env:
             - name: NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

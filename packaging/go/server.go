@@ -228,5 +228,5 @@ func (s *Server) Name() string { return s.name }
 // Transport is the network driver in use: "uring", "epoll" or "dpdk".
 func (s *Server) Transport() string { return s.transport }
 
-// Version is the library's, like "0.5.0".
+// Version is the library's, like "0.6.0".
 func Version() string { return C.GoString(C.rb_server_version()) }
