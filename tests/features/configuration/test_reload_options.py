@@ -302,7 +302,7 @@ TABLES = {
         "max_index_mem": 1 << 20, "max_buffered_msgs": 5, "extension_hint": "no_extend",
         "request_queue_limit": Change(1, drops_requests("STREAM.CREATE.Q{}"), scene="system", alone=True),
         "info_queue_limit": Change(1, drops_requests("STREAM.LIST"), scene="system"),
-        "key": "k" * 32, "prev_key": "k" * 32, "cipher": "aes",
+        "key": "k" * 32, "prev_key": "k" * 32, "cipher": Change("aes", scene="encrypted"),
         "object_storage": Change({**BUCKET, "endpoint": "https://<nobody>"}, refusal="object_storage")}),
     ("bucket", "bucket_options"): ("bucket", ("jetstream", "object_storage"), {
         "endpoint": "http://<nobody>", "bucket": "other", "prefix": "p", "region": "r", "ca_file": "<certs>/ca.pem", "key": "k",
@@ -413,6 +413,8 @@ def configuration(kind):
     if kind in ("bucket", "named_bucket"):
         endpoint = "https://<nobody>" if kind == "bucket" else "https://localhost:<nobody_port>"
         return {**common, "jetstream": {"store_dir": "<folder>/store", "object_storage": {**BUCKET, "endpoint": endpoint}}}
+    if kind == "encrypted":
+        return {**common, "jetstream": {"store_dir": "<folder>/encrypted", "key": "k" * 32}}
     if kind == "narrow":
         return {**common, "max_pending": 1 << 20}
     if kind == "users":
