@@ -55,9 +55,6 @@ static void set_identity(const struct rb_monitor_view *view, struct rb_out *json
     rb_json_set_uint(json, "max_connect_line",
                      config->max_connect_line != 0 ? config->max_connect_line
                                                    : config->max_control_line);
-    rb_json_set_array(json, "key_algorithms");
-    rb_json_string(json, RB_S("ed25519"));
-    rb_json_array_end(json);
     rb_json_set_uint(json, "max_payload", config->max_payload);
     rb_json_set_uint(json, "max_pending", config->max_pending_bytes);
 }
@@ -379,6 +376,9 @@ static void set_config(const struct rb_monitor_view *view, struct rb_out *json)
     rb_json_set_time(json, "config_load_time", view->config_load_wall_ns);
     rb_json_set_text(json, "config_digest", view->config->config_digest);
     rb_doc_tags(json, view->config->lists);
+    rb_json_set_array(json, "key_algorithms");
+    rb_json_string(json, RB_S("ed25519"));
+    rb_json_array_end(json);
     if (policy->trust != NULL && policy->trust->operator_count > 0) {
         set_operators(policy->trust, json);
     }
