@@ -10,6 +10,7 @@
 #include "server/config/route_url.h"
 
 #include <ctype.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/ascii.h"
