@@ -20,6 +20,7 @@ from harness.watched import Watched, monitor_of
 pytestmark = pytest.mark.waits
 
 
+@pytest.mark.fixed_leaders
 def test_tables_of_a_cluster(binary):
     with Watched([binary] * 3) as watched:
         js = watched.js
@@ -31,6 +32,10 @@ def test_tables_of_a_cluster(binary):
         for number, node in enumerate(watched.nodes * 3):
             watched.connect(node, name="client %d" % number)
         names += ["ALL", "COPY", "ORDERS"]
+        # A new follower has a row of its own until it has heard its leader.
+        replicas = 5 + sum(1 + number % 2 * 2 for number in range(27))
+        assert timing.until(lambda: sum(node.page("/jsz")["streams"] for node in watched.nodes) == replicas)
+        assert timing.until(lambda: sum(data["table"]["matched"] for data in whole(watched.nodes[0], view="streams").values()) == len(names))
         for node in watched.nodes:
             found = [row["name"] for row in all_rows(node, 7, view="streams")]
             assert found == sorted(names, key=lambda name: name.encode().lower())
