@@ -22,7 +22,7 @@ core="pub16 1to1_16 1to1_128 1to1_16k fan20_128 fan100_128 queue8_128
 pub16_churn 1to1_16_churn 1to1_128_churn 1to1_16k_churn fan20_128_churn fan100_128_churn
 queue8_128_churn latency mem_conns mem_subs conns startup
 tls_1to1_128 tls_1to1_16k tls_fan20_128 tls_pub16 mem_tls_conns tls_handshakes_ecdsa
-tls_handshakes_rsa user_1to1_128 import_1to1_128 service_rr mapping_pub16 login_bcrypt
+tls_handshakes_rsa user_1to1_128 rate_1to1_128 import_1to1_128 service_rr mapping_pub16 login_bcrypt
 mem_users_conns ws_1to1_128 ws_deflate_1to1_1k"
 jetstream="js_pub_file_1 js_pub_file_500 js_pub_always_1 js_pub_always_500 js_pub_lazy_500
 js_pub_memory_500 js_pull js_pull_none js_ordered js_filter js_last js_kv_put js_kv_always_1
@@ -261,6 +261,8 @@ scenario_conf() {
     case "$label $1" in
     ringbus*" neighbour_rate") two_accounts "" "limits { max_publish_rate: 10000 }" ;;
     *" neighbour_rate") two_accounts "" "" ;;
+    ringbus*" rate_"*) echo "accounts { A { users: [ { user: bench, password: p } ], limits { max_publish_rate: 1000000000 } } }" ;;
+    *" rate_"*) echo "accounts { A { users: [ { user: bench, password: p } ] } }" ;;
     *neighbour_js_api) two_accounts "jetstream: enabled" "" ;;
     esac
     case $1 in

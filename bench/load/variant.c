@@ -32,6 +32,7 @@ static const struct variant {
     { "cluster_", NULL, RB_WIRE_PLAIN, NOBODY, NOBODY, NULL, false },
     { "leaf_", NULL, RB_WIRE_PLAIN, NOBODY, NOBODY, NULL, false },
     { "gateway_", NULL, RB_WIRE_PLAIN, NOBODY, NOBODY, NULL, false },
+    { "rate_", NULL, RB_WIRE_PLAIN, { "bench", "p" }, { "bench", "p" }, NULL, false },
     { "mapping_", NULL, RB_WIRE_PLAIN, NOBODY, NOBODY, NULL, false },
     { "service_rr", "latency", RB_WIRE_PLAIN, { "b", "p" }, { "a", "p" }, NULL, false },
     { "login_bcrypt", "storm", RB_WIRE_PLAIN, { "quick", "p" }, { "slow", "p" }, NULL, false },

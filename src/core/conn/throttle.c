@@ -1,6 +1,7 @@
 /* throttle.c - see throttle.h. */
 #include "core/conn/throttle.h"
 
+#include "base/duration.h"
 #include "base/number.h"
 #include "core/buckets.h"
 #include "core/conn/admit.h"
@@ -8,6 +9,8 @@
 #define ROUND_NS UINT64_C(10000000) /* invariant 3 */
 #define LOOK_NS UINT64_C(500000000) /* between two looks for the client's end */
 #define LEASES_PER_SECOND 1000u     /* invariant 6 */
+#define FAST_MSGS                                                                                  \
+    50000u /* in a second: such a publisher soon uses up what a multishot receive takes */
 
 /* A connection's part in one limit. */
 struct rate_share {
@@ -25,6 +28,9 @@ struct rb_throttle {
     struct rb_timer timer;
     struct rb_conn *conn; /* while the timer is armed */
     uint64_t ready_ns;    /* 0: it does not wait */
+    /* Invariant 5: */
+    bool reads_freely;
+    uint64_t second_ends_ns, second_first_msg; /* of the second in which it has not waited */
     /* Invariant 7: */
     struct rb_buckets *closed_of; /* its user's, with a count; NULL: the client has not closed */
     uint64_t looked_ns;
@@ -84,6 +90,26 @@ bool rb_throttle_has_left_too_many(const struct rb_conn *conn)
            ((of_account >= 0 && count >= of_account) || (of_server > 0 && count >= of_server));
 }
 
+/* Reads */
+
+/* Single reads leave a backlog in the socket, but cost a fast publisher a tenth more CPU time. */
+static void limit_reads(const struct rb_conn *conn, bool limits)
+{
+    conn->throttle->reads_freely = !limits;
+    rb_transport_limit(conn->core->transport, conn->id, RB_SOCKET_READ, limits);
+}
+
+static void free_reads_if_fast(const struct rb_conn *conn)
+{
+    struct rb_throttle *const throttle = conn->throttle;
+    if (conn->core->now_ns >= throttle->second_ends_ns) {
+        throttle->second_ends_ns = conn->core->now_ns + RB_SECOND_NS;
+        throttle->second_first_msg = conn->in_msgs;
+    } else if (!throttle->reads_freely && conn->in_msgs - throttle->second_first_msg >= FAST_MSGS) {
+        limit_reads(conn, false);
+    }
+}
+
 /* Waiting */
 
 bool rb_throttle_was_held(const struct rb_conn *conn, uint64_t span_ns)
@@ -105,6 +131,10 @@ static void begin_wait(struct rb_conn *conn, enum rb_rate_limit limit, uint64_t 
     if (!rb_throttle_was_held(conn, RB_THROTTLE_PAUSE_NS)) {
         throttle->since_ns = conn->core->now_ns;
     }
+    if (throttle->reads_freely) {
+        limit_reads(conn, true);
+    }
+    throttle->second_ends_ns = 0;
     throttle->ready_ns = ready_ns;
     throttle->limit = limit;
     throttle->limit_rate = throttle->shares[limit].rate;
@@ -233,6 +263,7 @@ static bool take_lease(struct rb_conn *conn, uint32_t payload_bytes)
         }
     }
     throttle->has_lease = true;
+    free_reads_if_fast(conn);
     return true;
 }
 
@@ -370,12 +401,6 @@ static bool set_owner(struct rb_conn *conn, enum rb_rate_limit first, const stru
     release_buckets(conn, *own);
     *own = buckets;
     return true;
-}
-
-/* Invariant 5. */
-static void limit_reads(const struct rb_conn *conn, bool limits)
-{
-    rb_transport_limit(conn->core->transport, conn->id, RB_SOCKET_READ, limits);
 }
 
 void rb_throttle_set(struct rb_conn *conn, const struct rb_throttle_rates *rates)

@@ -12,6 +12,7 @@
  *    messages. The turns of all connections that wait for a bucket are equal, and 10 ms together.
  * 4. It has credit only while it waits or has held input, and gives the rest back.
  * 5. Its backlog stays in its socket, which the budget can limit (sockets.h). Held input would use memory up.
+ *    Only a fast publisher is read freely, until it has to wait.
  * 6. While its buckets have room, it leases a millisecond of each at once, and gives the rest back at the end of its input.
  *    A message within the lease needs no look at mappings and imports: if those make it an ack or pull, it is repaid.
  * 7. A client may close while its messages still wait. From then on it does not count for max_connections, so it keeps no
