@@ -6,6 +6,9 @@ project('ringbus', 'c',
                     'default_library=static', 'b_staticpic=true'])
 
 cc = meson.get_compiler('c')
+if not cc.version().version_compare({'gcc': '>=16', 'clang': '>=22'}.get(cc.get_id(), '<0'))
+  error('ringbus needs GCC 16 or Clang 22, and this is', cc.get_id(), cc.version() + ': name another compiler in CC')
+endif
 
 args = ['-D_GNU_SOURCE', '-fno-omit-frame-pointer', '-Wshadow', '-Wstrict-prototypes', '-Wmissing-prototypes',
         '-Wpointer-arith', '-Wvla', '-Wimplicit-fallthrough', '-Wno-unused-parameter', '-Wno-missing-field-initializers',
@@ -32,15 +35,12 @@ if get_option('sanitizers') != 'none'
   # At -O1 GCC loses the ranges that these warnings need; the optimised builds have them.
   args += cc.get_supported_arguments('-Wno-format-truncation', '-Wno-format-overflow')
 endif
-if cc.get_id() == 'gcc' and cc.version().version_compare('<12')
-  args += '-Wno-stringop-overread' # it takes a struct for its first member
-endif
 if get_option('sanitizers') == 'none' and get_option('hardening')
   args += ['-fstack-protector-strong', '-fstack-clash-protection']
   args += {'x86_64': ['-fcf-protection=full'], 'aarch64': ['-mbranch-protection=standard']}.get(host_machine.cpu_family(), [])
   link_args += ['-Wl,-z,relro,-z,now,-z,noexecstack']
   if get_option('optimization') not in ['0', 'plain']
-    args += ['-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=' + (cc.version().version_compare('>=12') ? '3' : '2')]
+    args += ['-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=3']
   endif
 endif
 if get_option('fuzz')

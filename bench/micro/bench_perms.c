@@ -25,7 +25,7 @@ static double now_ns(void)
 static struct rb_perms *make(uint32_t count, const char *format)
 {
     struct rb_perm_entry *entries = calloc(count, sizeof(*entries));
-    char(*names)[TEXT_MAX] = calloc(count, sizeof(*names));
+    char (*names)[TEXT_MAX] = calloc(count, sizeof(*names));
     struct rb_perms *perms = NULL;
     if (entries == NULL || names == NULL) {
         exit(1);

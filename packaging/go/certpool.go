@@ -18,7 +18,7 @@ func certificatesOf(pool *x509.CertPool) ([][]byte, error) {
 	}
 	var certificates [][]byte
 	found := x509.NewCertPool()
-	for i := 0; i < list.Len(); i++ {
+	for i := range list.Len() {
 		if constraint := list.Index(i).FieldByName("constraint"); constraint.IsValid() && !constraint.IsZero() {
 			return nil, errors.New("a certificate of the pool has a constraint")
 		}

@@ -34,7 +34,7 @@ func unsupported(field, why string) error {
 }
 
 func refuseOtherFields(name string, value reflect.Value, known []string, memory *cMemory) {
-	for i := 0; i < value.NumField(); i++ {
+	for i := range value.NumField() {
 		field, content := value.Type().Field(i), value.Field(i)
 		if !field.IsExported() || slices.Contains(known, field.Name) {
 			continue // unread, since a handshake elsewhere may be writing it

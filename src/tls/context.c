@@ -362,7 +362,8 @@ static enum rb_err load_pairs(struct rb_tls_context *context, const struct rb_tl
 /* False: memory refused. */
 static bool note_authority(struct rb_tls_context *context, const X509 *cert)
 {
-    char(*keys)[65] = realloc(context->authorities, (context->authority_count + 1) * sizeof(*keys));
+    char (*keys)[65] =
+        realloc(context->authorities, (context->authority_count + 1) * sizeof(*keys));
     if (keys == NULL) {
         return false;
     }

@@ -17,12 +17,6 @@
 typedef uint8_t tile_row __attribute__((vector_size(TILE), aligned(1), may_alias));
 typedef uint32_t word_pair __attribute__((vector_size(8), aligned(1), may_alias));
 
-#ifdef __clang__
-#define SHUFFLE(a, b, ...) __builtin_shufflevector(a, b, __VA_ARGS__)
-#else
-#define SHUFFLE(a, b, ...) __builtin_shuffle(a, b, (tile_row){ __VA_ARGS__ })
-#endif
-
 struct frame_table {
     size_t offset, row_count, row_bytes;
 };
@@ -43,8 +37,10 @@ __attribute__((always_inline)) static inline void interleave(tile_row *to, const
 #pragma GCC unroll 8
     for (size_t i = 0; i < TILE / 2; i++) {
         const tile_row a = from[i], b = from[i + TILE / 2];
-        to[2 * i] = SHUFFLE(a, b, 0, 16, 1, 17, 2, 18, 3, 19, 4, 20, 5, 21, 6, 22, 7, 23);
-        to[2 * i + 1] = SHUFFLE(a, b, 8, 24, 9, 25, 10, 26, 11, 27, 12, 28, 13, 29, 14, 30, 15, 31);
+        to[2 * i] =
+            __builtin_shufflevector(a, b, 0, 16, 1, 17, 2, 18, 3, 19, 4, 20, 5, 21, 6, 22, 7, 23);
+        to[2 * i + 1] = __builtin_shufflevector(a, b, 8, 24, 9, 25, 10, 26, 11, 27, 12, 28, 13, 29,
+                                                14, 30, 15, 31);
     }
 }
 

@@ -33,7 +33,7 @@ static uint32_t class_of(uint32_t bytes)
     rb_assert(bytes > 0 && bytes <= RB_PAGES_BLOCK_MAX);
     uint32_t class = 0;
     while (rb_pages_class_bytes[class] < bytes) {
-        class ++;
+        class++;
     }
     return class;
 }

@@ -279,7 +279,7 @@ enum rb_err rb_pages_load_end(struct rb_pages *pages, const uint64_t *live, uint
         }
     }
     uint32_t listed = 0;
-    for (uint32_t class = 0; class < RB_PAGES_CLASSES; class ++) {
+    for (uint32_t class = 0; class < RB_PAGES_CLASSES; class++) {
         uint32_t count = check_list(pages, pages->roots.partial[class], class + 1);
         if (count == UINT32_MAX) {
             return RB_ERR_CORRUPT;

@@ -23,9 +23,8 @@
 #define TRIMS_MAX 4u
 #define INDEX_PAGES 16u
 
-static const uint64_t bonus_ns[QUEUE_COUNT] = {
-    [QUEUE_USED] = 300 * RB_SECOND_NS, [QUEUE_HOT] = 600 * RB_SECOND_NS
-};
+static const uint64_t bonus_ns[QUEUE_COUNT] = { [QUEUE_USED] = 300 * RB_SECOND_NS,
+                                                [QUEUE_HOT] = 600 * RB_SECOND_NS };
 
 static bool has_pool(const struct rb_msgstore_home *home)
 {

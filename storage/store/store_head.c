@@ -28,7 +28,7 @@ uint32_t rb_store_note(const struct rb_message *message, uint64_t counted_bytes)
     const uint32_t bytes = rb_store_record_bytes(message->subject.len, message->header_len);
     uint32_t class = 1;
     while (HEAD_UNIT << class < bytes) {
-        class ++;
+        class++;
     }
     return class > CLASS_MASK
                ? 0

@@ -65,7 +65,7 @@ embed() {
 # embed_go PROGRAM: the same for Go. Go's cache knows no header or library outside a module, so the module is built in a new folder.
 embed_go() {
     cp -R "$source/packaging/go" "$scratch/module" && cp "$1" "$scratch/main.go" && cd "$scratch" &&
-        printf 'module program\ngo 1.21\nrequire ringbus v0.0.0\nreplace ringbus => ./module\n' >go.mod &&
+        printf 'module program\ngo 1.27\nrequire ringbus v0.0.0\nreplace ringbus => ./module\n' >go.mod &&
         printf 'Name: ringbus\nDescription: this build\nVersion: 0\nCflags: -I"%s/include"\nLibs: -L"%s" -lringbus\n' "$source" "$build" >ringbus.pc &&
         PKG_CONFIG_PATH=$scratch GOFLAGS=-buildvcs=false GOPROXY=off GOTOOLCHAIN=local GOWORK=off go build -ldflags=-w -o program . &&
         LD_LIBRARY_PATH=$build ./program "$kit" "$scratch"
@@ -110,7 +110,7 @@ int main() { rb_server_options options = RB_SERVER_OPTIONS_INIT; return options.
 fi
 no_library=$([ -e "$build/libringbus.so" ] || echo "the build has no shared library")
 no_go=$(case $(go env CGO_ENABLED GOVERSION 2>/dev/null | tr '\n' ' ') in
-    "1 go1."?.* | "1 go1.1"?[!0-9]* | "1 go1.20"[!0-9]* | [!1]* | "") echo "needs Go 1.21 with cgo" ;;
+    "1 go1."?.* | "1 go1.1"?[!0-9]* | "1 go1.2"[0-6][!0-9]* | [!1]* | "") echo "needs Go 1.27 with cgo" ;;
     *) command -v pkg-config >/dev/null || echo "needs pkg-config" ;;
 esac)
 no_python=$("$python" -c 'import sys; print("needs Python 3.10" * (sys.version_info < (3, 10)))')

@@ -28,6 +28,7 @@ debian() {
         unshare --mount debootstrap --variant=minbase --include=git,ca-certificates "$1" "$system"
         mkdir "$system/ringbus"
     fi
+    sed -n "s|^\\(deb [^ ]*\\) $1 |\\1-security $1-security |p" "$system/etc/apt/sources.list" >"$system/etc/apt/sources.list.d/security.list" # has Clang 22
     cp /etc/resolv.conf /etc/hosts "$system/etc/"
     cp /etc/ssl/certs/ca-certificates.crt "$system/etc/ssl/certs/" # a proxy may have its own authority
     find "$system/ringbus" -mindepth 1 -maxdepth 1 ! -name 'build*' -exec rm -rf {} +
@@ -117,9 +118,9 @@ case ${1:-} in
 debian12) as_a_user bookworm ;;
 debian13) as_a_user trixie ;;
 package)
-    debian bookworm
-    inside ./dev package
-    made=$system/ringbus/build/package
+    grep -qx VERSION_CODENAME=bookworm /etc/os-release || skip Debian 12
+    ./dev package
+    made=build/package
     debian trixie
     cp "$made"/ringbus_*.deb "$system/tmp/ringbus.deb"
     cp "$made"/ringbus-*-linux-amd64 "$system/tmp/ringbus-static"
@@ -137,14 +138,16 @@ dpdk)
     inside build-tools/bin/python3 tests/run.py system dpdk
     ;;
 newest) conda newest gcc_impl_linux-64 sysroot_linux-64 openssl ;;
-glibc2.34) conda glibc2.34 gcc_impl_linux-64=11 sysroot_linux-64=2.34 openssl=3 ;; # GCC 11 is RHEL 9's compiler
+glibc2.34) conda glibc2.34 gcc_impl_linux-64 sysroot_linux-64=2.34 openssl=3 ;;
 musl)
     debian bookworm
     sed 's/^deb /deb-src /' "$system/etc/apt/sources.list" >"$system/etc/apt/sources.list.d/source.list"
-    apt_install musl-tools libcurl4-openssl-dev linux-libc-dev libc6-dev meson pkg-config dpkg-dev autoconf automake libtool
+    apt_install clang-22 musl-tools libcurl4-openssl-dev linux-libc-dev libc6-dev meson pkg-config dpkg-dev autoconf automake libtool
     inside tests/platforms/musl_libraries.sh /opt/musl
-    export CC=musl-gcc PKG_CONFIG_LIBDIR=/opt/musl/lib/pkgconfig CFLAGS=-isystem/opt/musl/include
-    export LDFLAGS='-L/opt/musl/lib -Wl,-rpath,/opt/musl/lib' # Debian's xxhash.pc names /usr under any prefix
+    musl=x86_64-linux-musl
+    export CC="clang-22 --target=$musl -nostdlibinc -idirafter /usr/include/$musl -B/usr/lib/$musl --gcc-install-dir=/usr/lib/gcc/x86_64-linux-gnu/12 -Qunused-arguments"
+    export PKG_CONFIG_LIBDIR=/opt/musl/lib/pkgconfig CFLAGS=-isystem/opt/musl/include
+    export LDFLAGS="-L/opt/musl/lib -L/usr/lib/$musl -Wl,-rpath,/opt/musl/lib" # Debian's xxhash.pc names /usr under any prefix
     compile inside build-musl
     smoke build-musl/ringbus
     ;;
@@ -152,7 +155,7 @@ arm64)
     debian bookworm
     inside dpkg --add-architecture arm64
     # shellcheck disable=SC2046,SC2086 # lists of words
-    apt_install gcc-aarch64-linux-gnu libc6-dev-arm64-cross meson pkgconf:arm64 $(printf '%s:arm64 ' $libraries)
+    apt_install clang-22 binutils-aarch64-linux-gnu libgcc-12-dev-arm64-cross libc6-dev-arm64-cross meson pkgconf:arm64 $(printf '%s:arm64 ' $libraries)
     compile inside build-arm64 --cross-file tests/platforms/arm64.ini
     guest arm64
     # QEMU's own algorithm for pointer authentication is many times faster than the architecture's.

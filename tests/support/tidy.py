@@ -51,7 +51,7 @@ def candidates(name: str, folders: tuple[str, ...]) -> list[str]:
 def fingerprint(build: pathlib.Path, path: str, command: str, common: bytes) -> str:
     """What the findings depend on, wherever the tree is."""
     words = shlex.split(command)
-    words = words[words.index("clang-19"):words.index("-MD")]  # without a compiler cache, and the files that it writes
+    words = words[words.index("clang-22"):words.index("-MD")]  # without a compiler cache, and the files that it writes
     folders = tuple(os.path.join(build, word[2:]) for word in words if word.startswith("-I") and not word.endswith(".p"))
     digests: dict[str, bytes] = {}
     waiting = [path]
@@ -65,7 +65,7 @@ def fingerprint(build: pathlib.Path, path: str, command: str, common: bytes) -> 
 
 def look(build: pathlib.Path, marks: dict[str, pathlib.Path], checks: str) -> str:
     """The findings in these files, or nothing."""
-    done = subprocess.run(["clang-tidy-19", "--quiet", "--checks=" + checks, "-p", str(build), *marks], cwd=build,
+    done = subprocess.run(["clang-tidy-22", "--quiet", "--checks=" + checks, "-p", str(build), *marks], cwd=build,
                           capture_output=True, text=True, errors="replace", check=False)
     if done.returncode != 0:
         return done.stdout or done.stderr or "clang-tidy ended with code %d" % done.returncode
@@ -78,7 +78,7 @@ def main() -> bool:
     if len(sys.argv) not in (2, 3):
         sys.exit(__doc__)
     build = pathlib.Path(sys.argv[1]).resolve()
-    version = subprocess.run(["clang-tidy-19", "--version"], stdout=subprocess.PIPE, check=True).stdout
+    version = subprocess.run(["clang-tidy-22", "--version"], stdout=subprocess.PIPE, check=True).stdout
     checks = "".join(sys.argv[2:])
     common = version + b"".join((ROOT / name).read_bytes() for name in CHECKS)
     CLEAN.mkdir(parents=True, exist_ok=True)

@@ -54,7 +54,7 @@ static uint32_t class_of(size_t bytes)
 {
     uint32_t class = 0;
     while (class < RB_JS_POOL_CLASSES && bytes_of(class) < bytes) {
-        class ++;
+        class++;
     }
     return class;
 }

@@ -186,8 +186,7 @@ static void look_at_carrier(struct rb_js_peers *p)
 {
     struct rb_js_relay *relay = p->options.relay;
     const uint64_t beat_ns = p->options.heartbeat_ns, bit = UINT64_C(1) << p->options.home;
-    const uint32_t carrier = relay->carrier; /* GCC 12 reads an atomic subscript as a plain one */
-    const uint64_t due_ns = relay->homes[carrier].due_ns;
+    const uint64_t due_ns = relay->homes[relay->carrier].due_ns;
     const bool late = due_ns < p->now_ns && p->now_ns - due_ns > LATE_BEATS * beat_ns;
     if (late && p->relayed.found_late) {
         relay->carrier = p->options.home;

@@ -111,12 +111,11 @@ static void fill_top(struct source *source, uint32_t index)
     source->shards[index].top_count = count;
 }
 
-const char *const rb_monitor_move_kinds[] = {
-    [RB_MOVE_STREAM] = "stream", [RB_MOVE_CONN] = "connection"
-};
-const char *const rb_monitor_move_reasons[] = {
-    [RB_MOVE_BUSY] = "busy", [RB_MOVE_LIGHT] = "light", [RB_MOVE_NEAR] = "near"
-};
+const char *const rb_monitor_move_kinds[] = { [RB_MOVE_STREAM] = "stream",
+                                              [RB_MOVE_CONN] = "connection" };
+const char *const rb_monitor_move_reasons[] = { [RB_MOVE_BUSY] = "busy",
+                                                [RB_MOVE_LIGHT] = "light",
+                                                [RB_MOVE_NEAR] = "near" };
 
 void rb_monitor_read_counters(const struct rb_core_stats *stats, struct rb_monitor_shard *out)
 {

@@ -41,7 +41,7 @@ def built(tmp_path_factory):
     """A folder with planted.c as a program and as a fuzz target."""
     folder = tmp_path_factory.mktemp("planted")
     (folder / "tests/fuzz").mkdir(parents=True)
-    for command in ("cc -fsanitize=address -DWITH_MAIN -o ringbus", "clang-19 -fsanitize=address,fuzzer -o tests/fuzz/planted"):
+    for command in ("cc -fsanitize=address -DWITH_MAIN -o ringbus", "clang-22 -fsanitize=address,fuzzer -o tests/fuzz/planted"):
         subprocess.run([*command.split(), pathlib.Path(__file__).with_name("planted.c"), "-lcmocka"], cwd=folder, timeout=timing.LIMIT, check=True)
     return folder
 

@@ -66,5 +66,5 @@ bool sim_match(const char *pattern, const char *subject);
 uint64_t sim_number_after(const char *text, const char *key);
 /** Formats a short text, which lasts until the end of the block. */
 #define SIM_TEXT(...) sim_format((char[256]){ 0 }, __VA_ARGS__)
-__attribute__((format(printf, 2, 3))) const char *sim_format(char out[256], const char *format,
-                                                             ...);
+__attribute__((format(printf, 2, 3)))
+const char *sim_format(char out[256], const char *format, ...);

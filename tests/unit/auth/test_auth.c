@@ -330,7 +330,7 @@ TEST(many_users)
     struct fixture *f = *state;
     enum { MANY = 100000 };
     struct rb_policy_user *users = calloc(MANY, sizeof(*users));
-    char(*names)[12] = calloc(MANY, sizeof(*names));
+    char (*names)[12] = calloc(MANY, sizeof(*names));
     assert_true(users != NULL && names != NULL);
     for (int i = 0; i < MANY; i++) {
         int len = snprintf(names[i], sizeof(names[i]), "user-%d", i);
