@@ -2,8 +2,7 @@ libraries += {'storage': {
   'uses': ['base'],
   'dependencies': [dep_lz4, dep_crypto, dep_curl_headers],
   'rooms': {
-    'disk': ['choose.c', 'file.c', 'handles.c', 'posix.c', 'shadow.c', 'sim.c', 'sim_faults.c', 'sim_moves.c', 'sim_names.c', 'sim_ops.c',
-      'uring.c'],
+    'disk': ['choose.c', 'file.c', 'handles.c', 'posix.c', 'shadow.c', 'uring.c'],
     'crypt': ['convert.c', 'crypt.c', 'crypt_file.c', 'crypt_pages.c', 'crypt_scratch.c', 'seal.c'],
     'bucket': ['check.c', 'credentials.c', 'libcurl.c', 'reply.c', 'request.c', 's3.c', 'sign.c', 'xml.c'],
     'log': ['cache.c', 'carry.c', 'files.c', 'format.c', 'newest.c', 'read.c', 'recover.c', 'recover_find.c', 'recover_scan.c', 'recover_window.c',

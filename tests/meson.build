@@ -1,3 +1,4 @@
+subdir('sim/drivers')
 subdir('sim/common')
 subdir('support')
 subdir('sim')

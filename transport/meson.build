@@ -6,7 +6,6 @@ libraries += {'transport': {
   'sources': dpdk_sources,
   'rooms': {
     '.': ['outgoing.c', 'slot.c', 'socket.c', 'unix.c'],
-    'sim': ['cable.c', 'lane.c', 'link.c', 'net.c', 'sim.c'],
     'uring': ['bufring.c', 'bulk.c', 'conn.c', 'listen.c', 'trim.c', 'uring.c'],
     'epoll': ['conn.c', 'epoll.c', 'listen.c'],
     'pipe': ['pipe.c', 'ring.c', 'shard.c'],

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "server/jetstream/jetstream.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 static struct world world;

@@ -1,7 +1,7 @@
 /* disk_copy.h - a backup of the files of a simulated disk. */
 #pragma once
 
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 #define DISK_COPY_FILES_MAX 400
 

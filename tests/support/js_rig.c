@@ -12,7 +12,7 @@
 #include "json/doc.h"
 #include "core/client/client.h"
 #include "ringbus/check.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "storage/log/wal.h"
 
 #define WALL_START UINT64_C(1700000000000000000)

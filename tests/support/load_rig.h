@@ -4,7 +4,7 @@
 
 #include "client.h"
 #include "node.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 #define LOAD_CLIENTS_MAX 80
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "storage/crypt/seal.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "storage/log/wal.h"
 
 #define RIG_DAMAGES_MAX 256

@@ -11,7 +11,7 @@ endif
 
 dep_cmocka = dependency('cmocka')
 inc_support = include_directories('.')
-rig_headers = declare_dependency(compile_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"', dependencies: dep_cmocka,
+rig_headers = declare_dependency(compile_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"', dependencies: [dep_cmocka, sim_drivers],
   include_directories: [inc_support, inc_public, inc_base, inc_json, inc_proto, inc_raft, inc_auth, inc_jwt, inc_tls, inc_core,
                         inc_cluster, inc_js, inc_mqtt, inc_server, inc_transport, inc_storage])
 

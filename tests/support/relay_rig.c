@@ -8,7 +8,7 @@
 #include "cluster/cluster.h"
 #include "js/meta/meta.h"
 #include "server/jetstream/jetstream.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define TURN_NS (MS / 5)

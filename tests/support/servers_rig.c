@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 /* ---- what a server's meta group asks ---- */
 

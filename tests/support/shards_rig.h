@@ -11,7 +11,7 @@
 #include "server/shard/shard.h"
 #include "server/system/events.h"
 #include "test.h"
-#include "transport/sim/sim.h"
+#include "sim/drivers/net.h"
 
 #define SHARDS 2
 #define PORT 4222

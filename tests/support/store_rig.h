@@ -4,7 +4,7 @@
 
 #include "ringbus/msgstore.h"
 #include "storage/crypt/seal.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 #define STORE_RIG_DAMAGES 64
 

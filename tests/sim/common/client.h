@@ -4,7 +4,7 @@
 
 #include "ringbus/slice.h"
 #include "seed.h"
-#include "transport/sim/sim.h"
+#include "sim/drivers/net.h"
 
 #define SIM_READ_BYTES 65536
 #define SIM_TEXT_MAX 200

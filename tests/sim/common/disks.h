@@ -2,7 +2,7 @@
 #pragma once
 
 #include "seed.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 /**
  * Adds a fault to the disk's `options`, and applies them. `amount` is the longest delay in ns, the

@@ -20,7 +20,7 @@
 #include "server/jetstream/jetstream.h"
 #include "server/node/settings.h"
 #include "server/system/events.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "stream_moves.h"
 
 static void log_sink(void *ctx, enum rb_log_level level, const char *message)

@@ -13,7 +13,7 @@
 #include "server/jetstream/jetstream.h"
 #include "server/shard/mailbox.h"
 #include "server/shard/shard.h"
-#include "transport/sim/sim.h"
+#include "sim/drivers/net.h"
 
 #define SHARDS_MAX 4 /* that the simulators of several servers draw */
 #define CONFIG_BYTES 4096

@@ -3,7 +3,7 @@
 
 #include "server/monitor/findings.h"
 #include "server/monitor/metrics_inside.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 #define PATIENCE_NS (5 * SECOND)
 

@@ -5,7 +5,7 @@
 #include "js/replica/replica.h"
 #include "js/stream/stream.h"
 #include "log_pages.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "world.h"
 
 #define FAULTS_MS 6000u

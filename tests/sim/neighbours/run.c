@@ -2,7 +2,7 @@
 #include "world.h"
 
 #include "client_moves.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 #define COUNT 2500u            /* ten times max_pending */
 #define SLOW 8000u             /* bytes in a millisecond: above the floor of a paced publisher */

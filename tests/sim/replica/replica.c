@@ -12,7 +12,7 @@
 #include "js/consumer/consumer.h"
 #include "js/lifecycle/lifecycle.h"
 #include "ringbus/check.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "world.h"
 
 #define NAME "S"

@@ -3,7 +3,7 @@
 
 #include "ringbus/msgwipe.h"
 #include "run_inside.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 #define TRACE_BYTES 16u /* of a body, by which it is recognized */
 #define CHECKPOINTS_MAX 16u

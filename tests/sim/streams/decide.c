@@ -8,7 +8,7 @@
 #include "js/meta/assign.h"
 #include "js/meta/place.h"
 #include "ringbus/check.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 #define NUMBER 1 /* of the stream's group: the first decision makes it */
 

@@ -6,7 +6,7 @@
 #include "homes.h"
 #include "js/states.h"
 #include "ringbus/msgwipe.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 #define LIMIT_MS 30000u /* docs/operations.md */
 #define LOOK_MS 100u

@@ -4,7 +4,7 @@
 
 #include "js/stream/stream.h"
 #include "ringbus/check.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "uploads.h"
 
 #define CHANGE_COUNT 6u

@@ -4,7 +4,7 @@
 
 #include "ringbus/bounds.h"
 #include "test.h"
-#include "transport/sim/sim.h"
+#include "sim/drivers/net.h"
 
 #define PORT 4222
 #define MS 1000000ull

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "test.h"
-#include "transport/sim/sim.h"
+#include "sim/drivers/net.h"
 #include "transport_suite.h"
 
 #define MS 1000000ull

@@ -9,7 +9,7 @@
 #include "js_rig.h"
 #include "old_archive.h"
 #include "proto/s2.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define MS 1000000u

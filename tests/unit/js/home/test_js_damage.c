@@ -8,7 +8,7 @@
 #include "disk_copy.h"
 #include "js/lifecycle/checkpoint.h"
 #include "js_rig.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define MESSAGES 40

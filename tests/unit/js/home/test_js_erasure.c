@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "js_rig.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define MS UINT64_C(1000000)

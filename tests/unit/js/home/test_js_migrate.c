@@ -7,7 +7,7 @@
 #include "js/home/home.h"
 #include "js/lifecycle/lifecycle.h"
 #include "server/jetstream/jetstream.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "stream_moves.h"
 #include "test.h"
 

@@ -6,7 +6,7 @@
 #include "js/consumer/consumer.h"
 #include "js/home/home_inside.h"
 #include "js_rig.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define HOMES 3u

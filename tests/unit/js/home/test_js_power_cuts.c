@@ -9,7 +9,7 @@
 #include "js/state/state.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define SEEDS 40

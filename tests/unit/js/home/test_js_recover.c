@@ -9,7 +9,7 @@
 #include "js/states.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 static struct js_rig *unopened_rig(uint64_t seed)

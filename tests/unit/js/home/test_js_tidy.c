@@ -7,7 +7,7 @@
 #include "js/states.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define SECOND_NS UINT64_C(1000000000)

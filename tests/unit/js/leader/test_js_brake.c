@@ -8,7 +8,7 @@
 #include "core/gates.h"
 #include "js/home/home.h"
 #include "js_rig.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define SHARDS 3

@@ -8,7 +8,7 @@
 #include "js/stream/stream.h"
 #include "js_rig.h"
 #include "ringbus/msgstage.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "storage/store/checkpoint.h"
 #include "test.h"
 

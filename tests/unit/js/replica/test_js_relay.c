@@ -7,7 +7,7 @@
 #include "js/api/api_inside.h"
 #include "limit.h"
 #include "relay_rig.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define ALL RELAY_RIG_SERVERS

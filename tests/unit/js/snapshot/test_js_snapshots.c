@@ -9,7 +9,7 @@
 #include "js/snapshot/inside.h"
 #include "ringbus/msgmend.h"
 #include "servers_ask.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define SERVERS 3

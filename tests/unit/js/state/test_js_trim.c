@@ -6,7 +6,7 @@
 
 #include "js/consumer/consumer.h"
 #include "js_rig.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define MESSAGES 2000

@@ -5,7 +5,7 @@
 
 #include "js/stream/barrier.h"
 #include "js_rig.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 static int make(void **state, const char *storage)

@@ -5,7 +5,7 @@
 
 #include "server/monitor/http_server.h"
 #include "test.h"
-#include "transport/sim/sim.h"
+#include "sim/drivers/net.h"
 
 #define PORT 8222
 #define MS UINT64_C(1000000)

@@ -6,7 +6,7 @@
 
 #include "client_moves.h"
 #include "core/conn/conn.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 #include "test.h"
 
 #define CONFIG(pass)                                                                               \

@@ -1,4 +1,4 @@
-/* sim.c - the simulated disk: operations complete in virtual time, and after a power loss only the
+/* disk.c - the simulated disk: operations complete in virtual time, and after a power loss only the
  * data remains that a real disk guarantees.
  *
  * 1. An operation takes effect at its completion. A write in flight at a cut has changed any of its
@@ -9,7 +9,7 @@
  *    what waits.
  * 4. All randomness comes from one generator, so one seed and one order of calls give one history.
  */
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -19,7 +19,7 @@
 #include "base/duration.h"
 #include "base/number.h"
 #include "ringbus/check.h"
-#include "storage/disk/sim_inside.h"
+#include "sim/drivers/disk_inside.h"
 
 #define OP_MAX_DEFAULT 1024
 #define LARGE_BYTES (256u << 10)

@@ -1,5 +1,5 @@
-/* sim_moves.c - directories that move from one simulated disk to another, as within one file system. */
-#include "storage/disk/sim_inside.h"
+/* disk_moves.c - directories that move from one simulated disk to another, as within one file system. */
+#include "sim/drivers/disk_inside.h"
 
 #include <stdio.h>
 #include <stdlib.h>

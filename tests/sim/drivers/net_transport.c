@@ -1,4 +1,4 @@
-/* sim.c - a transport of the simulated network: calls of its owner, and events from the state of
+/* net_transport.c - a transport of the simulated network: calls of its owner, and events from the state of
  * the cables.
  *
  * 1. A lane is read in the order it was written: due times never decrease along its chunks.
@@ -12,7 +12,7 @@
  * 6. Received bytes are in a block of their own that the next poll() frees, and a send is never
  *    read after its SENT: a memory checker sees every use outside the contract.
  */
-#include "transport/sim/sim.h"
+#include "sim/drivers/net.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -20,7 +20,7 @@
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
 #include "base/list.h"
-#include "transport/sim/sim_inside.h"
+#include "sim/drivers/net_inside.h"
 #include "transport/slot.h"
 
 #define RECEIVED_PER_CONN_MAX 4 /* RECEIVED events per connection in one poll() */

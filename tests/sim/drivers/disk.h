@@ -1,4 +1,4 @@
-/* sim.h - a simulated disk in virtual time: one thread, one seed, all faults of real disks
+/* disk.h - a simulated disk in virtual time: one thread, one seed, all faults of real disks
  * (docs/internals/storage.md). */
 #pragma once
 

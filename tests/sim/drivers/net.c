@@ -1,5 +1,5 @@
 /* net.c - the simulated network: its virtual time, and peers that tests control. */
-#include "transport/sim/sim_inside.h"
+#include "sim/drivers/net_inside.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -7,7 +7,7 @@
 #include "ringbus/check.h"
 #include "base/list.h"
 #include "base/number.h"
-#include "transport/sim/sim.h"
+#include "sim/drivers/net.h"
 
 #define START_NS 1000000000ull         /* timers read a due time of 0 as "not armed" */
 #define WALL_NS 1700000000000000000ull /* an arbitrary date */

@@ -1,4 +1,4 @@
-/* sim_inside.h - the state of a simulated network, shared by its files.
+/* net_inside.h - the state of a simulated network, shared by its files.
  *
  *   peer or conn              cable                                     conn or peer
  *   backlog, send --take--> [ lane: chunks with a due time ] --due--> RECEIVED, rb_sim_peer_recv
@@ -12,11 +12,11 @@
 
 #include "ringbus/bounds.h"
 #include "base/list.h"
-#include "transport/sim/sim.h"
+#include "sim/drivers/net.h"
 #include "transport/slot.h"
 
 #define RB_SIM_NEVER UINT64_MAX
-#define RB_SIM_HELD (UINT64_MAX - 1) /* the link is cut: due when it is restored (link.c) */
+#define RB_SIM_HELD (UINT64_MAX - 1) /* the link is cut: due when it is restored (net_link.c) */
 #define RB_SIM_NO_NODE UINT32_MAX
 #define RB_SIM_EPHEMERAL_PORT 40000
 
@@ -125,7 +125,7 @@ static inline bool rb_sim_chance(struct rb_sim_net *net, uint32_t permille)
     return permille > 0 && rb_env_below(&net->draw, 1000) < permille;
 }
 
-/* link.c */
+/* net_link.c */
 /** Arrival time of bytes that are put on the lane now. */
 uint64_t rb_sim_arrival(struct rb_sim_net *net, const struct rb_sim_lane *lane);
 /** Time for which `len` bytes occupy the lane; 0 without a limit, and while the link is cut. */
@@ -133,7 +133,7 @@ uint64_t rb_sim_transfer_ns(const struct rb_sim_lane *lane, size_t len);
 /** True if a link of the cable is cut, in one direction or both. */
 bool rb_sim_is_cut(const struct rb_sim_cable *cable);
 
-/* lane.c */
+/* net_lane.c */
 /** Allocates memory or aborts, since the simulation cannot continue without its own state. */
 void *rb_sim_take_memory(size_t bytes);
 uint64_t rb_sim_draw_delay(struct rb_sim_net *net);
@@ -154,10 +154,10 @@ bool rb_sim_lane_ended(const struct rb_sim_lane *lane, uint64_t now_ns);
 void rb_sim_end_lane(struct rb_sim_net *net, struct rb_sim_lane *lane);
 size_t rb_sim_lane_room(const struct rb_sim_net *net, const struct rb_sim_lane *lane);
 
-/* cable.c */
+/* net_cable.c */
 struct rb_sim_cable *rb_sim_open_cable(struct rb_sim_net *net, uint32_t from_node, uint32_t node,
                                        uint16_t port);
-/** Frees a cable when both of its ends are gone (sim.c, invariant 5). */
+/** Frees a cable when both of its ends are gone (net_transport.c, invariant 5). */
 void rb_sim_free_cable_unused(struct rb_sim_cable *cable);
 void rb_sim_break_cable(struct rb_sim_net *net, struct rb_sim_cable *cable);
 /** Moves bytes that the peer sent into the lane, as the window allows. */
@@ -170,5 +170,5 @@ struct rb_sim_transport *rb_sim_find_transport(struct rb_sim_net *net, uint32_t 
                                                uint32_t index);
 struct rb_sim_conn *rb_sim_open_conn(struct rb_sim_transport *t, struct rb_sim_cable *cable,
                                      uint32_t side);
-/** Handles everything that is due in virtual time (sim.c, invariant 3). */
+/** Handles everything that is due in virtual time (net_transport.c, invariant 3). */
 void rb_sim_settle_net(struct rb_sim_net *net);

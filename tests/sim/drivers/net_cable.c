@@ -1,6 +1,6 @@
-/* cable.c - cables between two ends: accepts connections, takes bytes from senders, breaks
+/* net_cable.c - cables between two ends: accepts connections, takes bytes from senders, breaks
  * cables. */
-#include "transport/sim/sim_inside.h"
+#include "sim/drivers/net_inside.h"
 
 #include <stdlib.h>
 

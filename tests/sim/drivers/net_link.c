@@ -1,9 +1,9 @@
-/* link.c - links between nodes, one per direction: cut, slowed, restored.
+/* net_link.c - links between nodes, one per direction: cut, slowed, restored.
  *
  * Bytes held back by a cut link are due at RB_SIM_HELD, in order after earlier bytes; they get
  * their time when the link is restored.
  */
-#include "transport/sim/sim_inside.h"
+#include "sim/drivers/net_inside.h"
 
 #include "ringbus/check.h"
 #include "base/number.h"

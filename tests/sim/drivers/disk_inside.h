@@ -1,4 +1,4 @@
-/* sim_inside.h - the state of a simulated disk, shared by its files.
+/* disk_inside.h - the state of a simulated disk, shared by its files.
  *
  *   names (now) ---- names_stable + a journal of changes   inode: bytes (now), stable (after a cut)
  */
@@ -8,7 +8,7 @@
 #include <stdint.h>
 
 #include "ringbus/bounds.h"
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 #define SECTOR 512u
 #define FILES_MAX 4096
@@ -101,13 +101,13 @@ static inline bool rb_sim_disk_coin(struct rb_sim_disk *d)
     return (rb_env_random(&d->draw) & 1) != 0;
 }
 
-/* sim.c */
+/* disk.c */
 struct rb_disk_op *rb_sim_disk_first_due(const struct rb_sim_disk *d, uint32_t *ret_index);
 void rb_sim_disk_forget_ops(struct rb_sim_disk *d);
 void rb_sim_disk_clear_names(struct rb_sim_disk_names *names);
 void rb_sim_disk_clear_journal(struct rb_sim_disk *d, uint32_t apply);
 
-/* sim_names.c */
+/* disk_names.c */
 void rb_sim_disk_drop_inode(struct rb_sim_disk_inode *inode);
 struct rb_sim_disk_inode *rb_sim_disk_new_inode(bool directory);
 /* Makes the pages of from..end take space, or turns them into holes. */
@@ -145,18 +145,18 @@ uint64_t rb_sim_disk_used_bytes(struct rb_sim_disk *d);
 /* False if `more` bytes do not fit. */
 bool rb_sim_disk_space_for(struct rb_sim_disk *d, uint64_t more);
 
-/* sim_moves.c */
+/* disk_moves.c */
 /* A rename whose target begins with "../". */
 enum rb_err rb_sim_disk_move(struct rb_sim_disk *d, const struct rb_disk_op *op);
 void rb_sim_disk_sync_moves(struct rb_sim_disk *d, const char *directory);
 /* Takes some moves back, of all joined disks. */
 void rb_sim_disk_cut_moves(struct rb_sim_disk *d);
 
-/* sim_ops.c */
+/* disk_ops.c */
 /* Copies bytes of a file; returns how many there were. */
 uint64_t rb_sim_disk_copy_out(const struct rb_sim_disk_inode *inode, uint64_t offset, void *bytes,
                               uint32_t len);
-/* Each sector of a write that did not complete is old or new (sim.c, invariant 1). */
+/* Each sector of a write that did not complete is old or new (disk.c, invariant 1). */
 void rb_sim_disk_tear(struct rb_sim_disk *d, struct rb_disk_op *op);
 enum rb_err rb_sim_disk_do_rename(struct rb_sim_disk *d, struct rb_disk_op *op);
 enum rb_err rb_sim_disk_do_remove(struct rb_sim_disk *d, struct rb_disk_op *op);

@@ -1,5 +1,5 @@
-/* sim_ops.c - effects of operations on the simulated disk. */
-#include "storage/disk/sim_inside.h"
+/* disk_ops.c - effects of operations on the simulated disk. */
+#include "sim/drivers/disk_inside.h"
 
 #include <string.h>
 

@@ -1,10 +1,10 @@
-/* sim_faults.c - faults that tests inject: power cuts, damaged bytes, failing and held
+/* disk_faults.c - faults that tests inject: power cuts, damaged bytes, failing and held
  * operations. */
-#include "storage/disk/sim_inside.h"
+#include "sim/drivers/disk_inside.h"
 
 #include <string.h>
 
-#include "storage/disk/sim.h"
+#include "sim/drivers/disk.h"
 
 uint64_t rb_sim_disk_due(const struct rb_disk *disk)
 {

@@ -1,4 +1,4 @@
-/* sim.h - a simulated network in virtual time: one thread, one seed. Nodes use it through
+/* net.h - a simulated network in virtual time: one thread, one seed. Nodes use it through
  * transport.h; the test controls the peers through rb_sim_peer_*. */
 #pragma once
 

@@ -1,5 +1,5 @@
-/* sim_names.c - names, directories and bytes of the simulated disk. */
-#include "storage/disk/sim_inside.h"
+/* disk_names.c - names, directories and bytes of the simulated disk. */
+#include "sim/drivers/disk_inside.h"
 
 #include <stdlib.h>
 #include <string.h>

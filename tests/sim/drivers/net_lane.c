@@ -1,6 +1,6 @@
-/* lane.c - one direction of a cable: chunks of bytes with their arrival times (sim.c, invariant
+/* net_lane.c - one direction of a cable: chunks of bytes with their arrival times (net_transport.c, invariant
  * 1). */
-#include "transport/sim/sim_inside.h"
+#include "sim/drivers/net_inside.h"
 
 #include <stdlib.h>
 #include <string.h>
