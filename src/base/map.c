@@ -39,6 +39,50 @@ static void *slot_item(uint64_t word)
     return (void *)(uintptr_t)(word & ADDRESS_MASK);
 }
 
+static inline size_t read_len(const uint8_t *at, size_t bytes)
+{
+    return bytes == 1   ? *at
+           : bytes == 2 ? *(const uint16_t *)(const void *)at
+           : bytes == 4 ? *(const uint32_t *)(const void *)at
+                        : *(const uint64_t *)(const void *)at;
+}
+
+static inline struct rb_slice member_of(const struct rb_map_key *key, const void *item)
+{
+    const uint8_t *const bytes = item;
+    const void *const member = bytes + key->member.offset;
+    switch (key->member.kind) {
+    case RB_MAP_KEY_SLICE:
+        return *(const struct rb_slice *)member;
+    case RB_MAP_KEY_BYTES:
+    case RB_MAP_KEY_HASH:
+        return rb_slice_of(member, key->member.bytes);
+    case RB_MAP_KEY_TEXT:
+        return rb_slice_text(member);
+    case RB_MAP_KEY_COUNTED:
+        return rb_slice_of(member, read_len(bytes + key->member.len_offset, key->member.bytes));
+    case RB_MAP_KEY_NONE:
+        break;
+    }
+    rb_unreachable("a map with items has a key");
+}
+
+static inline bool has_key(const struct rb_map *map, const void *item, struct rb_slice key)
+{
+    return map->key.equal != nullptr ? map->key.equal(item, key)
+                                     : rb_slice_equal(member_of(&map->key, item), key);
+}
+
+uint64_t rb_map_hash_of(const struct rb_map *map, const void *item)
+{
+    if (map->key.equal != nullptr) {
+        return map->key.hash(item);
+    }
+    const struct rb_slice member = member_of(&map->key, item);
+    return map->key.member.kind == RB_MAP_KEY_HASH ? *(const uint64_t *)(const void *)member.ptr
+                                                   : rb_slice_hash(member);
+}
+
 static void check_map(const struct rb_map *map)
 {
     rb_assert((map->cap & (map->cap - 1)) == 0);
@@ -47,10 +91,10 @@ static void check_map(const struct rb_map *map)
     rb_assert(map->count <= map->cap - map->cap / 4);
 }
 
-void rb_map_init(struct rb_map *map, struct rb_budget *budget, uint32_t cap_max, rb_map_equal equal,
-                 rb_map_hash hash)
+void rb_map_init(struct rb_map *map, struct rb_budget *budget, uint32_t cap_max,
+                 struct rb_map_key key)
 {
-    *map = (struct rb_map){ .budget = budget, .cap_max = cap_max, .equal = equal, .hash = hash };
+    *map = (struct rb_map){ .budget = budget, .cap_max = cap_max, .key = key };
 }
 
 static void drop_old(struct rb_map *map)
@@ -76,7 +120,7 @@ __attribute__((noinline)) static void *find_old(const struct rb_map *map, uint64
     uint64_t word;
     for (uint32_t at = (uint32_t)hash & mask; (word = map->old_slots[at]) != 0;
          at = (at + 1) & mask) {
-        if (word != GONE && (word ^ hash) >> TAG_SHIFT == 0 && map->equal(slot_item(word), key)) {
+        if (word != GONE && (word ^ hash) >> TAG_SHIFT == 0 && has_key(map, slot_item(word), key)) {
             return slot_item(word);
         }
     }
@@ -88,13 +132,15 @@ void *rb_map_find(const struct rb_map *map, uint64_t hash, struct rb_slice key)
     if (map->count == 0) {
         return NULL;
     }
+    rb_assert_slow(map->key.equal != nullptr || map->key.member.kind == RB_MAP_KEY_HASH ||
+                   hash == rb_slice_hash(key));
     const uint64_t *slots = map->slots;
     uint32_t mask = map->cap - 1;
     uint64_t word;
     for (uint32_t at = (uint32_t)hash & mask; (word = slots[at]) != 0; at = (at + 1) & mask) {
         if ((word ^ hash) >> TAG_SHIFT == 0) {
             void *item = slot_item(word);
-            if (map->equal(item, key)) {
+            if (has_key(map, item, key)) {
                 return item;
             }
         }
@@ -120,7 +166,7 @@ static void move_slots(struct rb_map *map, uint32_t count)
     for (; map->old_at < end; map->old_at++) {
         uint64_t word = map->old_slots[map->old_at];
         if (word > GONE) {
-            uint64_t hash = map->hash(slot_item(word));
+            uint64_t hash = rb_map_hash_of(map, slot_item(word));
             rb_assert_slow((hash ^ word) >> TAG_SHIFT == 0);
             map->old_slots[map->old_at] = GONE;
             put_word(map->slots, map->cap, hash, word);
@@ -175,7 +221,7 @@ enum rb_err rb_map_insert(struct rb_map *map, uint64_t hash, void *item)
 {
     check_map(map);
     uint64_t word = slot_word(hash, item);
-    rb_assert_slow(map->hash(item) == hash);
+    rb_assert_slow(rb_map_hash_of(map, item) == hash);
     const enum rb_err err = rb_map_reserve(map);
     if (err != RB_OK) {
         return err;
@@ -203,7 +249,7 @@ static void close_gap(struct rb_map *map, uint32_t gap)
     uint32_t mask = map->cap - 1;
     uint64_t word;
     for (uint32_t at = (gap + 1) & mask; (word = slots[at]) != 0; at = (at + 1) & mask) {
-        uint32_t home = (uint32_t)map->hash(slot_item(word)) & mask;
+        uint32_t home = (uint32_t)rb_map_hash_of(map, slot_item(word)) & mask;
         if (((at - home) & mask) >= ((at - gap) & mask)) { /* the gap lies between home and here */
             slots[gap] = word;
             move_walks(map, at, gap);

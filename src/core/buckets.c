@@ -86,7 +86,7 @@ static bool buckets_equal(const void *item, struct rb_slice key)
 void rb_bucket_table_init(struct rb_bucket_table *table)
 {
     *table = (struct rb_bucket_table){ .lock = PTHREAD_MUTEX_INITIALIZER };
-    rb_map_init(&table->owners, &table->budget, 0, buckets_equal, buckets_hash);
+    rb_map_init(&table->owners, &table->budget, 0, RB_MAP_BY(buckets_equal, buckets_hash));
     rb_list_init(&table->idle);
 }
 

@@ -9,26 +9,6 @@
 #define STREAMS_PER_FILE 4u /* most streams are quiet */
 #define HOME_STREAMS_MAX 1024u
 
-static bool ledger_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(((const struct rb_js_ledger *)item)->name, key);
-}
-
-static uint64_t ledger_hash(const void *item)
-{
-    return rb_slice_hash(((const struct rb_js_ledger *)item)->name);
-}
-
-static bool location_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(((const struct rb_js_location *)item)->name, key);
-}
-
-static uint64_t location_hash(const void *item)
-{
-    return rb_slice_hash(((const struct rb_js_location *)item)->name);
-}
-
 void rb_js_catalog_init(struct rb_js_catalog *catalog, uint32_t shard_count, uint32_t home_count,
                         const struct rb_loads *loads)
 {
@@ -36,7 +16,7 @@ void rb_js_catalog_init(struct rb_js_catalog *catalog, uint32_t shard_count, uin
                                        .home_count = home_count,
                                        .loads = loads };
     (void)pthread_mutex_init(&catalog->lock, NULL);
-    rb_map_init(&catalog->ledgers, NULL, 0, ledger_equal, ledger_hash);
+    rb_map_init(&catalog->ledgers, NULL, 0, RB_MAP_SLICE(struct rb_js_ledger, name));
 }
 
 static void free_ledger(struct rb_js_ledger *ledger)
@@ -131,8 +111,9 @@ static struct rb_js_ledger *add_ledger(struct rb_js_catalog *catalog, struct rb_
     ledger->counts = (uint32_t *)(ledger + 1);
     ledger->name = rb_slice_of(
         memcpy(ledger->counts + catalog->home_count, account.ptr, account.len), account.len);
-    rb_map_init(&ledger->locations, NULL, 0, location_equal, location_hash);
-    if (rb_map_insert(&catalog->ledgers, ledger_hash(ledger), ledger) != RB_OK) {
+    rb_map_init(&ledger->locations, NULL, 0, RB_MAP_SLICE(struct rb_js_location, name));
+    if (rb_map_insert(&catalog->ledgers, rb_map_hash_of(&catalog->ledgers, ledger), ledger) !=
+        RB_OK) {
         free(ledger);
         return NULL;
     }
@@ -154,7 +135,8 @@ struct rb_js_ledger *rb_js_ledger_hold(struct rb_js_catalog *catalog, struct rb_
 static void release_ledger(struct rb_js_ledger *ledger)
 {
     if (--ledger->hold_count == 0) {
-        (void)rb_map_remove(&ledger->catalog->ledgers, ledger_hash(ledger), ledger);
+        (void)rb_map_remove(&ledger->catalog->ledgers,
+                            rb_map_hash_of(&ledger->catalog->ledgers, ledger), ledger);
         free_ledger(ledger);
     }
 }
@@ -221,7 +203,8 @@ static uint32_t resolve(const struct rb_js_ledger *ledger, uint32_t home)
 {
     return home != RB_JS_BEST_HOME
                ? home
-               : best_home(ledger, (uint32_t)(ledger_hash(ledger) % ledger->catalog->shard_count));
+               : best_home(ledger,
+                           (uint32_t)(rb_slice_hash(ledger->name) % ledger->catalog->shard_count));
 }
 
 static struct rb_js_location *add_location(struct rb_js_ledger *ledger, struct rb_slice stream,
@@ -236,7 +219,8 @@ static struct rb_js_location *add_location(struct rb_js_ledger *ledger, struct r
     *location = (struct rb_js_location){ .home = resolve(ledger, home),
                                          .ledger = ledger,
                                          .name = rb_slice_of(location + 1, stream.len) };
-    if (rb_map_insert(&ledger->locations, location_hash(location), location) != RB_OK) {
+    if (rb_map_insert(&ledger->locations, rb_map_hash_of(&ledger->locations, location), location) !=
+        RB_OK) {
         free(location);
         return NULL;
     }
@@ -270,7 +254,8 @@ void rb_js_location_release(struct rb_js_location *location)
     struct rb_js_catalog *catalog = ledger->catalog;
     (void)pthread_mutex_lock(&catalog->lock);
     if (--location->hold_count == 0) {
-        (void)rb_map_remove(&ledger->locations, location_hash(location), location);
+        (void)rb_map_remove(&ledger->locations, rb_map_hash_of(&ledger->locations, location),
+                            location);
         count(location, -1);
         free(location);
         release_ledger(ledger);

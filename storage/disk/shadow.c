@@ -78,16 +78,6 @@ static enum rb_err refused(struct shadow *d, const char *name)
 
 /* ---- nodes ---- */
 
-static uint64_t node_hash(const void *item)
-{
-    return rb_slice_hash(rb_slice_text(((const struct node *)item)->name));
-}
-
-static bool node_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(rb_slice_text(((const struct node *)item)->name), key);
-}
-
 static struct node *find(const struct shadow *d, const char *name)
 {
     const struct rb_slice key = rb_slice_text(name);
@@ -97,7 +87,7 @@ static struct node *find(const struct shadow *d, const char *name)
 static void unname(struct shadow *d, struct node *node)
 {
     if (node->named) {
-        node->named = !rb_map_remove(&d->names, node_hash(node), node);
+        node->named = !rb_map_remove(&d->names, rb_map_hash_of(&d->names, node), node);
     }
 }
 
@@ -128,7 +118,7 @@ static enum rb_err set_name(struct shadow *d, struct node *node, const char *nam
         tidy(d, former);
     }
     (void)snprintf(node->name, sizeof(node->name), "%s", name);
-    node->named = rb_map_insert(&d->names, node_hash(node), node) == RB_OK;
+    node->named = rb_map_insert(&d->names, rb_map_hash_of(&d->names, node), node) == RB_OK;
     return node->named ? RB_OK : fail(d, name, ENOMEM);
 }
 
@@ -483,7 +473,7 @@ enum rb_err rb_shadow_disk_create(const char *path, const char *scratch, struct 
     d->base.disk.ops = &shadow_ops;
     d->base.op_max = DISK_OPS_MAX_DEFAULT;
     rb_list_init(&d->base.files);
-    rb_map_init(&d->names, NULL, 0, node_equal, node_hash);
+    rb_map_init(&d->names, NULL, 0, RB_MAP_TEXT(struct node, name));
     d->base.root_fd = rb_shadow_open(AT_FDCWD, path, O_DIRECTORY);
     d->scratch_fd = d->base.root_fd < 0 ? -1 : open_scratch(scratch);
     if (d->scratch_fd < 0) {

@@ -31,21 +31,11 @@ struct wal_range {
     struct rb_disk_op op;
 };
 
-static bool range_equal(const void *item, struct rb_slice key)
-{
-    const struct wal_range *const range = item;
-    return rb_slice_equal(rb_slice_of(&range->position, sizeof(range->position)), key);
-}
-
-static uint64_t range_hash(const void *item)
-{
-    return rb_map_hash_number(((const struct wal_range *)item)->position);
-}
-
 void rb_wal_cache_init(struct wal *w)
 {
     rb_list_init(&w->ranges);
-    rb_map_init(&w->range_map, w->options.budget, 4 * RANGES_MAX, range_equal, range_hash);
+    rb_map_init(&w->range_map, w->options.budget, 4 * RANGES_MAX,
+                RB_MAP_BYTES(struct wal_range, position));
 }
 
 static uint64_t range_position(const struct wal *w, wal_place place)
@@ -69,7 +59,7 @@ static void use_range(struct wal *w, struct wal_range *range)
 
 static void free_range(struct wal *w, struct wal_range *range)
 {
-    (void)rb_map_remove(&w->range_map, range_hash(range), range);
+    (void)rb_map_remove(&w->range_map, rb_map_hash_of(&w->range_map, range), range);
     rb_list_remove(&range->link);
     rb_disk_free(w->options.disk, range->bytes, RANGE_BYTES);
     rb_budget_give(w->options.budget, RANGE_BYTES);
@@ -136,9 +126,10 @@ static bool load_range(struct wal *w, struct wal_range *range, wal_place place)
     struct wal_file *const file = &w->files[wal_place_slot(place)];
     const uint64_t from = wal_place_offset(place) / RANGE_STEP_BYTES * RANGE_STEP_BYTES;
     const uint32_t len = (uint32_t)rb_min(RANGE_BYTES, rb_wal_readable_end(w, place) - from);
-    (void)rb_map_remove(&w->range_map, range_hash(range), range);
+    (void)rb_map_remove(&w->range_map, rb_map_hash_of(&w->range_map, range), range);
     range->position = range_position(w, place);
-    if (range->bytes == NULL || rb_map_insert(&w->range_map, range_hash(range), range) != RB_OK ||
+    if (range->bytes == NULL ||
+        rb_map_insert(&w->range_map, rb_map_hash_of(&w->range_map, range), range) != RB_OK ||
         rb_disk_read(w->options.disk, &range->op, file->file, from, range->bytes, len) != RB_OK) {
         free_range(w, range);
         return false;

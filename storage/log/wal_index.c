@@ -65,8 +65,8 @@ static bool state_equal(const void *item, struct rb_slice slice)
 
 void rb_wal_index_init(struct wal *w)
 {
-    rb_map_init(&w->groups, w->options.budget, 0, group_equal, group_hash);
-    rb_map_init(&w->states, w->options.budget, 0, state_equal, state_hash);
+    rb_map_init(&w->groups, w->options.budget, 0, RB_MAP_BY(group_equal, group_hash));
+    rb_map_init(&w->states, w->options.budget, 0, RB_MAP_BY(state_equal, state_hash));
     rb_pool_init(&w->group_pool, w->options.budget, sizeof(struct wal_group), 16);
     rb_pool_init(&w->state_pool, w->options.budget, sizeof(struct wal_state), 64);
 }

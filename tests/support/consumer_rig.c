@@ -28,16 +28,6 @@ static void rig_entropy(void *ctx, void *out, size_t len)
     }
 }
 
-static bool name_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(((const struct rb_js_consumer *)item)->name, key);
-}
-
-static uint64_t name_hash(const void *item)
-{
-    return rb_slice_hash(((const struct rb_js_consumer *)item)->name);
-}
-
 static void begin_life(struct rig *rig)
 {
     struct rb_js *js = &rig->js;
@@ -46,7 +36,8 @@ static void begin_life(struct rig *rig)
     rb_wheel_init(&js->wheel, js->now_ns);
     rb_list_init(&rig->stream.consumers);
     rb_list_init(&rig->stream.consumers_coming);
-    rb_map_init(&rig->stream.consumer_map, &rig->budget, 0, name_equal, name_hash);
+    rb_map_init(&rig->stream.consumer_map, &rig->budget, 0,
+                RB_MAP_SLICE(struct rb_js_consumer, name));
     assert_int_equal(rb_sublist_create(&rig->budget, 1, &rig->stream.filters), RB_OK);
     rig->stream.budget = &rig->budget;
     rig->stream.role = RB_JS_LEADING;

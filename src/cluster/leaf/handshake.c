@@ -227,7 +227,8 @@ static bool take_seat(struct rb_leaf *leaf, struct rb_account *account)
     int64_t count = atomic_fetch_add(&account->record->leafnodes, 1) + (joined != RB_LEAF_REPLACES);
     if (limit >= 0 && count + atomic_load(&account->record->far_leafnodes) > limit) {
         rb_leaf_refuse(leaf, RB_CLOSE_ACCOUNT_CONNS, "maximum account active connections exceeded");
-    } else if (rb_map_insert(&leaf->leafs->conns, leaf->leafs->conns.hash(conn), conn) != RB_OK) {
+    } else if (rb_map_insert(&leaf->leafs->conns, rb_map_hash_of(&leaf->leafs->conns, conn),
+                             conn) != RB_OK) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     } else if (joined == RB_LEAF_REPLACES) {
         rb_conn_log(conn, RB_LOG_WRN, "Replacing connection from same server");
@@ -245,7 +246,7 @@ void rb_leaf_leave(struct rb_leaf *leaf)
     rb_watermark_remove(&leaf->mark);
     rb_leaf_withdraw_link(leaf);
     rb_leaf_withdraw_binding(leaf);
-    (void)rb_map_remove(&leaf->leafs->conns, leaf->leafs->conns.hash(conn), conn);
+    (void)rb_map_remove(&leaf->leafs->conns, rb_map_hash_of(&leaf->leafs->conns, conn), conn);
     rb_leaf_table_leave(leaf->leafs->table, &leaf->seat);
     atomic_fetch_sub(&conn->account->record->leafnodes, 1);
 }

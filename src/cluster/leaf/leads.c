@@ -137,7 +137,7 @@ void rb_leaf_leads_remap(struct rb_leaf *leaf)
 void rb_leaf_leads_begin(struct rb_leaf *leaf)
 {
     rb_list_init(&leaf->lead_groups);
-    rb_map_init(&leaf->leads, leaf->link.conn.core->budget, 0, has_names, hash_entry);
+    rb_map_init(&leaf->leads, leaf->link.conn.core->budget, 0, RB_MAP_BY(has_names, hash_entry));
 }
 
 void rb_leaf_leads_end(struct rb_leaf *leaf)

@@ -33,16 +33,6 @@ struct rb_slice rb_leafs_cluster(const struct rb_leafs *leafs, char text[RB_LINK
 
 /* Connections that are up */
 
-static uint64_t conn_hash(const void *item)
-{
-    return rb_map_hash_number(((const struct rb_conn *)item)->cid);
-}
-
-static bool conn_equal(const void *item, struct rb_slice cid)
-{
-    return memcmp(&((const struct rb_conn *)item)->cid, cid.ptr, cid.len) == 0;
-}
-
 static struct rb_conn *find_conn(void *ctx, uint64_t cid)
 {
     const struct rb_leafs *leafs = ctx;
@@ -192,7 +182,7 @@ enum rb_err rb_leafs_create(struct rb_core *core, struct rb_leaf_table *table,
     leafs->members = members;
     rb_list_init(&leafs->port.anonymous);
     rb_list_init(&leafs->remotes);
-    rb_map_init(&leafs->conns, core->budget, 0, conn_equal, conn_hash);
+    rb_map_init(&leafs->conns, core->budget, 0, RB_MAP_BYTES(struct rb_conn, cid));
     rb_chore_init(&leafs->review, "applying a change to leaf nodes", review_some);
     core->leafs = (struct rb_core_leafs){ .accept = accept_link,
                                           .adopt = rb_leafs_options(leafs)->listens ? adopt : NULL,

@@ -64,7 +64,8 @@ static bool sub_equal(const void *item, struct rb_slice key)
 
 void rb_leaf_init_subs(struct rb_leaf *leaf)
 {
-    rb_map_init(&leaf->link.conn.subs, leaf->link.conn.core->budget, 0, sub_equal, sub_hash);
+    rb_map_init(&leaf->link.conn.subs, leaf->link.conn.core->budget, 0,
+                RB_MAP_BY(sub_equal, sub_hash));
 }
 
 /* True if the interest is taken. */

@@ -51,16 +51,6 @@ static bool group_equal(const void *item, struct rb_slice key)
     return own->account == seat->account && rb_slice_equal(own->origin, seat->origin);
 }
 
-static uint64_t remote_hash(const void *item)
-{
-    return ((const struct remote_status *)item)->key;
-}
-
-static bool remote_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(&((const struct remote_status *)item)->key, key.ptr, key.len) == 0;
-}
-
 enum rb_err rb_leaf_table_create(void (*wake)(void *ctx, uint32_t shard), void *ctx,
                                  struct rb_leaf_table **ret_table)
 {
@@ -69,8 +59,8 @@ enum rb_err rb_leaf_table_create(void (*wake)(void *ctx, uint32_t shard), void *
         return RB_ERR_MEMORY;
     }
     (void)pthread_mutex_init(&table->lock, NULL);
-    rb_map_init(&table->groups, NULL, 0, group_equal, group_hash);
-    rb_map_init(&table->remotes, NULL, 0, remote_equal, remote_hash);
+    rb_map_init(&table->groups, NULL, 0, RB_MAP_BY(group_equal, group_hash));
+    rb_map_init(&table->remotes, NULL, 0, RB_MAP_HASH(struct remote_status, key));
     for (uint32_t shard = 0; shard < RB_SHARDS_MAX; shard++) {
         rb_list_init(&table->replaced[shard]);
     }

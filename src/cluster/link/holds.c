@@ -12,27 +12,16 @@ struct peer_hold {
     enum rb_hold hold;
 };
 
-static uint64_t hold_hash(const void *item)
-{
-    return rb_map_hash_number(((const struct peer_hold *)item)->id);
-}
-
-static bool hold_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(&((const struct peer_hold *)item)->id, key.ptr, key.len) == 0;
-}
-
 static struct peer_hold *find_hold(const struct rb_holds *holds, uint32_t id)
 {
-    return holds->by_id.count == 0
-               ? NULL
-               : rb_map_find(&holds->by_id, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
+    const struct rb_slice key = rb_slice_of(&id, sizeof(id));
+    return holds->by_id.count == 0 ? NULL : rb_map_find(&holds->by_id, rb_slice_hash(key), key);
 }
 
 static void end_hold(struct rb_holds *holds, struct rb_core *core, struct peer_hold *hold)
 {
     rb_feeders_release(core, &hold->gate);
-    (void)rb_map_remove(&holds->by_id, hold_hash(hold), hold);
+    (void)rb_map_remove(&holds->by_id, rb_map_hash_of(&holds->by_id, hold), hold);
     rb_list_remove(&hold->item);
     rb_free(core->budget, hold, sizeof(*hold));
 }
@@ -53,7 +42,8 @@ static void expire_holds(struct rb_core *core, struct rb_timer *timer)
 void rb_holds_begin(struct rb_holds *holds, struct rb_core *core, uint32_t protocol)
 {
     holds->peer_knows = rb_protocol_has(protocol, RB_FEATURE_HOLDS);
-    rb_map_init(&holds->by_id, core->budget, RB_HOLDS_OF_LINK_MAX, hold_equal, hold_hash);
+    rb_map_init(&holds->by_id, core->budget, RB_HOLDS_OF_LINK_MAX,
+                RB_MAP_BYTES(struct peer_hold, id));
     rb_list_init(&holds->by_expiry);
     rb_timer_init(&holds->timer, RB_TIMER_HOLDS);
     core->on_timer[RB_TIMER_HOLDS] = expire_holds;
@@ -83,7 +73,7 @@ static struct peer_hold *add_hold(struct rb_holds *holds, struct rb_core *core, 
     hold->id = id;
     hold->gate.since_ns = core->now_ns;
     rb_list_init(&hold->item);
-    if (rb_map_insert(&holds->by_id, hold_hash(hold), hold) != RB_OK) {
+    if (rb_map_insert(&holds->by_id, rb_map_hash_of(&holds->by_id, hold), hold) != RB_OK) {
         rb_free(core->budget, hold, sizeof(*hold));
         return NULL;
     }

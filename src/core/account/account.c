@@ -22,16 +22,6 @@
 
 #define SWEEP_NS (5 * UINT64_C(1000000000))
 
-static bool name_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(((const struct rb_account *)item)->name, key);
-}
-
-static uint64_t name_hash(const void *item)
-{
-    return rb_slice_hash(((const struct rb_account *)item)->name);
-}
-
 static struct rb_account *make_part(struct rb_core *core, uint32_t slot,
                                     struct rb_account_record *record)
 {
@@ -46,8 +36,8 @@ static struct rb_account *make_part(struct rb_core *core, uint32_t slot,
     account->record = record;
     rb_list_init(&account->conns);
     rb_list_init(&account->importers);
-    rb_map_init(&account->shadows, core->budget, 0, rb_account_shadow_equal,
-                rb_account_shadow_hash);
+    rb_map_init(&account->shadows, core->budget, 0,
+                RB_MAP_BY(rb_account_shadow_equal, rb_account_shadow_hash));
     core->accounts[slot] = account;
     account->next_part = atomic_load_explicit(&record->parts, memory_order_relaxed);
     while (!atomic_compare_exchange_weak_explicit(&record->parts, &account->next_part, account,
@@ -237,7 +227,8 @@ enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source,
         return RB_ERR_MEMORY;
     }
     if (account->policy == NULL) {
-        enum rb_err err = rb_map_insert(&core->account_names, name_hash(account), account);
+        enum rb_err err = rb_map_insert(&core->account_names,
+                                        rb_map_hash_of(&core->account_names, account), account);
         if (err != RB_OK) {
             return err;
         }
@@ -248,7 +239,8 @@ enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source,
 
 void rb_account_remove(struct rb_account *account)
 {
-    bool found = rb_map_remove(&account->core->account_names, name_hash(account), account);
+    bool found = rb_map_remove(&account->core->account_names,
+                               rb_map_hash_of(&account->core->account_names, account), account);
     rb_assert(found);
     set_policy(account, NULL, NULL);
 }
@@ -332,7 +324,7 @@ void rb_accounts_init(struct rb_core *core)
 {
     rb_interest_user_init(&core->interest, &core->account_table->interest, core->budget,
                           core->options.shard_index);
-    rb_map_init(&core->account_names, core->budget, 0, name_equal, name_hash);
+    rb_map_init(&core->account_names, core->budget, 0, RB_MAP_SLICE(struct rb_account, name));
     rb_chore_init(&core->sweep, "freeing accounts", sweep_some);
     rb_timer_init(&core->sweep_timer, RB_TIMER_ACCOUNTS);
     core->on_timer[RB_TIMER_ACCOUNTS] = fire_sweep;

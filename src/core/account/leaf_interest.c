@@ -76,8 +76,8 @@ static struct rb_leaf_interest *need_interest(struct rb_account *account)
         rb_free(core->budget, interest, sizeof(*interest));
         return NULL;
     }
-    rb_map_init(&interest->entries, core->budget, 0, entry_equal, entry_hash);
-    rb_map_init(&interest->origins, core->budget, 0, origin_equal, origin_hash);
+    rb_map_init(&interest->entries, core->budget, 0, RB_MAP_BY(entry_equal, entry_hash));
+    rb_map_init(&interest->origins, core->budget, 0, RB_MAP_BY(origin_equal, origin_hash));
     core->beyond_cluster = true;
     account->leaf_interest = interest;
     return interest;

@@ -158,7 +158,7 @@ enum rb_err rb_mappings_begin(uint32_t count, struct rb_mappings **ret_mappings)
     if (made == NULL) {
         return RB_ERR_MEMORY;
     }
-    rb_map_init(&made->literals, NULL, 0, has_source, hash_source);
+    rb_map_init(&made->literals, NULL, 0, RB_MAP_BY(has_source, hash_source));
     made->mappings = calloc((size_t)count + 1, sizeof(*made->mappings));
     made->patterns = calloc((size_t)count + 1, sizeof(*made->patterns));
     made->count_max = count;

@@ -6,16 +6,6 @@
 
 #define GENERATIONS 32768u /* keeps ids away from RB_ACCOUNT_NONE */
 
-static bool record_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(((const struct rb_account_record *)item)->name, key);
-}
-
-static uint64_t record_hash(const void *item)
-{
-    return rb_slice_hash(((const struct rb_account_record *)item)->name);
-}
-
 /* NULL: the slot was never used. */
 static struct rb_account_record *record_at(struct rb_account_table *table, uint32_t slot)
 {
@@ -31,7 +21,7 @@ struct rb_account_record *rb_account_table_at(struct rb_account_table *table, ui
 void rb_account_table_init(struct rb_account_table *table)
 {
     *table = (struct rb_account_table){ .lock = PTHREAD_MUTEX_INITIALIZER };
-    rb_map_init(&table->names, &table->budget, 0, record_equal, record_hash);
+    rb_map_init(&table->names, &table->budget, 0, RB_MAP_SLICE(struct rb_account_record, name));
     rb_bucket_table_init(&table->buckets);
 }
 
@@ -64,7 +54,7 @@ static struct rb_account_record *reuse_slot(struct rb_account_table *table)
         uint64_t id = ((state >> 32) + RB_ACCOUNTS_MAX) % ((uint64_t)GENERATIONS * RB_ACCOUNTS_MAX);
         if ((uint32_t)state == 0 &&
             atomic_compare_exchange_strong(&record->state, &state, id << 32 | 1)) {
-            (void)rb_map_remove(&table->names, record_hash(record), record);
+            (void)rb_map_remove(&table->names, rb_map_hash_of(&table->names, record), record);
             atomic_store(&record->changed, false);
             atomic_store(&table->has_free, true);
             return record;
@@ -107,7 +97,7 @@ static enum rb_err add_locked(struct rb_account_table *table, struct rb_slice na
     }
     uint32_t id = (uint32_t)(atomic_load(&record->state) >> 32);
     if (!rb_slice_set(&table->budget, &record->name, name) ||
-        rb_map_insert(&table->names, record_hash(record), record) != RB_OK) {
+        rb_map_insert(&table->names, rb_map_hash_of(&table->names, record), record) != RB_OK) {
         rb_account_table_release(table, id);
         return RB_ERR_MEMORY;
     }

@@ -90,7 +90,7 @@ static void expire(struct rb_core *core, struct rb_timer *timer)
 
 void rb_replies_init(struct rb_core *core)
 {
-    rb_map_init(&core->reply_map, core->budget, REPLIES_MAX, reply_equal, reply_hash);
+    rb_map_init(&core->reply_map, core->budget, REPLIES_MAX, RB_MAP_BY(reply_equal, reply_hash));
     rb_list_init(&core->replies);
     rb_timer_init(&core->reply_timer, RB_TIMER_REPLIES);
     core->on_timer[RB_TIMER_REPLIES] = expire;

@@ -25,21 +25,9 @@ struct cached_perms {
     struct rb_perms *perms;
 };
 
-static bool cached_equal(const void *item, struct rb_slice key)
-{
-    const struct cached_perms *cached = item;
-    return memcmp(&cached->source, key.ptr, sizeof(cached->source)) == 0;
-}
-
-static uint64_t cached_hash(const void *item)
-{
-    const struct cached_perms *cached = item;
-    return rb_slice_hash(rb_slice_of(&cached->source, sizeof(cached->source)));
-}
-
 void rb_perms_cache_drop(struct rb_core *core)
 {
-    if (core->perms_map.equal == NULL) {
+    if (!rb_map_is_ready(&core->perms_map)) {
         return;
     }
     uint32_t at = 0;
@@ -54,8 +42,8 @@ void rb_perms_cache_drop(struct rb_core *core)
 static enum rb_err find_shared(struct rb_core *core, const struct rb_permissions *source,
                                struct rb_perms **ret_perms)
 {
-    if (core->perms_map.equal == NULL) {
-        rb_map_init(&core->perms_map, core->budget, 0, cached_equal, cached_hash);
+    if (!rb_map_is_ready(&core->perms_map)) {
+        rb_map_init(&core->perms_map, core->budget, 0, RB_MAP_BYTES(struct cached_perms, source));
     }
     struct rb_slice key = rb_slice_of(&source, sizeof(source));
     struct cached_perms *cached = rb_map_find(&core->perms_map, rb_slice_hash(key), key);
@@ -67,7 +55,7 @@ static enum rb_err find_shared(struct rb_core *core, const struct rb_permissions
         cached->source = source;
         enum rb_err err = rb_perms_create(core->budget, source, &cached->perms);
         if (err == RB_OK) {
-            err = rb_map_insert(&core->perms_map, cached_hash(cached), cached);
+            err = rb_map_insert(&core->perms_map, rb_map_hash_of(&core->perms_map, cached), cached);
             if (err != RB_OK) {
                 rb_perms_release(cached->perms);
             }

@@ -113,8 +113,8 @@ static void use_imports(struct rb_settling *settling)
     account->import_round++;
     settling->imports = old;
     account->old_shadows = account->shadows;
-    rb_map_init(&account->shadows, account->core->budget, 0, rb_account_shadow_equal,
-                rb_account_shadow_hash);
+    rb_map_init(&account->shadows, account->core->budget, 0,
+                RB_MAP_BY(rb_account_shadow_equal, rb_account_shadow_hash));
     if (old.stream_count + account->imports.stream_count > 0) {
         settling->conn_at = account->conns.next;
         rb_list_splice(&settling->importers, &account->importers);

@@ -28,16 +28,6 @@ struct rb_named_feeder {
     uint8_t shard, hold;
 };
 
-static uint64_t held_hash(const void *item)
-{
-    return rb_slice_hash(rb_slice_of(item, sizeof(struct feeder_key)));
-}
-
-static bool held_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(item, key.ptr, sizeof(struct feeder_key)) == 0;
-}
-
 static uint64_t link_hash(const void *item)
 {
     return rb_map_hash_number(((const struct rb_feeder_link *)item)->conn->cid);
@@ -50,7 +40,8 @@ static bool link_equal(const void *item, struct rb_slice key)
 
 static struct held_feeder *find_held(const struct rb_core *core, struct feeder_key key)
 {
-    return rb_map_find(&core->feeders.held, held_hash(&key), rb_slice_of(&key, sizeof(key)));
+    const struct rb_slice bytes = rb_slice_of(&key, sizeof(key));
+    return rb_map_find(&core->feeders.held, rb_slice_hash(bytes), bytes);
 }
 
 /* Invariant 1. */
@@ -180,7 +171,7 @@ static void tell_peer(const struct held_feeder *held)
 
 static void forget_held(struct rb_core *core, struct held_feeder *held)
 {
-    (void)rb_map_remove(&core->feeders.held, held_hash(held), held);
+    (void)rb_map_remove(&core->feeders.held, rb_map_hash_of(&core->feeders.held, held), held);
     rb_list_remove(&held->item);
     if (held->link != NULL) {
         held->link->held_count--;
@@ -221,7 +212,7 @@ static struct held_feeder *add_held(struct rb_core *core, struct feeder_key key)
         return NULL;
     }
     held->key = key;
-    if (rb_map_insert(&feeders->held, held_hash(held), held) != RB_OK) {
+    if (rb_map_insert(&feeders->held, rb_map_hash_of(&feeders->held, held), held) != RB_OK) {
         rb_free(core->budget, held, sizeof(*held));
         return NULL;
     }
@@ -357,8 +348,8 @@ bool rb_window_wait(struct rb_core *core, struct rb_window *window)
 void rb_feeders_init(struct rb_core *core)
 {
     struct rb_feeders *const feeders = &core->feeders;
-    rb_map_init(&feeders->held, core->budget, 0, held_equal, held_hash);
-    rb_map_init(&feeders->links, core->budget, 0, link_equal, link_hash);
+    rb_map_init(&feeders->held, core->budget, 0, RB_MAP_BYTES(struct held_feeder, key));
+    rb_map_init(&feeders->links, core->budget, 0, RB_MAP_BY(link_equal, link_hash));
     rb_list_init(&feeders->all);
     rb_timer_init(&feeders->timer, RB_TIMER_FEEDERS);
     core->on_timer[RB_TIMER_FEEDERS] = repeat_holds;

@@ -7,16 +7,6 @@ struct fence_entry {
     uint32_t subject_count, ping; /* of a group */
 };
 
-static uint64_t hash_of_fence_entry(const void *item)
-{
-    return ((const struct fence_entry *)item)->hash;
-}
-
-static bool is_fence_entry(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(rb_slice_of(item, sizeof(uint64_t)), key);
-}
-
 static struct fence_entry *find_fence_entry(const struct rb_lead_fence *fence, uint64_t hash)
 {
     return fence->entries.count == 0
@@ -53,8 +43,8 @@ static uint64_t hash_of_lead_subject(struct rb_lead_interest interest)
 bool rb_lead_fence_add(struct rb_lead_fence *fence, struct rb_budget *budget,
                        struct rb_lead_interest interest, bool is_new)
 {
-    if (fence->entries.equal == NULL) {
-        rb_map_init(&fence->entries, budget, 0, is_fence_entry, hash_of_fence_entry);
+    if (!rb_map_is_ready(&fence->entries)) {
+        rb_map_init(&fence->entries, budget, 0, RB_MAP_HASH(struct fence_entry, hash));
     }
     if (find_fence_entry(fence, hash_of_lead_subject(interest)) != NULL) {
         return true;

@@ -32,16 +32,6 @@ struct rb_refusals {
     uint64_t last_place;
 };
 
-static uint64_t refusal_hash(const void *item)
-{
-    return ((const struct refusal *)item)->key;
-}
-
-static bool refusal_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(&((const struct refusal *)item)->key, key.ptr, key.len) == 0;
-}
-
 /* A gateway or route carries several accounts. */
 static uint64_t key_of(const struct rb_account *account, struct rb_slice subject)
 {
@@ -168,7 +158,8 @@ bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
         if (conn->refusals == NULL) {
             return false;
         }
-        rb_map_init(&conn->refusals->entries, conn->core->budget, 0, refusal_equal, refusal_hash);
+        rb_map_init(&conn->refusals->entries, conn->core->budget, 0,
+                    RB_MAP_HASH(struct refusal, key));
         rb_list_init(&conn->refusals->by_age[PLAIN]);
         rb_list_init(&conn->refusals->by_age[OF_OBJECT]);
     }

@@ -27,21 +27,10 @@ struct rb_responses {
     uint64_t bytes; /* of the entries */
 };
 
-static bool entry_equal(const void *item, struct rb_slice key)
-{
-    const struct response_entry *entry = item;
-    return rb_slice_equal(rb_slice_of(entry->reply, entry->reply_len), key);
-}
-
-static uint64_t entry_hash(const void *item)
-{
-    const struct response_entry *entry = item;
-    return rb_slice_hash(rb_slice_of(entry->reply, entry->reply_len));
-}
-
 static void remove_entry(struct rb_conn *conn, struct response_entry *entry)
 {
-    bool found = rb_map_remove(&conn->responses->map, entry_hash(entry), entry);
+    bool found =
+        rb_map_remove(&conn->responses->map, rb_map_hash_of(&conn->responses->map, entry), entry);
     rb_assert(found);
     rb_list_remove(&entry->link);
     conn->responses->bytes -= sizeof(*entry) + entry->reply_len;
@@ -85,7 +74,8 @@ static bool need_table(struct rb_conn *conn)
         if (conn->responses == NULL) {
             return false;
         }
-        rb_map_init(&conn->responses->map, conn->core->budget, 0, entry_equal, entry_hash);
+        rb_map_init(&conn->responses->map, conn->core->budget, 0,
+                    RB_MAP_COUNTED(struct response_entry, reply, reply_len));
         rb_list_init(&conn->responses->order);
     }
     return true;
@@ -109,7 +99,8 @@ void rb_conn_allow_response(struct rb_conn *conn, struct rb_slice reply)
         }
         entry->reply_len = (uint32_t)reply.len;
         memcpy(entry->reply, reply.ptr, reply.len);
-        if (rb_map_insert(&responses->map, entry_hash(entry), entry) != RB_OK) {
+        if (rb_map_insert(&responses->map, rb_map_hash_of(&responses->map, entry), entry) !=
+            RB_OK) {
             rb_free(conn->core->budget, entry, sizeof(*entry) + reply.len);
             return;
         }

@@ -8,21 +8,9 @@
 
 #define TURN_CHANGES 1024 /* SUB and UNSUB of one turn: a few ms, also among a million others */
 
-static bool sub_equal(const void *item, struct rb_slice key)
-{
-    const struct rb_sub *sub = item;
-    return rb_slice_equal(rb_slice_of(sub->sid, sub->sid_len), key);
-}
-
-static uint64_t sub_hash(const void *item)
-{
-    const struct rb_sub *sub = item;
-    return rb_slice_hash(rb_slice_of(sub->sid, sub->sid_len));
-}
-
 void rb_conn_init_subs(struct rb_conn *conn)
 {
-    rb_map_init(&conn->subs, conn->core->budget, 0, sub_equal, sub_hash);
+    rb_map_init(&conn->subs, conn->core->budget, 0, RB_MAP_COUNTED(struct rb_sub, sid, sid_len));
 }
 
 static struct rb_sub *make_sub(struct rb_conn *conn, struct rb_slice sid)
@@ -87,7 +75,7 @@ enum rb_err rb_conn_subscribe_leaf(struct rb_conn *conn, struct rb_slice subject
     sub->end = conn->leaf;
     enum rb_err err = rb_account_subscribe(conn->account, subject, queue, sub);
     if (err == RB_OK) {
-        err = rb_map_insert(&conn->subs, conn->subs.hash(sub), sub);
+        err = rb_map_insert(&conn->subs, rb_map_hash_of(&conn->subs, sub), sub);
         if (err == RB_OK) {
             count_sub(conn, sub);
             return RB_OK;
@@ -117,7 +105,7 @@ void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub)
         rb_wire_log_unsubscribed(conn, rb_slice_of(sub->sid, sub->sid_len));
     }
     conn->unchecked -= rb_conn_unchecked(conn, sub);
-    bool found = rb_map_remove(&conn->subs, conn->subs.hash(sub), sub);
+    bool found = rb_map_remove(&conn->subs, rb_map_hash_of(&conn->subs, sub), sub);
     rb_assert(found);
     core->sub_bytes -= bytes_of_sub(sub);
     rb_account_unsubscribe(conn->account, sub);

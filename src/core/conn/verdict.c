@@ -8,21 +8,9 @@
  */
 #include "core/conn/conn.h"
 
-static bool cid_equal(const void *item, struct rb_slice key)
-{
-    const struct rb_conn *conn = item;
-    return rb_slice_equal(rb_slice_of(&conn->cid, sizeof(conn->cid)), key);
-}
-
-static uint64_t cid_hash(const void *item)
-{
-    const struct rb_conn *conn = item;
-    return rb_map_hash_number(conn->cid);
-}
-
 void rb_conn_init_logins(struct rb_core *core)
 {
-    rb_map_init(&core->logins, core->budget, 0, cid_equal, cid_hash);
+    rb_map_init(&core->logins, core->budget, 0, RB_MAP_BYTES(struct rb_conn, cid));
 }
 
 static void finish_job(struct rb_job *job)
@@ -58,7 +46,8 @@ void rb_conn_await_verdict(struct rb_conn *conn, struct rb_auth_wait *wait)
     conn->core->login_job_count += wait != NULL;
     conn->auth_wait = wait;
     conn->awaits_verdict = true;
-    if (rb_map_insert(&conn->core->logins, cid_hash(conn), conn) != RB_OK) {
+    if (rb_map_insert(&conn->core->logins, rb_map_hash_of(&conn->core->logins, conn), conn) !=
+        RB_OK) {
         rb_conn_cancel_login(conn);
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     }
@@ -71,7 +60,7 @@ void rb_conn_cancel_login(struct rb_conn *conn)
         rb_auth_cancel(conn->auth_wait);
     }
     if (conn->awaits_verdict) {
-        (void)rb_map_remove(&conn->core->logins, cid_hash(conn), conn);
+        (void)rb_map_remove(&conn->core->logins, rb_map_hash_of(&conn->core->logins, conn), conn);
     }
     conn->auth_wait = NULL;
     conn->awaits_verdict = false;

@@ -69,7 +69,8 @@ static struct rb_far_requests *need_requests(struct rb_core *core)
     if (core->far_requests == NULL) {
         core->far_requests = rb_alloc(core->budget, sizeof(*core->far_requests));
         if (core->far_requests != NULL) {
-            rb_map_init(&core->far_requests->map, core->budget, NOTED_MAX, noted_equal, noted_hash);
+            rb_map_init(&core->far_requests->map, core->budget, NOTED_MAX,
+                        RB_MAP_BY(noted_equal, noted_hash));
             rb_list_init(&core->far_requests->list);
         }
     }

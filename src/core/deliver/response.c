@@ -26,18 +26,6 @@
 #define GONE_NS (3600 * RB_SECOND_NS) /* unless the consumer ends the pull before */
 #define BATCH_NS (30 * RB_SECOND_NS)  /* a stream gives a silent batch up sooner */
 
-static bool response_equal(const void *item, struct rb_slice key)
-{
-    const struct rb_response *response = item;
-    return rb_slice_equal(rb_slice_of(response->token, TOKEN_LEN), key);
-}
-
-static uint64_t response_hash(const void *item)
-{
-    const struct rb_response *response = item;
-    return rb_slice_hash(rb_slice_of(response->token, TOKEN_LEN));
-}
-
 static struct rb_slice reply_of(const struct rb_response *response)
 {
     return rb_slice_of(response->reply, response->reply_len);
@@ -99,7 +87,8 @@ bool rb_service_measured(struct rb_slice subject)
 
 void rb_response_free(struct rb_core *core, struct rb_response *response)
 {
-    bool found = rb_map_remove(&core->response_map, response_hash(response), response);
+    bool found =
+        rb_map_remove(&core->response_map, rb_map_hash_of(&core->response_map, response), response);
     rb_assert(found);
     if (response->of_batch) {
         (void)rb_map_remove(&core->batch_responses, batch_hash(response), response);
@@ -175,7 +164,7 @@ static void measure_answer(struct rb_response *response, const struct rb_msg *ms
 /* True if `subject` is one of those where this shard awaits answers. */
 static bool is_awaited_here(const struct rb_core *core, struct rb_slice subject)
 {
-    return subject.len >= REPLY_LEN && core->response_map.equal != NULL &&
+    return subject.len >= REPLY_LEN && rb_map_is_ready(&core->response_map) &&
            rb_slice_starts(subject, RB_S("_R_.")) &&
            memcmp(subject.ptr + PREFIX_LEN, core->reply_token, TOKEN_LEN) == 0;
 }
@@ -375,10 +364,10 @@ static bool listen_for_responses(struct rb_account *exporter)
     if (exporter->responses != NULL) {
         return true;
     }
-    if (core->response_map.equal == NULL) {
-        rb_map_init(&core->response_map, core->budget, RESPONSES_MAX, response_equal,
-                    response_hash);
-        rb_map_init(&core->batch_responses, core->budget, 0, batch_equal, batch_hash);
+    if (!rb_map_is_ready(&core->response_map)) {
+        rb_map_init(&core->response_map, core->budget, RESPONSES_MAX,
+                    RB_MAP_BYTES(struct rb_response, token));
+        rb_map_init(&core->batch_responses, core->budget, 0, RB_MAP_BY(batch_equal, batch_hash));
         rb_response_token(core->env, core->reply_token);
     }
     struct rb_internal_sub *internal = rb_alloc(core->budget, sizeof(*internal));
@@ -429,7 +418,8 @@ struct rb_response *rb_response_await(struct rb_account *requestor, struct rb_ac
     do {
         rb_response_token(core->env, response->token);
     } while (rb_response_find(core, response->token) != NULL);
-    if (rb_map_insert(&core->response_map, response_hash(response), response) != RB_OK) {
+    if (rb_map_insert(&core->response_map, rb_map_hash_of(&core->response_map, response),
+                      response) != RB_OK) {
         rb_free(core->budget, response, bytes);
         return NULL;
     }

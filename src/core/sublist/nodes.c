@@ -331,7 +331,7 @@ static bool need_trie(struct rb_sublist *sublist)
         if (sublist->trie == NULL) {
             return false;
         }
-        rb_map_init(&sublist->trie->edges, sublist->budget, 0, level_equal, level_hash);
+        rb_map_init(&sublist->trie->edges, sublist->budget, 0, RB_MAP_BY(level_equal, level_hash));
     }
     return true;
 }

@@ -337,9 +337,11 @@ enum rb_err rb_sublist_create(struct rb_budget *budget, uint32_t shard_count,
     }
     sublist->budget = budget;
     sublist->shard_count = shard_count;
-    rb_map_init(&sublist->literals, budget, 0, rb_sublist_node_equal, rb_sublist_node_hash);
+    rb_map_init(&sublist->literals, budget, 0,
+                RB_MAP_BY(rb_sublist_node_equal, rb_sublist_node_hash));
     rb_list_init(&sublist->walks);
-    rb_map_init(&sublist->groups, budget, 0, rb_sublist_group_equal, rb_sublist_group_hash);
+    rb_map_init(&sublist->groups, budget, 0,
+                RB_MAP_BY(rb_sublist_group_equal, rb_sublist_group_hash));
     *ret_sublist = sublist;
     return RB_OK;
 }

@@ -106,20 +106,10 @@ static bool on_direct_get(struct rb_account *account, void *ctx, const struct rb
     return true;
 }
 
-static bool direct_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(((const struct direct *)item)->key, key);
-}
-
-static uint64_t direct_hash(const void *item)
-{
-    return rb_slice_hash(((const struct direct *)item)->key);
-}
-
 void rb_js_directs_init(struct rb_js_api *api)
 {
     rb_list_init(&api->directs);
-    rb_map_init(&api->direct_map, api->account->js->budget, 0, direct_equal, direct_hash);
+    rb_map_init(&api->direct_map, api->account->js->budget, 0, RB_MAP_SLICE(struct direct, key));
 }
 
 static void unlisten_direct(struct rb_js_api *api, struct direct *direct)
@@ -147,7 +137,7 @@ static void close_direct(struct rb_js_api *api, struct direct *direct)
 {
     unlisten_direct(api, direct);
     rb_js_confirm_deinit(&direct->confirm);
-    (void)rb_map_remove(&api->direct_map, direct_hash(direct), direct);
+    (void)rb_map_remove(&api->direct_map, rb_map_hash_of(&api->direct_map, direct), direct);
     rb_list_remove(&direct->link);
     rb_slice_free(api->account->js->budget, &direct->key);
     rb_free(api->account->js->budget, direct, sizeof(*direct));
@@ -210,7 +200,8 @@ static enum rb_err open_direct(struct rb_js_api *api, struct rb_js_stream *strea
     direct->name_len = (uint32_t)name.len;
     rb_js_confirm_init(&direct->confirm);
     rb_list_append(&api->directs, &direct->link);
-    enum rb_err err = rb_map_insert(&api->direct_map, direct_hash(direct), direct);
+    enum rb_err err =
+        rb_map_insert(&api->direct_map, rb_map_hash_of(&api->direct_map, direct), direct);
     if (err == RB_OK) {
         err = listen(api, direct, name);
     }

@@ -20,20 +20,10 @@ uint64_t rb_js_key_hash(uint64_t tokens, struct rb_slice subject)
     return hash >> 1;
 }
 
-static uint64_t key_hash(const void *item)
-{
-    return ((const struct rb_js_key *)item)->hash;
-}
-
-static bool has_hash(const void *item, struct rb_slice hash)
-{
-    return key_hash(item) == *(const uint64_t *)(const void *)hash.ptr;
-}
-
 void rb_js_keys_init(struct rb_js_keys *keys, struct rb_js_pools *pools)
 {
     *keys = (struct rb_js_keys){ .pools = pools };
-    rb_map_init(&keys->map, pools->budget, 0, has_hash, key_hash);
+    rb_map_init(&keys->map, pools->budget, 0, RB_MAP_HASH(struct rb_js_key, hash));
     rb_list_init(&keys->all);
 }
 

@@ -5,16 +5,6 @@
 
 #include "ringbus/check.h"
 
-static uint64_t letter_hash(const void *item)
-{
-    return rb_map_hash_number(((const struct rb_js_letter *)item)->seq);
-}
-
-static bool letter_equal(const void *item, struct rb_slice seq)
-{
-    return ((const struct rb_js_letter *)item)->seq == *(const uint64_t *)(const void *)seq.ptr;
-}
-
 struct rb_js_letter *rb_js_dead_find(const struct rb_js_consumer *consumer, uint64_t seq)
 {
     return rb_map_find(&consumer->applied.letters->map, rb_map_hash_number(seq),
@@ -27,7 +17,7 @@ struct rb_js_letters *rb_js_dead_need(struct rb_js_consumer *consumer)
     struct rb_budget *budget = consumer->stream->budget;
     if (applied->letters == NULL &&
         (applied->letters = rb_alloc(budget, sizeof(*applied->letters))) != NULL) {
-        rb_map_init(&applied->letters->map, budget, 0, letter_equal, letter_hash);
+        rb_map_init(&applied->letters->map, budget, 0, RB_MAP_BYTES(struct rb_js_letter, seq));
         rb_list_init(&applied->letters->proposed);
         rb_list_init(&applied->letters->waiting);
     }
@@ -52,7 +42,7 @@ struct rb_js_letter *rb_js_dead_make(struct rb_js_consumer *consumer,
         memcpy(letter->reason, command->reason.ptr, command->reason.len);
     }
     rb_out_init(&letter->replies, budget);
-    if (rb_map_insert(&letters->map, letter_hash(letter), letter) != RB_OK) {
+    if (rb_map_insert(&letters->map, rb_map_hash_of(&letters->map, letter), letter) != RB_OK) {
         rb_free(budget, letter, bytes);
         return NULL;
     }
@@ -66,7 +56,8 @@ void rb_js_dead_remove(struct rb_js_consumer *consumer, struct rb_js_letter *let
     struct rb_js_unacked_entry *entry = rb_js_unacked_find(&consumer->applied.unacked, letter->seq);
     rb_out_deinit(&letter->replies);
     entry->flags = (uint8_t)(entry->flags & ~RB_JS_UNACKED_DEAD);
-    (void)rb_map_remove(&consumer->applied.letters->map, letter_hash(letter), letter);
+    (void)rb_map_remove(&consumer->applied.letters->map,
+                        rb_map_hash_of(&consumer->applied.letters->map, letter), letter);
     rb_list_remove(&letter->link);
     rb_free(consumer->stream->budget, letter, sizeof(*letter) + letter->reason_len);
 }

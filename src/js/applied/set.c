@@ -4,22 +4,12 @@
 #include "js/applied/shared.h"
 #include "ringbus/check.h"
 
-static bool consumer_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(((const struct rb_js_consumer *)item)->name, key);
-}
-
-static uint64_t consumer_hash(const void *item)
-{
-    return rb_slice_hash(((const struct rb_js_consumer *)item)->name);
-}
-
 enum rb_err rb_js_consumers_init(struct rb_js_stream *stream)
 {
     struct rb_budget *const budget = stream->budget;
     rb_list_init(&stream->consumers);
     rb_list_init(&stream->consumers_coming);
-    rb_map_init(&stream->consumer_map, budget, 0, consumer_equal, consumer_hash);
+    rb_map_init(&stream->consumer_map, budget, 0, RB_MAP_SLICE(struct rb_js_consumer, name));
     return rb_sublist_create(budget, 1, &stream->filters);
 }
 

@@ -377,8 +377,9 @@ static struct asking *begin_asking(struct rb_js_account *account, struct rb_slic
         location == NULL || taken ? NULL : rb_alloc(js->budget, sizeof(*asking));
     if (asking != NULL) {
         *asking = (struct asking){ .location = location, .number = ++js->streams->last_number };
-        if (account->admitting.equal == NULL) {
-            rb_map_init(&account->admitting, account->js->budget, 0, asking_equal, asking_hash);
+        if (!rb_map_is_ready(&account->admitting)) {
+            rb_map_init(&account->admitting, account->js->budget, 0,
+                        RB_MAP_BY(asking_equal, asking_hash));
         }
         if (rb_map_insert(&account->admitting, asking_hash(asking), asking) == RB_OK) {
             return asking;

@@ -52,21 +52,10 @@ struct rb_js_watch {
     uint8_t subject[];
 };
 
-static bool watch_equal(const void *item, struct rb_slice key)
-{
-    const struct rb_js_watch *watch = item;
-    return rb_slice_equal(rb_slice_of(watch->subject, watch->len), key);
-}
-
-static uint64_t watch_hash(const void *item)
-{
-    const struct rb_js_watch *watch = item;
-    return rb_slice_hash(rb_slice_of(watch->subject, watch->len));
-}
-
 static void free_watch(struct rb_js_account *account, struct rb_js_watch *watch)
 {
-    bool removed = rb_map_remove(&account->watches, watch_hash(watch), watch);
+    bool removed =
+        rb_map_remove(&account->watches, rb_map_hash_of(&account->watches, watch), watch);
     rb_assert(removed);
     rb_free(account->js->budget, watch, sizeof(*watch) + watch->len);
 }
@@ -85,10 +74,12 @@ static struct rb_js_watch *need_watch(struct rb_js_account *account, struct rb_s
     rb_list_init(&watch->consumers);
     watch->len = subject.len;
     memcpy(watch->subject, subject.ptr, subject.len);
-    if (account->watches.equal == NULL) {
-        rb_map_init(&account->watches, account->js->budget, 0, watch_equal, watch_hash);
+    if (!rb_map_is_ready(&account->watches)) {
+        rb_map_init(&account->watches, account->js->budget, 0,
+                    RB_MAP_COUNTED(struct rb_js_watch, subject, len));
     }
-    if (rb_map_insert(&account->watches, watch_hash(watch), watch) != RB_OK) {
+    if (rb_map_insert(&account->watches, rb_map_hash_of(&account->watches, watch), watch) !=
+        RB_OK) {
         rb_free(budget, watch, sizeof(*watch) + watch->len);
         return NULL;
     }

@@ -174,17 +174,6 @@ static void say_end(struct rb_js_fast *fast, struct rb_slice to, uint64_t stream
 
 /* ---- life ---- */
 
-static bool has_id(const void *item, struct rb_slice key)
-{
-    const struct rb_js_fast *fast = item;
-    return rb_slice_equal(rb_slice_of(fast->id, fast->id_len), key);
-}
-
-static uint64_t hash_of(const void *item)
-{
-    return ((const struct rb_js_fast *)item)->id_hash;
-}
-
 /* False: memory refused. */
 static bool need_batches(struct rb_js_stream *stream)
 {
@@ -192,7 +181,7 @@ static bool need_batches(struct rb_js_stream *stream)
     if (stream->fast == NULL && (stream->fast = rb_alloc(budget, sizeof(*stream->fast))) != NULL) {
         rb_list_init(&stream->fast->open);
         rb_list_init(&stream->fast->ended);
-        rb_map_init(&stream->fast->map, budget, 0, has_id, hash_of);
+        rb_map_init(&stream->fast->map, budget, 0, RB_MAP_COUNTED(struct rb_js_fast, id, id_len));
     }
     return stream->fast != NULL;
 }

@@ -71,16 +71,6 @@ static const struct rb_doc_field info_fields[] = {
 };
 static const struct rb_doc_type info_type = RB_DOC_TYPE("ObjectInfo", DOC, info_fields);
 
-static bool has_subject(const void *item, struct rb_slice subject)
-{
-    return rb_slice_equal(((const struct rb_js_upload *)item)->subject, subject);
-}
-
-static uint64_t hash_subject(const void *item)
-{
-    return rb_slice_hash(((const struct rb_js_upload *)item)->subject);
-}
-
 static void count_hashed(struct rb_js_upload *upload, uint64_t bytes)
 {
     const uint64_t counted = rb_min(bytes, upload->unhashed_bytes);
@@ -93,7 +83,8 @@ static void drop_upload(struct rb_js_upload *upload)
     struct rb_budget *const budget = upload->leader->stream->budget;
     rb_list_remove(&upload->link);
     rb_list_remove(&upload->busy);
-    (void)rb_map_remove(&upload->leader->uploads_by_subject, hash_subject(upload), upload);
+    (void)rb_map_remove(&upload->leader->uploads_by_subject,
+                        rb_map_hash_of(&upload->leader->uploads_by_subject, upload), upload);
     count_hashed(upload, UINT64_MAX);
     if (rb_chore_waits(&upload->chore)) {
         rb_chore_cancel(&upload->chore);
@@ -262,7 +253,8 @@ static struct rb_js_upload *add(struct rb_js_leader *leader, struct rb_slice sub
     rb_chore_init(&upload->chore, "verifying an object", read_some);
     struct rb_msgstore_subject chunks;
     if (!rb_slice_set(budget, &upload->subject, subject) ||
-        rb_map_insert(&leader->uploads_by_subject, hash_subject(upload), upload) != RB_OK ||
+        rb_map_insert(&leader->uploads_by_subject,
+                      rb_map_hash_of(&leader->uploads_by_subject, upload), upload) != RB_OK ||
         (rb_msgstore_subject(leader->stream->store, subject, &chunks) && !verify(upload))) {
         drop_upload(upload);
         return NULL;
@@ -452,7 +444,8 @@ void rb_js_uploads_init(struct rb_js_leader *leader)
 {
     rb_list_init(&leader->uploads);
     rb_list_init(&leader->busy_uploads);
-    rb_map_init(&leader->uploads_by_subject, leader->stream->budget, 0, has_subject, hash_subject);
+    rb_map_init(&leader->uploads_by_subject, leader->stream->budget, 0,
+                RB_MAP_SLICE(struct rb_js_upload, subject));
     if (leader->stream->handover != NULL) {
         leader->new_until_ns = leader->stream->account->js->now_ns + NEW_LEADER_NS;
     }

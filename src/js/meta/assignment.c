@@ -150,8 +150,9 @@ static struct rb_js_assignment *make_assignment(struct rb_js_account *account,
     rb_list_init(&assignment->untold);
     rb_list_init(&assignment->drop);
     rb_list_init(&assignment->round);
-    if (account->assignment_map.equal == NULL) {
-        rb_map_init(&account->assignment_map, account->js->budget, 0, same_name, hash_name);
+    if (!rb_map_is_ready(&account->assignment_map)) {
+        rb_map_init(&account->assignment_map, account->js->budget, 0,
+                    RB_MAP_BY(same_name, hash_name));
     }
     if (rb_map_insert(&account->assignment_map, hash_name(assignment), assignment) != RB_OK) {
         rb_free(js->budget, assignment, sizeof(*assignment));

@@ -33,20 +33,10 @@ static uint64_t hash_hot_key(const struct hot_key *key)
     return rb_slice_hash(rb_slice_of(key, sizeof(*key)));
 }
 
-static uint64_t hash_hot(const void *item)
-{
-    return hash_hot_key(&((const struct hot_message *)item)->key);
-}
-
-static bool has_hot_key(const void *item, struct rb_slice key)
-{
-    return memcmp(&((const struct hot_message *)item)->key, key.ptr, key.len) == 0;
-}
-
 void rb_js_hot_init(struct rb_js *js)
 {
     struct rb_js_hot *const hot = &js->remotes->hot;
-    rb_map_init(&hot->map, js->budget, 0, has_hot_key, hash_hot);
+    rb_map_init(&hot->map, js->budget, 0, RB_MAP_BYTES(struct hot_message, key));
     rb_list_init(&hot->lists[false]);
     rb_list_init(&hot->lists[true]);
 }
@@ -106,7 +96,7 @@ void rb_js_hot_keep(const struct rb_js_stream *stream, const struct rb_message *
     kept->message.payload.ptr =
         memcpy(kept->text + message->subject.len, message->payload.ptr, message->payload.len);
     link_hot(js, kept, false);
-    const enum rb_err err = rb_map_insert(&hot->map, hash_hot(kept), kept);
+    const enum rb_err err = rb_map_insert(&hot->map, rb_map_hash_of(&hot->map, kept), kept);
     rb_assert(err == RB_OK);
 }
 
@@ -137,7 +127,7 @@ void rb_js_hot_trim(struct rb_js *js, uint64_t bytes_max)
     for (uint32_t i = 0; (i < HOT_FREED_MAX || bytes_max == 0) && (kept = next_to_free(js)) != NULL;
          i++) {
         unlink_hot(hot, kept);
-        (void)rb_map_remove(&hot->map, hash_hot(kept), kept);
+        (void)rb_map_remove(&hot->map, rb_map_hash_of(&hot->map, kept), kept);
         rb_free(js->budget, kept, kept->bytes);
     }
     if (hot->map.count == 0) {

@@ -44,7 +44,7 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
     p->effects.messages = p->messages;
     p->effects.message_max = sizeof(p->messages) / sizeof(p->messages[0]);
     p->refused_limit = p->trouble_limit = (struct rb_log_limit){ .interval_ns = ELECTION_NS };
-    rb_map_init(&p->groups, options->budget, 0, same_group, hash_group);
+    rb_map_init(&p->groups, options->budget, 0, RB_MAP_BY(same_group, hash_group));
     rb_list_init(&p->ready);
     rb_list_init(&p->fetch_waiters);
     rb_list_init(&p->relayed.taken.list);

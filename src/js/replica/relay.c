@@ -33,7 +33,7 @@ enum rb_err rb_js_relay_create(const struct rb_js_relay_options *options,
     relay->low_ns = INT64_MIN;
     relay->high_ns = INT64_MAX;
     (void)pthread_mutex_init(&relay->lock, NULL);
-    rb_map_init(&relay->listings, NULL, 0, same_listing, hash_listing);
+    rb_map_init(&relay->listings, NULL, 0, RB_MAP_BY(same_listing, hash_listing));
     for (uint32_t i = 0; i < RB_SHARDS_MAX; i++) {
         rb_list_init(&relay->homes[i].inbox.list);
     }

@@ -70,7 +70,7 @@ static bool need_set(struct rb_js_stream *stream)
         rb_timer_init(&stream->sources->retry.timer, RB_JS_TIMER_SOURCES);
         stream->sources->retry.owner = stream;
         rb_list_init(&stream->sources->list);
-        rb_map_init(&stream->sources->map, budget, 0, equal_source, hash_source);
+        rb_map_init(&stream->sources->map, budget, 0, RB_MAP_BY(equal_source, hash_source));
     }
     return stream->sources != NULL;
 }
@@ -230,7 +230,7 @@ static enum rb_err end_others(struct rb_js_stream *stream)
     struct rb_list *all = &stream->sources->list;
     enum rb_err err = RB_OK;
     struct rb_map configured;
-    rb_map_init(&configured, stream->budget, 0, equal_config, rb_js_source_config_hash);
+    rb_map_init(&configured, stream->budget, 0, RB_MAP_BY(equal_config, rb_js_source_config_hash));
     for (uint32_t n = 0; err == RB_OK && n < rb_js_source_count(stream->config); n++) {
         const struct rb_js_source_config *const config = rb_js_nth_source(stream->config, n);
         err =

@@ -57,7 +57,7 @@ static uint64_t counter_hash(const void *item)
 void rb_js_counters_init(struct rb_js_counters *counters, struct rb_js_pools *pools)
 {
     counters->pools = pools;
-    rb_map_init(&counters->map, pools->budget, 0, counter_equal, counter_hash);
+    rb_map_init(&counters->map, pools->budget, 0, RB_MAP_BY(counter_equal, counter_hash));
 }
 
 bool rb_js_counters_free(struct rb_js_counters *counters, uint32_t most)

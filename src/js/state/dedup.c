@@ -16,30 +16,18 @@ struct seen {
     uint8_t id[];
 };
 
-static bool seen_equal(const void *item, struct rb_slice key)
-{
-    const struct seen *seen = item;
-    return rb_slice_equal(rb_slice_of(seen->id, seen->len), key);
-}
-
-static uint64_t seen_hash(const void *item)
-{
-    const struct seen *seen = item;
-    return rb_slice_hash(rb_slice_of(seen->id, seen->len));
-}
-
 void rb_js_dedup_init(struct rb_js_dedup *dedup, struct rb_js_pools *pools)
 {
     dedup->pools = pools;
     dedup->id_bytes = 0;
     rb_list_init(&dedup->order);
-    rb_map_init(&dedup->map, pools->budget, 0, seen_equal, seen_hash);
+    rb_map_init(&dedup->map, pools->budget, 0, RB_MAP_COUNTED(struct seen, id, len));
 }
 
 static void drop_seen(struct rb_js_dedup *dedup, struct seen *seen)
 {
     rb_list_remove(&seen->link);
-    bool found = rb_map_remove(&dedup->map, seen_hash(seen), seen);
+    bool found = rb_map_remove(&dedup->map, rb_map_hash_of(&dedup->map, seen), seen);
     rb_assert(found);
     dedup->id_bytes -= seen->len;
     rb_js_pools_give(dedup->pools, seen, sizeof(*seen) + seen->len);

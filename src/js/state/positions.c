@@ -90,7 +90,7 @@ static bool position_equal(const void *item, struct rb_slice given)
 void rb_js_positions_init(struct rb_js_positions *positions, struct rb_budget *budget)
 {
     *positions = (struct rb_js_positions){ .budget = budget };
-    rb_map_init(&positions->map, budget, 0, position_equal, position_hash);
+    rb_map_init(&positions->map, budget, 0, RB_MAP_BY(position_equal, position_hash));
 }
 
 static size_t position_bytes(size_t key_len)

@@ -53,7 +53,7 @@ void rb_js_schedule_drop(struct rb_js_schedule *schedule)
 void rb_js_schedule_set_init(struct rb_js_schedule_set *set, struct rb_budget *budget)
 {
     *set = (struct rb_js_schedule_set){ 0 };
-    rb_map_init(&set->map, budget, 0, schedule_equal, schedule_hash);
+    rb_map_init(&set->map, budget, 0, RB_MAP_BY(schedule_equal, schedule_hash));
 }
 
 bool rb_js_schedule_set_free(struct rb_js_schedule_set *set, uint32_t most)

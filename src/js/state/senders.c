@@ -14,16 +14,6 @@ struct rb_js_sender {
     uint64_t id, number, stamp;
 };
 
-static uint64_t sender_hash(const void *item)
-{
-    return rb_map_hash_number(((const struct rb_js_sender *)item)->id);
-}
-
-static bool sender_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(&((const struct rb_js_sender *)item)->id, key.ptr, sizeof(uint64_t)) == 0;
-}
-
 static struct rb_js_sender *find_sender(const struct rb_js_sender_list *list, uint64_t id)
 {
     if (list->newest == NULL || list->newest->id == id) {
@@ -41,7 +31,7 @@ static void unlink_sender(struct rb_js_sender_list *list, const struct rb_js_sen
 static void drop_sender(struct rb_js_sender_list *list, struct rb_js_sender *sender)
 {
     unlink_sender(list, sender);
-    (void)rb_map_remove(&list->by_id, sender_hash(sender), sender);
+    (void)rb_map_remove(&list->by_id, rb_map_hash_of(&list->by_id, sender), sender);
     rb_free(list->by_id.budget, sender, sizeof(*sender));
 }
 
@@ -93,10 +83,10 @@ static struct rb_js_sender *add_sender(struct rb_js_sender_list *list, struct rb
         return NULL;
     }
     if (list->by_id.budget == NULL) {
-        rb_map_init(&list->by_id, budget, 0, sender_equal, sender_hash);
+        rb_map_init(&list->by_id, budget, 0, RB_MAP_BYTES(struct rb_js_sender, id));
     }
     sender->id = id;
-    if (rb_map_insert(&list->by_id, sender_hash(sender), sender) != RB_OK) {
+    if (rb_map_insert(&list->by_id, rb_map_hash_of(&list->by_id, sender), sender) != RB_OK) {
         rb_free(budget, sender, sizeof(*sender));
         return NULL;
     }

@@ -347,8 +347,8 @@ static bool check_sources(struct source_check *c)
 {
     struct rb_map all, consumers;
     bool good = true;
-    rb_map_init(&all, c->account->js->budget, 0, equal_source, rb_js_source_config_hash);
-    rb_map_init(&consumers, c->account->js->budget, 0, equal_consumer, hash_consumer);
+    rb_map_init(&all, c->account->js->budget, 0, RB_MAP_BY(equal_source, rb_js_source_config_hash));
+    rb_map_init(&consumers, c->account->js->budget, 0, RB_MAP_BY(equal_consumer, hash_consumer));
     for (uint32_t i = 0; good && i < c->config->sources.count; i++) {
         good = check_source(c, source_at(c->config, i), &all, &consumers);
     }
@@ -485,7 +485,7 @@ static bool leads_back(struct source_walk *walk, struct rb_js_account *account,
 static bool check_cycles(struct source_check *c)
 {
     struct source_walk walk = { .budget = c->account->js->budget };
-    rb_map_init(&walk.seen, walk.budget, 0, address_equal, address_hash);
+    rb_map_init(&walk.seen, walk.budget, 0, RB_MAP_BY(address_equal, address_hash));
     bool back = leads_back(&walk, c->account, c->config);
     rb_map_deinit(&walk.seen);
     rb_free(walk.budget, walk.found, walk.cap * sizeof(*walk.found));

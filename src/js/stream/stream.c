@@ -8,16 +8,6 @@
 #include "js/stream/work.h"
 #include "ringbus/check.h"
 
-static bool name_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(((const struct rb_js_stream *)item)->name, key);
-}
-
-static uint64_t name_hash(const void *item)
-{
-    return rb_slice_hash(((const struct rb_js_stream *)item)->name);
-}
-
 struct rb_js_stream *rb_js_stream_any(struct rb_js_account *account, struct rb_slice name)
 {
     return rb_map_find(&account->stream_map, rb_slice_hash(name), name);
@@ -44,8 +34,9 @@ struct rb_js_stream *rb_js_stream_after(struct rb_js_account *account, struct rb
 
 enum rb_err rb_js_streams_reserve(struct rb_js_account *account)
 {
-    if (account->stream_map.equal == NULL) {
-        rb_map_init(&account->stream_map, account->js->budget, 0, name_equal, name_hash);
+    if (!rb_map_is_ready(&account->stream_map)) {
+        rb_map_init(&account->stream_map, account->js->budget, 0,
+                    RB_MAP_SLICE(struct rb_js_stream, name));
     }
     return rb_map_reserve(&account->stream_map);
 }

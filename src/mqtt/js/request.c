@@ -76,16 +76,6 @@ struct rb_mqtt_sent {
     bool ended; /* the request remains to be freed */
 };
 
-static uint64_t request_hash(const void *item)
-{
-    return rb_map_hash_number(((const struct rb_mqtt_request *)item)->id);
-}
-
-static bool request_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(&((const struct rb_mqtt_request *)item)->id, key.ptr, sizeof(uint64_t)) == 0;
-}
-
 struct rb_mqtt_request *rb_mqtt_request_find(const struct rb_mqtt_js *js, uint64_t id)
 {
     return rb_map_find(&js->requests, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
@@ -107,7 +97,8 @@ void rb_mqtt_request_end(struct rb_mqtt_request *request, const struct rb_mqtt_a
 {
     const struct rb_mqtt_call call = request->call;
     rb_list_remove(&request->link);
-    (void)rb_map_remove(&request->js->requests, request_hash(request), request);
+    (void)rb_map_remove(&request->js->requests, rb_map_hash_of(&request->js->requests, request),
+                        request);
     rb_wheel_disarm(&request->js->core->wheel, &request->timer.timer);
     struct rb_mqtt_sent *sent = request->js->sent;
     while (sent != NULL && sent->request != request) {
@@ -441,7 +432,8 @@ static void begin_request(const struct rb_mqtt_request *model,
         *request = *model;
         request->id = ++js->request_count;
     }
-    if (request == NULL || rb_map_insert(&js->requests, request_hash(request), request) != RB_OK) {
+    if (request == NULL ||
+        rb_map_insert(&js->requests, rb_map_hash_of(&js->requests, request), request) != RB_OK) {
         rb_free(core->budget, request, bytes);
         explain(js, model->stream, RB_S("memory budget spent"));
         if (model->call.lane != NULL) {
@@ -612,7 +604,7 @@ enum rb_err rb_mqtt_js_init(struct rb_mqtt_js *js, struct rb_account *account)
     struct rb_core *core = account->core;
     char id[RB_NUID_LEN];
     js->core = core;
-    rb_map_init(&js->requests, core->budget, 0, request_equal, request_hash);
+    rb_map_init(&js->requests, core->budget, 0, RB_MAP_BYTES(struct rb_mqtt_request, id));
     rb_nuid(core->env, id);
 
     if (!rb_slice_set(core->budget, &js->domain, domain_of(account, &js->remote)) ||

@@ -22,7 +22,7 @@ static bool account_equal(const void *item, struct rb_slice key)
 
 void rb_mqtt_accounts_init(struct rb_mqtt *mqtt)
 {
-    rb_map_init(&mqtt->accounts, mqtt->core->budget, 0, account_equal, account_hash);
+    rb_map_init(&mqtt->accounts, mqtt->core->budget, 0, RB_MAP_BY(account_equal, account_hash));
 }
 
 static void wake_sessions(const struct rb_mqtt_account *account)

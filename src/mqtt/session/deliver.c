@@ -44,19 +44,10 @@ static bool seq_equal(const void *item, struct rb_slice key)
     return memcmp(&own, key.ptr, sizeof(own)) == 0;
 }
 
-static uint64_t id_hash(const void *item)
-{
-    return rb_map_hash_number(((const struct rb_mqtt_delivery *)item)->id);
-}
-
-static bool id_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(&((const struct rb_mqtt_delivery *)item)->id, key.ptr, sizeof(uint16_t)) == 0;
-}
-
 static struct rb_mqtt_delivery *find_id(const struct rb_mqtt_session *session, uint16_t id)
 {
-    return rb_map_find(&session->by_id, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
+    const struct rb_slice key = rb_slice_of(&id, sizeof(id));
+    return rb_map_find(&session->by_id, rb_slice_hash(key), key);
 }
 
 static struct rb_mqtt_delivery *find_like(const struct rb_mqtt_delivery *model)
@@ -68,8 +59,9 @@ static struct rb_mqtt_delivery *find_like(const struct rb_mqtt_delivery *model)
 
 void rb_mqtt_outbound_init(struct rb_mqtt_session *session)
 {
-    rb_map_init(&session->by_id, rb_mqtt_budget(session), 0, id_equal, id_hash);
-    rb_map_init(&session->by_seq, rb_mqtt_budget(session), 0, seq_equal, seq_hash);
+    rb_map_init(&session->by_id, rb_mqtt_budget(session), 0,
+                RB_MAP_BYTES(struct rb_mqtt_delivery, id));
+    rb_map_init(&session->by_seq, rb_mqtt_budget(session), 0, RB_MAP_BY(seq_equal, seq_hash));
     rb_list_init(&session->flights);
     rb_list_init(&session->outbox);
     rb_list_init(&session->backlog);
@@ -136,7 +128,7 @@ static void destroy_delivery(struct rb_mqtt_delivery *delivery)
 {
     struct rb_mqtt_session *session = delivery->session;
     if (delivery->id != 0) {
-        (void)rb_map_remove(&session->by_id, id_hash(delivery), delivery);
+        (void)rb_map_remove(&session->by_id, rb_map_hash_of(&session->by_id, delivery), delivery);
         if (is_recorded(delivery)) {
             session->dirty = true;
             rb_mqtt_wake(session);
@@ -173,7 +165,8 @@ static struct rb_mqtt_delivery *create_delivery(struct rb_mqtt_session *session,
     }
     if ((model->indexed &&
          rb_map_insert(&session->by_seq, seq_hash(delivery), delivery) != RB_OK) ||
-        (model->id != 0 && rb_map_insert(&session->by_id, id_hash(delivery), delivery) != RB_OK)) {
+        (model->id != 0 && rb_map_insert(&session->by_id, rb_map_hash_of(&session->by_id, delivery),
+                                         delivery) != RB_OK)) {
         destroy_delivery(delivery);
         return NULL;
     }
@@ -258,7 +251,8 @@ static bool take_id(struct rb_mqtt_delivery *delivery)
         index = (index + ID_STRIDE) % ID_COUNT;
     }
     delivery->id = (uint16_t)(index + 1);
-    return rb_map_insert(&session->by_id, id_hash(delivery), delivery) == RB_OK;
+    return rb_map_insert(&session->by_id, rb_map_hash_of(&session->by_id, delivery), delivery) ==
+           RB_OK;
 }
 
 /* Counts what the core has not counted. */

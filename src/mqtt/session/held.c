@@ -44,19 +44,10 @@ struct rb_mqtt_held {
 
 /* The table */
 
-static uint64_t held_hash(const void *item)
-{
-    return rb_map_hash_number(((const struct rb_mqtt_held *)item)->id);
-}
-
-static bool held_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(&((const struct rb_mqtt_held *)item)->id, key.ptr, key.len) == 0;
-}
-
 static struct rb_mqtt_held *find_held(const struct rb_mqtt_session *session, uint16_t id)
 {
-    return rb_map_find(&session->held, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
+    const struct rb_slice key = rb_slice_of(&id, sizeof(id));
+    return rb_map_find(&session->held, rb_slice_hash(key), key);
 }
 
 bool rb_mqtt_is_held(const struct rb_mqtt_session *session, uint16_t id)
@@ -72,7 +63,7 @@ static void free_held(const struct rb_mqtt_session *session, struct rb_mqtt_held
 
 static struct rb_mqtt_held *take_out(struct rb_mqtt_session *session, struct rb_mqtt_held *held)
 {
-    (void)rb_map_remove(&session->held, held_hash(held), held);
+    (void)rb_map_remove(&session->held, rb_map_hash_of(&session->held, held), held);
     rb_list_remove(&held->link);
     session->held_bytes -= held->message->payload.len;
     return held;
@@ -95,7 +86,8 @@ static struct rb_mqtt_held *add_held(struct rb_mqtt_session *session, uint16_t i
     }
     held->id = id;
     held->message = rb_mqtt_message_copy(rb_mqtt_budget(session), message, RB_S(""));
-    if (held->message == NULL || rb_map_insert(&session->held, held_hash(held), held) != RB_OK) {
+    if (held->message == NULL ||
+        rb_map_insert(&session->held, rb_map_hash_of(&session->held, held), held) != RB_OK) {
         free_held(session, held);
         return NULL;
     }
@@ -106,7 +98,7 @@ static struct rb_mqtt_held *add_held(struct rb_mqtt_session *session, uint16_t i
 
 void rb_mqtt_held_init(struct rb_mqtt_session *session)
 {
-    rb_map_init(&session->held, rb_mqtt_budget(session), 0, held_equal, held_hash);
+    rb_map_init(&session->held, rb_mqtt_budget(session), 0, RB_MAP_BYTES(struct rb_mqtt_held, id));
     rb_list_init(&session->held_list);
 }
 

@@ -10,16 +10,6 @@
 #define RETRY_MAX_NS (5000 * RB_MQTT_MS_NS)
 #define ANSWER_BYTES_MAX (4u << 20) /* of one client's messages on their way to the disk */
 
-static uint64_t session_hash(const void *item)
-{
-    return rb_map_hash_number(((const struct rb_mqtt_session *)item)->number);
-}
-
-static bool session_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(&((const struct rb_mqtt_session *)item)->number, key.ptr, key.len) == 0;
-}
-
 struct rb_mqtt_session *rb_mqtt_session_find(const struct rb_mqtt *mqtt, uint64_t number)
 {
     return rb_map_find(&mqtt->sessions, rb_map_hash_number(number),
@@ -514,7 +504,8 @@ static bool step_some(struct rb_chore *chore, uint32_t steps)
 
 void rb_mqtt_sessions_init(struct rb_mqtt *mqtt)
 {
-    rb_map_init(&mqtt->sessions, mqtt->core->budget, 0, session_equal, session_hash);
+    rb_map_init(&mqtt->sessions, mqtt->core->budget, 0,
+                RB_MAP_BYTES(struct rb_mqtt_session, number));
     rb_list_init(&mqtt->due);
     rb_chore_init(&mqtt->chore, "MQTT sessions", step_some);
 }

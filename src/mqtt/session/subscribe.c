@@ -27,7 +27,7 @@ static bool sub_equal(const void *item, struct rb_slice key)
 
 void rb_mqtt_subs_init(struct rb_mqtt_session *session)
 {
-    rb_map_init(&session->subs, rb_mqtt_budget(session), 0, sub_equal, sub_hash);
+    rb_map_init(&session->subs, rb_mqtt_budget(session), 0, RB_MAP_BY(sub_equal, sub_hash));
     rb_list_init(&session->sub_list);
     rb_list_init(&session->loading);
     rb_list_init(&session->changing);

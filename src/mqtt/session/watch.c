@@ -39,16 +39,6 @@ static uint64_t tick_ns(const struct rb_mqtt_account *account)
     return rb_mqtt_grace_ns(account->js.core) / 10;
 }
 
-static uint64_t owner_hash(const void *item)
-{
-    return rb_slice_hash(rb_slice_text(((const struct rb_mqtt_owner *)item)->inbox));
-}
-
-static bool owner_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(rb_slice_text(((const struct rb_mqtt_owner *)item)->inbox), key);
-}
-
 static struct rb_mqtt_owner *find_owner(const struct rb_mqtt_account *account,
                                         struct rb_slice inbox)
 {
@@ -75,7 +65,8 @@ static struct rb_mqtt_owner *learn(struct rb_mqtt_account *account, struct rb_sl
     }
     owner->account = account;
     memcpy(owner->inbox, inbox.ptr, inbox.len);
-    if (rb_map_insert(&account->watch.owners, owner_hash(owner), owner) != RB_OK) {
+    if (rb_map_insert(&account->watch.owners, rb_map_hash_of(&account->watch.owners, owner),
+                      owner) != RB_OK) {
         rb_free(budget, owner, sizeof(*owner));
         return NULL;
     }
@@ -208,7 +199,7 @@ static void tick(struct rb_mqtt_timer *timer)
         }
     }
     if (forgotten != NULL) {
-        (void)rb_map_remove(&watch->owners, owner_hash(forgotten), forgotten);
+        (void)rb_map_remove(&watch->owners, rb_map_hash_of(&watch->owners, forgotten), forgotten);
         rb_free(core->budget, forgotten, sizeof(*forgotten));
     }
     if (asks && core->now_ns >= watch->ask_ns && !account->mqtt->stopping) {
@@ -244,7 +235,8 @@ static void watch_requests_done(struct rb_mqtt_wait *wait)
 void rb_mqtt_watch_init(struct rb_mqtt_account *account)
 {
     struct rb_mqtt_watch *watch = &account->watch;
-    rb_map_init(&watch->owners, account->js.core->budget, OWNERS_MAX, owner_equal, owner_hash);
+    rb_map_init(&watch->owners, account->js.core->budget, OWNERS_MAX,
+                RB_MAP_TEXT(struct rb_mqtt_owner, inbox));
     rb_mqtt_timer_init(&watch->timer, tick);
     watch->requests.done = watch_requests_done;
 }

@@ -61,16 +61,6 @@ static uint64_t key_of(const struct rb_report_js_item *item)
     return rb_slice_hash(rb_slice_of(parts, sizeof(parts)));
 }
 
-static bool series_has_key(const void *series, struct rb_slice key)
-{
-    return memcmp(&((const struct series *)series)->key, key.ptr, key.len) == 0;
-}
-
-static uint64_t series_hash(const void *series)
-{
-    return ((const struct series *)series)->key;
-}
-
 static struct series *find_series(const struct rb_trends *trends, uint64_t key)
 {
     return rb_map_find(&trends->map, key, rb_slice_of(&key, sizeof(key)));
@@ -84,8 +74,8 @@ struct rb_trends *rb_trends_create(uint64_t max_bytes)
             max_bytes / (SERIES_BYTES + SAMPLES_MIN * sizeof(struct trend_sample));
         trends->max_bytes = max_bytes;
         (void)pthread_mutex_init(&trends->lock, NULL);
-        rb_map_init(&trends->map, NULL, (uint32_t)rb_max(series_max, 1), series_has_key,
-                    series_hash);
+        rb_map_init(&trends->map, NULL, (uint32_t)rb_max(series_max, 1),
+                    RB_MAP_HASH(struct series, key));
     }
     return trends;
 }

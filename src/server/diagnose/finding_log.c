@@ -36,22 +36,12 @@ struct rb_finding_log {
     uint32_t line_counts[RB_FINDING_KINDS];
 };
 
-static bool finding_has_key(const void *open, struct rb_slice key)
-{
-    return rb_slice_equal(rb_slice_text(((const struct open_finding *)open)->key), key);
-}
-
-static uint64_t finding_hash(const void *open)
-{
-    return rb_slice_hash(rb_slice_text(((const struct open_finding *)open)->key));
-}
-
 struct rb_finding_log *rb_finding_log_create(struct rb_log *log)
 {
     struct rb_finding_log *const findings = calloc(1, sizeof(*findings));
     if (findings != NULL) {
         findings->log = log;
-        rb_map_init(&findings->map, NULL, OPEN_MAX, finding_has_key, finding_hash);
+        rb_map_init(&findings->map, NULL, OPEN_MAX, RB_MAP_TEXT(struct open_finding, key));
     }
     return findings;
 }
@@ -168,7 +158,7 @@ void rb_finding_log_update(struct rb_finding_log *findings, const struct rb_moni
         }
         log_end(findings, open);
         *link = open->next;
-        (void)rb_map_remove(&findings->map, finding_hash(open), open);
+        (void)rb_map_remove(&findings->map, rb_map_hash_of(&findings->map, open), open);
         free(open);
     }
     end_batch(findings);

@@ -17,21 +17,10 @@
 #define SAVE_INTERVAL_NS (300 * RB_SECOND_NS)
 #define DIRECTORY "_rc_"
 
-static bool entry_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(((const struct rb_ocsp_entry *)item)->fingerprint, key.ptr, key.len) == 0;
-}
-
-static uint64_t entry_hash(const void *item)
-{
-    const struct rb_ocsp_entry *entry = item;
-    return rb_slice_hash(rb_slice_of(entry->fingerprint, SHA256_DIGEST_LENGTH));
-}
-
 void rb_ocsp_cache_init(struct rb_ocsp_cache *cache)
 {
     (void)pthread_mutex_init(&cache->file_lock, NULL);
-    rb_map_init(&cache->entries, NULL, 0, entry_equal, entry_hash);
+    rb_map_init(&cache->entries, NULL, 0, RB_MAP_BYTES(struct rb_ocsp_entry, fingerprint));
     rb_list_init(&cache->revoked);
     rb_list_init(&cache->others);
 }
@@ -72,7 +61,7 @@ static void append(struct rb_ocsp_cache *cache, struct rb_ocsp_entry *entry)
 
 static void drop(struct rb_ocsp_cache *cache, struct rb_ocsp_entry *entry)
 {
-    (void)rb_map_remove(&cache->entries, entry_hash(entry), entry);
+    (void)rb_map_remove(&cache->entries, rb_map_hash_of(&cache->entries, entry), entry);
     rb_list_remove(&entry->link);
     cache->bytes -= bytes_of(entry);
     (*count_of(cache, entry))--;
@@ -101,7 +90,8 @@ static void insert(struct rb_ocsp *ocsp, struct rb_ocsp_entry *entry)
         drop(cache, old);
     }
     evict_beyond(cache, CACHE_BYTES_MAX - bytes_of(entry));
-    if (cache->stats.online && rb_map_insert(&cache->entries, entry_hash(entry), entry) == RB_OK) {
+    if (cache->stats.online &&
+        rb_map_insert(&cache->entries, rb_map_hash_of(&cache->entries, entry), entry) == RB_OK) {
         append(cache, entry);
         cache->bytes += bytes_of(entry);
         (*count_of(cache, entry))++;

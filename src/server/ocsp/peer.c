@@ -27,20 +27,9 @@ struct lookup {
 
 /* Look-ups */
 
-static bool lookup_equal(const void *item, struct rb_slice key)
-{
-    return memcmp(&((const struct lookup *)item)->key, key.ptr, key.len) == 0;
-}
-
-static uint64_t lookup_hash(const void *item)
-{
-    return rb_slice_hash(
-        rb_slice_of(&((const struct lookup *)item)->key, sizeof(struct lookup_key)));
-}
-
 void rb_ocsp_lookups_init(struct rb_map *lookups)
 {
-    rb_map_init(lookups, NULL, 0, lookup_equal, lookup_hash);
+    rb_map_init(lookups, NULL, 0, RB_MAP_BYTES(struct lookup, key));
 }
 
 static void run_lookup(struct rb_ocsp_query *query)
@@ -55,7 +44,8 @@ static void run_lookup(struct rb_ocsp_query *query)
     pthread_mutex_lock(&query->ocsp->lock);
     if (lookup->answer.fault == RB_OCSP_UNASKED ||
         !rb_ocsp_query_repeats(query, lookup->answer.fault != RB_OCSP_UNREACHABLE)) {
-        (void)rb_map_remove(&query->ocsp->lookups, lookup_hash(lookup), lookup);
+        (void)rb_map_remove(&query->ocsp->lookups, rb_map_hash_of(&query->ocsp->lookups, lookup),
+                            lookup);
     }
     pthread_mutex_unlock(&query->ocsp->lock);
 }
@@ -81,7 +71,7 @@ static struct rb_ocsp_query *look_up(struct rb_ocsp *ocsp, const struct rb_ocsp_
     memcpy(lookup->key.fingerprint, question->fingerprint, SHA256_DIGEST_LENGTH);
     lookup->key.times = question->times;
     lookup->key.urls_hash = rb_slice_hash(rb_slice_text(question->urls));
-    uint64_t hash = lookup_hash(lookup);
+    uint64_t hash = rb_slice_hash(rb_slice_of(&lookup->key, sizeof(lookup->key)));
     pthread_mutex_lock(&ocsp->lock);
     struct lookup *pending =
         rb_map_find(&ocsp->lookups, hash, rb_slice_of(&lookup->key, sizeof(lookup->key)));

@@ -22,22 +22,12 @@
 
 /* Entries */
 
-static bool entry_equal(const void *item, struct rb_slice key)
-{
-    return rb_slice_equal(rb_slice_text(((const struct rb_resolver_entry *)item)->name), key);
-}
-
-static uint64_t entry_hash(const void *item)
-{
-    return rb_slice_hash(rb_slice_text(((const struct rb_resolver_entry *)item)->name));
-}
-
 void rb_loader_init(struct rb_loader *loader)
 {
     *loader =
         (struct rb_loader){ .due_ns = RB_RESOLVER_NEVER,
                             .log_limit = { .interval_ns = RB_SECOND_NS, .burst = LOG_BURST } };
-    rb_map_init(&loader->entries, NULL, 0, entry_equal, entry_hash);
+    rb_map_init(&loader->entries, NULL, 0, RB_MAP_TEXT(struct rb_resolver_entry, name));
     rb_list_init(&loader->queued);
     rb_list_init(&loader->dirty);
     rb_list_init(&loader->waiters);
@@ -72,7 +62,7 @@ void rb_loader_tidy(struct rb_loader *loader, struct rb_resolver_entry *entry)
 {
     if (entry->id == RB_ACCOUNT_NONE && !entry->awaited && entry->waiter_count == 0 &&
         entry->state == RB_FETCH_IDLE) {
-        (void)rb_map_remove(&loader->entries, entry_hash(entry), entry);
+        (void)rb_map_remove(&loader->entries, rb_map_hash_of(&loader->entries, entry), entry);
         free_entry(entry);
     }
 }
@@ -118,7 +108,8 @@ static struct rb_resolver_entry *need(struct rb_loader *loader, struct rb_slice 
         entry->id = RB_ACCOUNT_NONE;
         rb_list_init(&entry->queued);
         rb_list_init(&entry->dirty);
-        if (rb_map_insert(&loader->entries, entry_hash(entry), entry) != RB_OK) {
+        if (rb_map_insert(&loader->entries, rb_map_hash_of(&loader->entries, entry), entry) !=
+            RB_OK) {
             free(entry);
             return NULL;
         }

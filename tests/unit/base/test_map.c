@@ -1,4 +1,6 @@
 /* test_map.c - the hash map against a plain array, with good and with hostile hashes. */
+#include <stdio.h>
+
 #include "base/map.h"
 
 #include <stdlib.h>
@@ -36,7 +38,7 @@ TEST(empty_map_has_nothing)
     struct rb_map map;
     struct item item = { 1, 1 };
     uint32_t at = 0;
-    rb_map_init(&map, &budget, 0, item_equal, item_hash);
+    rb_map_init(&map, &budget, 0, RB_MAP_BY(item_equal, item_hash));
     assert_int_equal(budget.used_bytes, 0);
     assert_null(rb_map_find(&map, 1, key_of(&item.key)));
     assert_false(rb_map_remove(&map, 1, &item));
@@ -48,7 +50,7 @@ TEST(keys_tell_equal_hashes_apart)
 {
     struct rb_map map;
     struct item items[20];
-    rb_map_init(&map, NULL, 0, item_equal, item_hash);
+    rb_map_init(&map, NULL, 0, RB_MAP_BY(item_equal, item_hash));
     for (uint32_t i = 0; i < 20; i++) {
         items[i] = (struct item){ i, 0x1234 };
         assert_int_equal(rb_map_insert(&map, 0x1234, &items[i]), RB_OK);
@@ -66,12 +68,72 @@ TEST(keys_tell_equal_hashes_apart)
     rb_map_deinit(&map);
 }
 
+struct named {
+    uint16_t number;
+    struct rb_slice slice;
+    uint64_t hash;
+    char text[8];
+    uint8_t len8;
+    size_t len64;
+};
+
+static void check_member_key(struct rb_map_key kind, struct rb_slice (*key)(const struct named *))
+{
+    static struct named items[100];
+    struct rb_map map = {};
+    assert_false(rb_map_is_ready(&map));
+    rb_map_init(&map, nullptr, 0, kind);
+    assert_true(rb_map_is_ready(&map));
+    for (uint32_t i = 0; i < _Countof(items); i++) {
+        struct named *const item = &items[i];
+        *item = (struct named){ .number = (uint16_t)i, .hash = i * UINT64_C(0x9E3779B97F4A7C15) };
+        item->len8 = item->len64 = (uint8_t)snprintf(item->text, sizeof(item->text), "k%u", i);
+        item->slice = rb_slice_text(item->text);
+        const uint64_t hash = rb_map_hash_of(&map, item);
+        assert_int_equal(hash, kind.member.kind == RB_MAP_KEY_HASH ? item->hash
+                                                                   : rb_slice_hash(key(item)));
+        assert_null(rb_map_find(&map, hash, key(item)));
+        assert_int_equal(rb_map_insert(&map, hash, item), RB_OK);
+    }
+    for (const struct named *item = items; item < items + _Countof(items); item++) {
+        const struct named copy = *item;
+        assert_ptr_equal(rb_map_find(&map, rb_map_hash_of(&map, &copy), key(&copy)), item);
+        assert_true(rb_map_remove(&map, rb_map_hash_of(&map, item), item));
+    }
+    rb_map_deinit(&map);
+}
+
+static struct rb_slice text_key(const struct named *item)
+{
+    return rb_slice_text(item->text);
+}
+
+static struct rb_slice number_key(const struct named *item)
+{
+    return rb_slice_of(&item->number, sizeof(item->number));
+}
+
+static struct rb_slice hash_key(const struct named *item)
+{
+    return rb_slice_of(&item->hash, sizeof(item->hash));
+}
+
+TEST(each_kind_of_member_is_a_key)
+{
+    check_member_key(RB_MAP_SLICE(struct named, slice), text_key);
+    check_member_key(RB_MAP_TEXT(struct named, text), text_key);
+    check_member_key(RB_MAP_COUNTED(struct named, text, len8), text_key);
+    check_member_key(RB_MAP_COUNTED(struct named, text, len64), text_key);
+    check_member_key(RB_MAP_BYTES(struct named, number), number_key);
+    check_member_key(RB_MAP_HASH(struct named, hash), hash_key);
+}
+
 /* Hash 0 and an all-ones tag are hashes like any other. */
 TEST(extreme_hashes_are_found)
 {
     struct rb_map map;
     struct item items[3] = { { 0, 0 }, { 1, UINT64_MAX }, { 2, UINT64_MAX << 48 } };
-    rb_map_init(&map, NULL, 0, item_equal, item_hash);
+    rb_map_init(&map, NULL, 0, RB_MAP_BY(item_equal, item_hash));
     for (int i = 0; i < 3; i++) {
         assert_int_equal(rb_map_insert(&map, items[i].hash, &items[i]), RB_OK);
     }
@@ -85,7 +147,7 @@ TEST(limit_is_a_number_of_items)
 {
     struct rb_map map;
     struct item items[11];
-    rb_map_init(&map, NULL, 10, item_equal, item_hash);
+    rb_map_init(&map, NULL, 10, RB_MAP_BY(item_equal, item_hash));
     for (uint32_t i = 0; i < 11; i++) {
         items[i] = (struct item){ i, i };
         assert_int_equal(rb_map_insert(&map, i, &items[i]), i < 10 ? RB_OK : RB_ERR_FULL);
@@ -102,7 +164,7 @@ TEST(budget_refuses_growth)
     struct rb_budget budget = { .limit_bytes = 8 * 8 + 16 * 8 - 1 };
     struct rb_map map;
     struct item items[7];
-    rb_map_init(&map, &budget, 0, item_equal, item_hash);
+    rb_map_init(&map, &budget, 0, RB_MAP_BY(item_equal, item_hash));
     for (uint32_t i = 0; i < 7; i++) {
         items[i] = (struct item){ i, i * UINT64_C(0x9e3779b97f4a7c15) };
         enum rb_err err = rb_map_insert(&map, items[i].hash, &items[i]);
@@ -126,7 +188,7 @@ TEST(table_grows_and_shrinks)
     struct rb_map map;
     struct item *items = calloc(COUNT, sizeof(*items));
     assert_non_null(items);
-    rb_map_init(&map, &budget, 0, item_equal, item_hash);
+    rb_map_init(&map, &budget, 0, RB_MAP_BY(item_equal, item_hash));
     for (uint32_t i = 0; i < COUNT; i++) {
         items[i] = (struct item){ i, rb_slice_hash(key_of(&i)) };
         assert_int_equal(rb_map_insert(&map, items[i].hash, &items[i]), RB_OK);
@@ -151,7 +213,7 @@ TEST(resizing_is_spread_over_changes)
     struct rb_map map;
     struct item *items = calloc(COUNT, sizeof(*items));
     assert_non_null(items);
-    rb_map_init(&map, NULL, 0, item_equal, item_hash);
+    rb_map_init(&map, NULL, 0, RB_MAP_BY(item_equal, item_hash));
     for (uint32_t i = 0; i < 2 * COUNT; i++) {
         struct item *item = &items[i % COUNT];
         if (i < COUNT) {
@@ -181,7 +243,7 @@ TEST(shrinking_may_fail)
     struct rb_budget budget = { .limit_bytes = 0 };
     struct rb_map map;
     static struct item items[COUNT];
-    rb_map_init(&map, &budget, 0, item_equal, item_hash);
+    rb_map_init(&map, &budget, 0, RB_MAP_BY(item_equal, item_hash));
     for (uint32_t i = 0; i < COUNT; i++) {
         items[i] = (struct item){ i, rb_slice_hash(key_of(&i)) };
         assert_int_equal(rb_map_insert(&map, items[i].hash, &items[i]), RB_OK);
@@ -235,7 +297,7 @@ static void random_steps(uint64_t seed, uint64_t hash_mask, uint64_t hash_set)
     struct rb_env env;
     *m = (struct model){ .count = 0 };
     rb_env_seed(&env, seed);
-    rb_map_init(&m->map, &budget, 0, item_equal, item_hash);
+    rb_map_init(&m->map, &budget, 0, RB_MAP_BY(item_equal, item_hash));
     for (uint32_t i = 0; i < ITEMS; i++) {
         m->items[i] = (struct item){ i, (rb_env_random(&env) & hash_mask) | hash_set };
     }
