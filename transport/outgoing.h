@@ -37,7 +37,7 @@ bool rb_gather_pools_trim(struct rb_gather_pools *pools, uint32_t steps); /* as 
  * Takes over the slices (the array is copied, empty ones are left out, so that the kernel's byte
  * count alone tells what is left). Errors: RB_ERR_FULL when the system has no memory.
  */
-RB_MUST_CHECK enum rb_err rb_outgoing_set(struct rb_outgoing *out, struct rb_gather_pools *pools,
+[[nodiscard]] enum rb_err rb_outgoing_set(struct rb_outgoing *out, struct rb_gather_pools *pools,
                                           const struct rb_slice *slices, uint32_t slice_count);
 /** Moves over `bytes` that left; returns whether any remain. */
 bool rb_outgoing_advance(struct rb_outgoing *out, size_t bytes);

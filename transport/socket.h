@@ -14,7 +14,7 @@ enum rb_err rb_socket_err(int error);
  * `type_flags` are SOCK_NONBLOCK or 0. Errors: RB_ERR_ADDRESS, RB_ERR_LIMIT, RB_ERR_MEMORY,
  * RB_ERR_IO.
  */
-RB_MUST_CHECK enum rb_err rb_socket_open(const struct rb_addr *addr, int type_flags,
+[[nodiscard]] enum rb_err rb_socket_open(const struct rb_addr *addr, int type_flags,
                                          struct sockaddr_in6 *ret_target, socklen_t *ret_len,
                                          int *ret_fd);
 /** A connection's socket, which the owner of the descriptors has admitted. */
@@ -24,7 +24,7 @@ struct rb_socket {
 };
 
 /** As rb_socket_open, for a connection that the server dials. */
-RB_MUST_CHECK enum rb_err rb_socket_dial(struct rb_descriptors *descriptors,
+[[nodiscard]] enum rb_err rb_socket_dial(struct rb_descriptors *descriptors,
                                          const struct rb_addr *addr, int type_flags,
                                          struct sockaddr_in6 *ret_target, socklen_t *ret_len,
                                          struct rb_socket *ret_socket);
@@ -58,7 +58,7 @@ struct rb_listen_socket {
  * file gets mode 0660 before clients can connect.
  * Errors: RB_ERR_IN_USE, RB_ERR_ADDRESS, RB_ERR_LIMIT, RB_ERR_MEMORY, RB_ERR_IO.
  */
-RB_MUST_CHECK enum rb_err rb_listen_socket_open(const struct rb_listen_options *options,
+[[nodiscard]] enum rb_err rb_listen_socket_open(const struct rb_listen_options *options,
                                                 int type_flags, struct rb_listen_socket *ret_socket,
                                                 struct rb_addr *ret_bound);
 /** Returns 0, or an errno of accept(2): EMFILE also if a connection waits that is not admitted. */

@@ -146,7 +146,7 @@ static void turn(struct bench *b, uint32_t flight, bool *told)
     }
     if (flight > 0 && b->next_index % KEEP < flight && b->next_index > KEEP &&
         !b->prefix.in_flight) {
-        (void)!rb_wal_drop_prefix(b->log, &b->prefix, 1, b->next_index - KEEP, 1);
+        (void)rb_wal_drop_prefix(b->log, &b->prefix, 1, b->next_index - KEEP, 1);
     }
     rb_wal_flush(b->log);
 }

@@ -84,7 +84,7 @@ struct rb_bucket {
 };
 
 /** Clears `ended`. Errors: RB_ERR_MEMORY. */
-RB_MUST_CHECK static inline enum rb_err rb_bucket_submit(struct rb_bucket *bucket,
+[[nodiscard]] static inline enum rb_err rb_bucket_submit(struct rb_bucket *bucket,
                                                          struct rb_bucket_request *request)
 {
     return bucket->ops->submit(bucket, request);

@@ -125,7 +125,7 @@ static inline bool rb_disk_transfer_fits(uint64_t offset, const void *bytes, uin
 
 /** Result: `file`, `size`. Completes with RB_ERR_MISSING, RB_ERR_LIMIT, RB_ERR_SPACE,
  * RB_ERR_DENIED, RB_ERR_READ_ONLY or RB_ERR_IO. */
-RB_MUST_CHECK static inline enum rb_err rb_disk_open(struct rb_disk *disk, struct rb_disk_op *op,
+[[nodiscard]] static inline enum rb_err rb_disk_open(struct rb_disk *disk, struct rb_disk_op *op,
                                                      const char *name, uint32_t flags)
 {
     op->kind = RB_DISK_OPEN;
@@ -137,7 +137,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_open(struct rb_disk *disk, struc
 
 /** `offset`, `len` and the address of `bytes` are multiples of RB_DISK_ALIGN; `len` is
  * 1..RB_DISK_IO_BYTES_MAX. */
-RB_MUST_CHECK static inline enum rb_err rb_disk_read(struct rb_disk *disk, struct rb_disk_op *op,
+[[nodiscard]] static inline enum rb_err rb_disk_read(struct rb_disk *disk, struct rb_disk_op *op,
                                                      struct rb_disk_file *file, uint64_t offset,
                                                      void *bytes, uint32_t len)
 {
@@ -151,7 +151,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_read(struct rb_disk *disk, struc
 
 /** As rb_disk_read. The file grows when the write ends beyond its size. All or an error; rules 4, 5
  * and 7. */
-RB_MUST_CHECK static inline enum rb_err rb_disk_write(struct rb_disk *disk, struct rb_disk_op *op,
+[[nodiscard]] static inline enum rb_err rb_disk_write(struct rb_disk *disk, struct rb_disk_op *op,
                                                       struct rb_disk_file *file, uint64_t offset,
                                                       const void *bytes, uint32_t len)
 {
@@ -164,7 +164,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_write(struct rb_disk *disk, stru
 }
 
 /** All that writes of this file have completed becomes durable. */
-RB_MUST_CHECK static inline enum rb_err rb_disk_sync(struct rb_disk *disk, struct rb_disk_op *op,
+[[nodiscard]] static inline enum rb_err rb_disk_sync(struct rb_disk *disk, struct rb_disk_op *op,
                                                      struct rb_disk_file *file)
 {
     op->kind = RB_DISK_SYNC;
@@ -177,7 +177,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_sync(struct rb_disk *disk, struc
  * The first write of each block may still change metadata. For new files: what it held is gone.
  * RB_ERR_SPACE when that much is not free; the file is empty then.
  */
-RB_MUST_CHECK static inline enum rb_err rb_disk_preallocate(struct rb_disk *disk,
+[[nodiscard]] static inline enum rb_err rb_disk_preallocate(struct rb_disk *disk,
                                                             struct rb_disk_op *op,
                                                             struct rb_disk_file *file,
                                                             uint64_t size)
@@ -194,7 +194,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_preallocate(struct rb_disk *disk
  * a file wait for each other in the kernel, those inside it do not. Survives a power cut once a
  * later sync() has completed. No read or write that ends beyond `size` is in flight.
  */
-RB_MUST_CHECK static inline enum rb_err rb_disk_resize(struct rb_disk *disk, struct rb_disk_op *op,
+[[nodiscard]] static inline enum rb_err rb_disk_resize(struct rb_disk *disk, struct rb_disk_op *op,
                                                        struct rb_disk_file *file, uint64_t size)
 {
     op->kind = RB_DISK_RESIZE;
@@ -204,7 +204,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_resize(struct rb_disk *disk, str
 }
 
 /** Succeeds when it is there already. Its parent must exist. */
-RB_MUST_CHECK static inline enum rb_err
+[[nodiscard]] static inline enum rb_err
 rb_disk_make_directory(struct rb_disk *disk, struct rb_disk_op *op, const char *name)
 {
     op->kind = RB_DISK_MAKE_DIRECTORY;
@@ -216,7 +216,7 @@ rb_disk_make_directory(struct rb_disk *disk, struct rb_disk_op *op, const char *
  * Replaces what `to` named. Open files stay open. A directory may move to a disk beside this one, as "../<its name>/...";
  * after a crash it is in exactly one of the two.
  */
-RB_MUST_CHECK static inline enum rb_err rb_disk_rename(struct rb_disk *disk, struct rb_disk_op *op,
+[[nodiscard]] static inline enum rb_err rb_disk_rename(struct rb_disk *disk, struct rb_disk_op *op,
                                                        const char *from, const char *to)
 {
     op->kind = RB_DISK_RENAME;
@@ -226,7 +226,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_rename(struct rb_disk *disk, str
 }
 
 /** A file, not a directory. Its space comes back when it is closed as well. */
-RB_MUST_CHECK static inline enum rb_err rb_disk_remove(struct rb_disk *disk, struct rb_disk_op *op,
+[[nodiscard]] static inline enum rb_err rb_disk_remove(struct rb_disk *disk, struct rb_disk_op *op,
                                                        const char *name)
 {
     op->kind = RB_DISK_REMOVE;
@@ -235,7 +235,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_remove(struct rb_disk *disk, str
 }
 
 /** Completes with RB_ERR_MISSING, or RB_ERR_IO when it is not empty, or no directory. */
-RB_MUST_CHECK static inline enum rb_err
+[[nodiscard]] static inline enum rb_err
 rb_disk_remove_directory(struct rb_disk *disk, struct rb_disk_op *op, const char *name)
 {
     op->kind = RB_DISK_REMOVE_DIRECTORY;
@@ -243,7 +243,7 @@ rb_disk_remove_directory(struct rb_disk *disk, struct rb_disk_op *op, const char
     return disk->ops->start(disk, op);
 }
 
-RB_MUST_CHECK static inline enum rb_err
+[[nodiscard]] static inline enum rb_err
 rb_disk_sync_directory(struct rb_disk *disk, struct rb_disk_op *op, const char *name)
 {
     op->kind = RB_DISK_SYNC_DIRECTORY;
@@ -255,7 +255,7 @@ rb_disk_sync_directory(struct rb_disk *disk, struct rb_disk_op *op, const char *
  * The names in a directory without "." and "..", sorted, each with its NUL, into `bytes` (any
  * alignment): `size` bytes. Completes with RB_ERR_FULL when they do not fit.
  */
-RB_MUST_CHECK static inline enum rb_err rb_disk_list(struct rb_disk *disk, struct rb_disk_op *op,
+[[nodiscard]] static inline enum rb_err rb_disk_list(struct rb_disk *disk, struct rb_disk_op *op,
                                                      const char *directory, void *bytes,
                                                      uint32_t len)
 {
@@ -272,7 +272,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_list(struct rb_disk *disk, struc
  * Completes with RB_ERR_MISSING if one of the two names is gone; each may be NULL.
  * It also allocates `probe_bytes` and frees them, where that is cheap and a quota may hide. Result: `offset`, how many it got.
  */
-RB_MUST_CHECK static inline enum rb_err rb_disk_check_space(struct rb_disk *disk,
+[[nodiscard]] static inline enum rb_err rb_disk_check_space(struct rb_disk *disk,
                                                             struct rb_disk_op *op,
                                                             uint64_t probe_bytes, const char *name,
                                                             const char *other_name)
@@ -284,7 +284,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_check_space(struct rb_disk *disk
     op->len = UINT32_MAX;
     return disk->ops->start(disk, op);
 }
-RB_MUST_CHECK static inline enum rb_err rb_disk_space(struct rb_disk *disk, struct rb_disk_op *op)
+[[nodiscard]] static inline enum rb_err rb_disk_space(struct rb_disk *disk, struct rb_disk_op *op)
 {
     return rb_disk_check_space(disk, op, 0, NULL, NULL);
 }
@@ -294,7 +294,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_space(struct rb_disk *disk, stru
  * as the disk takes (some 100 us). *ret_size as with rb_disk_read. Bytes that are being written may
  * be old, new or torn. Errors: RB_ERR_MISSING, RB_ERR_IO, RB_ERR_LIMIT.
  */
-RB_MUST_CHECK static inline enum rb_err rb_disk_read_now(struct rb_disk *disk, const char *name,
+[[nodiscard]] static inline enum rb_err rb_disk_read_now(struct rb_disk *disk, const char *name,
                                                          uint64_t offset, void *bytes, uint32_t len,
                                                          uint64_t *ret_size)
 {
@@ -306,7 +306,7 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_read_now(struct rb_disk *disk, c
  * RB_DISK_WRITE and RB_DISK_READ take its block with this number, and RB_DISK_REMOVE frees all blocks.
  * All blocks have the same `len`, at most 256 KiB. Errors: as of a write or read; RB_ERR_UNSUPPORTED.
  */
-RB_MUST_CHECK static inline enum rb_err rb_disk_scratch(struct rb_disk *disk,
+[[nodiscard]] static inline enum rb_err rb_disk_scratch(struct rb_disk *disk,
                                                         enum rb_disk_kind kind, uint32_t block,
                                                         void *bytes, uint32_t len)
 {

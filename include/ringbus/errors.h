@@ -26,7 +26,5 @@ enum rb_err {
     RB_ERR_COUNT
 };
 
-#define RB_MUST_CHECK __attribute__((warn_unused_result))
-
 /** Short English text of `err`, for logs. Never NULL; static storage. */
 const char *rb_err_text(enum rb_err err);

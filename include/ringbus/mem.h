@@ -133,7 +133,7 @@ bool rb_grow_to(struct rb_budget *budget, void *items_address, uint32_t *cap, si
 
 /** Start-up and scratch memory: taken piece by piece, given back all at once. */
 struct rb_arena;
-RB_MUST_CHECK enum rb_err rb_arena_create(size_t block_bytes, struct rb_arena **ret_arena);
+[[nodiscard]] enum rb_err rb_arena_create(size_t block_bytes, struct rb_arena **ret_arena);
 void rb_arena_destroy(struct rb_arena *arena);
 /** Counts what an arena that lasts has now against `budget`, until its end, and returns that. Cannot fail. */
 size_t rb_arena_charge(struct rb_arena *arena, struct rb_budget *budget);

@@ -23,12 +23,12 @@ uint64_t rb_msgmend_next(const struct rb_msgstore *store, uint64_t seq);
  * Gives a message its text back; all of it is copied. RB_ERR_MISSING: nobody looks for it any more;
  * RB_ERR_INVALID: another message; RB_ERR_FULL: try later; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_msgmend_put(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_msgmend_put(struct rb_msgstore *store,
                                          const struct rb_message *message);
 /**
  * Makes the texts that were put back durable, in a store without other changes since it was opened: writes its
  * restored checkpoint again. CHECKPOINTED follows. RB_ERR_BUSY: some have not moved yet; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_msgmend_save(struct rb_msgstore *store);
+[[nodiscard]] enum rb_err rb_msgmend_save(struct rb_msgstore *store);
 /** No copy has it: rb_msgstore_get() returns RB_ERR_CORRUPT until the next offer. */
 void rb_msgmend_give_up(struct rb_msgstore *store, uint64_t seq);

@@ -19,7 +19,7 @@ bool rb_msgmove_is_idle(const struct rb_msgstore *store);
  */
 uint64_t rb_msgmove_leave(struct rb_msgstore *store);
 /** Allocates what a home needs for its first store with files. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_msgmove_prepare(struct rb_msgstore_home *home);
+[[nodiscard]] enum rb_err rb_msgmove_prepare(struct rb_msgstore_home *home);
 /** Puts it into a prepared home. `directory`: where its files are now; unused for a store in memory. */
 void rb_msgmove_arrive(struct rb_msgstore *store, struct rb_msgstore_home *home,
                        const char *directory);

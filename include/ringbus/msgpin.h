@@ -14,7 +14,7 @@
 struct rb_msgpin;
 
 /** Pins the present messages. Without `keeps`, removed ones are skipped. Errors: RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_msgpin_create(struct rb_msgstore *store, bool keeps,
+[[nodiscard]] enum rb_err rb_msgpin_create(struct rb_msgstore *store, bool keeps,
                                            struct rb_msgpin **ret_pin);
 /** The only call that is allowed after the store was closed. `pin` may be NULL. */
 void rb_msgpin_destroy(struct rb_msgpin *pin);
@@ -22,7 +22,7 @@ void rb_msgpin_destroy(struct rb_msgpin *pin);
  * The next message. RB_ERR_MISSING: there is no other. RB_ERR_BUSY: as rb_msgstore_get().
  * RB_ERR_CORRUPT: the message ret_message->seq is damaged, and the next call goes on behind it.
  */
-RB_MUST_CHECK enum rb_err rb_msgpin_next(struct rb_msgpin *pin, struct rb_msgstore_wait *wait,
+[[nodiscard]] enum rb_err rb_msgpin_next(struct rb_msgpin *pin, struct rb_msgstore_wait *wait,
                                          struct rb_message *ret_message);
 /** The reader leaves out the messages below `seq`. Call before it reads, and before the store changes. */
 void rb_msgpin_begin_at(struct rb_msgpin *pin, uint64_t seq);

@@ -37,5 +37,5 @@ void rb_msgremote_wake(struct rb_msgstore *store);
  * Makes a message local again; no-op if it is, or does not exist. RB_ERR_INVALID: an older one beside it is still remote.
  * RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_msgremote_put_back(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_msgremote_put_back(struct rb_msgstore *store,
                                                 const struct rb_message *message);

@@ -50,7 +50,7 @@ void rb_msgstage_keep(struct rb_msgstore *store);
  * RB_ERR_BUSY: not ready, or void records have not ended, or the home is under pressure, or the
  * store compresses; RB_ERR_INVALID; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_msgstage_put(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_msgstage_put(struct rb_msgstore *store,
                                           const struct rb_message *message,
                                           struct rb_msgstage **ret_staged);
 enum rb_msgstage_state rb_msgstage_state(const struct rb_msgstage *staged);
@@ -76,7 +76,7 @@ bool rb_msgstage_name(const struct rb_msgstore *store, uint64_t serial, uint32_t
  * The payload at a place in a window, of which `read_bytes` were read. RB_ERR_MISSING: something else
  * is there; RB_ERR_CORRUPT: it was erased.
  */
-RB_MUST_CHECK enum rb_err rb_msgstage_find(const struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_msgstage_find(const struct rb_msgstore *store,
                                            const struct rb_msgstage_window *window,
                                            uint64_t read_bytes,
                                            const struct rb_msgstage_place *place,
@@ -87,7 +87,7 @@ RB_MUST_CHECK enum rb_err rb_msgstage_find(const struct rb_msgstore *store,
  * disk. RB_ERR_CORRUPT: it was erased, or is damaged, which a DAMAGED event says. RB_ERR_IO,
  * RB_ERR_LIMIT, RB_ERR_MEMORY: a later attempt may succeed.
  */
-RB_MUST_CHECK enum rb_err rb_msgstage_read(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_msgstage_read(struct rb_msgstore *store,
                                            const struct rb_msgstage_place *place, uint8_t *payload);
 /**
  * Call right after `seq` was appended with a substitute for a payload that could not be read: the

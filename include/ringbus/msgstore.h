@@ -101,7 +101,7 @@ struct rb_msgstore_home_options {
     enum rb_err (*get_remote)(void *owner, uint64_t seq, enum rb_msgstore_reading reading,
                               struct rb_message *ret_message);
 };
-RB_MUST_CHECK enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *options,
+[[nodiscard]] enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *options,
                                                   struct rb_msgstore_home **ret_home);
 /** Allowed after every store was closed or destroyed and its event taken, or after the simulated
  * disk lost its power. */
@@ -212,7 +212,7 @@ struct rb_msgstore_options {
  * Opens or makes. OPENED follows, for memory stores too. Errors: RB_ERR_INVALID, RB_ERR_MEMORY,
  * RB_ERR_FULL.
  */
-RB_MUST_CHECK enum rb_err rb_msgstore_open(struct rb_msgstore_home *home,
+[[nodiscard]] enum rb_err rb_msgstore_open(struct rb_msgstore_home *home,
                                            const struct rb_msgstore_options *options,
                                            struct rb_msgstore **ret_store);
 /** True from OPENED with RB_OK until it is closed. */
@@ -258,7 +258,7 @@ void rb_msgstore_forget_blob(struct rb_msgstore *store);
  * RB_ERR_BUSY. Memory stores: RB_ERR_INVALID. Above RB_MSGSTORE_BLOB_MAX: RB_ERR_LIMIT. `index` is not
  * below that of the last one.
  */
-RB_MUST_CHECK enum rb_err rb_msgstore_checkpoint(struct rb_msgstore *store, uint64_t index,
+[[nodiscard]] enum rb_err rb_msgstore_checkpoint(struct rb_msgstore *store, uint64_t index,
                                                  struct rb_slice blob);
 /** Rule 3. */
 uint64_t rb_msgstore_durable_index(const struct rb_msgstore *store);
@@ -279,7 +279,7 @@ bool rb_msgstore_holds_dead_files(const struct rb_msgstore *store);
  * RB_ERR_MEMORY, RB_ERR_INVALID (a sequence that is used up, no subject, too long): nothing
  * happened.
  */
-RB_MUST_CHECK enum rb_err rb_msgstore_append(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_msgstore_append(struct rb_msgstore *store,
                                              const struct rb_message *message);
 /** Sequences up to `seq` are used up, without messages. No-op when they are already. */
 void rb_msgstore_skip(struct rb_msgstore *store, uint64_t seq);
@@ -292,14 +292,14 @@ bool rb_msgstore_remove(struct rb_msgstore *store, uint64_t seq, bool erase);
  * follow. options.removed is not called. An error: nothing happened, and removing them one by one
  * may succeed.
  */
-RB_MUST_CHECK enum rb_err rb_msgstore_clear(struct rb_msgstore *store, uint64_t keep,
+[[nodiscard]] enum rb_err rb_msgstore_clear(struct rb_msgstore *store, uint64_t keep,
                                             uint64_t *ret_removed);
 /**
  * RB_ERR_MISSING; RB_ERR_CORRUPT; RB_ERR_BUSY: the block or a page of the index is being read,
  * LOADED for `wait` follows (wait may be waiting already for this store: then nothing new is
  * begun). With `wait` NULL nothing is begun.
  */
-RB_MUST_CHECK enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq,
+[[nodiscard]] enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq,
                                           struct rb_msgstore_wait *wait,
                                           struct rb_message *ret_message);
 /** What rb_msgstore_get_head() tells beside the message. */
@@ -308,7 +308,7 @@ struct rb_msgstore_head {
     uint8_t subject[RB_MSGSTORE_SUBJECT_MAX]; /* room that the message may point to */
 };
 /** As rb_msgstore_get(), but the payload has only the headers. A large body is not read. */
-RB_MUST_CHECK enum rb_err rb_msgstore_get_head(struct rb_msgstore *store, uint64_t seq,
+[[nodiscard]] enum rb_err rb_msgstore_get_head(struct rb_msgstore *store, uint64_t seq,
                                                struct rb_msgstore_wait *wait,
                                                struct rb_message *ret_message,
                                                struct rb_msgstore_head *ret_head);
@@ -431,7 +431,7 @@ enum rb_msgstore_question {
     RB_MSGSTORE_LAST,     /* rb_msgstore_last() */
 };
 struct rb_msgstore_scan;
-RB_MUST_CHECK enum rb_err rb_msgstore_scan_create(const struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_msgstore_scan_create(const struct rb_msgstore *store,
                                                   enum rb_msgstore_question question,
                                                   const struct rb_slice *filters,
                                                   uint32_t filter_count, uint64_t bound,
@@ -445,7 +445,7 @@ uint64_t rb_msgstore_purge(struct rb_msgstore *store, struct rb_slice filter, ui
 
 /** A consumer's position in the messages that match its filters (copied). Without filters it costs
  * nothing. */
-RB_MUST_CHECK enum rb_err rb_msgstore_cursor_create(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_msgstore_cursor_create(struct rb_msgstore *store,
                                                     const struct rb_slice *filters,
                                                     uint32_t filter_count,
                                                     struct rb_msgstore_cursor **ret_cursor);

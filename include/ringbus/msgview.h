@@ -32,7 +32,7 @@ struct rb_msgview_file {
  * no checkpoint yet. RB_ERR_INVALID: a memory store. RB_ERR_LIMIT. RB_ERR_MEMORY. RB_ERR_IO: the store has yet to
  * move messages out of a file that failed.
  */
-RB_MUST_CHECK enum rb_err rb_msgview_begin(struct rb_msgstore *store, uint64_t index,
+[[nodiscard]] enum rb_err rb_msgview_begin(struct rb_msgstore *store, uint64_t index,
                                            struct rb_slice blob);
 /** Files of the view; 0: there is none, or it is being written. */
 uint32_t rb_msgview_files(const struct rb_msgstore *store);
@@ -42,7 +42,7 @@ struct rb_msgview_file rb_msgview_file(const struct rb_msgstore *store, uint32_t
  * RB_MSGSTORE_VIEW_READ follows; its `err` is RB_ERR_MISSING when the store has lost the file. One at a
  * time: RB_ERR_BUSY.
  */
-RB_MUST_CHECK enum rb_err rb_msgview_read(struct rb_msgstore *store, uint32_t number,
+[[nodiscard]] enum rb_err rb_msgview_read(struct rb_msgstore *store, uint32_t number,
                                           uint64_t offset, uint32_t len);
 /** What was read last, valid until the next read and the view's end; zeroes after an error and behind the file's end. */
 struct rb_slice rb_msgview_bytes(const struct rb_msgstore *store);

@@ -31,7 +31,7 @@ typedef void (*rb_ring_handler)(void *ctx, uint64_t data, int32_t res, uint32_t 
  * Errors: RB_ERR_UNSUPPORTED (no io_uring, refused, or too old), RB_ERR_MEMORY,
  * RB_ERR_LIMIT (no descriptor left); `why` says which.
  */
-RB_MUST_CHECK enum rb_err rb_ring_create(const struct rb_ring_options *options,
+[[nodiscard]] enum rb_err rb_ring_create(const struct rb_ring_options *options,
                                          struct rb_ring **ret_ring, char why[128]);
 void rb_ring_destroy(struct rb_ring *ring);
 const struct rb_ring_features *rb_ring_features(const struct rb_ring *ring);

@@ -207,7 +207,7 @@ struct rb_wal {
  * Errors: RB_ERR_INVALID (`index` is not the group's last + 1, the body is too long), rules 4 and
  * 5, RB_ERR_MEMORY.
  */
-RB_MUST_CHECK static inline enum rb_err rb_wal_append(struct rb_wal *log,
+[[nodiscard]] static inline enum rb_err rb_wal_append(struct rb_wal *log,
                                                       struct rb_wal_write *write, uint64_t group,
                                                       uint64_t term, uint64_t index, uint8_t type,
                                                       struct rb_slice body)
@@ -217,7 +217,7 @@ RB_MUST_CHECK static inline enum rb_err rb_wal_append(struct rb_wal *log,
 }
 
 /** The same for an urgent entry, which is written even without room for others (rule 5). */
-RB_MUST_CHECK static inline enum rb_err
+[[nodiscard]] static inline enum rb_err
 rb_wal_append_urgent(struct rb_wal *log, struct rb_wal_write *write, uint64_t group, uint64_t term,
                      uint64_t index, uint8_t type, struct rb_slice body)
 {
@@ -227,7 +227,7 @@ rb_wal_append_urgent(struct rb_wal *log, struct rb_wal_write *write, uint64_t gr
 
 /** Replaces the group's state of this type and key. RB_ERR_LIMIT: the states of the log are too
  * many bytes together. */
-RB_MUST_CHECK static inline enum rb_err rb_wal_put_state(struct rb_wal *log,
+[[nodiscard]] static inline enum rb_err rb_wal_put_state(struct rb_wal *log,
                                                          struct rb_wal_write *write, uint64_t group,
                                                          uint8_t type, uint64_t key,
                                                          struct rb_slice body)
@@ -237,7 +237,7 @@ RB_MUST_CHECK static inline enum rb_err rb_wal_put_state(struct rb_wal *log,
 }
 
 /** RB_ERR_MISSING when there is none. */
-RB_MUST_CHECK static inline enum rb_err rb_wal_remove_state(struct rb_wal *log,
+[[nodiscard]] static inline enum rb_err rb_wal_remove_state(struct rb_wal *log,
                                                             struct rb_wal_write *write,
                                                             uint64_t group, uint8_t type,
                                                             uint64_t key)
@@ -247,7 +247,7 @@ RB_MUST_CHECK static inline enum rb_err rb_wal_remove_state(struct rb_wal *log,
 }
 
 /** Entries from `from` on are gone; base < from <= last, else RB_ERR_INVALID. */
-RB_MUST_CHECK static inline enum rb_err
+[[nodiscard]] static inline enum rb_err
 rb_wal_truncate(struct rb_wal *log, struct rb_wal_write *write, uint64_t group, uint64_t from)
 {
     struct rb_wal_record record = { RB_WAL_TRUNCATE, 0, group, 0, from, { 0 } };
@@ -259,7 +259,7 @@ rb_wal_truncate(struct rb_wal *log, struct rb_wal_write *write, uint64_t group, 
  * empty and goes on at `through` + 1. `through` > base, else RB_ERR_INVALID. `term`: that of
  * `through`.
  */
-RB_MUST_CHECK static inline enum rb_err rb_wal_drop_prefix(struct rb_wal *log,
+[[nodiscard]] static inline enum rb_err rb_wal_drop_prefix(struct rb_wal *log,
                                                            struct rb_wal_write *write,
                                                            uint64_t group, uint64_t through,
                                                            uint64_t term)
@@ -270,7 +270,7 @@ RB_MUST_CHECK static inline enum rb_err rb_wal_drop_prefix(struct rb_wal *log,
 
 /** The group and its states are gone; the same id may begin anew. RB_ERR_MISSING when there is
  * none. */
-RB_MUST_CHECK static inline enum rb_err
+[[nodiscard]] static inline enum rb_err
 rb_wal_drop_group(struct rb_wal *log, struct rb_wal_write *write, uint64_t group)
 {
     struct rb_wal_record record = { RB_WAL_GROUP_DROP, 0, group, 0, 0, { 0 } };
@@ -284,7 +284,7 @@ rb_wal_drop_group(struct rb_wal *log, struct rb_wal_write *write, uint64_t group
  * (not durable yet), RB_ERR_INVALID (read->len is too short for it: rb_wal_read_bytes),
  * RB_ERR_FULL, RB_ERR_IO (its write failed).
  */
-RB_MUST_CHECK static inline enum rb_err
+[[nodiscard]] static inline enum rb_err
 rb_wal_read_entries(struct rb_wal *log, struct rb_wal_read *read, uint64_t group, uint64_t index)
 {
     read->kind = RB_WAL_ENTRY;
@@ -294,7 +294,7 @@ rb_wal_read_entries(struct rb_wal *log, struct rb_wal_read *read, uint64_t group
 }
 
 /** Reads one state; errors as above. */
-RB_MUST_CHECK static inline enum rb_err rb_wal_read_state(struct rb_wal *log,
+[[nodiscard]] static inline enum rb_err rb_wal_read_state(struct rb_wal *log,
                                                           struct rb_wal_read *read, uint64_t group,
                                                           uint8_t type, uint64_t key)
 {
@@ -359,7 +359,7 @@ static inline bool rb_wal_group_next(struct rb_wal *log, uint32_t *at,
 }
 
 /** Of entries and of the base. RB_ERR_MISSING, RB_ERR_CORRUPT (lost, and the group `forgot`). */
-RB_MUST_CHECK static inline enum rb_err rb_wal_term(struct rb_wal *log, uint64_t group,
+[[nodiscard]] static inline enum rb_err rb_wal_term(struct rb_wal *log, uint64_t group,
                                                     uint64_t index, uint64_t *ret_term)
 {
     return log->ops->term(log, group, index, ret_term);
@@ -443,7 +443,7 @@ static inline void rb_wal_share_space(struct rb_wal *log, struct rb_space_share 
  * and copies its states there; the owner has to drop the older entries (rb_wal_pinned_by). Files that were
  * set aside stay. A restart forgets the call. RB_ERR_MEMORY.
  */
-RB_MUST_CHECK static inline enum rb_err rb_wal_wipe(struct rb_wal *log)
+[[nodiscard]] static inline enum rb_err rb_wal_wipe(struct rb_wal *log)
 {
     return log->ops->wipe(log);
 }

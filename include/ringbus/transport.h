@@ -75,7 +75,7 @@ const char *rb_addr_format(const struct rb_addr *addr, char out[RB_ADDR_TEXT_MAX
 const char *rb_addr_format_ip(const struct rb_addr *addr, char out[RB_ADDR_TEXT_MAX]);
 /** Parses a literal IP or a host name ("localhost", resolved once, blocking: start-up only). Empty:
  * "0.0.0.0". */
-RB_MUST_CHECK enum rb_err rb_addr_parse(const char *host, uint16_t port, struct rb_addr *ret_addr);
+[[nodiscard]] enum rb_err rb_addr_parse(const char *host, uint16_t port, struct rb_addr *ret_addr);
 
 enum rb_event_kind {
     RB_EVENT_ACCEPTED,  /* conn, peer, local, listener; err: RB_ERR_LIMIT if of RB_FD_CLIENTS */
@@ -185,7 +185,7 @@ struct rb_transport {
  * RB_ERR_MEMORY, RB_ERR_UNSUPPORTED (a Unix-domain path, where the driver has none).
  * With `spread`, ACCEPTED comes out of the poll() of one transport of the group in turn.
  */
-RB_MUST_CHECK static inline enum rb_err rb_transport_listen(struct rb_transport *t,
+[[nodiscard]] static inline enum rb_err rb_transport_listen(struct rb_transport *t,
                                                             const struct rb_listen_options *options,
                                                             uint32_t *ret_listener,
                                                             struct rb_addr *ret_bound)
@@ -199,7 +199,7 @@ static inline void rb_transport_unlisten(struct rb_transport *t, uint32_t listen
     t->ops->unlisten(t, listener);
 }
 
-RB_MUST_CHECK static inline enum rb_err rb_transport_connect(struct rb_transport *t,
+[[nodiscard]] static inline enum rb_err rb_transport_connect(struct rb_transport *t,
                                                              const struct rb_addr *addr,
                                                              struct rb_conn_id *ret_conn)
 {
@@ -211,7 +211,7 @@ RB_MUST_CHECK static inline enum rb_err rb_transport_connect(struct rb_transport
  * The slice array is copied; the bytes are lent until SENT.
  * Errors: RB_ERR_BUSY (one is in flight), RB_ERR_STALE, RB_ERR_RESET (already failed), RB_ERR_FULL.
  */
-RB_MUST_CHECK static inline enum rb_err rb_transport_send(struct rb_transport *t,
+[[nodiscard]] static inline enum rb_err rb_transport_send(struct rb_transport *t,
                                                           struct rb_conn_id conn,
                                                           const struct rb_slice *slices,
                                                           uint32_t slice_count)
@@ -264,7 +264,7 @@ static inline void rb_transport_limit(struct rb_transport *t, struct rb_conn_id 
  * Gives the handle of a connection that rests (rule 9), and changes nothing.
  * Errors: RB_ERR_BUSY (it does not rest), RB_ERR_STALE (failed or closed), RB_ERR_UNSUPPORTED.
  */
-RB_MUST_CHECK static inline enum rb_err rb_transport_offer(struct rb_transport *t,
+[[nodiscard]] static inline enum rb_err rb_transport_offer(struct rb_transport *t,
                                                            struct rb_conn_id conn,
                                                            struct rb_stream_handle *ret_handle)
 {
@@ -272,7 +272,7 @@ RB_MUST_CHECK static inline enum rb_err rb_transport_offer(struct rb_transport *
 }
 
 /** Makes an offered connection one of `t`, too: without credit, and without an event. RB_ERR_MEMORY. */
-RB_MUST_CHECK static inline enum rb_err rb_transport_adopt(struct rb_transport *t,
+[[nodiscard]] static inline enum rb_err rb_transport_adopt(struct rb_transport *t,
                                                            const struct rb_stream_handle *handle,
                                                            struct rb_conn_id *ret_conn)
 {

@@ -24,7 +24,7 @@ struct rb_auth_hook {
  * RB_ERR_INVALID: a text of the request has a NUL in it; RB_ERR_MEMORY. The policy and `job` stay
  * until then.
  */
-RB_MUST_CHECK enum rb_err rb_ticket_open(const struct rb_auth_context *context,
+[[nodiscard]] enum rb_err rb_ticket_open(const struct rb_auth_context *context,
                                          const struct rb_auth_request *request, struct rb_job *job,
                                          struct rb_auth_ticket **ret_ticket, bool *ret_answered);
 /** Answers with a refusal unless the ticket is answered. Thread: the home's. */

@@ -37,7 +37,7 @@ struct rb_nkey {
 };
 
 /** RB_ERR_INVALID: not a public key of any kind, a wrong checksum, lower case, another length. */
-RB_MUST_CHECK enum rb_err rb_nkey_decode_public(struct rb_slice text, enum rb_nkey_kind *ret_kind,
+[[nodiscard]] enum rb_err rb_nkey_decode_public(struct rb_slice text, enum rb_nkey_kind *ret_kind,
                                                 uint8_t ret_key[RB_NKEY_RAW_BYTES]);
 /** True for a public key of that kind. */
 bool rb_nkey_is_public(struct rb_slice text, enum rb_nkey_kind kind);
@@ -53,14 +53,14 @@ void rb_nkey_encode_public(enum rb_nkey_kind kind, const uint8_t key[RB_NKEY_RAW
                            char ret_text[RB_NKEY_PUBLIC_LEN + 1]);
 
 /** A seed and what follows from it. RB_ERR_INVALID: not a seed; RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_nkey_from_seed(struct rb_slice text, struct rb_nkey *ret_nkey);
+[[nodiscard]] enum rb_err rb_nkey_from_seed(struct rb_slice text, struct rb_nkey *ret_nkey);
 /** A new pair from `env`'s entropy. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_nkey_generate(struct rb_env *env, enum rb_nkey_kind kind,
+[[nodiscard]] enum rb_err rb_nkey_generate(struct rb_env *env, enum rb_nkey_kind kind,
                                            struct rb_nkey *ret_nkey);
 void rb_nkey_encode_seed(const struct rb_nkey *nkey, char ret_text[RB_NKEY_SEED_LEN + 1]);
 void rb_nkey_wipe(struct rb_nkey *nkey);
 /** RB_ERR_INVALID: a curve key cannot sign. */
-RB_MUST_CHECK enum rb_err rb_nkey_sign(const struct rb_nkey *nkey, struct rb_slice message,
+[[nodiscard]] enum rb_err rb_nkey_sign(const struct rb_nkey *nkey, struct rb_slice message,
                                        uint8_t ret_signature[RB_NKEY_SIGNATURE_BYTES]);
 /** Ed25519 (RFC 8032). A key of small order verifies nothing. Takes some 100 us. */
 bool rb_nkey_verify(const uint8_t key[RB_NKEY_RAW_BYTES], struct rb_slice message,
@@ -70,7 +70,7 @@ bool rb_nkey_verify(const uint8_t key[RB_NKEY_RAW_BYTES], struct rb_slice messag
  * A signature in CONNECT: base64url without padding; `padded`: also standard base64 with it, as
  * nats-server takes for users and not for proxies. RB_ERR_INVALID.
  */
-RB_MUST_CHECK enum rb_err rb_nkey_decode_signature(struct rb_slice text, bool padded,
+[[nodiscard]] enum rb_err rb_nkey_decode_signature(struct rb_slice text, bool padded,
                                                    uint8_t ret[RB_NKEY_SIGNATURE_BYTES]);
 void rb_nkey_encode_signature(const uint8_t signature[RB_NKEY_SIGNATURE_BYTES],
                               char ret_text[RB_NKEY_SIGNATURE_LEN + 1]);

@@ -28,6 +28,6 @@ uint32_t rb_password_cost(struct rb_slice secret);
 bool rb_password_check_hash(struct rb_slice hash, struct rb_slice password);
 /** "$2a$..." with that salt. RB_ERR_INVALID: cost out of range, or a password of more than 72 bytes
  * or with a NUL. */
-RB_MUST_CHECK enum rb_err rb_password_make_hash(struct rb_slice password, uint32_t cost,
+[[nodiscard]] enum rb_err rb_password_make_hash(struct rb_slice password, uint32_t cost,
                                                 const uint8_t salt[RB_PASSWORD_SALT_BYTES],
                                                 char ret_hash[RB_PASSWORD_HASH_CAP]);

@@ -215,15 +215,15 @@ struct rb_policy {
  * An empty policy with one count, no accounts, no login and no limits, in an arena of its own; fill
  * it, then seal it. RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_policy_create(struct rb_policy **ret_policy);
+[[nodiscard]] enum rb_err rb_policy_create(struct rb_policy **ret_policy);
 /** The same for a policy of about so many bytes. */
-RB_MUST_CHECK enum rb_err rb_policy_create_sized(size_t bytes, struct rb_policy **ret_policy);
+[[nodiscard]] enum rb_err rb_policy_create_sized(size_t bytes, struct rb_policy **ret_policy);
 /**
  * Builds the indexes; once, when everything else is in place. From then on nothing changes. Of
  * users or accounts with the same name, which the configuration refuses, the first is found.
  * RB_ERR_MEMORY: release the policy.
  */
-RB_MUST_CHECK enum rb_err rb_policy_seal(struct rb_policy *policy);
+[[nodiscard]] enum rb_err rb_policy_seal(struct rb_policy *policy);
 
 static inline const struct rb_policy *rb_policy_hold(const struct rb_policy *policy)
 {

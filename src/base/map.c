@@ -292,7 +292,7 @@ bool rb_map_remove(struct rb_map *map, uint64_t hash, const void *item)
     map->count--;
     go_on(map);
     if (map->cap > CAP_SMALLEST && map->count < map->cap / 8 && map->old_slots == NULL) {
-        (void)!resize(map, map->cap / 2); /* invariant 4 */
+        (void)resize(map, map->cap / 2); /* invariant 4 */
     }
     return true;
 }

@@ -101,9 +101,9 @@ uint64_t rb_map_hash_of(const struct rb_map *map, const void *item);
 void rb_map_deinit(struct rb_map *map);
 void *rb_map_find(const struct rb_map *map, uint64_t hash, struct rb_slice key);
 /** `item` must not be present. RB_ERR_FULL at cap_max, RB_ERR_MEMORY when the budget is spent. */
-RB_MUST_CHECK enum rb_err rb_map_insert(struct rb_map *map, uint64_t hash, void *item);
+[[nodiscard]] enum rb_err rb_map_insert(struct rb_map *map, uint64_t hash, void *item);
 /** Makes sure that the next insert succeeds; its errors. */
-RB_MUST_CHECK enum rb_err rb_map_reserve(struct rb_map *map);
+[[nodiscard]] enum rb_err rb_map_reserve(struct rb_map *map);
 /** Removes exactly `item`; false when absent. Shrinks when under 1/8 full. */
 bool rb_map_remove(struct rb_map *map, uint64_t hash, const void *item);
 /** Iteration: *at starts at 0; NULL at the end. No insertion or removal meanwhile. */

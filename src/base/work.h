@@ -46,7 +46,7 @@ struct rb_work_options {
     const char *user;
 };
 
-RB_MUST_CHECK enum rb_err rb_work_create(const struct rb_work_options *options,
+[[nodiscard]] enum rb_err rb_work_create(const struct rb_work_options *options,
                                          struct rb_work **ret_work);
 /**
  * Runs the queued jobs, then ends the threads; further submits are refused. The homes then take the

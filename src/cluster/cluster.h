@@ -15,7 +15,7 @@ struct rb_cluster {
  * Makes a shard's part of the cluster and sets core->cluster. Call after rb_core_init, if the
  * server has a cluster. RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_cluster_create(struct rb_core *core, struct rb_members *members,
+[[nodiscard]] enum rb_err rb_cluster_create(struct rb_core *core, struct rb_members *members,
                                             struct rb_cluster **ret_cluster);
 /** Call after all links have ended. */
 void rb_cluster_destroy(struct rb_cluster *cluster); /* NULL is allowed */

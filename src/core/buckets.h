@@ -80,7 +80,7 @@ void rb_bucket_table_init(struct rb_bucket_table *table);
 /** Nobody holds buckets any more. */
 void rb_bucket_table_deinit(struct rb_bucket_table *table);
 /** Takes a count on the buckets of `owner`. NULL: memory is refused. */
-RB_MUST_CHECK struct rb_buckets *rb_buckets_acquire(struct rb_bucket_table *table,
+[[nodiscard]] struct rb_buckets *rb_buckets_acquire(struct rb_bucket_table *table,
                                                     const struct rb_bucket_owner *owner);
 /** `buckets` may be NULL. Also frees some idle buckets that are full. */
 void rb_buckets_release(struct rb_bucket_table *table, struct rb_buckets *buckets, uint64_t now_ns);

@@ -31,7 +31,7 @@
 struct rb_gates; /* of a node; any thread */
 
 /** Creates the gates of a node. `free_bytes`: RB_GATES_FREE_BYTES, or another value in tests. */
-RB_MUST_CHECK enum rb_err rb_gates_create(uint32_t shard_count, uint32_t free_bytes,
+[[nodiscard]] enum rb_err rb_gates_create(uint32_t shard_count, uint32_t free_bytes,
                                           struct rb_gates **ret_gates);
 void rb_gates_destroy(struct rb_gates *gates); /* NULL is allowed */
 /**

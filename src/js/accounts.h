@@ -125,7 +125,7 @@ void rb_js_account_retire(struct rb_js_account *own);
 /* JetStream holds an account of the core and subscribes in it only by these, so that it can move. */
 void rb_js_account_hold(struct rb_js_account *own);
 void rb_js_account_release(struct rb_js_account *own);
-RB_MUST_CHECK enum rb_err rb_js_listen(struct rb_js_account *own, struct rb_slice subject,
+[[nodiscard]] enum rb_err rb_js_listen(struct rb_js_account *own, struct rb_slice subject,
                                        struct rb_internal_sub *internal);
 bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, struct rb_sub_set *set,
                       rb_inbox_take *take, void *ctx, const char *name);

@@ -62,8 +62,8 @@ void rb_js_ballast_turn(struct rb_js *js)
                (never_opened || rb_js_space_left(js, RB_JS_ORDINARY) > 0)) {
         ballast->op.owner = js;
         ballast->retry_ns = js->now_ns + PAUSE_NS;
-        (void)!rb_disk_open(js->disk, &ballast->op, NAME,
-                            RB_DISK_CREATE | RB_DISK_BALLAST); /* refused: next time */
+        (void)rb_disk_open(js->disk, &ballast->op, NAME,
+                           RB_DISK_CREATE | RB_DISK_BALLAST); /* refused: next time */
     }
 }
 

@@ -67,7 +67,7 @@ struct rb_js_homes {
 };
 
 /** RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_homes_create(const struct rb_js_homes_options *options,
+[[nodiscard]] enum rb_err rb_js_homes_create(const struct rb_js_homes_options *options,
                                              struct rb_js_homes **ret_homes);
 /** Call when no home is left. NULL is allowed. */
 void rb_js_homes_destroy(struct rb_js_homes *homes);

@@ -34,7 +34,7 @@ void rb_js_notes_deinit(struct rb_js *js);
  * Sends `body` (copied) to the home with this key on another server. RB_ERR_STALE: that server is
  * not connected; RB_ERR_FULL: too much waits; RB_ERR_LIMIT: longer than a frame; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_note_send(struct rb_js *js, uint64_t node, uint64_t home_key,
+[[nodiscard]] enum rb_err rb_js_note_send(struct rb_js *js, uint64_t node, uint64_t home_key,
                                           enum rb_js_note_kind kind, struct rb_slice body);
 
 /**

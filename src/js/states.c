@@ -389,7 +389,7 @@ void rb_js_store_leave(struct rb_js *js, uint64_t group, uint64_t from, struct r
 {
     struct orphan *orphan = rb_alloc(js->budget, sizeof(*orphan));
     if (from != group) { /* a record too many does not matter */
-        (void)!rb_js_states_remove(js, group, RB_JS_STATE_STORE, from);
+        (void)rb_js_states_remove(js, group, RB_JS_STATE_STORE, from);
     }
     if (orphan == NULL) { /* the next start removes the files */
         rb_msgstore_give(store, NULL, NULL);

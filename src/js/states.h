@@ -65,8 +65,8 @@ void rb_js_states_init(struct rb_js_states *states);
 /* Writing */
 
 /** Errors as of the log's writes. */
-RB_MUST_CHECK enum rb_err rb_js_states_write(struct rb_js *js, const struct rb_wal_record *record);
-RB_MUST_CHECK enum rb_err rb_js_states_remove(struct rb_js *js, uint64_t group, uint8_t type,
+[[nodiscard]] enum rb_err rb_js_states_write(struct rb_js *js, const struct rb_wal_record *record);
+[[nodiscard]] enum rb_err rb_js_states_remove(struct rb_js *js, uint64_t group, uint8_t type,
                                               uint64_t key);
 /** Writes a state for which nobody waits. After an error it is missing, and the caller tries again. */
 enum rb_err rb_js_states_put(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
@@ -85,7 +85,7 @@ void rb_js_states_put_record(struct rb_js *js, uint64_t group, uint64_t key, str
  * Allocates the id of a new group and records that in the log. RB_ERR_FULL: try again in the next
  * turn.
  */
-RB_MUST_CHECK enum rb_err rb_js_states_next_group(struct rb_js *js, uint64_t *ret_group);
+[[nodiscard]] enum rb_err rb_js_states_next_group(struct rb_js *js, uint64_t *ret_group);
 /** The first state of a type with this key, or with any if it is NULL. All zero: there is none. */
 struct rb_wal_state_at rb_js_states_find(struct rb_wal *log, uint64_t group, uint8_t type,
                                          const uint64_t *key);
@@ -94,17 +94,17 @@ bool rb_js_has_state(struct rb_wal *log, uint64_t group, uint8_t type, uint64_t 
 /** Removes the record that a group is offline. */
 void rb_js_states_remove_offline(struct rb_js *js, uint64_t group);
 /** Records that the home has erased messages to wipe, unless the log says so. */
-RB_MUST_CHECK enum rb_err rb_js_states_note_erasure(struct rb_js *js);
+[[nodiscard]] enum rb_err rb_js_states_note_erasure(struct rb_js *js);
 /** The home's incarnation, as the log has it; 0: none yet. */
 uint64_t rb_js_home_incarnation(struct rb_js *js);
 /** Draws one and writes it into the log. */
-RB_MUST_CHECK enum rb_err rb_js_home_draw(struct rb_js *js);
+[[nodiscard]] enum rb_err rb_js_home_draw(struct rb_js *js);
 /** Once a turn: gives the log the states for which it had no room. */
 void rb_js_states_write_queued(struct rb_js *js);
 /** True while there are such states. */
 bool rb_js_states_are_queued(const struct rb_js *js);
 /** RB_OK: all that this file wrote is durable. RB_ERR_BUSY: not yet. */
-RB_MUST_CHECK enum rb_err rb_js_states_durable(const struct rb_js *js);
+[[nodiscard]] enum rb_err rb_js_states_durable(const struct rb_js *js);
 /** All states that were written are durable. */
 bool rb_js_states_settled(const struct rb_js *js);
 void rb_js_states_written(struct rb_js *js, struct rb_wal_write *write);
@@ -135,7 +135,7 @@ bool rb_js_store_used(struct rb_js *js, uint64_t id);
  * Records that a group's store is in another directory than before. RB_ERR_FULL: try again in the next
  * turn.
  */
-RB_MUST_CHECK enum rb_err rb_js_store_move(struct rb_js *js, uint64_t group, uint64_t from,
+[[nodiscard]] enum rb_err rb_js_store_move(struct rb_js *js, uint64_t group, uint64_t from,
                                            uint64_t to);
 /** The store that a group had: its files are removed when all of the above is durable. */
 void rb_js_store_leave(struct rb_js *js, uint64_t group, uint64_t from, struct rb_msgstore *store);
@@ -143,11 +143,11 @@ void rb_js_store_leave(struct rb_js *js, uint64_t group, uint64_t from, struct r
  * Records in the log that the files of a group are to be removed; call before the group's drop is
  * written.
  */
-RB_MUST_CHECK enum rb_err rb_js_files_mark(struct rb_js *js, uint64_t group);
+[[nodiscard]] enum rb_err rb_js_files_mark(struct rb_js *js, uint64_t group);
 /** Records that the files are removed. */
 void rb_js_files_unmark(struct rb_js *js, uint64_t group);
 /** Removes the files of a group that was dropped earlier. */
-RB_MUST_CHECK enum rb_err rb_js_files_remove(struct rb_js *js, uint64_t group);
+[[nodiscard]] enum rb_err rb_js_files_remove(struct rb_js *js, uint64_t group);
 
 /**
  * A store for temporary data. Its files are removed with it, after a crash at the next start.

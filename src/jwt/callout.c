@@ -278,7 +278,7 @@ struct rb_jwt_user *rb_callout_answer(const struct rb_callout_case *login, struc
 {
     char problem[RB_JWT_WHY_MAX];
     struct rb_jwt_reader reader = { .why = why };
-    (void)!rb_arena_create(CALLOUT_ARENA_BYTES, &reader.arena); /* the reader fails without one */
+    (void)rb_arena_create(CALLOUT_ARENA_BYTES, &reader.arena); /* the reader fails without one */
     struct rb_slice token = open_answer(&reader, login, body);
     struct rb_jwt_user *user = reader.failed ? NULL : rb_jwt_user_read(token, problem);
     if (user == NULL && !reader.failed) {

@@ -336,7 +336,7 @@ static void check_overlaps(struct rb_jwt_reader *outer, json_t *imports)
 {
     const size_t count = json_array_size(imports);
     struct rb_jwt_reader reader = { .why = outer->why };
-    (void)!rb_arena_create(SUBJECT_BYTES_MAX, &reader.arena); /* the reader fails without one */
+    (void)rb_arena_create(SUBJECT_BYTES_MAX, &reader.arena); /* the reader fails without one */
     struct rb_slice *const names = rb_jwt_take(&reader, count, sizeof(*names));
     struct rb_subject_set set;
     rb_subject_set_init(&set, NULL);

@@ -21,7 +21,7 @@ struct rb_jwt_user *rb_jwt_user_read(struct rb_slice token, char why[RB_JWT_WHY_
 {
     struct rb_jwt_reader reader = { .why = why };
     size_t bytes = USER_ARENA_BYTES + (token.len > RB_JWT_BYTES_MAX ? 0 : token.len);
-    (void)!rb_arena_create(bytes, &reader.arena); /* the reader fails without one */
+    (void)rb_arena_create(bytes, &reader.arena); /* the reader fails without one */
     struct rb_jwt_user *user = rb_jwt_take(&reader, 1, sizeof(*user));
     if (user != NULL && rb_jwt_open(&reader, token, "user", RB_NKEY_ACCOUNT, &user->jwt)) {
         user->arena = reader.arena;

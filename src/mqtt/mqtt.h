@@ -6,7 +6,7 @@
 struct rb_mqtt;
 
 /** Fills core->mqtt. The core's settings have an mqtt block, as all later ones do. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_mqtt_create(struct rb_core *core, struct rb_mqtt **ret_mqtt);
+[[nodiscard]] enum rb_err rb_mqtt_create(struct rb_core *core, struct rb_mqtt **ret_mqtt);
 /** Call when the core has new settings. */
 void rb_mqtt_changed(struct rb_mqtt *mqtt);
 /** Ends the clients; call it each turn from then on. True: their sessions and wills are stored. */

@@ -19,7 +19,7 @@
 
 /** Decodes one block (no framing) into out[out_cap]; its length in *ret_len. RB_ERR_CORRUPT;
  * RB_ERR_LIMIT: longer than out_cap. */
-RB_MUST_CHECK enum rb_err rb_s2_decode(struct rb_slice block, uint8_t *out, size_t out_cap,
+[[nodiscard]] enum rb_err rb_s2_decode(struct rb_slice block, uint8_t *out, size_t out_cap,
                                        size_t *ret_len);
 /** The decoded length that a block announces; false: it announces none. */
 bool rb_s2_decoded_len(struct rb_slice block, uint64_t *ret_len);
@@ -41,7 +41,7 @@ enum rb_s2_next { RB_S2_BLOCK, RB_S2_MORE, RB_S2_BAD };
 void rb_s2_reader_init(struct rb_s2_reader *reader, struct rb_budget *budget);
 void rb_s2_reader_deinit(struct rb_s2_reader *reader);
 /** Adds a piece (copied). RB_ERR_MEMORY; RB_ERR_FULL when more than two chunks wait unread. */
-RB_MUST_CHECK enum rb_err rb_s2_feed(struct rb_s2_reader *reader, struct rb_slice piece);
+[[nodiscard]] enum rb_err rb_s2_feed(struct rb_s2_reader *reader, struct rb_slice piece);
 /** The next block's bytes, borrowed until the next call; MORE: feed it. */
 enum rb_s2_next rb_s2_read(struct rb_s2_reader *reader, struct rb_slice *ret_block);
 /**
@@ -52,7 +52,7 @@ enum rb_s2_next rb_s2_read(struct rb_s2_reader *reader, struct rb_slice *ret_blo
 enum rb_s2_next rb_s2_take(struct rb_s2_reader *reader, struct rb_slice *piece, uint8_t *scratch,
                            size_t scratch_bytes, struct rb_slice *ret_block);
 /** Adds a piece (copied) that rb_s2_take reads later. The caller bounds them. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_s2_keep(struct rb_s2_reader *reader, struct rb_slice piece);
+[[nodiscard]] enum rb_err rb_s2_keep(struct rb_s2_reader *reader, struct rb_slice piece);
 /** The pieces ended where a chunk ends. */
 bool rb_s2_at_boundary(const struct rb_s2_reader *reader);
 /** Bytes that were fed and not read yet. */
@@ -68,7 +68,7 @@ enum rb_s2_level { RB_S2_UNCOMPRESSED, RB_S2_FAST, RB_S2_BETTER, RB_S2_BEST };
 
 /** Compressor, one per shard: blocks are independent, so all streams share its 512 KiB of tables. */
 struct rb_s2_packer;
-RB_MUST_CHECK enum rb_err rb_s2_packer_create(struct rb_budget *budget,
+[[nodiscard]] enum rb_err rb_s2_packer_create(struct rb_budget *budget,
                                               struct rb_s2_packer **ret_packer);
 void rb_s2_packer_destroy(struct rb_s2_packer *packer); /* NULL is allowed */
 /**

@@ -22,7 +22,7 @@ enum rb_transform_rules {
  * Checks and compiles. `error`: nats-server's text. Copies what it needs; immutable afterwards, so
  * that any thread may use it. An empty destination maps to the subject itself.
  */
-RB_MUST_CHECK enum rb_err rb_transform_create(enum rb_transform_rules rules, struct rb_slice source,
+[[nodiscard]] enum rb_err rb_transform_create(enum rb_transform_rules rules, struct rb_slice source,
                                               struct rb_slice destination,
                                               struct rb_transform **ret_transform,
                                               char error[RB_TRANSFORM_ERROR_MAX]);
@@ -37,12 +37,12 @@ struct rb_transform_accounts {
  * other tokens stay. The subject never grows, provided that a hash has at most 8 bytes.
  * RB_ERR_INVALID: `error` is nats-server's text.
  */
-RB_MUST_CHECK enum rb_err rb_transform_expand(uint8_t *subject, size_t *len,
+[[nodiscard]] enum rb_err rb_transform_expand(uint8_t *subject, size_t *len,
                                               const struct rb_transform_accounts *accounts,
                                               char error[RB_TRANSFORM_ERROR_MAX]);
 /** The reverse of an import's transform: destination pattern back to source. RB_ERR_INVALID when it
  * has functions that lose something. */
-RB_MUST_CHECK enum rb_err rb_transform_reverse(const struct rb_transform *transform,
+[[nodiscard]] enum rb_err rb_transform_reverse(const struct rb_transform *transform,
                                                struct rb_transform **ret_reverse);
 /**
  * Returns the source, narrowed in `out` where that is possible, so that it covers all subjects which become one of

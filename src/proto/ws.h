@@ -148,7 +148,7 @@ size_t rb_ws_control(uint8_t out[RB_WS_HEADER_MAX + 125], uint8_t opcode, uint16
 
 /** Compressor, one per shard: messages are independent. */
 struct rb_ws_deflater;
-RB_MUST_CHECK enum rb_err rb_ws_deflater_create(struct rb_ws_deflater **ret_deflater);
+[[nodiscard]] enum rb_err rb_ws_deflater_create(struct rb_ws_deflater **ret_deflater);
 void rb_ws_deflater_destroy(struct rb_ws_deflater *deflater);
 /**
  * Deflates the concatenation of `slices` as one message without its 00 00 FF FF tail into a block

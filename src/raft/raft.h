@@ -271,11 +271,11 @@ struct rb_raft *rb_raft_init(void *memory, const struct rb_raft_options *options
  *   RB_ERR_CORRUPT  the message would undo committed entries, or names some that are gone here: a
  *                   member forgot what it had confirmed. Set the group aside
  */
-RB_MUST_CHECK enum rb_err rb_raft_step(struct rb_raft *raft, const struct rb_raft_event *event,
+[[nodiscard]] enum rb_err rb_raft_step(struct rb_raft *raft, const struct rb_raft_event *event,
                                        struct rb_raft_effects *effects);
 
 /** The body of an RB_RAFT_ENTRY_MEMBERS entry. `ret_members->index` is the caller's to set. */
-RB_MUST_CHECK enum rb_err rb_raft_members_decode(struct rb_slice body,
+[[nodiscard]] enum rb_err rb_raft_members_decode(struct rb_slice body,
                                                  struct rb_raft_members *ret_members);
 /** Writes such a body; returns its length. */
 size_t rb_raft_members_encode(const struct rb_raft_members *members,

@@ -25,11 +25,11 @@ struct rb_tls_suite_lists {
  * Makes OpenSSL's list of the suites for TLS 1.2, in Go's order of preference whatever the order of
  * `names`. RB_ERR_INVALID: a name is unknown or out of OpenSSL's reach, `error` says which.
  */
-RB_MUST_CHECK enum rb_err rb_tls_suites(const char *const *names, uint32_t count,
+[[nodiscard]] enum rb_err rb_tls_suites(const char *const *names, uint32_t count,
                                         struct rb_tls_suite_lists *ret_lists, char *error,
                                         size_t error_cap);
 /** The same for curves. */
-RB_MUST_CHECK enum rb_err rb_tls_curves(const char *const *names, uint32_t count,
+[[nodiscard]] enum rb_err rb_tls_curves(const char *const *names, uint32_t count,
                                         char ret_list[RB_TLS_LIST_CAP], char *error,
                                         size_t error_cap);
 

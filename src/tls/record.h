@@ -16,7 +16,7 @@ struct rb_tls_agreed {
 };
 
 /** RB_ERR_UNSUPPORTED: the suite is not an AEAD; OpenSSL must go on itself. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_tls_records_create(const struct rb_tls_agreed *agreed,
+[[nodiscard]] enum rb_err rb_tls_records_create(const struct rb_tls_agreed *agreed,
                                                 struct rb_tls_records **ret_records);
 void rb_tls_records_destroy(struct rb_tls_records *records); /* NULL is allowed */
 

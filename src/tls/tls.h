@@ -49,7 +49,7 @@ struct rb_tls_options {
  * Reads the files. Errors: RB_ERR_INVALID with `error` naming file, option and reason
  * (nats-server's texts where a user sees them), RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_tls_context_create(const struct rb_tls_options *options,
+[[nodiscard]] enum rb_err rb_tls_context_create(const struct rb_tls_options *options,
                                                 struct rb_tls_context **ret_context, char *error,
                                                 size_t error_cap);
 struct rb_tls_context *rb_tls_context_hold(struct rb_tls_context *context);
@@ -73,10 +73,10 @@ enum rb_tls_result {
 };
 
 /** Holds the context. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_tls_create(struct rb_tls_context *context, struct rb_tls **ret_tls);
+[[nodiscard]] enum rb_err rb_tls_create(struct rb_tls_context *context, struct rb_tls **ret_tls);
 void rb_tls_destroy(struct rb_tls *tls); /* NULL is allowed */
 /** Client only, before the handshake: the name for SNI and for verification. */
-RB_MUST_CHECK enum rb_err rb_tls_set_host(struct rb_tls *tls, const char *host);
+[[nodiscard]] enum rb_err rb_tls_set_host(struct rb_tls *tls, const char *host);
 
 /**
  * Expensive (private key operations): run it on a helper thread. Takes from the front of *in.

@@ -31,7 +31,7 @@ void rb_s3_forbid_loading(void);
 const char *rb_s3_load(void);
 
 /** Waits for no network. Errors: RB_ERR_UNSUPPORTED (see rb_s3_load), RB_ERR_MEMORY, RB_ERR_LIMIT (no thread). */
-RB_MUST_CHECK enum rb_err rb_s3_create(const struct rb_s3_options *options,
+[[nodiscard]] enum rb_err rb_s3_create(const struct rb_s3_options *options,
                                        struct rb_bucket **ret_bucket);
 /** Later attempts are signed with these. Any thread. */
 void rb_s3_renew(struct rb_bucket *bucket, const struct rb_s3_credentials *credentials);

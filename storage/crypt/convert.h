@@ -42,7 +42,7 @@ struct rb_convert_status {
 struct rb_convert;
 
 /** Starts the survey. All of `options` outlives the conversion. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_convert_create(const struct rb_convert_options *options,
+[[nodiscard]] enum rb_err rb_convert_create(const struct rb_convert_options *options,
                                             struct rb_convert **ret_convert);
 /** Nothing is in flight. NULL is allowed. */
 void rb_convert_destroy(struct rb_convert *convert);

@@ -25,7 +25,7 @@ struct rb_crypt_disk_options {
 };
 
 /** RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_crypt_disk_create(const struct rb_crypt_disk_options *options,
+[[nodiscard]] enum rb_err rb_crypt_disk_create(const struct rb_crypt_disk_options *options,
                                                struct rb_disk **ret_disk);
 /** Forgets its operations without a completion, as a simulated inner disk does at a cut. */
 void rb_crypt_disk_forget(struct rb_disk *disk);

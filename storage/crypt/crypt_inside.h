@@ -142,17 +142,17 @@ static inline uint32_t rb_crypt_now_pages(const struct crypt_disk *d)
 enum crypt_step rb_crypt_begin(struct crypt_disk *d, struct request *r);
 enum crypt_step rb_crypt_file_step(struct crypt_disk *d, struct request *r);
 /** Makes `now_file` the file of that name. Errors: those of rb_disk_read_now, RB_ERR_UNSUPPORTED. */
-RB_MUST_CHECK enum rb_err rb_crypt_find_now(struct crypt_disk *d, const char *name);
+[[nodiscard]] enum rb_err rb_crypt_find_now(struct crypt_disk *d, const char *name);
 void rb_crypt_close(struct rb_disk *disk, struct rb_disk_file *handle);
 
 /* crypt_pages.c */
 enum crypt_step rb_crypt_pages_step(struct crypt_disk *d, struct request *r);
-RB_MUST_CHECK enum rb_err rb_crypt_read_now(struct rb_disk *disk, const char *name, uint64_t offset,
+[[nodiscard]] enum rb_err rb_crypt_read_now(struct rb_disk *disk, const char *name, uint64_t offset,
                                             void *bytes, uint32_t len, uint64_t *ret_size);
 /** Drops a file's pages of seals from memory, of the groups `from` to before `end`. */
 void rb_crypt_drop_seals(struct crypt_disk *d, const struct crypt_file *file, uint64_t from,
                          uint64_t end);
 
 /* crypt_scratch.c */
-RB_MUST_CHECK enum rb_err rb_crypt_scratch(struct rb_disk *disk, enum rb_disk_kind kind,
+[[nodiscard]] enum rb_err rb_crypt_scratch(struct rb_disk *disk, enum rb_disk_kind kind,
                                            uint32_t block, void *bytes, uint32_t len);

@@ -28,7 +28,7 @@ struct rb_seal_keys {
 };
 
 /** An empty text is no key. RB_ERR_UNSUPPORTED: OpenSSL lacks the cipher, or SHA-256. */
-RB_MUST_CHECK enum rb_err rb_seal_keys_init(struct rb_seal_keys *keys, struct rb_slice key,
+[[nodiscard]] enum rb_err rb_seal_keys_init(struct rb_seal_keys *keys, struct rb_slice key,
                                             struct rb_slice prev_key, enum rb_seal_cipher cipher);
 void rb_seal_keys_deinit(struct rb_seal_keys *keys);
 /** AES if the processor has instructions for it. */
@@ -55,7 +55,7 @@ enum rb_seal_found {
 struct rb_seal_header rb_seal_header_draw(const struct rb_seal_keys *keys, struct rb_env *env,
                                           uint32_t group_pages);
 /** Fills `count` sectors with a copy each. False: OpenSSL has no memory. */
-RB_MUST_CHECK bool rb_seal_header_encode(const struct rb_seal_keys *keys,
+[[nodiscard]] bool rb_seal_header_encode(const struct rb_seal_keys *keys,
                                          const struct rb_seal_header *header, uint8_t *sectors,
                                          uint32_t count);
 /** Looks at each sector of `bytes`, which are the first ones of a file. */
@@ -87,9 +87,9 @@ struct rb_sealer *rb_sealer_create(const struct rb_seal_keys *keys, struct rb_en
 /** NULL is allowed. */
 void rb_sealer_destroy(struct rb_sealer *sealer);
 /** Lends what `run` points to, unchanged, until its last page is sealed. False: OpenSSL has failed. */
-RB_MUST_CHECK bool rb_seal_begin(struct rb_sealer *sealer, const struct rb_seal_run *run);
+[[nodiscard]] bool rb_seal_begin(struct rb_sealer *sealer, const struct rb_seal_run *run);
 /** Encrypts the run's next page into `sealed` and `seal`. False: OpenSSL has failed. */
-RB_MUST_CHECK bool rb_seal_next(struct rb_sealer *sealer, uint8_t *sealed,
+[[nodiscard]] bool rb_seal_next(struct rb_sealer *sealer, uint8_t *sealed,
                                 uint8_t seal[RB_SEAL_BYTES]);
 /** Decrypts page `number` of a file; may change `sealed`. */
 enum rb_seal_opened rb_seal_open_page(struct rb_sealer *sealer, const struct rb_seal_header *header,

@@ -22,5 +22,5 @@ struct rb_disk_options {
  * Creates a disk; (*ret_disk)->ops->name is its driver. `why`: the reason if it is not io_uring
  * (else empty), or the error.
  */
-RB_MUST_CHECK enum rb_err rb_disk_choose(const struct rb_disk_options *options,
+[[nodiscard]] enum rb_err rb_disk_choose(const struct rb_disk_options *options,
                                          struct rb_disk **ret_disk, char why[128]);

@@ -63,7 +63,7 @@ _Static_assert(sizeof(struct disk_job) <= 6 * sizeof(uint64_t), "the rest is the
 
 enum rb_err rb_disk_err(int error);
 /** Opens the directory; creates it if missing (its parent must exist). */
-RB_MUST_CHECK enum rb_err rb_disk_base_init(struct disk_base *base, const char *path,
+[[nodiscard]] enum rb_err rb_disk_base_init(struct disk_base *base, const char *path,
                                             struct rb_descriptors *descriptors, char why[128]);
 /** Ends the helper threads, and the operations that still wait for a descriptor. */
 void rb_disk_base_stop(struct disk_base *base);
@@ -72,20 +72,20 @@ void rb_disk_base_deinit(struct disk_base *base);
 /** True if O_DIRECT writes work in the directory. */
 bool rb_disk_direct_works(struct disk_base *base, char why[128]);
 /** rb_disk_read_now of drivers that have a disk_base: opens, reads, closes. */
-RB_MUST_CHECK enum rb_err rb_disk_file_read_now(struct rb_disk *disk, const char *name,
+[[nodiscard]] enum rb_err rb_disk_file_read_now(struct rb_disk *disk, const char *name,
                                                 uint64_t offset, void *bytes, uint32_t len,
                                                 uint64_t *ret_size);
 /** rb_disk_scratch of those drivers. */
-RB_MUST_CHECK enum rb_err rb_disk_file_scratch(struct rb_disk *disk, enum rb_disk_kind kind,
+[[nodiscard]] enum rb_err rb_disk_file_scratch(struct rb_disk *disk, enum rb_disk_kind kind,
                                                uint32_t block, void *bytes, uint32_t len);
 /** rb_disk_alloc and rb_disk_free of all real drivers, since a store takes its blocks to another disk. */
 void *rb_disk_file_alloc(struct rb_disk *disk, size_t bytes);
 void rb_disk_file_free(struct rb_disk *disk, void *ptr, size_t bytes);
 /** Sorts the `count` names that a list has found. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_disk_sort_names(struct rb_disk_op *op, uint32_t count);
+[[nodiscard]] enum rb_err rb_disk_sort_names(struct rb_disk_op *op, uint32_t count);
 
 /** Checks and counts an operation that is about to start. RB_ERR_FULL. */
-RB_MUST_CHECK enum rb_err rb_disk_begin(struct disk_base *base, struct rb_disk_op *op);
+[[nodiscard]] enum rb_err rb_disk_begin(struct disk_base *base, struct rb_disk_op *op);
 /** Ends an operation, which poll() will return. Owner's thread. */
 void rb_disk_end(struct disk_base *base, struct rb_disk_op *op, enum rb_err err);
 /** Returns completed operations. */
@@ -104,7 +104,7 @@ void rb_disk_log_error(struct disk_base *base, enum rb_disk_kind kind, const cha
 /* handles.c */
 
 /** The `start` of drivers: calls base->run as soon as the operation has its descriptor. */
-RB_MUST_CHECK enum rb_err rb_disk_file_start(struct rb_disk *disk, struct rb_disk_op *op);
+[[nodiscard]] enum rb_err rb_disk_file_start(struct rb_disk *disk, struct rb_disk_op *op);
 /** Ends an operation that has run, or makes it wait again. `error` is its errno, or 0. */
 void rb_disk_finish(struct disk_base *base, struct rb_disk_op *op, enum rb_err err, int error);
 /** Runs the operations that need not wait any more. */

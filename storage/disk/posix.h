@@ -18,5 +18,5 @@ struct rb_posix_disk_options {
 };
 
 /** `why` is the error's text. */
-RB_MUST_CHECK enum rb_err rb_posix_disk_create(const struct rb_posix_disk_options *options,
+[[nodiscard]] enum rb_err rb_posix_disk_create(const struct rb_posix_disk_options *options,
                                                struct rb_disk **ret_disk, char why[128]);

@@ -11,7 +11,7 @@
 #include "ringbus/disk.h"
 
 /** `scratch` is the directory for the temporary file. `why` is the error's text. */
-RB_MUST_CHECK enum rb_err rb_shadow_disk_create(const char *path, const char *scratch,
+[[nodiscard]] enum rb_err rb_shadow_disk_create(const char *path, const char *scratch,
                                                 struct rb_disk **ret_disk, char why[128]);
 /** The first failure that is no damage, such as missing rights or a full temporary file; empty: none. */
 const char *rb_shadow_disk_failure(const struct rb_disk *disk);

@@ -28,5 +28,5 @@ struct rb_uring_disk_options {
  * `why` says so. A shared ring's transport is destroyed before the disk, since destroy waits on the
  * ring.
  */
-RB_MUST_CHECK enum rb_err rb_uring_disk_create(const struct rb_uring_disk_options *options,
+[[nodiscard]] enum rb_err rb_uring_disk_create(const struct rb_uring_disk_options *options,
                                                struct rb_disk **ret_disk, char why[128]);

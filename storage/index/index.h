@@ -96,7 +96,7 @@ struct rb_index_message {
 };
 
 /** `budget` (may be NULL) outlives the index. Cursors are destroyed before it. */
-RB_MUST_CHECK enum rb_err rb_index_create(struct rb_budget *budget, struct rb_index **ret_index);
+[[nodiscard]] enum rb_err rb_index_create(struct rb_budget *budget, struct rb_index **ret_index);
 void rb_index_destroy(struct rb_index *index);
 /** Memory of the index, with copies of frozen pages, without cursors. */
 uint64_t rb_index_bytes(const struct rb_index *index);
@@ -142,7 +142,7 @@ bool rb_index_lost(const struct rb_index *index);
  * subject is empty or longer than RB_MSGSTORE_SUBJECT_MAX. After an error (RB_ERR_MEMORY) nothing
  * has changed.
  */
-RB_MUST_CHECK enum rb_err rb_index_append(struct rb_index *index,
+[[nodiscard]] enum rb_err rb_index_append(struct rb_index *index,
                                           const struct rb_index_message *message);
 /** Removing, skipping and moving need no memory. */
 void rb_index_skip(struct rb_index *index, uint64_t seq);
@@ -155,7 +155,7 @@ void rb_index_erase(struct rb_index *index, uint64_t seq);
  * Removes all messages but the newest `keep`, in a time that depends on `keep` alone.
  * rb_index_sweep frees the memory. An error: nothing happened.
  */
-RB_MUST_CHECK enum rb_err rb_index_clear(struct rb_index *index, uint64_t keep);
+[[nodiscard]] enum rb_err rb_index_clear(struct rb_index *index, uint64_t keep);
 /**
  * Frees a part of that memory, 2 MiB at most. True: there is more. False: done, or the rest waits
  * for rb_index_thaw.
@@ -207,7 +207,7 @@ uint64_t rb_index_first(const struct rb_index *index, const struct rb_slice *fil
                         uint32_t count, uint64_t from);
 /** Like rb_msgstore_scan; destroy it before the index. */
 struct rb_index_scan;
-RB_MUST_CHECK enum rb_err rb_index_scan_create(const struct rb_index *index,
+[[nodiscard]] enum rb_err rb_index_scan_create(const struct rb_index *index,
                                                enum rb_msgstore_question question,
                                                const struct rb_slice *filters, uint32_t count,
                                                uint64_t bound, struct rb_index_scan **ret_scan);
@@ -218,7 +218,7 @@ bool rb_index_scan(struct rb_index_scan *scan, uint32_t *steps, uint64_t *ret_an
  * budget from the first search on.
  */
 struct rb_index_cursor;
-RB_MUST_CHECK enum rb_err rb_index_cursor_create(struct rb_index *index,
+[[nodiscard]] enum rb_err rb_index_cursor_create(struct rb_index *index,
                                                  const struct rb_slice *filters, uint32_t count,
                                                  struct rb_index_cursor **ret_cursor);
 void rb_index_cursor_destroy(struct rb_index_cursor *cursor);
@@ -236,7 +236,7 @@ void rb_index_cursor_hint(struct rb_index_cursor *cursor, uint64_t seq);
  * changes first copy the page; if the budget refuses the copy, the change happens nevertheless, and
  * the freeze is lost.
  */
-RB_MUST_CHECK enum rb_err rb_index_freeze(struct rb_index *index);
+[[nodiscard]] enum rb_err rb_index_freeze(struct rb_index *index);
 /**
  * The following functions return: the pages of the frozen state; the number of the last freeze
  * (which continues in an index that was loaded); whether a page changed since the freeze number
@@ -259,7 +259,7 @@ void rb_index_thaw(struct rb_index *index);
  * Builds an index from written pages: call load_begin, fill every page, then call load_end, which
  * checks every handle before following it. RB_ERR_CORRUPT: destroy the index.
  */
-RB_MUST_CHECK enum rb_err rb_index_load_begin(struct rb_budget *budget, uint32_t page_count,
+[[nodiscard]] enum rb_err rb_index_load_begin(struct rb_budget *budget, uint32_t page_count,
                                               struct rb_index **ret_index);
 /** The memory of a page, zeroed. */
 uint8_t *rb_index_load_page(struct rb_index *index, uint32_t page);
@@ -268,15 +268,15 @@ uint8_t *rb_index_load_page(struct rb_index *index, uint32_t page);
  * pass the others to load_away; they are read when needed (rb_index_join, before load_away). Errors
  * that only following handles would find are not detected.
  */
-RB_MUST_CHECK enum rb_err rb_index_load_begin_partly(struct rb_budget *budget, uint32_t page_count,
+[[nodiscard]] enum rb_err rb_index_load_begin_partly(struct rb_budget *budget, uint32_t page_count,
                                                      uint32_t first, struct rb_index **ret_index);
 /** Checks a page, and keeps it if it is no bulk page and the home has room. False: invalid. */
-RB_MUST_CHECK bool rb_index_load_away(struct rb_index *index, uint32_t page, const uint8_t *bytes);
+[[nodiscard]] bool rb_index_load_away(struct rb_index *index, uint32_t page, const uint8_t *bytes);
 /** True if each frame of a page, given without the zeroes at its end, has large blocks. */
 bool rb_index_is_full_bulk(struct rb_slice page);
 /** In place of load_away, for such a page; loading needs nothing of it. */
 void rb_index_load_unread(struct rb_index *index, uint32_t page);
-RB_MUST_CHECK enum rb_err rb_index_load_end(struct rb_index *index);
+[[nodiscard]] enum rb_err rb_index_load_end(struct rb_index *index);
 /**
  * Call after load_end and one freeze: marks the page as changed after the freeze to which the other
  * pages belong.

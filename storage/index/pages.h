@@ -107,7 +107,7 @@ struct rb_pages {
     jmp_buf entry;
 };
 
-RB_MUST_CHECK enum rb_err rb_pages_init(struct rb_pages *pages, struct rb_budget *budget);
+[[nodiscard]] enum rb_err rb_pages_init(struct rb_pages *pages, struct rb_budget *budget);
 void rb_pages_deinit(struct rb_pages *pages);
 /**
  * Makes a new region replace `before`: it continues the numbers of freezes, so its pages are newer
@@ -223,7 +223,7 @@ static inline void *rb_pages_edit(struct rb_pages *pages, uint32_t handle)
 }
 
 /** Makes sure that the next `frames` allocations succeed. */
-RB_MUST_CHECK enum rb_err rb_pages_reserve(struct rb_pages *pages, uint32_t frames);
+[[nodiscard]] enum rb_err rb_pages_reserve(struct rb_pages *pages, uint32_t frames);
 
 /** True if that many allocations succeed without growing the region; for optional improvements. */
 static inline bool rb_pages_has(const struct rb_pages *pages, uint32_t frames)
@@ -243,7 +243,7 @@ uint32_t rb_pages_room(const struct rb_pages *pages, uint32_t handle);
  * Freezes the region. Page 0 is complete except for the owner's part, which the owner writes
  * before.
  */
-RB_MUST_CHECK enum rb_err rb_pages_freeze(struct rb_pages *pages);
+[[nodiscard]] enum rb_err rb_pages_freeze(struct rb_pages *pages);
 void rb_pages_thaw(struct rb_pages *pages);
 /** True if the frozen page is only in the checkpoints. */
 bool rb_pages_frozen_away(const struct rb_pages *pages, uint32_t page);
@@ -263,24 +263,24 @@ const uint8_t *rb_pages_frozen_page(const struct rb_pages *pages, uint32_t page)
  * filled; the others are passed to rb_pages_load_away. Then call
  * rb_pages_load_roots.
  */
-RB_MUST_CHECK enum rb_err rb_pages_load_begin(struct rb_pages *pages, struct rb_budget *budget,
+[[nodiscard]] enum rb_err rb_pages_load_begin(struct rb_pages *pages, struct rb_budget *budget,
                                               uint32_t page_count, uint32_t first);
 /** Notes that a page which has no memory yet stays on disk. */
 void rb_pages_leave_away(struct rb_pages *pages, uint32_t page);
 /** As rb_index_load_away. False: its frames are invalid. */
-RB_MUST_CHECK bool rb_pages_load_away(struct rb_pages *pages, uint32_t page, const uint8_t *bytes);
+[[nodiscard]] bool rb_pages_load_away(struct rb_pages *pages, uint32_t page, const uint8_t *bytes);
 /**
  * Call first: takes over page 0, and checks that every frame has a valid header. RB_ERR_CORRUPT.
  */
-RB_MUST_CHECK enum rb_err rb_pages_load_roots(struct rb_pages *pages);
+[[nodiscard]] enum rb_err rb_pages_load_roots(struct rb_pages *pages);
 /**
  * For a region with all pages in memory: checks frames and free lists against `live`, which has a
  * bit for every unit of the region, set where a block in use begins; `live_count` bits are set.
  * RB_ERR_CORRUPT.
  */
-RB_MUST_CHECK enum rb_err rb_pages_load_end(struct rb_pages *pages, const uint64_t *live,
+[[nodiscard]] enum rb_err rb_pages_load_end(struct rb_pages *pages, const uint64_t *live,
                                             uint64_t live_count);
 /** For a region with pages on disk: checks each page by itself. RB_ERR_CORRUPT. */
-RB_MUST_CHECK enum rb_err rb_pages_load_end_partly(struct rb_pages *pages);
+[[nodiscard]] enum rb_err rb_pages_load_end_partly(struct rb_pages *pages);
 /** True if a block may begin here (while loading: its frame has a class, and the offset fits). */
 bool rb_pages_valid(const struct rb_pages *pages, uint32_t handle);

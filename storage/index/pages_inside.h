@@ -24,9 +24,9 @@ static inline struct rb_pages_frame *pages_frame_edit(struct rb_pages *pages, ui
 /* ---- pages_memory.c ---- */
 
 /** Makes room for `cap` pages in the tables. */
-RB_MUST_CHECK enum rb_err rb_pages_tables(struct rb_pages *pages, uint32_t cap);
+[[nodiscard]] enum rb_err rb_pages_tables(struct rb_pages *pages, uint32_t cap);
 /** Allocates zeroed memory for a page without memory; false: refused. */
-RB_MUST_CHECK bool rb_pages_make(struct rb_pages *pages, uint32_t page);
+[[nodiscard]] bool rb_pages_make(struct rb_pages *pages, uint32_t page);
 /** Turns a page into a hole. */
 void rb_pages_unmake(struct rb_pages *pages, uint32_t page);
 /** True if the page is a hole. */
@@ -56,7 +56,7 @@ bool rb_pages_spills(const struct rb_pages *pages);
 /** Writes a page. Returns its block, or 0 if it has to stay in memory. */
 uint32_t rb_pages_spill_write(struct rb_pages_spill *spill, uint8_t *bytes);
 /** False: the block cannot be read, or is damaged. */
-RB_MUST_CHECK bool rb_pages_spill_read(struct rb_pages_spill *spill, uint32_t block,
+[[nodiscard]] bool rb_pages_spill_read(struct rb_pages_spill *spill, uint32_t block,
                                        uint8_t *bytes);
 /** Frees the block, unless it is 0, and sets it to 0. */
 void rb_pages_spill_free(struct rb_pages *pages, uint32_t *block);

@@ -26,7 +26,7 @@ bool rb_pages_spills(const struct rb_pages *pages)
 static void end_if_empty(struct rb_pages_spill *spill)
 {
     if (spill->count == 0) {
-        (void)!rb_disk_scratch(spill->disk, RB_DISK_REMOVE, 0, NULL, 0);
+        (void)rb_disk_scratch(spill->disk, RB_DISK_REMOVE, 0, NULL, 0);
         rb_free(NULL, spill->sums, spill->cap * sizeof(*spill->sums));
         spill->sums = NULL;
         spill->cap = spill->end = spill->free = 0;

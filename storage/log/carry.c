@@ -84,7 +84,7 @@ static bool load_state(struct wal *w, const struct wal_state *state)
         read->len = read->bytes == NULL ? 0 : need; /* else the next poll tries again */
     }
     if (read->bytes != NULL && rb_wal_is_released(w, state->place)) {
-        (void)!rb_wal_read_at(w, read, state->place);
+        (void)rb_wal_read_at(w, read, state->place);
     }
     return false;
 }

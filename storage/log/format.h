@@ -79,7 +79,7 @@ void rb_wal_encode_header(uint8_t *out, const struct wal_batch_header *header);
  * Checks magic, version, checksum and the relations of the fields; RB_ERR_CORRUPT,
  * RB_ERR_UNSUPPORTED (a later version).
  */
-RB_MUST_CHECK enum rb_err rb_wal_decode_header(struct rb_slice bytes,
+[[nodiscard]] enum rb_err rb_wal_decode_header(struct rb_slice bytes,
                                                struct wal_batch_header *ret_header);
 /** Writes a record of wal_record_bytes() to `out`; its place will be `offset` of file `serial`. */
 void rb_wal_encode_record(uint8_t *out, uint64_t log_seed, uint64_t serial, uint64_t offset,
@@ -88,7 +88,7 @@ void rb_wal_encode_record(uint8_t *out, uint64_t log_seed, uint64_t serial, uint
  * Reads the record at the beginning of `bytes`; RB_ERR_CORRUPT if its checksum or its fields are
  * wrong.
  */
-RB_MUST_CHECK enum rb_err rb_wal_decode_record(struct rb_slice bytes, uint64_t log_seed,
+[[nodiscard]] enum rb_err rb_wal_decode_record(struct rb_slice bytes, uint64_t log_seed,
                                                uint64_t serial, uint64_t offset,
                                                struct wal_record *ret_record);
 /** The same for a record that was decoded before, without checks. */

@@ -112,7 +112,7 @@ void rb_recover_fail(struct wal *w, enum rb_err err);
 
 /* recover_window.c */
 /** Call when the files are open. */
-RB_MUST_CHECK enum rb_err rb_recover_window_create(struct wal *w);
+[[nodiscard]] enum rb_err rb_recover_window_create(struct wal *w);
 void rb_recover_window_free(struct wal *w);
 /**
  * Returns the bytes [offset, offset + len) of the file if they were read. NULL: a read was started,

@@ -45,5 +45,5 @@ struct rb_wal_options {
  * Starts to open the log; poll() returns RB_WAL_OPENED later. Errors: RB_ERR_INVALID (options),
  * RB_ERR_MEMORY, RB_ERR_FULL.
  */
-RB_MUST_CHECK enum rb_err rb_wal_create(const struct rb_wal_options *options,
+[[nodiscard]] enum rb_err rb_wal_create(const struct rb_wal_options *options,
                                         struct rb_wal **ret_log);

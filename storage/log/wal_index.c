@@ -218,7 +218,7 @@ static void shrink_places(struct wal *w, struct wal_group *g)
         cap /= 2;
     }
     if (cap < g->cap / 2) {
-        (void)!resize_places(w, g, cap);
+        (void)resize_places(w, g, cap);
     }
 }
 

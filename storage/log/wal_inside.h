@@ -296,11 +296,11 @@ void rb_wal_index_deinit(struct wal *w);
 struct wal_group *rb_wal_group_find(struct wal *w, uint64_t id);
 struct wal_state *rb_wal_state_find(struct wal *w, uint64_t group, uint8_t type, uint64_t key);
 /** Reserves the memory that rb_wal_index_apply may need for this record. */
-RB_MUST_CHECK enum rb_err rb_wal_index_reserve(struct wal *w, const struct rb_wal_record *record);
+[[nodiscard]] enum rb_err rb_wal_index_reserve(struct wal *w, const struct rb_wal_record *record);
 /** Applies a record at `place`. Memory was reserved; for ENTRY index = last + 1. */
 void rb_wal_index_apply(struct wal *w, const struct rb_wal_record *record, wal_place place);
 /** Marks entries before `index` as lost: the group's next entry will be `index`. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_wal_index_skip(struct wal *w, struct wal_group *group, uint64_t index);
+[[nodiscard]] enum rb_err rb_wal_index_skip(struct wal *w, struct wal_group *group, uint64_t index);
 /** Adds the group's next entry as lost; only its header is readable. Memory was reserved. */
 void rb_wal_index_add_lost(struct wal *w, struct wal_group *group,
                            const struct rb_wal_record *record);

@@ -95,7 +95,7 @@ static inline uint64_t rb_checkpoint_page_at(uint32_t page)
 /** Writes CHECKPOINT_HEADER_BYTES. */
 void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header);
 /** Reads a header. RB_ERR_CORRUPT; RB_ERR_UNSUPPORTED: written by an unknown version. */
-RB_MUST_CHECK enum rb_err rb_checkpoint_decode(struct rb_slice bytes,
+[[nodiscard]] enum rb_err rb_checkpoint_decode(struct rb_slice bytes,
                                                struct checkpoint_header *ret_header);
 void rb_checkpoint_mark_page(struct checkpoint_mark *mark, uint32_t page);
 bool rb_checkpoint_marked(const struct checkpoint_mark *mark, uint32_t page);
@@ -125,7 +125,7 @@ uint32_t rb_checkpoint_pack(uint8_t *page, uint32_t len, uint8_t *scratch);
  * Gives a page its `len` bytes in place, from the `read_bytes` that its file had in either form; the
  * caller checks their checksum. `page` and `scratch` have RB_PAGE_BYTES. False: it is damaged.
  */
-RB_MUST_CHECK bool rb_checkpoint_unpack(uint8_t *page, size_t read_bytes, uint32_t len,
+[[nodiscard]] bool rb_checkpoint_unpack(uint8_t *page, size_t read_bytes, uint32_t len,
                                         uint8_t *scratch);
 
 void rb_checkpoint_write_page(struct rb_writer *writer, const struct checkpoint_page *page);
@@ -134,12 +134,12 @@ void rb_checkpoint_write_segment(struct rb_writer *writer,
 /** Sets hole_bytes of the first entry of `table`, and moves `table` past that entry. */
 void rb_checkpoint_set_holes(struct rb_slice *table, uint32_t hole_bytes);
 /** Reads a page entry. RB_ERR_CORRUPT: an impossible number. */
-RB_MUST_CHECK enum rb_err rb_checkpoint_read_page(struct rb_reader *reader,
+[[nodiscard]] enum rb_err rb_checkpoint_read_page(struct rb_reader *reader,
                                                   struct checkpoint_page *ret_page);
 /**
  * Checks that the blocks fill the segment, and that it follows `before` (whose serial is 0 for the
  * first one).
  */
-RB_MUST_CHECK enum rb_err rb_checkpoint_read_segment(struct rb_reader *reader,
+[[nodiscard]] enum rb_err rb_checkpoint_read_segment(struct rb_reader *reader,
                                                      const struct checkpoint_segment *before,
                                                      struct checkpoint_segment *ret_segment);

@@ -27,7 +27,7 @@ struct rb_store_frame {
 
 void rb_frames_init(struct rb_frames *frames, struct rb_budget *budget);
 /** Takes whole pages, at most RB_FRAMES_BYTES_MAX; not zeroed. False: refused. */
-RB_MUST_CHECK bool rb_frames_take(struct rb_frames *frames, uint32_t bytes,
+[[nodiscard]] bool rb_frames_take(struct rb_frames *frames, uint32_t bytes,
                                   struct rb_store_frame *ret_frame);
 /** The pages become spare. */
 void rb_frames_give(struct rb_frames *frames, struct rb_store_frame frame, uint32_t bytes);

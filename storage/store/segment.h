@@ -52,7 +52,7 @@ void rb_store_encode_segment(uint8_t *out, const struct store_segment_header *he
  * Reads a header; `bytes` may be short. RB_ERR_CORRUPT; RB_ERR_UNSUPPORTED: written by an unknown
  * version.
  */
-RB_MUST_CHECK enum rb_err rb_store_decode_segment(struct rb_slice bytes,
+[[nodiscard]] enum rb_err rb_store_decode_segment(struct rb_slice bytes,
                                                   struct store_segment_header *ret_header);
 
 /** Size of a record on disk and in memory, with padding. */

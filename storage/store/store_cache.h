@@ -29,7 +29,7 @@ struct store_cache {
 
 void rb_store_cache_init(struct rb_msgstore_home *home);
 /** Allocates memory to read into; `heap_bytes`: what its owner has allocated beside. False: refused. */
-RB_MUST_CHECK bool rb_store_cache_take(struct rb_msgstore_home *home, uint32_t bytes,
+[[nodiscard]] bool rb_store_cache_take(struct rb_msgstore_home *home, uint32_t bytes,
                                        size_t heap_bytes, struct rb_store_frame *ret_frame);
 void rb_store_cache_give(struct rb_msgstore_home *home, struct rb_store_frame frame, uint32_t bytes,
                          size_t heap_bytes);

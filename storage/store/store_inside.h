@@ -465,7 +465,7 @@ void rb_store_hold_writes(struct rb_msgstore_home *home, enum rb_err err);
 void rb_store_link(struct rb_msgstore *store, struct rb_msgstore_home *home);
 /** Takes it out of those lists, and its checkpoints and compaction out of the home's sums. */
 void rb_store_unlink(struct rb_msgstore *store);
-RB_MUST_CHECK enum rb_err rb_store_set_directory(struct rb_msgstore *store, const char *directory);
+[[nodiscard]] enum rb_err rb_store_set_directory(struct rb_msgstore *store, const char *directory);
 
 /* ---- store_place.c ---- */
 
@@ -474,13 +474,13 @@ struct store_segment *rb_store_segment_of(struct rb_msgstore *store, uint64_t se
 /** The number of the block with this offset, which exists. */
 uint32_t rb_store_block_of(const struct store_segment *segment, uint32_t offset);
 /** Creates a segment for messages from first_seq on, outside the store's table. */
-RB_MUST_CHECK enum rb_err rb_store_segment_create(struct rb_msgstore *store, uint64_t serial,
+[[nodiscard]] enum rb_err rb_store_segment_create(struct rb_msgstore *store, uint64_t serial,
                                                   uint64_t first_seq,
                                                   struct store_segment **ret_segment);
 /** Makes room in the table for one more segment. */
-RB_MUST_CHECK enum rb_err rb_store_segment_reserve(struct rb_msgstore *store);
+[[nodiscard]] enum rb_err rb_store_segment_reserve(struct rb_msgstore *store);
 /** Inserts a segment before segments[at]. */
-RB_MUST_CHECK enum rb_err rb_store_segment_insert(struct rb_msgstore *store, uint32_t at,
+[[nodiscard]] enum rb_err rb_store_segment_insert(struct rb_msgstore *store, uint32_t at,
                                                   struct store_segment *segment);
 uint32_t rb_store_segment_number(const struct rb_msgstore *store,
                                  const struct store_segment *segment);
@@ -493,7 +493,7 @@ void rb_store_segment_shed(struct store_segment *segment);
 /** Frees a segment and its blocks; no operation is in flight. */
 void rb_store_segment_free(struct store_segment *segment);
 /** Begins a new block of `cap` bytes at the end of the segment. */
-RB_MUST_CHECK enum rb_err rb_store_block_begin(struct store_segment *segment, uint32_t cap,
+[[nodiscard]] enum rb_err rb_store_block_begin(struct store_segment *segment, uint32_t cap,
                                                struct store_block **ret_block);
 /** Allocates block `number`, which is in no list; `loads`: to read it. NULL: refused. */
 struct store_block *rb_store_block_take(struct store_segment *segment, uint32_t number,
@@ -550,7 +550,7 @@ static inline bool rb_store_message_fits(const struct rb_message *message)
            message->header_len <= message->payload.len;
 }
 /** Makes the message, whose record is at `offset`, the last one of the index. */
-RB_MUST_CHECK enum rb_err rb_store_index_message(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_store_index_message(struct rb_msgstore *store,
                                                  const struct rb_message *message, uint32_t offset);
 /** Uncounts a removed message. */
 void rb_store_segment_less(struct store_segment *segment, uint32_t cost);
@@ -560,9 +560,9 @@ void rb_store_segment_less(struct store_segment *segment, uint32_t cost);
  */
 void rb_store_segment_look(struct store_segment *segment);
 /** Makes room for a record in the open segment; begins segments and blocks as needed. */
-RB_MUST_CHECK enum rb_err rb_store_room(struct rb_msgstore *store, uint64_t seq, uint32_t bytes);
+[[nodiscard]] enum rb_err rb_store_room(struct rb_msgstore *store, uint64_t seq, uint32_t bytes);
 /** The same in a segment that compaction fills. RB_ERR_FULL: the record does not fit. */
-RB_MUST_CHECK enum rb_err rb_store_room_in(struct store_segment *segment, uint32_t bytes);
+[[nodiscard]] enum rb_err rb_store_room_in(struct store_segment *segment, uint32_t bytes);
 
 /**
  * Seals a segment against new messages. Compaction empties it when that is worthwhile or necessary.
@@ -640,13 +640,13 @@ void rb_store_read_ahead(const struct store_block *block);
 struct store_block *rb_store_need(struct store_segment *segment, uint32_t number,
                                   enum rb_err *ret_err);
 /** The record at `offset` of a block in memory, verified. RB_ERR_CORRUPT. */
-RB_MUST_CHECK enum rb_err rb_store_record(struct store_block *block, uint32_t offset, uint64_t seq,
+[[nodiscard]] enum rb_err rb_store_record(struct store_block *block, uint32_t offset, uint64_t seq,
                                           struct store_record *ret_record);
 /**
  * The same for `bytes` that begin at the record. RB_ERR_FULL: the record is longer. `good`: its
  * checksum was checked before.
  */
-RB_MUST_CHECK enum rb_err rb_store_record_in(const struct store_segment *segment,
+[[nodiscard]] enum rb_err rb_store_record_in(const struct store_segment *segment,
                                              struct rb_slice bytes, uint32_t offset, uint64_t seq,
                                              bool good, struct store_record *ret_record);
 
@@ -680,10 +680,10 @@ struct store_part *rb_store_part_of(const struct store_segment *segment, uint32_
  * The record in a part. RB_ERR_BUSY: not read yet; RB_ERR_IO: unreadable; RB_ERR_FULL,
  * RB_ERR_CORRUPT: as for a block.
  */
-RB_MUST_CHECK enum rb_err rb_store_part_record(struct store_part *part, uint32_t offset,
+[[nodiscard]] enum rb_err rb_store_part_record(struct store_part *part, uint32_t offset,
                                                uint64_t seq, struct store_record *ret_record);
 /** The bytes of a part from `offset` on, unchecked. RB_ERR_BUSY, RB_ERR_IO: likewise. */
-RB_MUST_CHECK enum rb_err rb_store_part_bytes(struct store_part *part, uint32_t offset,
+[[nodiscard]] enum rb_err rb_store_part_bytes(struct store_part *part, uint32_t offset,
                                               struct rb_slice *ret_bytes);
 /** Starts to read one message; returns the list of waits for it. NULL: no memory now. */
 struct rb_msgstore_wait **rb_store_part_read(struct store_segment *segment, uint32_t number,
@@ -715,7 +715,7 @@ uint32_t rb_store_note(const struct rb_message *message, uint64_t counted_bytes)
 /** How many of a record's `span` bytes are read for its head. */
 uint32_t rb_store_head_span(uint32_t note, uint32_t span);
 /** As rb_msgstore_get_head(). RB_ERR_MISSING: the whole record is needed. */
-RB_MUST_CHECK enum rb_err rb_store_get_head(struct store_segment *segment,
+[[nodiscard]] enum rb_err rb_store_get_head(struct store_segment *segment,
                                             const struct rb_index_message *entry,
                                             struct rb_msgstore_wait *wait,
                                             struct rb_message *ret_message,
@@ -743,7 +743,7 @@ void rb_store_mend_free(struct rb_msgstore *store);
 /* ---- store_pin.c ---- */
 
 /** msgstore.c: rb_msgstore_get() of the record at this place, which the index need not have. */
-RB_MUST_CHECK enum rb_err rb_store_get_at(struct store_segment *segment,
+[[nodiscard]] enum rb_err rb_store_get_at(struct store_segment *segment,
                                           const struct rb_index_message *entry,
                                           struct rb_msgstore_wait *wait,
                                           struct rb_message *ret_message);
@@ -756,13 +756,13 @@ void rb_store_pins_end(struct rb_msgstore *store);
 /* ---- store_remote.c ---- */
 
 /** compact.c: moves the first message of `from`, whose successor in the table begins with `below`, to its left. */
-RB_MUST_CHECK enum rb_err rb_store_move_message(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_store_move_message(struct rb_msgstore *store,
                                                 struct store_segment *from,
                                                 const struct rb_index_message *entry,
                                                 const struct rb_message *message, uint32_t flags,
                                                 uint64_t below);
 /** rb_msgstore_get() of a message in a stub. */
-RB_MUST_CHECK enum rb_err rb_store_get_remote(struct rb_msgstore *store, uint64_t seq,
+[[nodiscard]] enum rb_err rb_store_get_remote(struct rb_msgstore *store, uint64_t seq,
                                               struct rb_msgstore_wait *wait,
                                               struct rb_message *ret_message);
 
@@ -773,7 +773,7 @@ bool rb_store_stage_flag(struct rb_msgstore *store);
 /** Call when that checkpoint is written. */
 void rb_store_stage_flagged(struct rb_msgstore *store, bool flagged);
 /** Appends a message by its staged record. RB_ERR_MISSING: it has none, and no record waits any more. */
-RB_MUST_CHECK enum rb_err rb_store_stage_take(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_store_stage_take(struct rb_msgstore *store,
                                               const struct rb_message *message);
 /** Makes all staged records that wait void. */
 void rb_store_stage_void(struct rb_msgstore *store);
@@ -874,7 +874,7 @@ void rb_store_open_done(struct rb_msgstore *store, struct rb_disk_op *op);
 void rb_store_open_piece(struct rb_msgstore *store, struct store_piece *piece);
 void rb_store_opening_free(struct rb_msgstore *store);
 /** Begins the opening of a file store. */
-RB_MUST_CHECK enum rb_err rb_store_open_begin(struct rb_msgstore *store);
+[[nodiscard]] enum rb_err rb_store_open_begin(struct rb_msgstore *store);
 bool rb_store_recover_step(struct rb_msgstore *store);
 bool rb_store_checkpoint_step(struct rb_msgstore *store);
 void rb_store_checkpoint_done(struct rb_msgstore *store, struct rb_disk_op *op);
@@ -889,7 +889,7 @@ void rb_store_checkpoint_synced(struct rb_msgstore *store, struct store_segment 
 void rb_store_sync_failed(struct rb_msgstore *store, struct store_segment *segment,
                           enum rb_err err);
 /** Writes a checkpoint into the view's slot; the arguments as those of rb_msgstore_checkpoint. */
-RB_MUST_CHECK enum rb_err rb_store_write_view(struct rb_msgstore *store, uint64_t index,
+[[nodiscard]] enum rb_err rb_store_write_view(struct rb_msgstore *store, uint64_t index,
                                               struct rb_slice blob);
 /** The view's checkpoint has ended; `listed`: its segments. */
 void rb_store_view_written(struct rb_msgstore *store, const struct checkpoint_header *header,

@@ -95,30 +95,30 @@ void rb_store_give_aligned(struct rb_msgstore_home *home, void *ptr, size_t byte
 /** Index of this file in `serials`; UINT32_MAX: it does not exist. */
 uint32_t rb_store_serial_place(const struct store_opening *o, uint64_t serial);
 /** Fills the store's table of segments from that of a checkpoint. */
-RB_MUST_CHECK enum rb_err rb_store_read_segments(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_store_read_segments(struct rb_msgstore *store,
                                                  const struct slot_view *view);
 /** Extracts the serials of segments from the list of files, and notes whether it has the slots. */
-RB_MUST_CHECK enum rb_err rb_store_read_names(struct rb_msgstore *store);
+[[nodiscard]] enum rb_err rb_store_read_names(struct rb_msgstore *store);
 void rb_store_drop_segments(struct rb_msgstore *store);
 /** Keeps files to which the other checkpoint refers, until it is overwritten. */
-RB_MUST_CHECK enum rb_err rb_store_keep_others(struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_store_keep_others(struct rb_msgstore *store,
                                                const struct slot_view *view);
 /**
  * Call after the newest checkpoint was accepted: determines which of its pages the other file has
  * as well (store_mark.c).
  */
-RB_MUST_CHECK enum rb_err rb_store_know_other(struct rb_msgstore *store);
+[[nodiscard]] enum rb_err rb_store_know_other(struct rb_msgstore *store);
 /** True if the other checkpoint has this page, whose entry in the chosen checkpoint is `entry`. */
 bool rb_store_other_has(const struct store_opening *o, uint32_t page,
                         const struct checkpoint_page *entry);
 /** Starts to rename the next file in doubt. RB_ERR_MISSING: there are no more. */
-RB_MUST_CHECK enum rb_err rb_store_next_aside(struct rb_msgstore *store);
+[[nodiscard]] enum rb_err rb_store_next_aside(struct rb_msgstore *store);
 /** Call before the first read of pages: chooses those that stay unread. */
 void rb_store_skip_pages(struct store_opening *o);
 /** Starts reads of pages; true: some could not be started, or memory is short (opening->err). */
 bool rb_store_read_pages(struct rb_msgstore *store);
 /** Log index and blob of a checkpoint. */
-RB_MUST_CHECK enum rb_err rb_store_take_blob(struct rb_msgstore *store, struct slot_view *view);
+[[nodiscard]] enum rb_err rb_store_take_blob(struct rb_msgstore *store, struct slot_view *view);
 void rb_store_recover_begin(struct rb_msgstore *store, int bounded_by);
 void rb_store_recover_done(struct rb_msgstore *store, struct rb_disk_op *op);
 void rb_store_recovery_free(struct rb_msgstore *store);

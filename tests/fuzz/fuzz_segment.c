@@ -36,7 +36,7 @@ static void scan(const uint8_t *data, size_t size)
     struct store_record record;
     bool damaged;
     uint32_t at = 0;
-    (void)!rb_store_decode_segment(rb_slice_of(data, size), &header);
+    (void)rb_store_decode_segment(rb_slice_of(data, size), &header);
     while (rb_store_scan(rb_slice_of(data, size), SEED, 1, &at, &record, &damaged)) {
         rb_assert(record.bytes >= STORE_RECORD_BYTES && record.bytes <= size - at);
         at += record.bytes;

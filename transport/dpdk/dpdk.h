@@ -59,7 +59,7 @@ struct rb_dpdk_port;
  * pages), RB_ERR_IN_USE (another port is open, or DPDK runs with other arguments), RB_ERR_IO,
  * RB_ERR_UNSUPPORTED (a build without DPDK).
  */
-RB_MUST_CHECK enum rb_err rb_dpdk_open(const struct rb_dpdk_options *options,
+[[nodiscard]] enum rb_err rb_dpdk_open(const struct rb_dpdk_options *options,
                                        struct rb_dpdk_port **ret_port, char why[RB_DPDK_WHY_MAX]);
 /** After its transports were destroyed. NULL is allowed. */
 void rb_dpdk_close(struct rb_dpdk_port *port);
@@ -75,7 +75,7 @@ struct rb_dpdk_capture_options {
  * Ends the capture that runs, and begins one to a pcap file, which it overwrites. One thread at a
  * time, and no shard's: it waits for the disk. Errors: RB_ERR_IO, RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_dpdk_capture(struct rb_dpdk_port *port,
+[[nodiscard]] enum rb_err rb_dpdk_capture(struct rb_dpdk_port *port,
                                           const struct rb_dpdk_capture_options *options,
                                           char why[RB_DPDK_WHY_MAX]);
 
@@ -85,7 +85,7 @@ RB_MUST_CHECK enum rb_err rb_dpdk_capture(struct rb_dpdk_port *port,
  * only one shard may open and close listeners.
  * Errors: RB_ERR_MEMORY, RB_ERR_BUSY (the shard or the thread has one).
  */
-RB_MUST_CHECK enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, uint32_t shard,
+[[nodiscard]] enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, uint32_t shard,
                                                    struct rb_budget *budget,
                                                    struct rb_transport **ret_transport);
 /** The member for a mux, beside the kernel's transport, which serves disks and loopback. */

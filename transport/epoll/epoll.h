@@ -9,7 +9,7 @@
  * its shards' transports; all members join before the first listen. */
 struct rb_epoll_group;
 /** Errors: RB_ERR_MEMORY, RB_ERR_LIMIT (no descriptor left). */
-RB_MUST_CHECK enum rb_err rb_epoll_group_create(uint32_t member_count,
+[[nodiscard]] enum rb_err rb_epoll_group_create(uint32_t member_count,
                                                 struct rb_epoll_group **ret_group);
 /** After its members' transports. NULL is allowed. */
 void rb_epoll_group_destroy(struct rb_epoll_group *group);
@@ -32,5 +32,5 @@ struct rb_epoll_options {
  * One thread at a time uses the transport, rb_transport_destroy() included. The group outlives
  * it. Errors: RB_ERR_MEMORY, RB_ERR_LIMIT (no descriptor left).
  */
-RB_MUST_CHECK enum rb_err rb_epoll_transport_create(const struct rb_epoll_options *options,
+[[nodiscard]] enum rb_err rb_epoll_transport_create(const struct rb_epoll_options *options,
                                                     struct rb_transport **ret_transport);

@@ -50,5 +50,5 @@ struct rb_mux_options {
  * Takes the members' transports: they are destroyed with the mux, the base last.
  * On the shard's thread, as every later call. Errors: RB_ERR_MEMORY (then nothing was taken).
  */
-RB_MUST_CHECK enum rb_err rb_mux_create(const struct rb_mux_options *options,
+[[nodiscard]] enum rb_err rb_mux_create(const struct rb_mux_options *options,
                                         struct rb_transport **ret_transport);

@@ -35,7 +35,7 @@ struct rb_pipes_options {
 };
 
 /** Errors: RB_ERR_INVALID (ring_bytes), RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_pipes_create(const struct rb_pipes_options *options,
+[[nodiscard]] enum rb_err rb_pipes_create(const struct rb_pipes_options *options,
                                           struct rb_pipes **ret_pipes);
 /**
  * After the transport was destroyed and when no rb_pipe_connect() runs or follows. Pipes that are
@@ -50,7 +50,7 @@ struct rb_mux_member rb_pipes_member(struct rb_pipes *pipes);
  * next poll (or, out of memory, breaks it). Any thread.
  * Errors: RB_ERR_FULL (pipe_count_max are open), RB_ERR_RESET (the shard has ended), RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_pipe_connect(struct rb_pipes *pipes, struct rb_pipe **ret_pipe);
+[[nodiscard]] enum rb_err rb_pipe_connect(struct rb_pipes *pipes, struct rb_pipe **ret_pipe);
 
 /* One thread may write and one may read a pipe at the same time. `timeout_ns`: 0 does not wait, -1
  * has no limit. */
@@ -60,14 +60,14 @@ RB_MUST_CHECK enum rb_err rb_pipe_connect(struct rb_pipes *pipes, struct rb_pipe
  * taken. Errors: RB_ERR_TIMEOUT, RB_ERR_RESET (the server closed), RB_ERR_CANCELED (rb_pipe_end or
  * rb_pipe_shutdown was called).
  */
-RB_MUST_CHECK enum rb_err rb_pipe_write(struct rb_pipe *pipe, const void *bytes, size_t len,
+[[nodiscard]] enum rb_err rb_pipe_write(struct rb_pipe *pipe, const void *bytes, size_t len,
                                         int64_t timeout_ns, size_t *ret_len);
 /**
  * Reads what is there, at least one byte and at most `cap` (> 0). RB_OK with 0 bytes: the server
  * ended the connection in order. Errors: RB_ERR_TIMEOUT, RB_ERR_RESET (a send of the server's was
  * cut, or the server is gone), RB_ERR_CANCELED (rb_pipe_shutdown was called).
  */
-RB_MUST_CHECK enum rb_err rb_pipe_read(struct rb_pipe *pipe, void *buf, size_t cap,
+[[nodiscard]] enum rb_err rb_pipe_read(struct rb_pipe *pipe, void *buf, size_t cap,
                                        int64_t timeout_ns, size_t *ret_len);
 /**
  * A descriptor that poll(2) finds readable when a read has something to give or an end to tell, or

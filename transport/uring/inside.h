@@ -161,12 +161,12 @@ struct rb_event *rb_uring_conn_event(struct uring_transport *t, struct uring_con
 
 /* bufring.c */
 /* An empty ring for `count` buffers, registered as `group`. */
-RB_MUST_CHECK enum rb_err rb_uring_buf_ring_open(struct rb_ring *ring, uint16_t group,
+[[nodiscard]] enum rb_err rb_uring_buf_ring_open(struct rb_ring *ring, uint16_t group,
                                                  uint32_t count,
                                                  struct io_uring_buf_ring **ret_buf_ring);
 void rb_uring_buf_ring_close(struct rb_ring *ring, uint16_t group, uint32_t count,
                              struct io_uring_buf_ring *buf_ring);
-RB_MUST_CHECK enum rb_err rb_uring_bufs_init(struct uring_bufs *bufs, struct rb_ring *ring,
+[[nodiscard]] enum rb_err rb_uring_bufs_init(struct uring_bufs *bufs, struct rb_ring *ring,
                                              uint32_t count);
 void rb_uring_bufs_deinit(struct uring_bufs *bufs, struct rb_ring *ring);
 /* The bytes of a completion with IORING_CQE_F_BUFFER; held until the next give_back. */

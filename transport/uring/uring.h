@@ -14,7 +14,7 @@
  * its shards' transports; all members join before the first listen. */
 struct rb_uring_group;
 /** Errors: RB_ERR_MEMORY, RB_ERR_LIMIT (no descriptor left). */
-RB_MUST_CHECK enum rb_err rb_uring_group_create(uint32_t member_count,
+[[nodiscard]] enum rb_err rb_uring_group_create(uint32_t member_count,
                                                 struct rb_uring_group **ret_group);
 /** After its members' transports. NULL is allowed. */
 void rb_uring_group_destroy(struct rb_uring_group *group);
@@ -40,5 +40,5 @@ struct rb_uring_options {
  * Errors: RB_ERR_UNSUPPORTED (no multishot receive, buffer rings or MSG_RING in this kernel),
  * RB_ERR_INVALID (recv_buffers), RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_uring_transport_create(const struct rb_uring_options *options,
+[[nodiscard]] enum rb_err rb_uring_transport_create(const struct rb_uring_options *options,
                                                     struct rb_transport **ret_transport);

@@ -11,7 +11,7 @@ struct rb_replicator;
  * Makes a shard's part and sets core->gateways. Call after rb_core_init, if the server has a
  * gateway block. `replicator` NULL: it has no cluster block. RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_gateways_create(struct rb_core *core, struct rb_gateway_table *table,
+[[nodiscard]] enum rb_err rb_gateways_create(struct rb_core *core, struct rb_gateway_table *table,
                                              struct rb_replicator *replicator,
                                              struct rb_gateways **ret_gateways);
 /** Call after all connections have ended. */

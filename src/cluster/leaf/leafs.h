@@ -11,7 +11,7 @@ struct rb_members;
  * Makes a shard's part, sets core->leafs and dials; call when the settings have leaf options. `members`
  * NULL: there is no cluster. RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_leafs_create(struct rb_core *core, struct rb_leaf_table *table,
+[[nodiscard]] enum rb_err rb_leafs_create(struct rb_core *core, struct rb_leaf_table *table,
                                           struct rb_members *members, struct rb_leafs **ret_leafs);
 /** Call after all connections have ended. */
 void rb_leafs_destroy(struct rb_leafs *leafs); /* NULL is allowed */

@@ -11,7 +11,7 @@
 struct rb_leaf_table;
 
 /** `wake` wakes a shard from any thread. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_leaf_table_create(void (*wake)(void *ctx, uint32_t shard), void *ctx,
+[[nodiscard]] enum rb_err rb_leaf_table_create(void (*wake)(void *ctx, uint32_t shard), void *ctx,
                                                struct rb_leaf_table **ret_table);
 void rb_leaf_table_destroy(struct rb_leaf_table *table); /* NULL is allowed */
 

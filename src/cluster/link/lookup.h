@@ -16,4 +16,4 @@ typedef void (*rb_lookup_done)(void *owner, const struct rb_addr *addrs, uint32_
 struct rb_lookup *rb_lookup_begin(const struct rb_core *core, const struct rb_endpoint *endpoint,
                                   rb_lookup_done done, void *owner);
 /** Gives a lookup up. False: its result is on the way already, and `done` is still called. */
-RB_MUST_CHECK bool rb_lookup_cancel(struct rb_lookup *lookup);
+[[nodiscard]] bool rb_lookup_cancel(struct rb_lookup *lookup);

@@ -27,7 +27,7 @@ struct rb_gateway_table_options {
     void (*wake)(void *ctx, uint32_t shard);
     void *ctx;
 };
-RB_MUST_CHECK enum rb_err rb_gateway_table_create(const struct rb_gateway_table_options *options,
+[[nodiscard]] enum rb_err rb_gateway_table_create(const struct rb_gateway_table_options *options,
                                                   struct rb_gateway_table **ret_table);
 void rb_gateway_table_destroy(struct rb_gateway_table *table); /* NULL is allowed */
 /** Number of changes so far. Takes no lock. */

@@ -50,7 +50,7 @@ struct rb_members_options {
     void (*wake)(void *ctx, uint32_t shard);
     void *ctx;
 };
-RB_MUST_CHECK enum rb_err rb_members_create(const struct rb_members_options *options,
+[[nodiscard]] enum rb_err rb_members_create(const struct rb_members_options *options,
                                             struct rb_members **ret_members);
 void rb_members_destroy(struct rb_members *members); /* NULL is allowed */
 

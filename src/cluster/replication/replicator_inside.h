@@ -129,7 +129,7 @@ struct rb_replication_peer *rb_replicator_find(struct rb_replicator *home, uint6
 void rb_replicator_deliver(struct rb_replicator *home, const struct rb_frame_source *source,
                            struct rb_slice body);
 /** Passes a frame or piece on to the home that it is for. False: memory refused. */
-RB_MUST_CHECK bool rb_replicator_pass(struct rb_replicator *home, uint32_t to,
+[[nodiscard]] bool rb_replicator_pass(struct rb_replicator *home, uint32_t to,
                                       const struct rb_frame_mark *mark, struct rb_slice body);
 
 /* outbound.c */
@@ -182,7 +182,7 @@ void rb_replication_link_init(struct rb_link *link, struct rb_replicator *home,
 void rb_replication_link_set_state(struct rb_replication_link *self,
                                    enum rb_replication_state state);
 /** Writes a frame of `len` bytes. False: memory refused, and nothing was written. */
-RB_MUST_CHECK bool rb_replication_link_write(struct rb_replication_link *self,
+[[nodiscard]] bool rb_replication_link_write(struct rb_replication_link *self,
                                              enum rb_frame_kind kind, uint32_t home,
                                              const struct rb_slice *parts, size_t len);
 /* Functions of both kinds; `input` and `timer` are for a link that is READY. */

@@ -120,7 +120,7 @@ static void take_from(struct rb_replicator *home, struct rb_replication_peer *pe
         (void)rb_tunnel_send(home, piece->from, ack, RB_S(""));
     }
     /* Without memory its frame is lost, as on a link that breaks. */
-    (void)!rb_replicator_pass(home, piece->to_home, &mark, body);
+    (void)rb_replicator_pass(home, piece->to_home, &mark, body);
 }
 
 static bool take_piece(struct rb_account *account, void *ctx, const struct rb_msg *msg)

@@ -134,7 +134,7 @@ bool rb_account_is_system(const struct rb_account *account);
  * Adds or changes one account: `index` of `source`, whose ids are set (rb_account_table_add_all). Its
  * limits hold at once; imports, mappings and connections follow (core/client/client.h). RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source,
+[[nodiscard]] enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source,
                                          uint32_t index);
 /** Takes one account out of the configuration, in the same way. */
 void rb_account_remove(struct rb_account *account);
@@ -161,7 +161,7 @@ void rb_accounts_deinit(struct rb_core *core);
  * Adds to the account's sublist and interest table, and makes shadows where the account imports.
  * RB_ERR_MEMORY: nothing was added.
  */
-RB_MUST_CHECK enum rb_err rb_account_subscribe(struct rb_account *account, struct rb_slice subject,
+[[nodiscard]] enum rb_err rb_account_subscribe(struct rb_account *account, struct rb_slice subject,
                                                struct rb_slice queue, struct rb_sub *sub);
 /** The reverse; the caller owns `sub` afterwards. */
 void rb_account_unsubscribe(struct rb_account *account, struct rb_sub *sub);
@@ -169,11 +169,11 @@ void rb_account_unsubscribe(struct rb_account *account, struct rb_sub *sub);
  * Adds a subscription of the server itself; the caller keeps `internal`. RB_ERR_MEMORY: nothing was
  * added.
  */
-RB_MUST_CHECK enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subject,
+[[nodiscard]] enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subject,
                                             struct rb_internal_sub *internal);
 void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal);
 /** Moves it to another account. RB_ERR_MEMORY: it is in neither, and rb_account_unlisten does nothing. */
-RB_MUST_CHECK enum rb_err rb_account_move_listener(struct rb_account *from, struct rb_account *to,
+[[nodiscard]] enum rb_err rb_account_move_listener(struct rb_account *from, struct rb_account *to,
                                                    struct rb_internal_sub *internal);
 
 /** Changes the weight of a leaf node's subscription, and of its shadows. */
@@ -183,7 +183,7 @@ void rb_account_weigh(struct rb_account *account, struct rb_sub *sub, uint32_t w
  * Asks for hooks.interest whenever interest in exactly this literal subject changes, anywhere.
  * RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_account_watch(struct rb_account *account, struct rb_slice subject);
+[[nodiscard]] enum rb_err rb_account_watch(struct rb_account *account, struct rb_slice subject);
 void rb_account_unwatch(struct rb_account *account, struct rb_slice subject);
 
 const struct rb_match *rb_account_match_first(struct rb_account *account, struct rb_slice subject);

@@ -8,11 +8,11 @@ void rb_account_announce(struct rb_account *account, const struct rb_interest_ne
 
 /* share.c */
 /** Makes a sublist that matches in the table, too, unless there is one. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_account_need_sublist(struct rb_account *account,
+[[nodiscard]] enum rb_err rb_account_need_sublist(struct rb_account *account,
                                                   enum rb_interest_kind kind,
                                                   struct rb_sublist **sublist);
 /** Sets a weight in the table, and tells the shards concerned. Errors: as rb_interest_set. */
-RB_MUST_CHECK enum rb_err rb_account_share(struct rb_account *account,
+[[nodiscard]] enum rb_err rb_account_share(struct rb_account *account,
                                            const struct rb_interest_key *key, uint32_t dest,
                                            uint32_t weight);
 /** The last subscription of this shard has gone: the table learns that now, or after the turn. */

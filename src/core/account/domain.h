@@ -16,5 +16,5 @@ bool rb_domain_is_open(const struct rb_account *account);
 /** Returns the number of such mappings; `account` has a policy. */
 uint32_t rb_domain_mapping_count(const struct rb_account *account);
 /** Adds them. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_domain_add_mappings(const struct rb_account *account,
+[[nodiscard]] enum rb_err rb_domain_add_mappings(const struct rb_account *account,
                                                  struct rb_mappings *mappings);

@@ -14,13 +14,13 @@ void rb_account_free_shadows(struct rb_account *account, struct rb_shadow *shado
 
 /* imports.c */
 /** Prepares `ret_imports` for the imports of `own`. */
-RB_MUST_CHECK enum rb_err rb_imports_begin(const struct rb_policy_account *own,
+[[nodiscard]] enum rb_err rb_imports_begin(const struct rb_policy_account *own,
                                            struct rb_imports *ret_imports);
 /**
  * Makes an import of account->policy and adds it to `imports`. A service listens at once, and takes
  * requests from account->import_round `round` on.
  */
-RB_MUST_CHECK enum rb_err rb_imports_add(struct rb_account *account, struct rb_imports *imports,
+[[nodiscard]] enum rb_err rb_imports_add(struct rb_account *account, struct rb_imports *imports,
                                          const struct rb_import *import, uint32_t round);
 /** Removes the last ones. False: there are more. */
 bool rb_imports_drop(struct rb_account *account, struct rb_imports *imports, uint32_t *steps);

@@ -113,12 +113,12 @@ struct rb_sub_ref **rb_leaf_interest_entries(const struct rb_account *account,
 /* For the files of this room */
 
 /** Adds a subscription of a leaf node connection, or a shadow of one. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_leaf_interest_add(struct rb_account *account, struct rb_slice subject,
+[[nodiscard]] enum rb_err rb_leaf_interest_add(struct rb_account *account, struct rb_slice subject,
                                                struct rb_slice queue, struct rb_sub *sub);
 /** Gives it another weight; 0 removes it. */
 void rb_leaf_interest_weigh(struct rb_account *account, struct rb_sub *sub, uint32_t weight);
 /** Sets the weight of a copy. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_leaf_interest_copy(struct rb_account *account,
+[[nodiscard]] enum rb_err rb_leaf_interest_copy(struct rb_account *account,
                                                 const struct rb_interest_key *key, uint32_t dest,
                                                 uint32_t weight);
 void rb_leaf_interest_set_whole(struct rb_account *account, bool whole);

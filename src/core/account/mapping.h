@@ -19,7 +19,7 @@ struct rb_mappings;
  * nats-server's words in `error`, after "Error adding mapping for ". Immutable afterwards, so all
  * shards may share the result; destroy it when no shard uses it any more.
  */
-RB_MUST_CHECK enum rb_err rb_mappings_create(const struct rb_mapping *mappings, uint32_t count,
+[[nodiscard]] enum rb_err rb_mappings_create(const struct rb_mapping *mappings, uint32_t count,
                                              struct rb_slice cluster,
                                              struct rb_mappings **ret_mappings,
                                              char error[RB_MAPPINGS_ERROR_MAX]);
@@ -28,8 +28,8 @@ void rb_mappings_destroy(struct rb_mappings *mappings); /* NULL is allowed */
  * The same, one mapping at a time: room for `count`, then rb_mappings_add for each. Errors as
  * above; then destroy `mappings`.
  */
-RB_MUST_CHECK enum rb_err rb_mappings_begin(uint32_t count, struct rb_mappings **ret_mappings);
-RB_MUST_CHECK enum rb_err rb_mappings_add(struct rb_mappings *mappings,
+[[nodiscard]] enum rb_err rb_mappings_begin(uint32_t count, struct rb_mappings **ret_mappings);
+[[nodiscard]] enum rb_err rb_mappings_add(struct rb_mappings *mappings,
                                           const struct rb_mapping *mapping, struct rb_slice cluster,
                                           char error[RB_MAPPINGS_ERROR_MAX]);
 uint32_t rb_mappings_count(const struct rb_mappings *mappings); /* NULL is allowed */

@@ -18,7 +18,7 @@ struct rb_perms;
  * Compiles `permissions` and copies all it needs of them. The caller gets one count. RB_ERR_MEMORY.
  * Thread: one shard's, as all calls.
  */
-RB_MUST_CHECK enum rb_err rb_perms_create(struct rb_budget *budget,
+[[nodiscard]] enum rb_err rb_perms_create(struct rb_budget *budget,
                                           const struct rb_permissions *permissions,
                                           struct rb_perms **ret_perms);
 struct rb_perms *rb_perms_hold(struct rb_perms *perms);

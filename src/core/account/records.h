@@ -78,7 +78,7 @@ void rb_account_table_deinit(struct rb_account_table *table);
  * Takes a count on the record of `name`, and adds one if there is none.
  * Errors: RB_ERR_FULL when that needs a new slot and `slots_max` are in use; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_account_table_add(struct rb_account_table *table, struct rb_slice name,
+[[nodiscard]] enum rb_err rb_account_table_add(struct rb_account_table *table, struct rb_slice name,
                                                uint32_t slots_max, uint32_t *ret_id);
 /** Takes no count. NULL: the slot was never used, nor any later one. */
 struct rb_account_record *rb_account_table_at(struct rb_account_table *table, uint32_t slot);
@@ -86,6 +86,6 @@ struct rb_account_record *rb_account_table_at(struct rb_account_table *table, ui
 struct rb_account_record *rb_account_table_hold(struct rb_account_table *table, uint32_t id);
 void rb_account_table_release(struct rb_account_table *table, uint32_t id);
 /** Adds all accounts of a policy that no shard has seen yet, or none, and sets their ids. Errors as above. */
-RB_MUST_CHECK enum rb_err rb_account_table_add_all(struct rb_account_table *table,
+[[nodiscard]] enum rb_err rb_account_table_add_all(struct rb_account_table *table,
                                                    const struct rb_policy *policy);
 void rb_account_table_release_all(struct rb_account_table *table, const struct rb_policy *policy);

@@ -73,7 +73,7 @@ struct rb_account *rb_account_in_slot(struct rb_core *core, uint32_t slot, bool 
  * each copied key as of new interest. The plain interest of other leaf nodes is part of it from the
  * first call `with_leafs` on. RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_account_follow(struct rb_account *account, bool with_leafs);
+[[nodiscard]] enum rb_err rb_account_follow(struct rb_account *account, bool with_leafs);
 /** Gives the copy up, in slices. */
 void rb_account_unfollow(struct rb_account *account);
 

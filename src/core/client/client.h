@@ -9,7 +9,7 @@
  * hooks, transport, work, env, log, budget, next_cid, conn_count, account_table, gates. Takes over
  * the count on `settings`.
  */
-RB_MUST_CHECK enum rb_err rb_core_init(struct rb_core *core);
+[[nodiscard]] enum rb_err rb_core_init(struct rb_core *core);
 /**
  * Begins to replace the settings; takes the count on the new ones. New connections use them at
  * once; accounts and old connections follow in slices, then `done` is called. RB_ERR_MEMORY: some

@@ -31,7 +31,7 @@ struct rb_migration {
 bool rb_migrate_is_possible(const struct rb_conn *conn);
 void rb_migrate_pause(struct rb_migration *migration, struct rb_conn *conn);
 /** Errors: RB_ERR_BUSY, the client does not rest yet; RB_ERR_LIMIT, nor will it soon; with any other it stays this time. */
-RB_MUST_CHECK enum rb_err rb_migrate_offer(struct rb_migration *migration);
+[[nodiscard]] enum rb_err rb_migrate_offer(struct rb_migration *migration);
 /** Lets a client go on that has no twin. */
 void rb_migrate_stay(struct rb_migration *migration);
 /**

@@ -37,7 +37,7 @@ struct rb_settling {
  */
 bool rb_settle_some(struct rb_settling *settling, struct rb_account *account, uint32_t *steps);
 /** The same as a whole. */
-RB_MUST_CHECK enum rb_err rb_settle(struct rb_account *account);
+[[nodiscard]] enum rb_err rb_settle(struct rb_account *account);
 /** True if that is as quick as an operation of a client. */
 bool rb_settles_at_once(const struct rb_account *account);
 

@@ -431,10 +431,10 @@ static inline bool rb_conn_unchecked(const struct rb_conn *conn, const struct rb
 }
 void rb_conn_init_subs(struct rb_conn *conn);
 /** Adds the subscription of a SUB. `filter`: see RB_SUB_FILTER. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_conn_subscribe(struct rb_conn *conn, const struct rb_op *op,
+[[nodiscard]] enum rb_err rb_conn_subscribe(struct rb_conn *conn, const struct rb_op *op,
                                             bool filter);
 /** Adds interest of a leaf node, whose `subs` are found by subject and queue. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_conn_subscribe_leaf(struct rb_conn *conn, struct rb_slice subject,
+[[nodiscard]] enum rb_err rb_conn_subscribe_leaf(struct rb_conn *conn, struct rb_slice subject,
                                                  struct rb_slice queue, uint32_t weight);
 /** Removes a subscription, also from the account's interest table. */
 void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub);

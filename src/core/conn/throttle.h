@@ -47,9 +47,9 @@ void rb_throttle_drop(struct rb_conn *conn);
 void rb_throttle_count(const struct rb_conn *conn, bool counts);
 
 /** Pays for a message of a connection with a throttle. False: put it back into the input. */
-RB_MUST_CHECK bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes);
+[[nodiscard]] bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes);
 /** The slow parts of the next two functions. */
-RB_MUST_CHECK bool rb_throttle_judge(struct rb_conn *conn, const struct rb_published *msg);
+[[nodiscard]] bool rb_throttle_judge(struct rb_conn *conn, const struct rb_published *msg);
 void rb_throttle_repay(struct rb_conn *conn, const struct rb_published *msg);
 
 static inline bool rb_throttle_use_lease(struct rb_conn *conn, uint64_t payload_bytes)
@@ -65,7 +65,7 @@ static inline bool rb_throttle_use_lease(struct rb_conn *conn, uint64_t payload_
 }
 
 /** As rb_throttle_pay, but acks and pulls pass for free (account/exempt.h). */
-RB_MUST_CHECK static inline bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject,
+[[nodiscard]] static inline bool rb_throttle_admits(struct rb_conn *conn, struct rb_slice subject,
                                                     struct rb_slice payload, uint32_t header_len)
 {
     const bool may_be_js = subject.len > 1 && subject.ptr[0] == '$' && subject.ptr[1] == 'J';
@@ -86,7 +86,7 @@ static inline void rb_throttle_rename(struct rb_conn *conn, struct rb_slice subj
  * Pays for a message that is not in the input, such as a will; true without a throttle. False: the connection
  * is paused, and its kind's `may_pay` is called when it may try again.
  */
-RB_MUST_CHECK bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload_bytes);
+[[nodiscard]] bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload_bytes);
 /** True if the connection's time has not come. A timer then puts it into core->stalled. */
 bool rb_throttle_waits(struct rb_conn *conn);
 /** Call at the end of input, when none is held. */

@@ -29,7 +29,7 @@ static inline bool rb_letter_guard_applies(struct rb_slice subject)
 struct rb_slice rb_letter_guard_subject(struct rb_slice unmapped, const struct rb_msg *msg,
                                         char out[RB_LETTER_SUBJECT_MAX]);
 /** Marks `msg`, and gives its new block. NULL: it cannot be marked, and must be dropped. */
-RB_MUST_CHECK struct rb_buf *rb_letter_guard_mark(struct rb_core *core, struct rb_msg *msg);
+[[nodiscard]] struct rb_buf *rb_letter_guard_mark(struct rb_core *core, struct rb_msg *msg);
 bool rb_letter_guard_is_marked(struct rb_slice headers);
 /**
  * Publishes a client's message, marked if `msg->from` lacks the right or is NULL, as for a will.

@@ -21,13 +21,13 @@ struct rb_attempt {
 };
 
 /** The slow part of rb_repeats_begin(). */
-RB_MUST_CHECK bool rb_repeats_mark(struct rb_attempt *attempt);
+[[nodiscard]] bool rb_repeats_mark(struct rb_attempt *attempt);
 
 /**
  * Call before the delivery; an overtaken request gets its header. Lends `attempt` until rb_repeats_end().
  * False: there is no room for the header, and the caller drops the request.
  */
-RB_MUST_CHECK static inline bool rb_repeats_begin(struct rb_attempt *attempt)
+[[nodiscard]] static inline bool rb_repeats_begin(struct rb_attempt *attempt)
 {
     if (attempt->conn->refusals != NULL && !rb_repeats_mark(attempt)) {
         return false;
@@ -37,7 +37,7 @@ RB_MUST_CHECK static inline bool rb_repeats_begin(struct rb_attempt *attempt)
 }
 
 /** Call before a delivery answers `msg` with "no responders". False: it must not, since the repeat would pass unmarked. */
-RB_MUST_CHECK bool rb_repeats_refuse(struct rb_core *core, const struct rb_msg *msg);
+[[nodiscard]] bool rb_repeats_refuse(struct rb_core *core, const struct rb_msg *msg);
 
 /** Call after the delivery. `unheard`: nobody got the request. True: the caller may answer it with "no responders". */
 static inline bool rb_repeats_end(struct rb_attempt *attempt, bool unheard)

@@ -484,7 +484,7 @@ struct rb_response *rb_response_await_for(struct rb_account *requestor, struct r
         response->type = RB_RESPONSE_STREAM;
         response->threshold_ns = BATCH_NS;
         /* Without memory the next message gets a wait of its own. */
-        (void)!rb_map_insert(&core->batch_responses, batch_hash(response), response);
+        (void)rb_map_insert(&core->batch_responses, batch_hash(response), response);
     }
     prolong(core, response);
     return response;

@@ -100,7 +100,7 @@ struct rb_interest_sum {
  * Of a key without queue and origin, `ret_before` has only the shards or the peers, as `dest` is.
  * Errors: RB_ERR_MEMORY, only where `ret_before` is empty; then nothing has changed.
  */
-RB_MUST_CHECK enum rb_err rb_interest_set(struct rb_interest_user *user,
+[[nodiscard]] enum rb_err rb_interest_set(struct rb_interest_user *user,
                                           struct rb_interest_table *table,
                                           const struct rb_interest_key *key, uint32_t dest,
                                           uint32_t weight, struct rb_interest_sum *ret_before);

@@ -62,7 +62,7 @@ struct rb_interest_change {
     uint32_t weight; /* local members now (plain: 1 or 0) */
 };
 
-RB_MUST_CHECK enum rb_err rb_sublist_create(struct rb_budget *budget, uint32_t shard_count,
+[[nodiscard]] enum rb_err rb_sublist_create(struct rb_budget *budget, uint32_t shard_count,
                                             struct rb_sublist **ret_sublist);
 void rb_sublist_destroy(struct rb_sublist *sublist);
 /**
@@ -78,7 +78,7 @@ void rb_sublist_use_own_groups(struct rb_sublist *sublist, bool own);
  * Adds a subscription. `subject` must be valid (rb_subject_valid_sub); `queue` is empty for a plain
  * one. RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_sublist_add(struct rb_sublist *sublist, struct rb_slice subject,
+[[nodiscard]] enum rb_err rb_sublist_add(struct rb_sublist *sublist, struct rb_slice subject,
                                          struct rb_slice queue, struct rb_sub_ref *ref,
                                          struct rb_interest_change *ret_change);
 /** Subject and queue of a subscription that is in the list; borrowed until it is removed. */
@@ -94,7 +94,7 @@ void rb_sublist_remove(struct rb_sublist *sublist, struct rb_sub_ref *ref,
  * Sets the interest of destination `dest`: weight 0 withdraws. Plain interest has weight 1.
  * RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_sublist_remote(struct rb_sublist *sublist, struct rb_slice subject,
+[[nodiscard]] enum rb_err rb_sublist_remote(struct rb_sublist *sublist, struct rb_slice subject,
                                             struct rb_slice queue, uint32_t dest, uint32_t weight);
 /** Returns the interest of `dest` in a subject, as rb_sublist_remote set it. */
 uint32_t rb_sublist_dest_weight(struct rb_sublist *sublist, struct rb_slice subject,

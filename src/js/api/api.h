@@ -11,7 +11,7 @@ extern const struct rb_js_endpoint rb_js_endpoints[];
  * account->enabled changed, since requests of an account without JetStream get E10039; further
  * calls are harmless.
  */
-RB_MUST_CHECK enum rb_err rb_js_api_open(struct rb_js_account *account);
+[[nodiscard]] enum rb_err rb_js_api_open(struct rb_js_account *account);
 void rb_js_api_close(struct rb_js_account *account);
 /**
  * Frees requests of deleted accounts whose outcome never comes, because the groups were abandoned.
@@ -21,12 +21,12 @@ void rb_js_api_abandon(struct rb_js *js);
  * Subscribes the direct get subjects that the stream's configuration asks for. Call when the stream
  * starts to serve, and when its configuration changes.
  */
-RB_MUST_CHECK enum rb_err rb_js_direct_open(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_direct_open(struct rb_js_stream *stream);
 void rb_js_direct_close(struct rb_js_stream *stream);
 /** A follower leaves new direct gets to the other replicas. True: some may still need its answer. */
 bool rb_js_direct_withdraw(struct rb_js_stream *stream);
 /** Subscribes again what rb_js_api_close() has ended for the account's streams. Its API is open. */
-RB_MUST_CHECK enum rb_err rb_js_directs_reopen(struct rb_js_account *account);
+[[nodiscard]] enum rb_err rb_js_directs_reopen(struct rb_js_account *account);
 /** Takes LOADED of a wait that the API made (wait->tag RB_JS_WAIT_API). */
 void rb_js_api_loaded(struct rb_js *js, struct rb_msgstore_wait *wait);
 void rb_js_api_timer(struct rb_js *js, struct rb_timer *timer);

@@ -75,7 +75,7 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
     bool reads =
         has_all(follower, stream, &status) && stream->config->allow_direct && !status.damaged;
     if (reads && !stream->reads) {
-        (void)!rb_js_direct_open(stream); /* without memory the others answer */
+        (void)rb_js_direct_open(stream); /* without memory the others answer */
     } else if (stream->reads && (is_lost || !rb_js_group_may_serve_reads(&status))) {
         stream->reads = false;
         rb_js_direct_close(stream);

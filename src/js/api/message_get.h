@@ -23,7 +23,7 @@ bool rb_js_message_get_conflicts(const struct rb_js_message_get *get);
  * Finds the one requested message; 0: there is none. Not for multi_last. If a filter may match very
  * many subjects, *ret_scan is a query that finds the message, else NULL. RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_message_get_find(const struct rb_js_message_get *get,
+[[nodiscard]] enum rb_err rb_js_message_get_find(const struct rb_js_message_get *get,
                                                  const struct rb_msgstore *store, uint64_t *ret_seq,
                                                  struct rb_msgstore_scan **ret_scan);
 

@@ -68,7 +68,7 @@ enum rb_js_settled {
 
 /* The consumers of a stream */
 /** RB_ERR_MEMORY; rb_js_consumers_deinit() follows in any case. */
-RB_MUST_CHECK enum rb_err rb_js_consumers_init(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_consumers_init(struct rb_js_stream *stream);
 void rb_js_consumers_deinit(struct rb_js_stream *stream);
 struct rb_js_consumer *rb_js_consumer_find(struct rb_js_stream *stream, struct rb_slice name);
 void rb_js_consumers_link(struct rb_js_stream *stream, struct rb_js_consumer *consumer);
@@ -169,7 +169,7 @@ bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer);
 void rb_js_consumer_put_view(const struct rb_js_consumer *consumer, struct rb_out *out, bool own);
 struct rb_js_consumer_position rb_js_consumer_read_position(struct rb_reader *reader);
 /** Applies what a leader wrote as its own view; messages may have been removed since. */
-RB_MUST_CHECK enum rb_err rb_js_consumer_learn_state(struct rb_js_consumer *consumer,
+[[nodiscard]] enum rb_err rb_js_consumer_learn_state(struct rb_js_consumer *consumer,
                                                      struct rb_reader *reader);
 /** Gives a new consumer its applied state. RB_ERR_CORRUPT, RB_ERR_MEMORY. */
 enum rb_err rb_js_consumer_read_state(struct rb_reader *reader, struct rb_js_consumer *consumer);

@@ -22,8 +22,8 @@ bool rb_js_held_find(struct rb_js_consumer *consumer, uint64_t from, uint32_t *s
     struct rb_js_held_set *held = consumer->applied.held;
     struct rb_msgstore *store = consumer->stream->store;
     if (held->cursor == NULL) {
-        (void)!rb_msgstore_cursor_create(store, consumer->subjects, consumer->filter_count,
-                                         &held->cursor);
+        (void)rb_msgstore_cursor_create(store, consumer->subjects, consumer->filter_count,
+                                        &held->cursor);
     }
     bool found = *steps > 0 &&
                  rb_msgstore_cursor_find(held->cursor != NULL ? held->cursor : consumer->cursor,

@@ -103,7 +103,7 @@ struct rb_js_stored_block {
  * Verifies and decrypts a block in place. Its content lies there, or in `unpacked`, which is emptied first. Errors:
  * RB_ERR_CORRUPT; RB_ERR_DENIED: it has another key; RB_ERR_UNSUPPORTED: a later version wrote it; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_block_open(const struct rb_js_stored_block *block,
+[[nodiscard]] enum rb_err rb_js_block_open(const struct rb_js_stored_block *block,
                                            struct rb_out *unpacked, struct rb_slice *ret_content);
 /** For those errors and RB_ERR_MISSING: what follows an object's name in a report. */
 const char *rb_js_why_unreadable(enum rb_err err);

@@ -69,7 +69,7 @@ void rb_js_consumer_reset(struct rb_js_consumer *consumer, uint64_t seq,
 /** Writes the consumer's state for the checkpoint. */
 void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *out);
 /** Reads one consumer from a checkpoint and links it into the stream. */
-RB_MUST_CHECK enum rb_err rb_js_consumer_load(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_consumer_load(struct rb_js_stream *stream,
                                               struct rb_reader *reader);
 /**
  * Writes "state":{"delivered":...} as in nats-server's archives, for an archive with messages up to

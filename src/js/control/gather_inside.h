@@ -48,7 +48,7 @@ struct rb_js_gather_options {
     void (*done)(struct rb_js_request *request, bool complete);
 };
 /** The request has one at a time; it ends with the request. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_gather_begin(struct rb_js_request *request,
+[[nodiscard]] enum rb_err rb_js_gather_begin(struct rb_js_request *request,
                                              const struct rb_js_gather_options *options);
 /** During take(): the number of the server that has answered. */
 uint64_t rb_js_gather_sender(const struct rb_js_request *request);

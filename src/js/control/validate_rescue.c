@@ -332,8 +332,8 @@ static void have_remains(struct rb_js_request *request, bool complete)
             rescue_unasked(inquiry, best);
         } else if (current &&
                    is_lost_in_memory(inquiry)) { /* after an error a replica asks again */
-            (void)!rb_js_meta_begin_anew(v->assignment, &v->doc.members, v->servers.items,
-                                         v->servers.count);
+            (void)rb_js_meta_begin_anew(v->assignment, &v->doc.members, v->servers.items,
+                                        v->servers.count);
         }
         rb_js_request_free(request);
         return;

@@ -172,7 +172,7 @@ void rb_js_rate_pay(struct rb_js_consumer *consumer, uint32_t count);
 /** True if no further delivery may be added. */
 bool rb_js_outbox_full(const struct rb_js_outbox *outbox);
 /** Sends a message, or copies it if it has to wait. RB_ERR_MISSING: nobody listens. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_outbox_deliver(struct rb_js_consumer *consumer,
+[[nodiscard]] enum rb_err rb_js_outbox_deliver(struct rb_js_consumer *consumer,
                                                const struct rb_js_outgoing *message);
 /** As rb_js_send_status(), behind the deliveries that wait. `ends`: it ends a pull request. */
 void rb_js_outbox_status(struct rb_js_consumer *consumer, struct rb_slice to, struct rb_slice reply,
@@ -244,6 +244,6 @@ bool rb_js_consumer_log_state(struct rb_js_consumer *consumer);
 /** Proposes what rb_js_times_put() has written. False: the log refused. */
 bool rb_js_consumer_log_times(struct rb_js_consumer *consumer, struct rb_slice times);
 /** Proposes `ranges` as ACKED. */
-RB_MUST_CHECK enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer,
+[[nodiscard]] enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer,
                                                   struct rb_js_ranges *ranges,
                                                   struct rb_js_waiter *waiter);

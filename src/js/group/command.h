@@ -308,5 +308,5 @@ void rb_command_encode(const struct rb_command *command, uint8_t *out);
 /** The same for a PUBLISH or LETTER, without the bytes of its payload; returns where they belong. */
 uint8_t *rb_command_encode_head(const struct rb_command *command, uint8_t *out);
 /** Slices of the command point into `body`. RB_ERR_CORRUPT: malformed, or of a later version. */
-RB_MUST_CHECK enum rb_err rb_command_decode(uint8_t type, struct rb_slice body,
+[[nodiscard]] enum rb_err rb_command_decode(uint8_t type, struct rb_slice body,
                                             struct rb_command *ret_command);

@@ -167,23 +167,23 @@ void rb_js_group_set_log(struct rb_js_group *group, struct rb_wal *log, struct r
  * another replica leads; done() gets this as well when the next leader removed the
  * command.
  */
-RB_MUST_CHECK enum rb_err rb_js_group_propose(struct rb_js_group *group,
+[[nodiscard]] enum rb_err rb_js_group_propose(struct rb_js_group *group,
                                               const struct rb_command *command,
                                               struct rb_js_waiter *waiter);
 /** The same; `done` gets a struct rb_js_replier with `ctx` and a copy of `reply`. */
-RB_MUST_CHECK enum rb_err rb_js_group_propose_reply(
+[[nodiscard]] enum rb_err rb_js_group_propose_reply(
     struct rb_js_group *group, const struct rb_command *command,
     void (*done)(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome), void *ctx,
     struct rb_slice reply);
 /** Encodes a command and adds it to the list `prepared`; the group is not changed. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_group_prepare(struct rb_js_group *group,
+[[nodiscard]] enum rb_err rb_js_group_prepare(struct rb_js_group *group,
                                               const struct rb_command *command,
                                               struct rb_list *prepared);
 /**
  * Proposes them one behind the other, if the first would be accepted; `waiter` is for the last. After
  * an error some may be proposed, and the rest is still in the list.
  */
-RB_MUST_CHECK enum rb_err rb_js_group_propose_prepared(struct rb_js_group *group,
+[[nodiscard]] enum rb_err rb_js_group_propose_prepared(struct rb_js_group *group,
                                                        struct rb_list *prepared,
                                                        struct rb_js_waiter *waiter);
 void rb_js_group_discard(struct rb_js_group *group, struct rb_list *prepared);
@@ -256,7 +256,7 @@ void rb_js_group_pass(struct rb_js_group *group, uint64_t index);
  * After a restart: applies a command that was read back from the log. Index must be applied + 1.
  * RB_ERR_CORRUPT.
  */
-RB_MUST_CHECK enum rb_err rb_js_group_replay(struct rb_js_group *group,
+[[nodiscard]] enum rb_err rb_js_group_replay(struct rb_js_group *group,
                                              const struct rb_wal_record *record);
 
 struct rb_js_group_status {
@@ -301,7 +301,7 @@ struct rb_js_read {
     void (*done)(struct rb_js_read *read, enum rb_err err);
 };
 /** A majority confirms that this replica still leads. With local commit done() comes at once. */
-RB_MUST_CHECK enum rb_err rb_js_group_read(struct rb_js_group *group, struct rb_js_read *read);
+[[nodiscard]] enum rb_err rb_js_group_read(struct rb_js_group *group, struct rb_js_read *read);
 /**
  * How far the log may be trimmed when a checkpoint has everything up to `through`: less while replicas
  * that are heard of fetch entries, unless the log is half full.

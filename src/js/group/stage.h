@@ -44,7 +44,7 @@ uint64_t rb_js_stage_bytes(const struct rb_wal_record *record);
  * Puts the command together from the entry and its record in `store`. RB_ERR_CORRUPT: the entry is
  * malformed. Other errors: those of rb_msgstage_read after which a later attempt may succeed.
  */
-RB_MUST_CHECK enum rb_err rb_js_stage_read(struct rb_js_pools *pools, struct rb_msgstore *store,
+[[nodiscard]] enum rb_err rb_js_stage_read(struct rb_js_pools *pools, struct rb_msgstore *store,
                                            const struct rb_wal_record *record,
                                            struct rb_js_unstaged *ret_unstaged);
 
@@ -69,7 +69,7 @@ struct rb_js_stage_step rb_js_stage_step_for(const struct rb_js_entry *large);
 bool rb_js_stage_next(struct rb_js_group *group, struct rb_js_entry *entry,
                       struct rb_js_stage_step *step);
 /** What the log gets for a staged entry. RB_ERR_FULL: its record is not durable yet; RB_ERR_MISSING: it is to be logged whole. */
-RB_MUST_CHECK enum rb_err rb_js_stage_encode(const struct rb_js_group *group,
+[[nodiscard]] enum rb_err rb_js_stage_encode(const struct rb_js_group *group,
                                              const struct rb_js_entry *entry,
                                              uint8_t out[RB_JS_STAGE_ENTRY_MAX],
                                              struct rb_slice *ret_body);
@@ -80,6 +80,6 @@ void rb_js_stage_end(struct rb_js_group *group, struct rb_js_entry *entry);
 /** True if the newest entry is to wait in the queue; then it and those before it are being staged. */
 bool rb_js_stage_offer(struct rb_js_group *group, const struct rb_js_entry *entry);
 /** Offers the place of a staged entry to the log. Errors: also those of rb_js_stage_encode(). */
-RB_MUST_CHECK enum rb_err rb_js_stage_send(struct rb_js_group *group, struct rb_js_entry *entry);
+[[nodiscard]] enum rb_err rb_js_stage_send(struct rb_js_group *group, struct rb_js_entry *entry);
 /** Call before an entry leaves `pending`. */
 void rb_js_stage_unlink(struct rb_js_group *group, const struct rb_js_entry *entry);

@@ -159,7 +159,7 @@ void rb_js_erasure_step(struct rb_js *js)
     if (!stores && !js->states->wipe_due && !log_wipes(js)) {
         if ((js->homes->asked_homes &= ~answered) == 0 &&
             noted) { /* after an error: in the next step */
-            (void)!rb_js_states_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0);
+            (void)rb_js_states_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0);
         }
         return;
     }

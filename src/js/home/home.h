@@ -3,7 +3,7 @@
 
 #include "js/js.h"
 
-RB_MUST_CHECK enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret_js);
+[[nodiscard]] enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret_js);
 /** Gives the operations that one poll of the disk has returned to their owners. */
 void rb_js_complete(struct rb_js *js, struct rb_disk_op *const *ops, uint32_t count);
 /**

@@ -20,7 +20,7 @@ void rb_js_account_turn_off(struct rb_js_account *own);
 /* others.c */
 
 /** Call when the log is open. RB_ERR_BUSY: call again when the home's incarnation is written. */
-RB_MUST_CHECK enum rb_err rb_js_others_begin(struct rb_js *js);
+[[nodiscard]] enum rb_err rb_js_others_begin(struct rb_js *js);
 /** Once a turn, before the log's flush. True: there was work. */
 bool rb_js_others_turn(struct rb_js *js);
 uint64_t rb_js_others_due(const struct rb_js *js);
@@ -44,9 +44,9 @@ bool rb_js_stores_turn(struct rb_js *js);
 /* siblings.c */
 
 /** Call when the log is open; removes the home's incarnation if a home is lost. RB_ERR_BUSY: call again. */
-RB_MUST_CHECK enum rb_err rb_js_siblings_check(struct rb_js *js);
+[[nodiscard]] enum rb_err rb_js_siblings_check(struct rb_js *js);
 /** Call when all homes have their incarnations. RB_ERR_FULL: call again. */
-RB_MUST_CHECK enum rb_err rb_js_siblings_record(struct rb_js *js);
+[[nodiscard]] enum rb_err rb_js_siblings_record(struct rb_js *js);
 
 /* move.c */
 
@@ -126,7 +126,7 @@ struct rb_js_find {
     struct rb_out record; /* as RB_JS_STATE_STREAM has it; empty: not found */
 };
 /** Starts the search; rb_js_recover_found() follows. RB_ERR_FULL: try later. */
-RB_MUST_CHECK enum rb_err rb_js_find_begin(struct rb_js *js, struct rb_js_find *find,
+[[nodiscard]] enum rb_err rb_js_find_begin(struct rb_js *js, struct rb_js_find *find,
                                            uint64_t group);
 void rb_js_find_event(struct rb_js *js, struct rb_js_find *find,
                       const struct rb_msgstore_event *event);
@@ -264,7 +264,7 @@ struct rb_js_start {
     bool home_read, listed, looked;
 };
 
-RB_MUST_CHECK enum rb_err rb_js_recover_init(struct rb_js *js);
+[[nodiscard]] enum rb_err rb_js_recover_init(struct rb_js *js);
 void rb_js_recover_deinit(struct rb_js *js);
 /** Starts recovery; called when the log is open. */
 void rb_js_recover_begin(struct rb_js *js);

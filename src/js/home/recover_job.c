@@ -585,7 +585,7 @@ static void replay(struct rb_js_recovery *job, const struct rb_wal_read *read)
     uint64_t next = read->index + count;
     if (next <= job->info.last && rb_js_rounds_admit(job, next)) {
         /* after an error: tried again when these are applied, and the error is handled then */
-        (void)!try_read(job, next);
+        (void)try_read(job, next);
     }
     for (uint32_t i = 0; i < count; i++) {
         struct rb_js_group *group = &job->stream->group;

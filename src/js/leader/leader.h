@@ -29,7 +29,7 @@ struct rb_js_leaders {
 void rb_js_leaders_init(struct rb_js_leaders *leaders, struct rb_budget *budget);
 
 /** Sets stream->leader. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream);
 /** Ends the subscriptions and timers, and drops open batches without an answer. */
 void rb_js_leader_stop(struct rb_js_stream *stream);
 /** Stops and frees it. */
@@ -44,7 +44,7 @@ void rb_js_fast_deinit(struct rb_js_stream *stream);
 /* Only for a stream that leads */
 
 /** Subscribes to the subjects of the configuration, and to those of its consumers' acks. */
-RB_MUST_CHECK enum rb_err rb_js_stream_listen(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_stream_listen(struct rb_js_stream *stream);
 void rb_js_stream_unlisten(struct rb_js_stream *stream);
 /** Arms the timers, many of them in slices; called when the stream leads. */
 void rb_js_schedules_open(struct rb_js_stream *stream);
@@ -79,12 +79,12 @@ struct rb_slice rb_js_stream_map(struct rb_js_stream *stream, struct rb_slice su
  * Refuses messages that apply() could not handle; errors as of rb_js_group_propose(). RB_ERR_MISSING: the operator
  * has yet to accept the loss of a file of the log.
  */
-RB_MUST_CHECK enum rb_err rb_js_stream_may_store(const struct rb_js_stream *stream, bool shrinks);
+[[nodiscard]] enum rb_err rb_js_stream_may_store(const struct rb_js_stream *stream, bool shrinks);
 /** As rb_js_stream_error(), also for the errors of rb_js_stream_may_store(). */
 void rb_js_stream_store_error(const struct rb_js_stream *stream, struct rb_js_error *error,
                               enum rb_err err);
 /** The same for a message that no client publishes; reports a refusal. */
-RB_MUST_CHECK enum rb_err rb_js_stream_admit_own(const struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_stream_admit_own(const struct rb_js_stream *stream);
 /**
  * Fills a PUBLISH command of a message with its time and the flags of account and server limits.
  */
@@ -119,9 +119,9 @@ void rb_js_stream_ends_restore(struct rb_js_stream *stream);
 /* handover.c */
 
 /** Call before the stream that takes the lead listens. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_handover_lead(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_handover_lead(struct rb_js_stream *stream);
 /* The three steps of a planned change, as struct rb_js_replica_hooks describes them. */
-RB_MUST_CHECK enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream);
 bool rb_js_handover_is_ready(const struct rb_js_stream *stream);
 void rb_js_handover_transfer(struct rb_js_stream *stream);
 /** Call while the stream that loses the lead, or closes, still listens. */
@@ -135,7 +135,7 @@ bool rb_js_handover_keeps_reads(const struct rb_js_stream *stream);
 /* succession.h */
 
 /** As rb_js_replica_move(), for a stream that leads. A move of the balancer is given up unless it needs no refusal. */
-RB_MUST_CHECK enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
+[[nodiscard]] enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
                                                  enum rb_js_lead_reason reason);
 /** Why the stream gives its lead away, if it does. */
 enum rb_js_lead_reason rb_js_stream_lead_reason(const struct rb_js_stream *stream);

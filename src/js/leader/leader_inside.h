@@ -89,14 +89,14 @@ bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg
 /** Takes a message on one of the stream's subjects. False: the stream takes none now. */
 bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg);
 /** Proposes a single message, whose publisher then gets the outcome. Errors as of rb_js_group_propose(). */
-RB_MUST_CHECK enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream,
                                                struct rb_command_publish *command,
                                                struct rb_slice reply);
 
 /* puts.c: for an object store */
 void rb_js_puts_init(struct rb_js_leader *leader);
 /** As rb_js_ingest_propose(). It may copy the metadata, and propose or refuse it later. */
-RB_MUST_CHECK enum rb_err rb_js_puts_propose(struct rb_js_leader *leader, struct rb_js_put *put);
+[[nodiscard]] enum rb_err rb_js_puts_propose(struct rb_js_leader *leader, struct rb_js_put *put);
 /** Call when a single message was proposed, and when it is applied or the log has failed. */
 void rb_js_puts_proposed(struct rb_js_leader *leader, const struct rb_command_publish *command);
 void rb_js_puts_applied(struct rb_js_leader *leader, bool has_failed);
@@ -112,7 +112,7 @@ void rb_js_puts_drop(struct rb_js_leader *leader);
 /** Call after rb_js_handover_lead(). */
 void rb_js_uploads_init(struct rb_js_leader *leader);
 /** As rb_js_ingest_propose(), for an object store. It may hold an object's metadata back, and propose or refuse it later. */
-RB_MUST_CHECK enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader,
+[[nodiscard]] enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader,
                                                 struct rb_command_publish *command,
                                                 const struct rb_msg *msg);
 /** Call when a proposed message has an outcome; NULL: the log has failed. */

@@ -35,7 +35,7 @@ void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_ev
  * Begins a view of the stream's store (ringbus/msgview.h) at the applied state; js->api.viewed() follows, and
  * `point` is lent until then. RB_ERR_BUSY: a checkpoint is being written, or a command is under way.
  */
-RB_MUST_CHECK enum rb_err rb_js_checkpoint_view(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_checkpoint_view(struct rb_js_stream *stream,
                                                 struct rb_js_replica_point *point);
 /** Takes the store's event. */
 void rb_js_checkpoint_view_ready(struct rb_js_stream *stream, enum rb_err err);

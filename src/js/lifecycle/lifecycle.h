@@ -185,7 +185,7 @@ void rb_js_stream_configure_replica(struct rb_js_stream *stream,
                                     const struct rb_js_stream_config *config,
                                     struct rb_js_change *change);
 /** Marks the stream as a replica; `replica` is a part of its record, and is copied. */
-RB_MUST_CHECK bool rb_js_stream_set_origin(struct rb_js_stream *stream, struct rb_slice replica);
+[[nodiscard]] bool rb_js_stream_set_origin(struct rb_js_stream *stream, struct rb_slice replica);
 /** Call when the store reported damage: if it lost messages, a snapshot takes its place. */
 void rb_js_stream_look_at_replica(struct rb_js_stream *stream);
 /** True if one of the first members of its group has this incarnation. */
@@ -195,7 +195,7 @@ bool rb_js_stream_begins_as(const struct rb_js_stream *stream, uint64_t incarnat
  * rb_js_stream_load_begin() has read its tables. The stream follows, and no command of it is under way.
  * Returns the store that it had. An error: the stream is offline.
  */
-RB_MUST_CHECK enum rb_err rb_js_stream_replace(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_stream_replace(struct rb_js_stream *stream,
                                                struct rb_msgstore *store, uint64_t store_id,
                                                struct rb_msgstore **ret_old);
 #define RB_JS_READ_RECORD 0x57524753u
@@ -205,7 +205,7 @@ void rb_js_grow_was_read(struct rb_wal_read *read);
  * Joins the group, when the store has all that the newest checkpoint has. Errors as of
  * rb_js_replica_open(); for others the stream goes offline.
  */
-RB_MUST_CHECK enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream);
 
 /* Roles */
 
@@ -238,7 +238,7 @@ void rb_js_stream_stop_serving(struct rb_js_stream *stream);
  * Creates a stream in phase OPENING and links it into the account; `config` is copied. Errors:
  * RB_ERR_MEMORY, RB_ERR_INVALID (a transform), RB_ERR_IN_USE (another home has the name).
  */
-RB_MUST_CHECK enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group,
+[[nodiscard]] enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group,
                                             uint64_t created_ns,
                                             const struct rb_js_stream_config *config,
                                             struct rb_js_stream **ret_stream);
@@ -247,7 +247,7 @@ RB_MUST_CHECK enum rb_err rb_js_stream_make(struct rb_js_account *account, uint6
  * to files, also with memory storage. Call before its store is opened.
  */
 void rb_js_stream_be_durable(struct rb_js_stream *stream);
-RB_MUST_CHECK enum rb_err rb_js_stream_open_store(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_stream_open_store(struct rb_js_stream *stream);
 /** The id of the directory that has the stream's store. */
 uint64_t rb_js_stream_files(const struct rb_js_stream *stream);
 /** Writes the stream's record with its present configuration. */

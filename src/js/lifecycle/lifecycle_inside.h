@@ -51,13 +51,13 @@ void rb_js_grow_free(struct rb_js_stream *stream);
  * Goes on with moving a stream that is in memory into files. RB_ERR_BUSY: call again in the next turn. RB_OK: its
  * store is in files, and its group is still without a log.
  */
-RB_MUST_CHECK enum rb_err rb_js_spill_step(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_spill_step(struct rb_js_stream *stream);
 /** Gives up a copy that is not complete. */
 void rb_js_spill_end(struct rb_js_stream *stream);
 
 /* replace.c */
 /** As rb_js_stream_replace(), for a copy of its own store: the state stays. `consumers`: of rb_js_stream_save_consumers(). */
-RB_MUST_CHECK enum rb_err rb_js_stream_take_files(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_stream_take_files(struct rb_js_stream *stream,
                                                   struct rb_msgstore *store, uint64_t store_id,
                                                   struct rb_slice consumers,
                                                   struct rb_msgstore **ret_old);

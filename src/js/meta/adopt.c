@@ -94,7 +94,7 @@ static void propose_adoption(struct rb_js_account *account, struct rb_arena *are
         struct rb_slice items[RB_JS_MEMBERS_MAX];
         add_members(account, doc, items);
         if (doc->first.len > 0) {
-            (void)!rb_js_meta_propose(account, doc, NULL);
+            (void)rb_js_meta_propose(account, doc, NULL);
         }
     }
 }

@@ -147,7 +147,7 @@ struct rb_js_assignment {
  * The assignment becomes a copy of `doc`, and is made when there is none. `ret_assignment` may be NULL.
  * RB_ERR_MEMORY: nothing has changed.
  */
-RB_MUST_CHECK enum rb_err rb_js_assignment_set(struct rb_js_account *account,
+[[nodiscard]] enum rb_err rb_js_assignment_set(struct rb_js_account *account,
                                                const struct rb_js_meta_record *doc,
                                                uint64_t version,
                                                struct rb_js_assignment **ret_assignment);

@@ -107,7 +107,7 @@ static void note_owner(const struct rb_js_meta *meta)
         rb_js_other_of(meta, rb_js_group_status(&stream->group).leader.node);
     const bool noted = is_noted_as_hubs(meta), own = meta->form->own_cluster != 0;
     if (noted && own) {
-        (void)!rb_js_states_remove(meta->js, group, RB_JS_STATE_HUB_NAME, cluster);
+        (void)rb_js_states_remove(meta->js, group, RB_JS_STATE_HUB_NAME, cluster);
     } else if (!noted && !own && meta->js->core->bindings.hub_names && leader != NULL &&
                !rb_js_other_is_near(meta, leader)) {
         (void)rb_js_states_put(meta->js, group, RB_JS_STATE_HUB_NAME, cluster, RB_S("h"));

@@ -109,7 +109,7 @@ void rb_js_meta_changed(struct rb_js *js, uint64_t node, uint32_t home_count)
 static void send(struct rb_js_meta *meta, uint64_t node, struct rb_slice body)
 {
     /* An error: it was lost, and is said again. */
-    (void)!rb_js_note_send(meta->js, node, 0, RB_JS_NOTE_META, body);
+    (void)rb_js_note_send(meta->js, node, 0, RB_JS_NOTE_META, body);
 }
 
 /* ---- what this server says ---- */

@@ -54,7 +54,7 @@ static void note_name(const struct rb_js_stream *stream)
     if (differs) {
         rb_js_states_queue(js, group, RB_JS_STATE_HUB_NAME, 0, RB_S("h"));
     } else { /* after an error the next round of adopt.c tries again */
-        (void)!rb_js_states_remove(js, group, RB_JS_STATE_HUB_NAME, 0);
+        (void)rb_js_states_remove(js, group, RB_JS_STATE_HUB_NAME, 0);
     }
 }
 

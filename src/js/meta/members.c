@@ -91,7 +91,7 @@ static void forget_server(struct rb_js_meta *meta, uint64_t node)
 {
     const struct rb_js_gone_server server = { .node = node, .kind = RB_JS_GONE_NOT };
     /* An error: the next second tries again. */
-    (void)!rb_js_members_propose(meta, meta->group.told_term, &server);
+    (void)rb_js_members_propose(meta, meta->group.told_term, &server);
 }
 
 /* Servers that have given away what others could take. */
@@ -217,7 +217,7 @@ static enum rb_err remove_one(struct rb_js_meta *meta, struct rb_js_stream *stre
             if (node != meta->js->options.peers->node) {
                 return rb_js_replica_remove(&stream->group, node);
             }
-            (void)!rb_js_replica_move(&stream->group, 0); /* the next leader removes this one */
+            (void)rb_js_replica_move(&stream->group, 0); /* the next leader removes this one */
             return RB_ERR_LEADER;
         }
     }
@@ -246,8 +246,8 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
     struct rb_raft_progress member;
     if (members->move_ns > meta->js->now_ns &&
         rb_js_group_find(&stream->group, members->move_to, &member) && !member.member.voter) {
-        (void)!rb_js_replica_set(&stream->group, member.member.id,
-                                 true); /* spread.c takes another's vote */
+        (void)rb_js_replica_set(&stream->group, member.member.id,
+                                true); /* spread.c takes another's vote */
     } else if (members->move_ns > meta->js->now_ns &&
                rb_js_replica_move(&stream->group, members->move_to) != RB_ERR_BUSY) {
         members->move_ns = 0;

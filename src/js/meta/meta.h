@@ -116,7 +116,7 @@ struct rb_js_feed_options {
         protocol; /* for simulators: the highest version that this server knows; 0: the newest */
 };
 /** Homes of one server tell each other here. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_feed_create(const struct rb_js_feed_options *options,
+[[nodiscard]] enum rb_err rb_js_feed_create(const struct rb_js_feed_options *options,
                                             struct rb_js_feed **ret_feed);
 /** Call when all homes are gone. NULL is allowed. */
 void rb_js_feed_destroy(struct rb_js_feed *feed);
@@ -160,7 +160,7 @@ struct rb_js_meta;
 /* Calls of the home that has it (src/js/home) */
 
 /** Makes js->meta. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_meta_create(struct rb_js *js);
+[[nodiscard]] enum rb_err rb_js_meta_create(struct rb_js *js);
 /**
  * Goes on with reading the numbers by which others know this home. True: they are there, or the server is
  * in no cluster. Then groups may be opened.
@@ -247,7 +247,7 @@ const char *rb_js_version_remedy(uint32_t version);
 /** A server that holds the version back; NULL: there is none. */
 const struct rb_js_server *rb_js_version_obstacle(const struct rb_js *js);
 /** On the server that leads: has it raised at once, unless there is an obstacle. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_version_raise(struct rb_js *js);
+[[nodiscard]] enum rb_err rb_js_version_raise(struct rb_js *js);
 /** Home 0, when it has recovered: true if other servers look for its replicas in the homes of the accounts. */
 bool rb_js_version_pins(const struct rb_js *js);
 
@@ -273,7 +273,7 @@ struct rb_js_proposal {
  * RB_ERR_BUSY: another change of this stream is not decided yet; RB_ERR_MEMORY. Nothing was
  * proposed then, and done() is not called.
  */
-RB_MUST_CHECK enum rb_err rb_js_meta_propose(struct rb_js_account *account,
+[[nodiscard]] enum rb_err rb_js_meta_propose(struct rb_js_account *account,
                                              const struct rb_js_meta_record *doc,
                                              struct rb_js_proposal *proposal);
 /** Proposes a change that is held. `withdraws`: takes it back instead, and calls done() with RB_ERR_STALE. */
@@ -292,14 +292,14 @@ void rb_js_meta_unable(struct rb_js_assignment *assignment);
  * RB_ERR_BUSY. */
 
 /** The lead goes to that server; empty: to the one that is best off. */
-RB_MUST_CHECK enum rb_err rb_js_meta_move(struct rb_js *js, struct rb_slice server);
+[[nodiscard]] enum rb_err rb_js_meta_move(struct rb_js *js, struct rb_slice server);
 /** Removes a server that will not return; it is told so when it does. `number`: rb_js_server_number(name) */
-RB_MUST_CHECK enum rb_err rb_js_meta_remove(struct rb_js *js, uint64_t number);
+[[nodiscard]] enum rb_err rb_js_meta_remove(struct rb_js *js, uint64_t number);
 /**
  * Others take over the replicas of a server, as far as they can; it stays a member. Meanwhile it gets no new
  * ones.
  */
-RB_MUST_CHECK enum rb_err rb_js_meta_empty(struct rb_js *js, uint64_t number);
+[[nodiscard]] enum rb_err rb_js_meta_empty(struct rb_js *js, uint64_t number);
 /** True if that server was removed for good. */
 bool rb_js_meta_removed(const struct rb_js *js, uint64_t number);
 
@@ -307,7 +307,7 @@ bool rb_js_meta_removed(const struct rb_js *js, uint64_t number);
  * On the server that leads: proposes that a stream in memory, of which no replica is left, begins empty on
  * `members`. Errors as rb_js_meta_propose().
  */
-RB_MUST_CHECK enum rb_err rb_js_meta_begin_anew(const struct rb_js_assignment *assignment,
+[[nodiscard]] enum rb_err rb_js_meta_begin_anew(const struct rb_js_assignment *assignment,
                                                 const struct rb_doc_strings *members,
                                                 const struct rb_js_server *servers,
                                                 uint32_t server_count);
@@ -318,12 +318,12 @@ RB_MUST_CHECK enum rb_err rb_js_meta_begin_anew(const struct rb_js_assignment *a
  * A person allows the meta group to go on without a majority, once `quorum` servers with records have been told
  * so (rescue.c). On any home of each server that is left. RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_meta_rescue(struct rb_js *js, uint32_t quorum);
+[[nodiscard]] enum rb_err rb_js_meta_rescue(struct rb_js *js, uint32_t quorum);
 /**
  * On the server that leads: proposes a record with doc->rescue, which gives the stream's group a new number. `lost`:
  * removed servers that had a replica; each is set aside when it returns. Errors as rb_js_meta_propose().
  */
-RB_MUST_CHECK enum rb_err rb_js_meta_rescue_stream(struct rb_js_account *account,
+[[nodiscard]] enum rb_err rb_js_meta_rescue_stream(struct rb_js_account *account,
                                                    const struct rb_js_meta_record *doc,
                                                    const uint64_t *lost, uint32_t lost_count,
                                                    struct rb_js_proposal *proposal);

@@ -85,7 +85,7 @@ void rb_js_feed_leave(struct rb_js_feed *feed, uint32_t home);
 /** True, once, when a home has joined since the records were posted: they have to be posted anew. */
 bool rb_js_feed_wants_all(struct rb_js_feed *feed);
 /** Copies the texts of `posted`, and takes the hold of its location in any case. False: no memory, or for a RECORD no room: try later. */
-RB_MUST_CHECK bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted);
+[[nodiscard]] bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted);
 /** The next one for this home; valid until rb_js_feed_took(). False: there is none. */
 bool rb_js_feed_next(struct rb_js_feed *feed, uint32_t home, struct rb_js_posted *ret_posted);
 void rb_js_feed_took(struct rb_js_feed *feed, uint32_t home);
@@ -95,7 +95,7 @@ uint64_t rb_js_feed_record_count(const struct rb_js_feed *feed);
 void rb_js_feed_wake(struct rb_js_feed *feed, uint32_t caller);
 
 /** Copies `proposed` for home 0, and wakes it unless it is the caller. False: no memory. */
-RB_MUST_CHECK bool rb_js_feed_propose(struct rb_js_feed *feed,
+[[nodiscard]] bool rb_js_feed_propose(struct rb_js_feed *feed,
                                       const struct rb_js_proposed *proposed);
 /** Moves all proposals behind those of `list`. */
 void rb_js_feed_proposals(struct rb_js_feed *feed, struct rb_list *list);
@@ -296,7 +296,7 @@ struct rb_js_facts {
 /** Its length in `out`. */
 size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACTS_MAX]);
 /** `body`: behind the note's first byte. RB_ERR_CORRUPT, RB_ERR_UNSUPPORTED. */
-RB_MUST_CHECK enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts);
+[[nodiscard]] enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts);
 
 /* ---- home 0: clone.c ---- */
 
@@ -434,7 +434,7 @@ struct rb_js_meta_members {
 };
 
 /** Proposes such a record, from any home of the server that leads in `term`. False: no memory. */
-RB_MUST_CHECK bool rb_js_members_propose(struct rb_js_meta *meta, uint64_t term,
+[[nodiscard]] bool rb_js_members_propose(struct rb_js_meta *meta, uint64_t term,
                                          const struct rb_js_gone_server *server);
 /** Takes such a record, which the other homes do not need. */
 void rb_js_members_record(struct rb_js_meta *meta, struct rb_slice body);
@@ -620,12 +620,12 @@ struct rb_js_meta {
  * As rb_js_meta_propose(), with doc->dropping as it is; `proposal` may be NULL. `forgotten`: the stream's
  * record goes.
  */
-RB_MUST_CHECK enum rb_err rb_js_meta_change(struct rb_js_account *account,
+[[nodiscard]] enum rb_err rb_js_meta_change(struct rb_js_account *account,
                                             const struct rb_js_meta_record *doc, bool forgotten,
                                             struct rb_js_proposal *proposal);
 
 /** Gives home 0 a copy of `proposed`, and a turn for it. False: no memory. */
-RB_MUST_CHECK bool rb_js_meta_submit(struct rb_js_meta *meta,
+[[nodiscard]] bool rb_js_meta_submit(struct rb_js_meta *meta,
                                      const struct rb_js_proposed *proposed);
 
 /** Ends the proposal that waits for the answer of this record. */
@@ -662,7 +662,7 @@ static inline void check_assignment(const struct rb_js_assignment *assignment)
  * Home 0: finds the home of a record's stream on this server, or chooses one if the server is to have a replica. The
  * caller holds it; NULL: there is none. False: no memory.
  */
-RB_MUST_CHECK bool rb_js_record_locate(struct rb_js *js, struct rb_slice subject,
+[[nodiscard]] bool rb_js_record_locate(struct rb_js *js, struct rb_slice subject,
                                        struct rb_slice body, struct rb_js_location **ret_location);
 /** The homes that need a record, as bits: its account's, and that of `location`, which may be NULL. */
 uint64_t rb_js_record_homes(const struct rb_js *js, struct rb_slice subject,

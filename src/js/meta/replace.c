@@ -429,7 +429,7 @@ void rb_js_give_leads_away(struct rb_js_meta *meta)
 {
     RB_JS_EACH_STREAM (stream, meta->js) {
         if (stream->replicated && rb_js_stream_leads(stream)) {
-            (void)!rb_js_replica_move(&stream->group, 0); /* tried each second */
+            (void)rb_js_replica_move(&stream->group, 0); /* tried each second */
         }
     }
 }

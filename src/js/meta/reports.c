@@ -145,7 +145,7 @@ static void take_settled(struct rb_js_assignment *assignment)
     doc.origin = NULL;
     doc.shared = doc.members.count > 1;
     doc.answer = NULL;
-    (void)!rb_js_meta_propose(assignment->account, &doc, NULL); /* invariant 1 */
+    (void)rb_js_meta_propose(assignment->account, &doc, NULL); /* invariant 1 */
 }
 
 void rb_js_drops_forget(struct rb_js_assignment *assignment, uint64_t node)
@@ -167,7 +167,7 @@ void rb_js_drops_forget(struct rb_js_assignment *assignment, uint64_t node)
     if (left.items != NULL && left.count < before->count) {
         doc.dropping = left;
         doc.answer = NULL;
-        (void)!rb_js_meta_change(assignment->account, &doc, doc.deleted && left.count == 0, NULL);
+        (void)rb_js_meta_change(assignment->account, &doc, doc.deleted && left.count == 0, NULL);
     }
     rb_arena_destroy(arena);
 }
@@ -182,7 +182,7 @@ static void take_restored(struct rb_js_assignment *assignment, bool complete)
     }
     doc.restored = NULL;
     doc.answer = NULL;
-    (void)!rb_js_meta_propose(assignment->account, &doc, NULL); /* invariant 1 */
+    (void)rb_js_meta_propose(assignment->account, &doc, NULL); /* invariant 1 */
 }
 
 bool rb_js_assignment_answered(const struct rb_js_assignment *assignment)
@@ -248,7 +248,7 @@ static void take_consumers(struct rb_js_account *account, uint64_t version, stru
         struct rb_js_meta_record doc = *assignment->doc;
         doc.consumers = rb_slice_of(blank + 1, text.len - len - 1);
         doc.answer = NULL;
-        (void)!rb_js_meta_propose(account, &doc, NULL); /* invariant 1 */
+        (void)rb_js_meta_propose(account, &doc, NULL); /* invariant 1 */
     }
 }
 
@@ -355,8 +355,8 @@ void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
     } else if (node == js->node) {
         (void)rb_js_call_send(js, &call);
     } else {
-        (void)!rb_js_note_send(js, node, rb_slice_hash(account), RB_JS_NOTE_META,
-                               rb_slice_of(bytes, len));
+        (void)rb_js_note_send(js, node, rb_slice_hash(account), RB_JS_NOTE_META,
+                              rb_slice_of(bytes, len));
     }
     rb_free(js->budget, bytes, len);
 }

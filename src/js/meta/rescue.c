@@ -248,7 +248,7 @@ static void remove_lost(struct rb_js_meta *meta)
         if (facts_of(meta, id.node) != NULL || rb_js_members_gone(meta, id.node, 0)) {
             rescue->lost[i] = rescue->lost[--rescue->lost_count];
         } else { /* an error: the next second tries again */
-            (void)!rb_js_members_propose(meta, meta->group.told_term, &server);
+            (void)rb_js_members_propose(meta, meta->group.told_term, &server);
         }
     }
 }

@@ -229,8 +229,8 @@ bool rb_js_manifest_step(struct rb_js_uploader *uploader)
         const struct remote_upload *const tail = rb_js_last_upload(uploader, UPLOAD_TAIL);
         if (!rb_js_offloads(&stream->local) && objects_of(stream)->count == 0) {
             manifest->due_ns = now_ns + REMOTE_TICK_NS;
-            (void)!rb_js_objects_propose(
-                uploader, (struct rb_command_objects){ .verb = RB_OBJECTS_MANIFEST });
+            (void)rb_js_objects_propose(uploader,
+                                        (struct rb_command_objects){ .verb = RB_OBJECTS_MANIFEST });
         } else if (tail == NULL || tail->step != UPLOAD_BUILDS) {
             begin_manifest(uploader);
         }

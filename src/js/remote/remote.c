@@ -305,7 +305,7 @@ static bool has_version(struct rb_js_stream *stream, bool ticks)
     if (!has && ticks && rb_js_is_alone(js_of(stream))) {
         const struct rb_command command = { .type = RB_COMMAND_VERSION,
                                             .version = { RB_FEATURE_OBJECTS } };
-        (void)!rb_js_stream_propose(stream, &command, NULL); /* or at the next tick */
+        (void)rb_js_stream_propose(stream, &command, NULL); /* or at the next tick */
     }
     return has;
 }

@@ -129,7 +129,7 @@ bool rb_js_remote_status(const struct rb_js_stream *stream, struct rb_js_remote_
 /* garbage.c */
 
 /** The stream is deleted on all servers: call before its drop is written. RB_ERR_FULL: try again in the next turn. */
-RB_MUST_CHECK enum rb_err rb_js_garbage_add(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_garbage_add(struct rb_js_stream *stream);
 /** Call when that drop is durable. */
 void rb_js_garbage_dropped(struct rb_js *js, uint64_t group);
 /** Call when the log is open, before any stream is loaded. */

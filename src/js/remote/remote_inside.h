@@ -182,10 +182,10 @@ void rb_js_remote_cancel(struct rb_js *js, struct remote_call *call);
 void rb_js_deletes_add(struct rb_js *js, struct remote_deletes *deletes,
                        const struct rb_js_object_name *name, struct rb_js_stream *stream);
 /** RB_ERR_BUSY, or the first error. */
-RB_MUST_CHECK enum rb_err rb_js_deletes_result(const struct remote_deletes *deletes);
+[[nodiscard]] enum rb_err rb_js_deletes_result(const struct remote_deletes *deletes);
 void rb_js_deletes_cancel(struct rb_js *js, struct remote_deletes *deletes);
 /** Sets its time, and uploader->index. */
-RB_MUST_CHECK bool rb_js_objects_propose(struct rb_js_uploader *uploader,
+[[nodiscard]] bool rb_js_objects_propose(struct rb_js_uploader *uploader,
                                          struct rb_command_objects command);
 /** Logs the text if it is new. */
 __attribute__((format(printf, 3, 4))) void
@@ -202,7 +202,7 @@ void rb_js_reads_stop(struct rb_js_stream *stream);
 void rb_js_blocks_trim(struct rb_js *js, bool all);
 
 /** Opens the block at block.offset, of at most block.len bytes, that `request` has read. Also RB_ERR_MISSING, RB_ERR_IO. */
-RB_MUST_CHECK enum rb_err rb_js_downloaded_block_open(const struct rb_bucket_request *request,
+[[nodiscard]] enum rb_err rb_js_downloaded_block_open(const struct rb_bucket_request *request,
                                                       struct rb_js_stored_block block,
                                                       struct rb_out *unpacked,
                                                       struct rb_slice *ret_content);

@@ -42,8 +42,8 @@ void rb_js_bundle_write_head(struct rb_writer *out, const struct rb_js_pulse *pu
 /** `out` has space. */
 void rb_js_bundle_write_parcel(struct rb_writer *out, const struct rb_js_parcel *parcel);
 /** RB_ERR_UNSUPPORTED: another version; RB_ERR_CORRUPT. */
-RB_MUST_CHECK enum rb_err rb_js_bundle_read_head(struct rb_reader *reader,
+[[nodiscard]] enum rb_err rb_js_bundle_read_head(struct rb_reader *reader,
                                                  struct rb_js_pulse *ret_pulse);
 /** The next one; its frame is borrowed. RB_ERR_CORRUPT. */
-RB_MUST_CHECK enum rb_err rb_js_bundle_read_parcel(struct rb_reader *reader,
+[[nodiscard]] enum rb_err rb_js_bundle_read_parcel(struct rb_reader *reader,
                                                    struct rb_js_parcel *ret_parcel);

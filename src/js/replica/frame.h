@@ -51,7 +51,7 @@ static inline uint64_t rb_js_frame_mark(uint64_t group, uint64_t term)
 /** The bytes before `frame->payload`. */
 void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_HEAD_BYTES]);
 /** RB_ERR_STALE: of a release before 0.4.0; RB_ERR_UNSUPPORTED: another version; RB_ERR_CORRUPT. The payload points into `bytes`. */
-RB_MUST_CHECK enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_frame);
+[[nodiscard]] enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_frame);
 
 /** A message with space for its entries, reused for all. */
 struct rb_js_message {
@@ -68,5 +68,5 @@ void rb_js_message_write(struct rb_writer *out, uint64_t group,
 void rb_js_message_write_entry(struct rb_writer *out, uint64_t term, uint8_t type,
                                struct rb_slice body);
 /** The next message; bodies are borrowed. RB_ERR_CORRUPT: malformed, or an unknown command. */
-RB_MUST_CHECK enum rb_err rb_js_message_read(struct rb_reader *reader,
+[[nodiscard]] enum rb_err rb_js_message_read(struct rb_reader *reader,
                                              struct rb_js_message *ret_message);

@@ -73,7 +73,7 @@ struct rb_js_peers_options {
     void *ctx;
 };
 
-RB_MUST_CHECK enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
+[[nodiscard]] enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
                                              struct rb_js_peers **ret_peers);
 /** Sets the cluster that was not known before. */
 void rb_js_peers_join(struct rb_js_peers *peers, uint64_t cluster);
@@ -100,7 +100,7 @@ uint64_t rb_js_peers_homes(struct rb_js_peers *peers, uint64_t number, uint64_t 
  * Sends a note through the relay; it is `kind`, then `body`. RB_ERR_UNSUPPORTED: it has to go over this home's own
  * link. RB_ERR_FULL, RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_peers_relay_note(struct rb_js_peers *peers, struct rb_home_id to,
+[[nodiscard]] enum rb_err rb_js_peers_relay_note(struct rb_js_peers *peers, struct rb_home_id to,
                                                  uint8_t kind, struct rb_slice body);
 /** The group with this number in the cluster; NULL: it is not here. */
 struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number);

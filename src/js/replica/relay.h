@@ -21,7 +21,7 @@ struct rb_js_relay_options {
 };
 
 /** RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_relay_create(const struct rb_js_relay_options *options,
+[[nodiscard]] enum rb_err rb_js_relay_create(const struct rb_js_relay_options *options,
                                              struct rb_js_relay **ret_relay);
 /** Call when no home is left. NULL is allowed. */
 void rb_js_relay_destroy(struct rb_js_relay *relay);

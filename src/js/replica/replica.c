@@ -44,7 +44,7 @@ void rb_js_check_replica(const struct rb_js_group *group)
         break;
     case RB_JS_LEAD_PASSIVE:
         rb_assert(r->role == RB_RAFT_FOLLOWER);
-        __attribute__((fallthrough));
+        [[fallthrough]];
     case RB_JS_LEAD_NONE:
         rb_assert(group->unsent == NULL && rb_list_empty(&r->reads));
         break;

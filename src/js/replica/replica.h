@@ -86,7 +86,7 @@ struct rb_js_replica_options {
  * waits in it; what the log has behind it is applied once it is known to be committed. Errors:
  * RB_ERR_BUSY: commands wait (see rb_js_group_hold()); RB_ERR_UNSUPPORTED: a memory stream or a lazy one; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_replica_open(struct rb_js_group *group,
+[[nodiscard]] enum rb_err rb_js_replica_open(struct rb_js_group *group,
                                              const struct rb_js_replica_options *options);
 /** The log has a replica of this group. */
 bool rb_js_replica_known(struct rb_wal *log, uint64_t group);
@@ -94,7 +94,7 @@ bool rb_js_replica_known(struct rb_wal *log, uint64_t group);
 struct rb_slice rb_js_replica_state_moved(uint8_t type, struct rb_slice body);
 /* For a server that is in no cluster: whether a group has any member but this one. */
 /** Reads the record of the group's vote, or of its `members`. Errors as rb_wal_read_state(). */
-RB_MUST_CHECK enum rb_err rb_js_replica_read_state(struct rb_wal *log, struct rb_wal_read *read,
+[[nodiscard]] enum rb_err rb_js_replica_read_state(struct rb_wal *log, struct rb_wal_read *read,
                                                    uint64_t group, bool members);
 /** The replica's incarnation in a record of its vote. */
 uint64_t rb_js_replica_incarnation(struct rb_slice body);
@@ -117,15 +117,15 @@ struct rb_js_replica_log rb_js_replica_log(const struct rb_js_group *group);
  * owner's record has that number, and this replica as the only first one: then open() does the same after a
  * crash. RB_ERR_BUSY: ask again soon; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number);
+[[nodiscard]] enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number);
 /* Requests to the leader. RB_ERR_LEADER: it is elsewhere. RB_ERR_BUSY: another change or a transfer
  * is under way. The others as RB_RAFT_CHANGE has them. */
 
 /** A new member on this node; it becomes a voter when it has everything. */
-RB_MUST_CHECK enum rb_err rb_js_replica_add(struct rb_js_group *group, uint64_t node);
-RB_MUST_CHECK enum rb_err rb_js_replica_remove(struct rb_js_group *group, uint64_t node);
+[[nodiscard]] enum rb_err rb_js_replica_add(struct rb_js_group *group, uint64_t node);
+[[nodiscard]] enum rb_err rb_js_replica_remove(struct rb_js_group *group, uint64_t node);
 /** Promotes a learner, also beyond rb_js_replica_limit(), or makes a voter a learner. */
-RB_MUST_CHECK enum rb_err rb_js_replica_set(struct rb_js_group *group, struct rb_raft_id id,
+[[nodiscard]] enum rb_err rb_js_replica_set(struct rb_js_group *group, struct rb_raft_id id,
                                             bool voter);
 /**
  * True if the group can go on without the member on `node`: of the other voters a majority is heard of, and
@@ -142,7 +142,7 @@ struct rb_js_franchise {
 /** Lends `franchise` to the group. Without one, all learners become voters. */
 void rb_js_replica_limit(struct rb_js_group *group, const struct rb_js_franchise *franchise);
 /** The lead goes to this node; 0: to the member that is best off. */
-RB_MUST_CHECK enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node);
+[[nodiscard]] enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node);
 /** What a replica knows of a change of leader, for the log. */
 struct rb_js_lead_change {
     uint64_t former;       /* the node of the leader before the present one; 0: not known */
@@ -207,7 +207,7 @@ void rb_js_replica_term_ends(const struct rb_js_group *group, uint64_t before,
 bool rb_js_replica_apply_known(struct rb_js_group *group, const struct rb_js_replica_point *point,
                                const struct rb_js_term_ends *ends);
 /** RB_ERR_BUSY: a command is suspended, or the group is being opened. */
-RB_MUST_CHECK enum rb_err rb_js_replica_point(const struct rb_js_group *group,
+[[nodiscard]] enum rb_err rb_js_replica_point(const struct rb_js_group *group,
                                               struct rb_js_replica_point *ret_point);
 /**
  * The owner's state lacks something that commands made, because of damage. The replica still votes and
@@ -218,7 +218,7 @@ void rb_js_replica_mark_damaged(struct rb_js_group *group);
  * Whether a snapshot can take the place of the group's state. RB_ERR_STALE: the group has applied more, or needs a
  * newer one; RB_ERR_BUSY: a command is suspended, or the group is being opened; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
+[[nodiscard]] enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
                                                    const struct rb_js_replica_point *point);
 /**
  * The owner's state is that of the snapshot, complete and durable; `applied` moves there. Call it only after

@@ -227,7 +227,7 @@ static inline struct rb_wal_group_info replica_log_info(const struct rb_js_group
 
 /* tail.c */
 /** Memory for `count` more entries, before raft is asked. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_tail_reserve(struct rb_js_replica *r, uint32_t count);
+[[nodiscard]] enum rb_err rb_js_tail_reserve(struct rb_js_replica *r, uint32_t count);
 void rb_js_tail_begin(struct rb_js_replica *r, uint64_t last);
 /** Adds the next entry, which belongs to the tail from now on. */
 void rb_js_tail_add(struct rb_js_replica *r, struct rb_js_entry *entry, uint64_t term);
@@ -262,7 +262,7 @@ struct rb_js_entry *rb_js_tail_entry(const struct rb_js_replica *r, uint64_t ind
 /** Call for each new entry while group->stage is set. */
 void rb_js_tail_stage(struct rb_js_replica *r, const struct rb_js_entry *newest);
 /** As rb_js_stage_encode(). */
-RB_MUST_CHECK enum rb_err rb_js_tail_place(struct rb_js_replica *r, const struct rb_js_entry *entry,
+[[nodiscard]] enum rb_err rb_js_tail_place(struct rb_js_replica *r, const struct rb_js_entry *entry,
                                            uint8_t out[RB_JS_STAGE_ENTRY_MAX],
                                            struct rb_slice *ret_body);
 /** The entry leaves memory. */
@@ -616,7 +616,7 @@ enum rb_err rb_js_way_send(struct rb_js_peers *p, struct rb_js_remote *remote,
 
 /* relay*.c */
 /** Lets other homes find the replica under its present number. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_relay_list(struct rb_js_replica *r);
+[[nodiscard]] enum rb_err rb_js_relay_list(struct rb_js_replica *r);
 void rb_js_relay_unlist(struct rb_js_replica *r);
 /** True: the relay keeps the replica's messages. False: it gives them to the replica's present home. */
 void rb_js_relay_hold(struct rb_js_replica *r, bool holds);
@@ -711,8 +711,8 @@ void rb_js_fetch_free(struct rb_js_peers *p);
 /* fetch_staged.c. RB_OK: the reader's entries are whole, though perhaps fewer. RB_ERR_BUSY: an operation of the disk
  * is under way. RB_ERR_CORRUPT: the first one has no body. Other errors: try again. */
 /** Call when the log has given the entries. */
-RB_MUST_CHECK enum rb_err rb_js_fetch_staged(struct rb_js_peers *p, struct rb_js_reader *reader);
+[[nodiscard]] enum rb_err rb_js_fetch_staged(struct rb_js_peers *p, struct rb_js_reader *reader);
 /** Call when the operation has ended. */
-RB_MUST_CHECK enum rb_err rb_js_fetch_staged_step(struct rb_js_peers *p,
+[[nodiscard]] enum rb_err rb_js_fetch_staged_step(struct rb_js_peers *p,
                                                   struct rb_js_reader *reader);
 void rb_js_fetch_staged_free(struct rb_js_peers *p, struct rb_js_reader *reader);

@@ -245,6 +245,6 @@ bool rb_js_level_refused(struct rb_slice headers);
  * RB_ERR_BUSY: that takes a while; call again after `wait`. RB_ERR_MEMORY: nothing was proposed.
  * Otherwise change->done follows, maybe before return.
  */
-RB_MUST_CHECK enum rb_err rb_js_message_remove(struct rb_js_stream *stream, uint64_t seq,
+[[nodiscard]] enum rb_err rb_js_message_remove(struct rb_js_stream *stream, uint64_t seq,
                                                bool erase, struct rb_msgstore_wait *wait,
                                                struct rb_js_change *change);

@@ -154,8 +154,7 @@ static void send(struct rb_js_receiving *receiving, const struct frame *frame)
         receiving->home = (uint32_t)__builtin_ctzll(homes);
     }
     /* without an answer it asks again */
-    (void)!rb_js_copy_frame_send(js, (struct rb_home_id){ receiving->from, receiving->home },
-                                 frame);
+    (void)rb_js_copy_frame_send(js, (struct rb_home_id){ receiving->from, receiving->home }, frame);
 }
 
 bool rb_js_receiving_hurries(const struct rb_js_receiving *receiving)

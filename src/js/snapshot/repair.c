@@ -124,7 +124,7 @@ void rb_js_repair_asked(struct rb_js *js, struct rb_home_id from, const struct f
         struct rb_msgstore_ahead ahead = { 0 };
         rb_msgstore_read_ahead(stream->store, &ahead, &seq, 1);
     } else if (err != RB_ERR_MISSING || group->applied >= asked->bytes) {
-        (void)!rb_js_copy_frame_send(js, from, &frame);
+        (void)rb_js_copy_frame_send(js, from, &frame);
     }
 }
 
@@ -280,7 +280,7 @@ bool rb_js_repair_turn(struct rb_js *js)
     repair->tries = homes != 0 ? repair->tries + 1 : TRIES_BEGUN_MAX /* the next one */;
     for (; homes != 0; homes &= homes - 1) {
         struct rb_home_id end = { repair->node, (uint32_t)__builtin_ctzll(homes) };
-        (void)!rb_js_copy_frame_send(js, end, &frame);
+        (void)rb_js_copy_frame_send(js, end, &frame);
     }
     return false;
 }

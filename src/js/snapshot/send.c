@@ -164,13 +164,13 @@ static void tell_view(struct sending *sending, const struct reader *reader)
     frame.rest = rb_slice_of(
         rest, ends.len + rb_raft_members_encode(&sending->point.members, rest + ends.len));
     /* lost if there is no space: it will be asked for again */
-    (void)!rb_js_copy_frame_send(sending->stream->account->js, reader->end, &frame);
+    (void)rb_js_copy_frame_send(sending->stream->account->js, reader->end, &frame);
 }
 
 static void tell_gone(struct rb_js *js, struct rb_home_id to, const struct frame *asked)
 {
     struct frame frame = { .kind = FRAME_GONE, .number = asked->number, .view = asked->view };
-    (void)!rb_js_copy_frame_send(js, to, &frame);
+    (void)rb_js_copy_frame_send(js, to, &frame);
 }
 
 /* True: the one that asks has no room for the stream, and is told so. */
@@ -182,7 +182,7 @@ static bool refuse_view(struct rb_js *js, struct rb_home_id to, const struct fra
         const struct frame frame = { .kind = FRAME_IDLE,
                                      .number = asked->number,
                                      .count = err == RB_ERR_MEMORY };
-        (void)!rb_js_copy_frame_send(js, to, &frame); /* it asks again */
+        (void)rb_js_copy_frame_send(js, to, &frame); /* it asks again */
     }
     return err != RB_OK;
 }
@@ -217,7 +217,7 @@ void rb_js_sending_asked(struct rb_js *js, struct rb_home_id from, const struct 
                                   .number = frame->number,
                                   .view = frame->view,
                                   .bytes = frame->bytes };
-            (void)!rb_js_copy_frame_send(js, from, &idle); /* it asks again */
+            (void)rb_js_copy_frame_send(js, from, &idle); /* it asks again */
         }
     } else if (frame->view == 0) {
         sending->hurries = sending->hurries || frame->count > 0;
@@ -407,8 +407,8 @@ static void tell_last(struct sending *sending, struct reader *reader)
                            .file = reader->file,
                            .count = piece_code(reader->request, reader->sent) };
     reader->left = 0;
-    (void)!rb_js_copy_frame_send(sending->stream->account->js, reader->end,
-                                 &frame); /* it asks again */
+    (void)rb_js_copy_frame_send(sending->stream->account->js, reader->end,
+                                &frame); /* it asks again */
 }
 
 static bool read_piece(struct sending *sending)

@@ -30,7 +30,7 @@ struct rb_js_stream;
 struct rb_js_receiving;
 
 /** For a home with other servers; js->snapshots. */
-RB_MUST_CHECK enum rb_err rb_js_snapshots_create(struct rb_js *js);
+[[nodiscard]] enum rb_err rb_js_snapshots_create(struct rb_js *js);
 /** Call when rb_js_snapshots_stop() is true, or the simulated disk lost its power. */
 void rb_js_snapshots_destroy(struct rb_js *js);
 /** For peers.h: the channel of snapshots. */

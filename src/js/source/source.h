@@ -38,7 +38,7 @@ bool rb_js_source_key(const struct rb_js_source_config *config, struct rb_arena 
  * Starts, stops and changes sources according to the configuration. Call when the stream begins to
  * serve, and after each change.
  */
-RB_MUST_CHECK enum rb_err rb_js_sources_configure(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_sources_configure(struct rb_js_stream *stream);
 /** Stops pulling, because the stream is no longer served. */
 void rb_js_sources_stop(struct rb_js_stream *stream);
 /**

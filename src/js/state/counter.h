@@ -88,5 +88,5 @@ bool rb_js_counter_read(struct rb_arena *arena, struct rb_slice payload, uint32_
 bool rb_js_counters_save(const struct rb_js_counters *counters, const struct rb_js_stream *stream,
                          struct rb_js_saved_place *place, struct rb_out *out, uint32_t *steps);
 /** Reads one of them. */
-RB_MUST_CHECK enum rb_err rb_js_counter_load(struct rb_js_counters *counters,
+[[nodiscard]] enum rb_err rb_js_counter_load(struct rb_js_counters *counters,
                                              struct rb_reader *reader);

@@ -34,5 +34,5 @@ uint64_t rb_js_dedup_oldest(const struct rb_js_dedup *dedup);
 bool rb_js_dedup_save(const struct rb_js_dedup *dedup, struct rb_js_saved_place *place,
                       struct rb_out *out, uint32_t *steps);
 /** Reads one of them. */
-RB_MUST_CHECK enum rb_err rb_js_dedup_load(struct rb_js_dedup *dedup, struct rb_reader *reader);
+[[nodiscard]] enum rb_err rb_js_dedup_load(struct rb_js_dedup *dedup, struct rb_reader *reader);
 void rb_js_dedup_swap(struct rb_js_dedup *a, struct rb_js_dedup *b);

@@ -59,8 +59,8 @@ void rb_js_expiry_purged(struct rb_js_expiry *expiry, const struct rb_msgstore *
 bool rb_js_expiry_save(const struct rb_js_expiry *expiry, bool allows_ttl, uint32_t *list,
                        struct rb_js_saved_place *place, struct rb_out *out, uint32_t *steps);
 /** Reads one entry of the first list that was written. */
-RB_MUST_CHECK enum rb_err rb_js_expiry_load_due(struct rb_js_expiry *expiry,
+[[nodiscard]] enum rb_err rb_js_expiry_load_due(struct rb_js_expiry *expiry,
                                                 struct rb_reader *reader);
 /** The same for the other two: `seqs` is expiry->forever or expiry->quiet. */
-RB_MUST_CHECK enum rb_err rb_js_expiry_load_seq(struct rb_js_expiry *expiry,
+[[nodiscard]] enum rb_err rb_js_expiry_load_seq(struct rb_js_expiry *expiry,
                                                 struct rb_js_seqs *seqs, struct rb_reader *reader);

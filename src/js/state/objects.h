@@ -76,4 +76,4 @@ void rb_js_objects_erased(struct rb_js_objects *objects, uint64_t seq);
 bool rb_js_objects_save(const struct rb_js_objects *objects, uint32_t *list,
                         struct rb_js_saved_place *place, struct rb_out *out, uint32_t *steps);
 /** Replaces the stream's by those at the reader's position, or by none. */
-RB_MUST_CHECK enum rb_err rb_js_objects_load(struct rb_js_stream *stream, struct rb_reader *reader);
+[[nodiscard]] enum rb_err rb_js_objects_load(struct rb_js_stream *stream, struct rb_reader *reader);

@@ -59,7 +59,7 @@ void rb_js_position_set_epochs(struct rb_js_positions *positions,
 /** `version` and `clock_ns` are those of the stream. */
 void rb_js_positions_save(const struct rb_js_positions *positions, uint32_t version,
                           uint64_t clock_ns, struct rb_out *out);
-RB_MUST_CHECK enum rb_err rb_js_positions_load(struct rb_js_positions *positions, uint32_t version,
+[[nodiscard]] enum rb_err rb_js_positions_load(struct rb_js_positions *positions, uint32_t version,
                                                struct rb_reader *reader);
 /** Call after loading, with the clock that the stream's checkpoint has. */
 void rb_js_positions_loaded(struct rb_js_positions *positions, uint64_t clock_ns);

@@ -103,6 +103,6 @@ bool rb_js_schedule_is(const struct rb_js_stream *stream, const struct rb_js_hea
 bool rb_js_schedules_save(const struct rb_js_stream *stream, struct rb_js_saved_place *place,
                           struct rb_out *out, uint32_t *steps);
 /** Reads one of them into a set, which is or will be the stream's. */
-RB_MUST_CHECK enum rb_err rb_js_schedule_load(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_schedule_load(struct rb_js_stream *stream,
                                               struct rb_js_schedule_set *set,
                                               struct rb_reader *reader);

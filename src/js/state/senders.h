@@ -39,13 +39,13 @@ bool rb_js_senders_end(struct rb_js_senders *senders, struct rb_budget *budget, 
 
 /** The recent ones. */
 void rb_js_senders_save(const struct rb_js_senders *senders, struct rb_out *out);
-RB_MUST_CHECK enum rb_err rb_js_senders_load(struct rb_js_senders *senders,
+[[nodiscard]] enum rb_err rb_js_senders_load(struct rb_js_senders *senders,
                                              struct rb_budget *budget, struct rb_reader *reader);
 /** The rest of the state, if there is any: a list that is found from its end. False: *steps are used up. */
 bool rb_js_senders_save_rest(const struct rb_js_senders *senders, struct rb_js_saved_place *place,
                              struct rb_out *out, uint32_t *steps);
 /** Returns the list with which `bytes` end, or an empty one. */
 struct rb_slice rb_js_senders_find_rest(struct rb_slice bytes);
-RB_MUST_CHECK enum rb_err rb_js_senders_load_item(struct rb_js_senders *senders,
+[[nodiscard]] enum rb_err rb_js_senders_load_item(struct rb_js_senders *senders,
                                                   struct rb_budget *budget,
                                                   struct rb_reader *reader);

@@ -156,17 +156,17 @@ struct rb_js_blob {
  */
 bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_blob *blob, uint32_t *steps);
 /** Takes all of that at once. */
-RB_MUST_CHECK enum rb_err rb_js_stream_load(struct rb_js_stream *stream, struct rb_slice blob);
+[[nodiscard]] enum rb_err rb_js_stream_load(struct rb_js_stream *stream, struct rb_slice blob);
 /** The same in slices: begins to read the tables (tables.h), and has their errors or RB_ERR_UNSUPPORTED. */
-RB_MUST_CHECK enum rb_err rb_js_stream_load_begin(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_stream_load_begin(struct rb_js_stream *stream,
                                                   struct rb_slice blob);
 /** When those are read: the stream takes them and the rest. */
-RB_MUST_CHECK enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice blob);
+[[nodiscard]] enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice blob);
 /** Call before that: forgets the id of the last message, and the refused commands of fast batches. */
 void rb_js_state_forget_latest(struct rb_js_stream *stream);
 /** The part of the state that refers to the store. */
 void rb_js_stream_save_consumers(const struct rb_js_stream *stream, struct rb_out *out);
-RB_MUST_CHECK enum rb_err rb_js_stream_load_consumers(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_stream_load_consumers(struct rb_js_stream *stream,
                                                       struct rb_reader *reader);
 /** The record of a stream in the log (docs/internals/ondisk.md). `replica` empty: it has no others. */
 void rb_js_stream_put_record(struct rb_out *out, uint64_t created_ns, struct rb_slice account,

@@ -40,7 +40,7 @@ void rb_js_parts_drop(struct rb_js_stream *stream);
 void rb_js_fast_apply(struct rb_js_stream *stream, const struct rb_command_publish *command,
                       struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 void rb_js_fast_save(const struct rb_js_stream *stream, struct rb_out *out);
-RB_MUST_CHECK enum rb_err rb_js_fast_load(struct rb_js_stream *stream, struct rb_reader *reader);
+[[nodiscard]] enum rb_err rb_js_fast_load(struct rb_js_stream *stream, struct rb_reader *reader);
 
 /* letters.c */
 void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command_letter *command,

@@ -15,12 +15,12 @@ struct rb_js_stream;
  * Begins to read them at the beginning of `bytes`, and the list `senders`. Both are lent until swap or drop. RB_ERR_BUSY:
  * others are still there; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, uint32_t version,
+[[nodiscard]] enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, uint32_t version,
                                              struct rb_slice bytes, struct rb_slice senders);
 /** RB_ERR_BUSY until they are read. RB_ERR_CORRUPT, RB_ERR_MEMORY: only drop is left. */
-RB_MUST_CHECK enum rb_err rb_js_tables_state(const struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_tables_state(const struct rb_js_stream *stream);
 /** Reads the rest at once, and returns the state: for when no client waits. */
-RB_MUST_CHECK enum rb_err rb_js_tables_finish(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_tables_finish(struct rb_js_stream *stream);
 /** They become the stream's, which does not lead. Returns the bytes behind them. */
 struct rb_slice rb_js_tables_swap(struct rb_js_stream *stream);
 /** Harmless when there are none. */

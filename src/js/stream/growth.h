@@ -5,11 +5,11 @@
 #include "ringbus/shortage.h"
 
 /** RB_ERR_SPACE, RB_ERR_MEMORY. `more_bytes`: what its state would take at once. */
-RB_MUST_CHECK enum rb_err rb_js_growth_check(const struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_growth_check(const struct rb_js_stream *stream,
                                              enum rb_growth growth, enum rb_js_urgency urgency,
                                              uint64_t more_bytes);
 /** The same for a stream that does not exist yet; reports a refusal. */
-RB_MUST_CHECK enum rb_err rb_js_growth_admit_stream(const struct rb_js_account *account,
+[[nodiscard]] enum rb_err rb_js_growth_admit_stream(const struct rb_js_account *account,
                                                     struct rb_slice name, bool in_memory,
                                                     enum rb_js_urgency urgency);
 /** Admits many subjects, sources or metadata; reports a refusal. `before`: what is updated, or NULL. */

@@ -327,7 +327,7 @@ struct rb_js_change {
 bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream);
 
 /** Proposes a command; errors as in rb_js_group_propose. */
-RB_MUST_CHECK enum rb_err rb_js_stream_propose(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_stream_propose(struct rb_js_stream *stream,
                                                const struct rb_command *command,
                                                struct rb_js_waiter *waiter);
 
@@ -370,11 +370,11 @@ static inline bool rb_js_staging_pays(const struct rb_js_stream *stream, size_t 
 }
 
 /** Links the stream into its account. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_stream_name(struct rb_js_stream *stream);
+[[nodiscard]] enum rb_err rb_js_stream_name(struct rb_js_stream *stream);
 /** Removes the stream from the account's names. */
 void rb_js_stream_unname(struct rb_js_stream *stream);
 /** Makes room for one more name. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_js_streams_reserve(struct rb_js_account *account);
+[[nodiscard]] enum rb_err rb_js_streams_reserve(struct rb_js_account *account);
 /** These two change only this home's names, for a stream that moves. The first needs that room. */
 void rb_js_stream_link(struct rb_js_stream *stream);
 void rb_js_stream_unlink(struct rb_js_stream *stream);
@@ -392,14 +392,14 @@ void rb_js_change_refuse(struct rb_js_change *change, struct rb_js_stream *strea
 
 /* config.c */
 /** Puts a copy of `config` in force. RB_ERR_MEMORY; RB_ERR_INVALID: a transform. */
-RB_MUST_CHECK enum rb_err rb_js_stream_use_config(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_stream_use_config(struct rb_js_stream *stream,
                                                   const struct rb_js_stream_config *config);
 /** Sets a new configuration, which lies in `arena`; takes over the arena on success. */
-RB_MUST_CHECK enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream,
+[[nodiscard]] enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream,
                                                   struct rb_arena *arena,
                                                   const struct rb_js_stream_config *config);
 /** Parses the configuration in a CONFIG command or a state. */
-RB_MUST_CHECK enum rb_err rb_js_stream_read_config(struct rb_slice json,
+[[nodiscard]] enum rb_err rb_js_stream_read_config(struct rb_slice json,
                                                    struct rb_arena **ret_arena,
                                                    struct rb_js_stream_config **ret_config);
 /** Copies a configuration into the arena. NULL: memory refused. */
@@ -408,7 +408,7 @@ struct rb_js_stream_config *rb_js_stream_copy_config(const struct rb_js_stream_c
 /** Call when the stream has got a store. */
 void rb_js_stream_set_compression(struct rb_js_stream *stream);
 /** An empty `src` is every subject. Gives NULL for an empty `dest`, which changes no subject. */
-RB_MUST_CHECK enum rb_err rb_js_transform_compile(struct rb_slice src, struct rb_slice dest,
+[[nodiscard]] enum rb_err rb_js_transform_compile(struct rb_slice src, struct rb_slice dest,
                                                   struct rb_transform **ret_transform);
 
 /* usage.c */

@@ -34,7 +34,7 @@ static void send(struct rb_js *js, uint64_t node, enum exchange_kind kind, uint6
     rb_out_put(&note, rb_slice_of(head, sizeof(head)));
     rb_out_put(&note, bytes);
     if (!note.failed) {
-        (void)!rb_js_note_send(js, node, 0, RB_JS_NOTE_TAKEOVER, rb_out_slice(&note));
+        (void)rb_js_note_send(js, node, 0, RB_JS_NOTE_TAKEOVER, rb_out_slice(&note));
     }
     rb_out_deinit(&note);
 }

@@ -41,11 +41,11 @@ struct rb_js_takeover_options {
 /* ---- of the server ---- */
 
 /** *ret_takeover is NULL if there is no store of nats-server. False: the server must not start. */
-RB_MUST_CHECK bool rb_js_takeover_create(const struct rb_js_takeover_options *options,
+[[nodiscard]] bool rb_js_takeover_create(const struct rb_js_takeover_options *options,
                                          struct rb_js_takeover **ret_takeover,
                                          char error[RB_JS_TAKEOVER_ERROR_MAX]);
 /** Starts the thread; call before a home runs. False: there is none. */
-RB_MUST_CHECK bool rb_js_takeover_start(struct rb_js_takeover *takeover, struct rb_js_homes *homes);
+[[nodiscard]] bool rb_js_takeover_start(struct rb_js_takeover *takeover, struct rb_js_homes *homes);
 /** Ends its threads. NULL is allowed, also in the next four. */
 void rb_js_takeover_stop(struct rb_js_takeover *takeover);
 /** Call after stop(), when no home is left. */
@@ -53,7 +53,7 @@ void rb_js_takeover_destroy(struct rb_js_takeover *takeover);
 /** True while clients must not connect. The shards are woken when that ends. */
 bool rb_js_takeover_holds(const struct rb_js_takeover *takeover);
 /** Call when the listeners are open, before a client is accepted: a nats-server that still ran would have their ports. */
-RB_MUST_CHECK bool rb_js_takeover_commit(struct rb_js_takeover *takeover,
+[[nodiscard]] bool rb_js_takeover_commit(struct rb_js_takeover *takeover,
                                          char error[RB_JS_TAKEOVER_ERROR_MAX]);
 /** The bytes of nats-server's files in the server's own directory. */
 uint64_t rb_js_takeover_bytes(const struct rb_js_takeover *takeover);

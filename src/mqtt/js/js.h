@@ -190,7 +190,7 @@ static inline void rb_mqtt_wait_release(struct rb_mqtt_wait *wait, enum rb_mqtt_
  * unavailable for js_api_timeout. */
 
 /** `js` is zeroed. RB_ERR_MEMORY: nothing is left to undo. */
-RB_MUST_CHECK enum rb_err rb_mqtt_js_init(struct rb_mqtt_js *js, struct rb_account *account);
+[[nodiscard]] enum rb_err rb_mqtt_js_init(struct rb_mqtt_js *js, struct rb_account *account);
 /** Drops the requests without an answer. */
 void rb_mqtt_js_deinit(struct rb_mqtt_js *js);
 /** Stores a message under the stream's prefix and `key`. */

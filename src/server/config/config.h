@@ -308,7 +308,7 @@ void rb_config_defaults(struct rb_config *config);
  * it at their end. Call it once after the defaults when neither is used. `user`, `pass`, `token`
  * and the timeout are read here; later changes of them have no effect.
  */
-RB_MUST_CHECK enum rb_err rb_config_seal(struct rb_config *config, char error[RB_CONFIG_ERROR_MAX]);
+[[nodiscard]] enum rb_err rb_config_seal(struct rb_config *config, char error[RB_CONFIG_ERROR_MAX]);
 /**
  * Reads the file of `running` again and applies its flags; *ret_config is sealed and checked, to be
  * given back with rb_config_deinit. `error` holds the errors, or the warnings. `running` is only
@@ -316,7 +316,7 @@ RB_MUST_CHECK enum rb_err rb_config_seal(struct rb_config *config, char error[RB
  * Errors: RB_ERR_INVALID (no file: "can only reload config when a file is provided using -c or
  * --config"), RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_config_reload(const struct rb_config *running,
+[[nodiscard]] enum rb_err rb_config_reload(const struct rb_config *running,
                                            struct rb_config *ret_config,
                                            char error[RB_CONFIG_ERROR_MAX]);
 /** *to becomes a copy with a count of its own. */
@@ -330,21 +330,21 @@ void rb_config_deinit(struct rb_config *config);
  * unchanged and `error` holds every warning and error, one per line; on success it holds the
  * warnings (empty: none). Environment variables that the text names are read during the call.
  */
-RB_MUST_CHECK enum rb_err rb_config_load_text(struct rb_config *config, const char *path,
+[[nodiscard]] enum rb_err rb_config_load_text(struct rb_config *config, const char *path,
                                               struct rb_slice text,
                                               char error[RB_CONFIG_ERROR_MAX]);
 /**
  * The same for a text that must not read anything else: includes and environment variables are
  * errors, and the files that a tls block names are not opened.
  */
-RB_MUST_CHECK enum rb_err rb_config_load_closed(struct rb_config *config, const char *path,
+[[nodiscard]] enum rb_err rb_config_load_closed(struct rb_config *config, const char *path,
                                                 struct rb_slice text,
                                                 char error[RB_CONFIG_ERROR_MAX]);
 struct rb_tls_options;
 /** Makes the options of a TLS context (src/tls); borrows from `tls`. */
 void rb_config_tls_options(const struct rb_tls_config *tls, struct rb_tls_options *ret_options);
 /** Checks rules between options (max_payload <= max_pending, ...). */
-RB_MUST_CHECK enum rb_err rb_config_check(const struct rb_config *config,
+[[nodiscard]] enum rb_err rb_config_check(const struct rb_config *config,
                                           char error[RB_CONFIG_ERROR_MAX]);
 
 enum rb_args_action {

@@ -39,7 +39,7 @@ struct rb_cluster_overlay {
 /** True if any field is set. */
 bool rb_cluster_overlay_given(const struct rb_cluster_overlay *overlay);
 /** Call before the seal. RB_ERR_INVALID: `error` has the reason, without passwords. */
-RB_MUST_CHECK enum rb_err rb_config_lay_cluster(struct rb_config *config,
+[[nodiscard]] enum rb_err rb_config_lay_cluster(struct rb_config *config,
                                                 const struct rb_cluster_overlay *overlay,
                                                 char error[RB_CONFIG_ERROR_MAX]);
 /** True if the server has a port for other servers. */
@@ -48,7 +48,7 @@ bool rb_config_has_cluster(const struct rb_config *config);
  * rb_config_load_text with the overlays between the text (NULL: none) and the seal. An authority in
  * `clients` makes clients show a certificate.
  */
-RB_MUST_CHECK enum rb_err rb_config_load_over(struct rb_config *config, const char *path,
+[[nodiscard]] enum rb_err rb_config_load_over(struct rb_config *config, const char *path,
                                               const char *text,
                                               const struct rb_tls_overlay *clients,
                                               const struct rb_cluster_overlay *overlay,
@@ -61,4 +61,4 @@ struct rb_cluster_options;
  */
 struct rb_cluster_options *rb_config_own_cluster(struct rb_config *config);
 /** Part of the seal: sets the defaults of missing options. False: no memory. */
-RB_MUST_CHECK bool rb_config_settle_cluster(struct rb_config *config);
+[[nodiscard]] bool rb_config_settle_cluster(struct rb_config *config);

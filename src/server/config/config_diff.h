@@ -31,7 +31,7 @@ struct rb_config_changes {
  * nats-server's words. Secrets are never shown. RB_ERR_UNSUPPORTED: `error` is "config reload not
  * supported for Port: old=4222, new=4223".
  */
-RB_MUST_CHECK enum rb_err rb_config_diff(const struct rb_config *running,
+[[nodiscard]] enum rb_err rb_config_diff(const struct rb_config *running,
                                          const struct rb_config *wanted,
                                          struct rb_config_changes *changes,
                                          char error[RB_CONFIG_ERROR_MAX]);

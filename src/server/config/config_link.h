@@ -73,4 +73,4 @@ rb_diff_compare rb_diff_remotes;
 void rb_load_gateway(struct rb_load *load, const struct rb_conf_entry *entry);
 /** Parts of the seal: set the defaults that follow other options. False: no memory. */
 void rb_config_settle_leaf(struct rb_config *config);
-RB_MUST_CHECK bool rb_config_settle_gateway(struct rb_config *config);
+[[nodiscard]] bool rb_config_settle_gateway(struct rb_config *config);

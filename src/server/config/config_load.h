@@ -192,7 +192,7 @@ void rb_load_options(struct rb_load *load, const struct rb_conf_value *map,
 
 /* config_tls.c */
 /** Makes a context and frees it, to check that the files exist and fit together. */
-RB_MUST_CHECK enum rb_err rb_config_tls_try(const struct rb_tls_config *tls,
+[[nodiscard]] enum rb_err rb_config_tls_try(const struct rb_tls_config *tls,
                                             char error[RB_CONFIG_ERROR_MAX]);
 /** Reads the block. The caller decides about one without a certificate. */
 void rb_load_tls(struct rb_load *load, const struct rb_conf_entry *entry,
@@ -313,14 +313,14 @@ bool rb_config_begin(struct rb_config *config);
  * rb_config_load_text without the seal, so that other options can override
  * the text. `gets_cert`: those have the certificate for clients, which the tls block may then lack.
  */
-RB_MUST_CHECK enum rb_err rb_config_read_text(struct rb_config *config, const char *path,
+[[nodiscard]] enum rb_err rb_config_read_text(struct rb_config *config, const char *path,
                                               struct rb_slice text, bool gets_cert,
                                               char error[RB_CONFIG_ERROR_MAX]);
 /**
  * The same for a file, which also becomes `config_file`; the error for a missing one is "open FILE:
  * no such file or directory".
  */
-RB_MUST_CHECK enum rb_err rb_config_read_file(struct rb_config *config, const char *path,
+[[nodiscard]] enum rb_err rb_config_read_file(struct rb_config *config, const char *path,
                                               char error[RB_CONFIG_ERROR_MAX]);
 /** Copies `text` into the policy's arena; NULL: no memory. */
 const char *rb_config_keep(struct rb_config *config, const char *text);

@@ -187,7 +187,7 @@ static enum preload_result examine(const struct rb_trust *trust, const struct rb
 {
     struct rb_arena *arena = NULL;
     struct rb_jwt jwt;
-    (void)!rb_arena_create(GLANCE_BYTES, &arena); /* the JWT is refused without one */
+    (void)rb_arena_create(GLANCE_BYTES, &arena); /* the JWT is refused without one */
     enum preload_result finding =
         !rb_jwt_account_glance(arena, preload->token, &jwt, why) ? PRELOAD_INVALID
         : !rb_slice_equal(jwt.subject, preload->account)         ? PRELOAD_OF_ANOTHER

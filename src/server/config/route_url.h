@@ -22,18 +22,18 @@ struct rb_route_url {
  * Reads a URL with scheme nats, nats-route or tls. Strings are copied into `arena`. Returns NULL,
  * or the error, in words without any part of `text`, since each part may be a password.
  */
-RB_MUST_CHECK const char *rb_route_url_read(struct rb_arena *arena, struct rb_slice text,
+[[nodiscard]] const char *rb_route_url_read(struct rb_arena *arena, struct rb_slice text,
                                             struct rb_route_url *ret_url);
 /** The same for an HTTP proxy, whose port follows from the scheme unless it is given. */
-RB_MUST_CHECK const char *rb_proxy_url_read(struct rb_arena *arena, struct rb_slice text,
+[[nodiscard]] const char *rb_proxy_url_read(struct rb_arena *arena, struct rb_slice text,
                                             struct rb_route_url *ret_url);
 /** The same for a URL to dial. */
 typedef const char *rb_url_reader(struct rb_arena *arena, struct rb_slice text,
                                   struct rb_cluster_route *ret_route);
 /** Of a route or gateway: host and port are required. */
-RB_MUST_CHECK rb_url_reader rb_route_read;
+[[nodiscard]] rb_url_reader rb_route_read;
 /** Of a leaf node's remote: the port is 7422 unless given; the scheme chooses TLS and WebSocket. */
-RB_MUST_CHECK rb_url_reader rb_leaf_url_read;
+[[nodiscard]] rb_url_reader rb_leaf_url_read;
 /**
  * Returns `text`, malformed or not, with "[REDACTED]" for its query, its fragment and its password,
  * or for a user without one, which is a token. NULL: no memory.

@@ -95,17 +95,17 @@ struct rb_conf {
  * Errors: RB_ERR_INVALID, RB_ERR_MEMORY; `error` then says why (one line, no newline) and *ret_conf
  * is unchanged.
  */
-RB_MUST_CHECK enum rb_err rb_conf_parse(const char *path, struct rb_slice text,
+[[nodiscard]] enum rb_err rb_conf_parse(const char *path, struct rb_slice text,
                                         struct rb_conf *ret_conf, char *error, size_t error_cap);
 /**
  * The same, but an include or a variable that would come from the environment is an error: only
  * `text` is read.
  */
-RB_MUST_CHECK enum rb_err rb_conf_parse_closed(const char *path, struct rb_slice text,
+[[nodiscard]] enum rb_err rb_conf_parse_closed(const char *path, struct rb_slice text,
                                                struct rb_conf *ret_conf, char *error,
                                                size_t error_cap);
 /** Reads and parses a file. */
-RB_MUST_CHECK enum rb_err rb_conf_parse_file(const char *path, struct rb_conf *ret_conf,
+[[nodiscard]] enum rb_err rb_conf_parse_file(const char *path, struct rb_conf *ret_conf,
                                              char *error, size_t error_cap);
 void rb_conf_deinit(struct rb_conf *conf);
 
@@ -123,7 +123,7 @@ void rb_conf_hide(const struct rb_conf_value *value);
  * Computes "sha256:" and the hex digest of the tree's JSON form, keys sorted, with a newline at its
  * end: nats-server shows the same for the same file. Errors: RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_conf_digest(const struct rb_conf *conf, char out[RB_CONF_DIGEST_MAX]);
+[[nodiscard]] enum rb_err rb_conf_digest(const struct rb_conf *conf, char out[RB_CONF_DIGEST_MAX]);
 
 /** Declare `entry` as each entry of a map, and `item` as each item of an array. */
 #define RB_CONF_EACH(entry, of)                                                                    \

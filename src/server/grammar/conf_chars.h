@@ -42,5 +42,5 @@ const char *rb_char_show(struct rb_char c, char out[RB_CHAR_SHOWN_MAX]);
  * the result lies in `arena` or in `text`. Errors: RB_ERR_INVALID, *ret_problem then ends a
  * sentence that begins with the file's name; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_conf_decode(struct rb_arena *arena, struct rb_slice text,
+[[nodiscard]] enum rb_err rb_conf_decode(struct rb_arena *arena, struct rb_slice text,
                                          struct rb_slice *ret_text, const char **ret_problem);

@@ -40,6 +40,6 @@ struct rb_http_call {
  * bounds it, has the whole body in place of its former content.
  * Thread: blocks, so neither a shard nor a helper thread.
  */
-RB_MUST_CHECK enum rb_http_outcome rb_http_fetch(struct rb_http_call *call, struct rb_out *body);
+[[nodiscard]] enum rb_http_outcome rb_http_fetch(struct rb_http_call *call, struct rb_out *body);
 /** Writes `url` without its login, for the log, and returns `out`. */
 const char *rb_http_url_text(struct rb_slice url, char out[RB_HTTP_WHY_MAX]);

@@ -18,7 +18,7 @@ struct rb_http_url {
     struct rb_slice host, port;  /* without brackets; the scheme's port if there is none */
     struct rb_slice path, query; /* the query with its '?' */
 };
-RB_MUST_CHECK bool rb_http_url_parse(struct rb_slice text, struct rb_http_url *ret_url);
+[[nodiscard]] bool rb_http_url_parse(struct rb_slice text, struct rb_http_url *ret_url);
 /** Writes the URL that a redirect from `base` names. The login stays within its origin. Source: RFC 3986, 5.2. */
 void rb_http_url_follow(const struct rb_http_url *base, struct rb_slice location,
                         struct rb_out *out);
@@ -35,7 +35,7 @@ struct rb_http_reply {
     uint32_t status;
 };
 /** ANSWERED: a reply of any status was whole. Source: RFC 9112, 4 to 7. */
-RB_MUST_CHECK enum rb_http_outcome rb_http_reply_read(struct rb_http_reply *reply);
+[[nodiscard]] enum rb_http_outcome rb_http_reply_read(struct rb_http_reply *reply);
 
 /* stream.c */
 

@@ -65,7 +65,7 @@ struct rb_jetstream_options {
  * nats-server's text without "Can't start JetStream: ". Errors: RB_ERR_IO, RB_ERR_IN_USE (another
  * server has the store), RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
+[[nodiscard]] enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
                                               struct rb_jetstream **ret_jetstream,
                                               char error[RB_JETSTREAM_ERROR_MAX]);
 /** Ends the threads that would wake shards. NULL is allowed. */
@@ -154,7 +154,7 @@ bool rb_jetstream_is_current(const struct rb_jetstream *jetstream);
 bool rb_jetstream_failed(struct rb_jetstream *jetstream, char error[RB_JETSTREAM_ERROR_MAX]);
 
 /** Call when the listeners are open, before they accept. False: the server must not serve. */
-RB_MUST_CHECK bool rb_jetstream_listens(struct rb_jetstream *jetstream,
+[[nodiscard]] bool rb_jetstream_listens(struct rb_jetstream *jetstream,
                                         char error[RB_JETSTREAM_ERROR_MAX]);
 /** True if a long start has got further since the last call; `text` says how far. Any thread. */
 bool rb_jetstream_take_progress(struct rb_jetstream *jetstream,
@@ -184,7 +184,7 @@ typedef enum rb_err (*rb_jetstream_open_disk)(void *ctx, const char *path,
 /**
  * Opens the homes of shard core->options.shard_index. On failure `why` is set, and nothing is left.
  */
-RB_MUST_CHECK enum rb_err rb_jetstream_part_create(struct rb_jetstream *jetstream,
+[[nodiscard]] enum rb_err rb_jetstream_part_create(struct rb_jetstream *jetstream,
                                                    struct rb_core *core,
                                                    rb_jetstream_open_disk open, void *open_ctx,
                                                    struct rb_jetstream_part **ret_part,

@@ -14,6 +14,6 @@ struct rb_jetstream_bucket_options {
 };
 
 /** *ret_bucket is NULL if the configuration has no object storage. End it with rb_s3_destroy(). */
-RB_MUST_CHECK enum rb_err
+[[nodiscard]] enum rb_err
 rb_jetstream_open_bucket(const struct rb_jetstream_bucket_options *options,
                          struct rb_bucket **ret_bucket, char error[RB_JETSTREAM_ERROR_MAX]);

@@ -64,7 +64,7 @@ bool rb_jetstream_choose_packing(const struct rb_jetstream *jetstream);
 
 /* jetstream_cluster.c */
 /** Prepares for other servers, if there is a cluster. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream);
+[[nodiscard]] enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream);
 /** Gives the feed the server's tags, if there is a cluster. Any thread. */
 void rb_jetstream_set_tags(struct rb_jetstream *jetstream, const struct rb_config_lists *lists);
 
@@ -75,7 +75,7 @@ void rb_jetstream_arrive(const struct rb_jetstream *jetstream, _Atomic uint32_t 
 
 /* jetstream_takeover.c */
 /** Looks for a store of nats-server, before anything is written. `home_count`: that an earlier start has made. */
-RB_MUST_CHECK enum rb_err rb_jetstream_find_foreign(struct rb_jetstream *jetstream,
+[[nodiscard]] enum rb_err rb_jetstream_find_foreign(struct rb_jetstream *jetstream,
                                                     uint32_t home_count,
                                                     char error[RB_JETSTREAM_ERROR_MAX]);
 

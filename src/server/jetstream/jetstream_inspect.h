@@ -31,8 +31,8 @@ struct rb_inspection_options {
  */
 bool rb_inspection_find(const char *given, char out[PATH_MAX], bool *ret_foreign);
 /** Visits the streams of one home after the other. False: it could not go on, and `error` says why. */
-RB_MUST_CHECK bool rb_inspection_run(const struct rb_inspection_options *options,
+[[nodiscard]] bool rb_inspection_run(const struct rb_inspection_options *options,
                                      char error[RB_JETSTREAM_ERROR_MAX]);
 /** For visit(): lets the store read, and shows progress. False: the inspection has failed. */
-RB_MUST_CHECK bool rb_inspection_turn(struct rb_inspection *inspection,
+[[nodiscard]] bool rb_inspection_turn(struct rb_inspection *inspection,
                                       const struct rb_js_stream *stream, uint64_t seq);

@@ -11,7 +11,7 @@
  * Takes the keys from the configuration, and refuses a store that is marked with other ones.
  * Errors: RB_ERR_INVALID, RB_ERR_UNSUPPORTED, RB_ERR_IO.
  */
-RB_MUST_CHECK enum rb_err rb_jetstream_take_keys(struct rb_jetstream *jetstream,
+[[nodiscard]] enum rb_err rb_jetstream_take_keys(struct rb_jetstream *jetstream,
                                                  char error[RB_JETSTREAM_ERROR_MAX]);
 /** True with `key` or `prev_key`. */
 bool rb_jetstream_has_keys(const struct rb_jetstream *jetstream);
@@ -27,7 +27,7 @@ struct rb_keying;
 struct rb_keying *rb_keying_create(struct rb_jetstream *jetstream, struct rb_core *core,
                                    uint32_t count);
 /** Starts to survey a home. `disk` outlives `keying`. RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_keying_add(struct rb_keying *keying, uint32_t number,
+[[nodiscard]] enum rb_err rb_keying_add(struct rb_keying *keying, uint32_t number,
                                         struct rb_disk *disk);
 /** True if there was work. A failure goes to rb_jetstream_fail(). */
 bool rb_keying_turn(struct rb_keying *keying);

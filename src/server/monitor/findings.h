@@ -84,7 +84,7 @@ void rb_findings_plan(const struct rb_monitor_view *view, bool absent,
 /** Leaves a part out of `request`, for a server that lacks memory. False: nothing more can be left out. */
 bool rb_findings_want_less(struct rb_report_request *request);
 /** Sets view->report, with as much of `request` as memory allows; `request` then says how much. Errors: as source->collect. */
-RB_MUST_CHECK enum rb_err rb_findings_collect(const struct rb_monitor_source *source,
+[[nodiscard]] enum rb_err rb_findings_collect(const struct rb_monitor_source *source,
                                               struct rb_monitor_view *view,
                                               struct rb_report_request *request);
 /** Gives all findings of the server. */

@@ -14,7 +14,7 @@ struct rb_http_host {
 };
 
 /** Supplies the transport and budget of `options`. RB_ERR_MEMORY, RB_ERR_LIMIT; close it then, too. */
-RB_MUST_CHECK enum rb_err rb_http_host_open(struct rb_http_host *host,
+[[nodiscard]] enum rb_err rb_http_host_open(struct rb_http_host *host,
                                             struct rb_descriptors *descriptors,
                                             struct rb_http_options options);
 /** Makes the server's turn return, now or the next time. Any thread. */

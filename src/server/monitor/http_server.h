@@ -61,12 +61,12 @@ struct rb_http_options {
 
 struct rb_tls_context;
 struct rb_http_server;
-RB_MUST_CHECK enum rb_err rb_http_server_create(const struct rb_http_options *options,
+[[nodiscard]] enum rb_err rb_http_server_create(const struct rb_http_options *options,
                                                 struct rb_http_server **ret_server);
 /** Call after the transport was destroyed: sends under way borrow the server's memory. */
 void rb_http_server_destroy(struct rb_http_server *server);
 /** Errors: those of rb_transport_listen. */
-RB_MUST_CHECK enum rb_err rb_http_server_listen(struct rb_http_server *server,
+[[nodiscard]] enum rb_err rb_http_server_listen(struct rb_http_server *server,
                                                 const struct rb_addr *addr,
                                                 struct rb_addr *ret_bound);
 /** Polls once, for at most `timeout_ns` (less when a timer is due), and handles the events. */

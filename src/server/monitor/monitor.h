@@ -249,7 +249,7 @@ struct rb_monitor;
  * listens or has failed; `error` then has the reason.
  * Errors: RB_ERR_IN_USE, RB_ERR_ADDRESS, RB_ERR_LIMIT, RB_ERR_INVALID, RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
+[[nodiscard]] enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
                                            struct rb_monitor **ret_monitor,
                                            char error[RB_MONITOR_ERROR_MAX]);
 /**

@@ -20,7 +20,7 @@ struct rb_probe;
  * Starts the thread and listens. `error` has the reason of a failure: RB_ERR_IN_USE,
  * RB_ERR_ADDRESS, RB_ERR_LIMIT, RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_probe_start(const struct rb_probe_options *options,
+[[nodiscard]] enum rb_err rb_probe_start(const struct rb_probe_options *options,
                                          struct rb_probe **ret_probe,
                                          char error[RB_MONITOR_ERROR_MAX]);
 /** Returns the bound port. */

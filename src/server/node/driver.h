@@ -37,7 +37,7 @@ struct rb_driver_options {
  * Makes the parts that all shards share. Errors: RB_ERR_MEMORY, RB_ERR_LIMIT (no descriptor left),
  * RB_ERR_UNSUPPORTED (no such transport), with a port those of rb_dpdk_open.
  */
-RB_MUST_CHECK enum rb_err rb_driver_create(const struct rb_driver_options *options,
+[[nodiscard]] enum rb_err rb_driver_create(const struct rb_driver_options *options,
                                            struct rb_driver **ret_driver,
                                            char why[RB_DRIVER_WHY_MAX]);
 /**
@@ -53,7 +53,7 @@ const char *rb_driver_name(const struct rb_driver *driver);
  */
 const struct rb_networks *rb_driver_port_networks(const struct rb_driver *driver);
 /** Makes the DPDK port capture its frames as `config` says; see rb_dpdk_capture. */
-RB_MUST_CHECK enum rb_err rb_driver_capture(struct rb_driver *driver,
+[[nodiscard]] enum rb_err rb_driver_capture(struct rb_driver *driver,
                                             const struct rb_config_dpdk *config,
                                             char why[RB_DRIVER_WHY_MAX]);
 /** A shard's counters of the DPDK port, on its thread. False: there is none. */
@@ -62,7 +62,7 @@ bool rb_driver_port_stats(const struct rb_driver *driver, uint32_t shard,
 /** Makes the poll() of a shard return, now or the next time. Any thread. */
 void rb_driver_wake(struct rb_driver *driver, uint32_t shard);
 /** Opens a shard's transport; call on its thread. */
-RB_MUST_CHECK enum rb_err rb_driver_open(struct rb_driver *driver, uint32_t shard,
+[[nodiscard]] enum rb_err rb_driver_open(struct rb_driver *driver, uint32_t shard,
                                          struct rb_budget *budget,
                                          struct rb_transport **ret_transport,
                                          char why[RB_DRIVER_WHY_MAX]);
@@ -72,7 +72,7 @@ RB_MUST_CHECK enum rb_err rb_driver_open(struct rb_driver *driver, uint32_t shar
  * ring, or the error. rb_driver_close destroys the disk; its owner must have no operation in flight
  * then.
  */
-RB_MUST_CHECK enum rb_err rb_driver_open_disk(struct rb_driver *driver, uint32_t shard,
+[[nodiscard]] enum rb_err rb_driver_open_disk(struct rb_driver *driver, uint32_t shard,
                                               const char *path, struct rb_disk **ret_disk,
                                               char why[128]);
 /** The reverse, on the same thread; also when opening failed. */
@@ -82,4 +82,4 @@ void rb_driver_close(struct rb_driver *driver, uint32_t shard);
  * opened and before one closes.
  * Errors: RB_ERR_UNSUPPORTED (`pipes` was not set), RB_ERR_FULL, RB_ERR_RESET, RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_driver_connect(struct rb_driver *driver, struct rb_pipe **ret_pipe);
+[[nodiscard]] enum rb_err rb_driver_connect(struct rb_driver *driver, struct rb_pipe **ret_pipe);

@@ -81,7 +81,7 @@ struct rb_node_options {
  * any.
  * Errors: RB_ERR_UNSUPPORTED, RB_ERR_MEMORY, RB_ERR_LIMIT, RB_ERR_INVALID (certificates).
  */
-RB_MUST_CHECK enum rb_err rb_node_create(const struct rb_node_options *options,
+[[nodiscard]] enum rb_err rb_node_create(const struct rb_node_options *options,
                                          struct rb_node **ret_node, char error[RB_NODE_ERROR_MAX]);
 /**
  * Starts threads and listeners. Returns when clients can connect or the start has failed; call
@@ -89,9 +89,9 @@ RB_MUST_CHECK enum rb_err rb_node_create(const struct rb_node_options *options,
  * Errors: RB_ERR_IN_USE, RB_ERR_ADDRESS, RB_ERR_UNSUPPORTED, RB_ERR_MEMORY, RB_ERR_LIMIT,
  * RB_ERR_CANCELED.
  */
-RB_MUST_CHECK enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX]);
+[[nodiscard]] enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX]);
 /** Creates and opens a node; after a failure nothing is left behind. */
-RB_MUST_CHECK enum rb_err rb_node_start(const struct rb_node_options *options,
+[[nodiscard]] enum rb_err rb_node_start(const struct rb_node_options *options,
                                         struct rb_node **ret_node, char error[RB_NODE_ERROR_MAX]);
 /** Posts `task` to a shard and wakes it; false when the node stops or has ended. Thread: any. */
 bool rb_node_post(struct rb_node *node, uint32_t shard, struct rb_task *task);
@@ -104,7 +104,7 @@ bool rb_node_post(struct rb_node *node, uint32_t shard, struct rb_task *task);
  * RB_ERR_FULL (accounts), RB_ERR_MEMORY, RB_ERR_CANCELED (the node stops), and those of the host's
  * prepare().
  */
-RB_MUST_CHECK enum rb_err rb_node_reload(struct rb_node *node, const struct rb_config *wanted,
+[[nodiscard]] enum rb_err rb_node_reload(struct rb_node *node, const struct rb_config *wanted,
                                          char error[RB_CONFIG_ERROR_MAX]);
 /**
  * Waits for a reload that is under way and prevents others, so that the host can free what its
@@ -112,7 +112,7 @@ RB_MUST_CHECK enum rb_err rb_node_reload(struct rb_node *node, const struct rb_c
  */
 void rb_node_settle(struct rb_node *node);
 /** Reloads with the configuration from the host's load(); logs a failure as nats-server does. */
-RB_MUST_CHECK enum rb_err rb_node_reload_again(struct rb_node *node,
+[[nodiscard]] enum rb_err rb_node_reload_again(struct rb_node *node,
                                                char error[RB_CONFIG_ERROR_MAX]);
 
 /**
@@ -128,23 +128,23 @@ bool rb_node_accepting(struct rb_node *node);
  * Waits until the node has ended (RB_OK) or for `timeout_ns` (-1: for ever). RB_ERR_TIMEOUT.
  * Thread: any but the node's.
  */
-RB_MUST_CHECK enum rb_err rb_node_wait(struct rb_node *node, int64_t timeout_ns);
+[[nodiscard]] enum rb_err rb_node_wait(struct rb_node *node, int64_t timeout_ns);
 
 /**
  * Ends a client ("Kicked"), or asks it to connect to another server. Thread: any but a shard's.
  * Errors, with nats-server's words in `error`: RB_ERR_INVALID (no such client, or it cannot be
  * told), RB_ERR_CANCELED, RB_ERR_TIMEOUT, RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_node_kick(struct rb_node *node, uint64_t cid,
+[[nodiscard]] enum rb_err rb_node_kick(struct rb_node *node, uint64_t cid,
                                        char error[RB_NODE_ERROR_MAX]);
-RB_MUST_CHECK enum rb_err rb_node_send_away(struct rb_node *node, uint64_t cid,
+[[nodiscard]] enum rb_err rb_node_send_away(struct rb_node *node, uint64_t cid,
                                             char error[RB_NODE_ERROR_MAX]);
 
 /**
  * Makes a connection inside the process. RB_ERR_CANCELED: in lame duck mode, or ended. Other
  * errors: rb_driver_connect. Thread: any.
  */
-RB_MUST_CHECK enum rb_err rb_node_connect(struct rb_node *node, struct rb_pipe **ret_pipe);
+[[nodiscard]] enum rb_err rb_node_connect(struct rb_node *node, struct rb_pipe **ret_pipe);
 
 /** The addresses that the listeners are bound to; port 0: there is no such listener. */
 struct rb_node_addrs {
@@ -228,7 +228,7 @@ typedef void (*rb_ask)(void *shard, void *arg);
  * the node stops.
  * Thread: any but a shard's.
  */
-RB_MUST_CHECK enum rb_err rb_node_ask(struct rb_node *node, uint32_t index, rb_ask ask, void *arg,
+[[nodiscard]] enum rb_err rb_node_ask(struct rb_node *node, uint32_t index, rb_ask ask, void *arg,
                                       void (*arg_free)(void *arg), int64_t timeout_ns);
 /**
  * The same in slices of at most `steps` (chore.h). True: there is more to do. `steps` 0: the node
@@ -236,9 +236,9 @@ RB_MUST_CHECK enum rb_err rb_node_ask(struct rb_node *node, uint32_t index, rb_a
  */
 typedef bool (*rb_ask_some)(void *shard, void *arg, uint32_t steps);
 /** As rb_node_ask; RB_ERR_TIMEOUT when no slice was done for `timeout_ns`. */
-RB_MUST_CHECK enum rb_err rb_node_ask_some(struct rb_node *node, uint32_t index, rb_ask_some some,
+[[nodiscard]] enum rb_err rb_node_ask_some(struct rb_node *node, uint32_t index, rb_ask_some some,
                                            void *arg, void (*arg_free)(void *arg),
                                            int64_t timeout_ns);
 /** Asks one shard after the other, until the first error. No client changes its shard meanwhile. */
-RB_MUST_CHECK enum rb_err rb_node_ask_each(struct rb_node *node, rb_ask_some some, void *arg,
+[[nodiscard]] enum rb_err rb_node_ask_each(struct rb_node *node, rb_ask_some some, void *arg,
                                            void (*arg_free)(void *arg), int64_t timeout_ns);

@@ -121,11 +121,11 @@ void rb_node_quit(void *arg);
 /* node_descriptors.c */
 void rb_node_descriptors_init(struct rb_node *node);
 /** When the store's homes are known, before the shards start. RB_ERR_LIMIT: no client would fit. */
-RB_MUST_CHECK enum rb_err rb_node_descriptors_open(struct rb_node *node,
+[[nodiscard]] enum rb_err rb_node_descriptors_open(struct rb_node *node,
                                                    char error[RB_NODE_ERROR_MAX]);
 
 /* node_memory.c; `memory` may be NULL */
-RB_MUST_CHECK enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes);
+[[nodiscard]] enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes);
 /** The budget without memory_budget, for the machine as it is now. Warns of too many shards. */
 uint64_t rb_node_default_budget(struct rb_log *log, uint32_t configured_shards);
 /** Has the memory's thread look at the machine now. */
@@ -135,9 +135,9 @@ void rb_node_memory_stop(struct node_memory *memory);
 void rb_node_memory_destroy(struct node_memory *memory);
 
 /* node_ocsp.c */
-RB_MUST_CHECK enum rb_err rb_node_ocsp_create(struct rb_node *node, uint64_t reserved_files);
+[[nodiscard]] enum rb_err rb_node_ocsp_create(struct rb_node *node, uint64_t reserved_files);
 /** Gives the new contexts their staples and checks. rb_ocsp_commit or rb_ocsp_abandon follows. */
-RB_MUST_CHECK enum rb_err rb_node_ocsp_prepare(struct rb_node *node, const struct rb_config *config,
+[[nodiscard]] enum rb_err rb_node_ocsp_prepare(struct rb_node *node, const struct rb_config *config,
                                                const struct rb_core_settings *settings,
                                                const _Atomic bool *cancel,
                                                char error[RB_NODE_ERROR_MAX]);

@@ -19,7 +19,7 @@ struct rb_route_tls {
  * words.
  * Thread: any. Errors: RB_ERR_INVALID, RB_ERR_MEMORY; *ret_tls is unchanged then.
  */
-RB_MUST_CHECK enum rb_err rb_route_tls_make(const struct rb_config *config,
+[[nodiscard]] enum rb_err rb_route_tls_make(const struct rb_config *config,
                                             struct rb_route_tls *ret_tls,
                                             char error[RB_CONFIG_ERROR_MAX]);
 void rb_route_tls_release(struct rb_route_tls *tls);
@@ -28,9 +28,9 @@ void rb_route_tls_release(struct rb_route_tls *tls);
  * The same for the other blocks, into a zeroed *tls whose arrays come from `arena`. After an error
  * too, rb_core_settings_release gives back the contexts that were made.
  */
-RB_MUST_CHECK enum rb_err rb_leaf_tls_make(const struct rb_config_leaf *leaf,
+[[nodiscard]] enum rb_err rb_leaf_tls_make(const struct rb_config_leaf *leaf,
                                            struct rb_arena *arena, struct rb_block_tls *tls,
                                            char error[RB_CONFIG_ERROR_MAX]);
-RB_MUST_CHECK enum rb_err rb_gateway_tls_make(const struct rb_config_gateway *gateway,
+[[nodiscard]] enum rb_err rb_gateway_tls_make(const struct rb_config_gateway *gateway,
                                               struct rb_arena *arena, struct rb_block_tls *tls,
                                               char error[RB_CONFIG_ERROR_MAX]);

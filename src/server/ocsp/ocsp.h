@@ -47,7 +47,7 @@ struct rb_ocsp_cache_stats {
     uint64_t hits, misses, good_count, revoked_count, unknown_count;
 };
 
-RB_MUST_CHECK enum rb_err rb_ocsp_create(const struct rb_ocsp_options *options,
+[[nodiscard]] enum rb_err rb_ocsp_create(const struct rb_ocsp_options *options,
                                          struct rb_ocsp **ret_ocsp);
 /**
  * Ownership: lends `config` and `cancel` until the commit or the abandonment. `cancel` may be NULL;
@@ -61,7 +61,7 @@ void rb_ocsp_prepare(struct rb_ocsp *ocsp, const struct rb_config *config,
  * RB_OCSP_CLIENT, and may follow the commit.
  * Errors: RB_ERR_INVALID, RB_ERR_MEMORY, RB_ERR_LIMIT, RB_ERR_CANCELED; `error` has nats-server's words.
  */
-RB_MUST_CHECK enum rb_err rb_ocsp_attach(struct rb_ocsp *ocsp, enum rb_ocsp_kind kind,
+[[nodiscard]] enum rb_err rb_ocsp_attach(struct rb_ocsp *ocsp, enum rb_ocsp_kind kind,
                                          const struct rb_tls_config *block,
                                          struct rb_tls_context *context,
                                          char error[RB_CONFIG_ERROR_MAX]);

@@ -165,7 +165,7 @@ static inline const char *rb_ocsp_kind_text(enum rb_ocsp_kind kind)
 
 /* ocsp.c */
 /** Starts the timer, unless it runs. RB_ERR_LIMIT, RB_ERR_MEMORY. */
-RB_MUST_CHECK enum rb_err rb_ocsp_open(struct rb_ocsp *ocsp);
+[[nodiscard]] enum rb_err rb_ocsp_open(struct rb_ocsp *ocsp);
 
 /* response.c */
 /** Returns `fault`, which `answer` has too, with the text. */
@@ -213,7 +213,7 @@ void rb_ocsp_query_wait(struct rb_ocsp_query *query, struct rb_job *job);
 
 /* staple.c */
 /** Gives `binding` the staple that the mode asks for, of the context's certificate at `index`. */
-RB_MUST_CHECK enum rb_err rb_ocsp_staple_attach(struct rb_ocsp_binding *binding,
+[[nodiscard]] enum rb_err rb_ocsp_staple_attach(struct rb_ocsp_binding *binding,
                                                 const struct rb_tls_context *context,
                                                 uint32_t index, const char *cert_file, char *error);
 /** Logs its status, and schedules its renewal. */

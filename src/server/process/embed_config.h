@@ -21,5 +21,5 @@ struct rb_log_opts rb_embed_switches(void);
  * Loads `text` with the options over it: a configuration that is sealed and checked. To be given
  * back also after a failure.
  */
-RB_MUST_CHECK enum rb_err rb_embed_load(const struct rb_server_options *options, const char *text,
+[[nodiscard]] enum rb_err rb_embed_load(const struct rb_server_options *options, const char *text,
                                         struct rb_config *config, char error[RB_CONFIG_ERROR_MAX]);

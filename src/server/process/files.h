@@ -13,7 +13,7 @@
  * Writes the decimal process id, without a newline, mode 0600. The file stays after the end, as
  * with nats-server. RB_ERR_IO: `error` is "open FILE: reason" or "write FILE: reason".
  */
-RB_MUST_CHECK enum rb_err rb_pid_file_write(const char *path, char *error, size_t error_cap);
+[[nodiscard]] enum rb_err rb_pid_file_write(const char *path, char *error, size_t error_cap);
 
 /** The arrays of a ports file, in its order. */
 enum rb_port_kind {
@@ -40,7 +40,7 @@ struct rb_port {
  * appears complete: readers poll for it. *ret_path gets its path for rb_ports_file_remove.
  * RB_ERR_IO: `error` is "FILE: reason"; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_ports_file_write(const char *dir, const char *program,
+[[nodiscard]] enum rb_err rb_ports_file_write(const char *dir, const char *program,
                                               const struct rb_port *ports, size_t port_count,
                                               char ret_path[RB_PORTS_PATH_MAX], char *error,
                                               size_t error_cap);

@@ -24,7 +24,7 @@ struct rb_logfile_options {
  * Opens for append, creates with 0640. A file beyond the limit is rotated at once.
  * Errors: RB_ERR_IO with "open PATH: reason" in `error`; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_logfile_open(const struct rb_logfile_options *options,
+[[nodiscard]] enum rb_err rb_logfile_open(const struct rb_logfile_options *options,
                                           struct rb_logfile **ret_file, char *error,
                                           size_t error_cap);
 /** NULL is allowed. */
@@ -38,7 +38,7 @@ bool rb_logfile_write(struct rb_logfile *file, struct rb_slice header, struct rb
  * Opens the file by its name again, after the old one was moved away. On failure the old one stays
  * in use.
  */
-RB_MUST_CHECK enum rb_err rb_logfile_reopen(struct rb_logfile *file, char *error, size_t error_cap);
+[[nodiscard]] enum rb_err rb_logfile_reopen(struct rb_logfile *file, char *error, size_t error_cap);
 
 struct iovec;
 /** Writes all of `parts`, which it changes, and adds the bytes to *written. False: a write failed. */

@@ -20,7 +20,7 @@ struct rb_logout;
  * Errors: RB_ERR_IO, RB_ERR_ADDRESS, RB_ERR_MEMORY; `error` has the reason, `log` is as rb_log_init
  * makes it.
  */
-RB_MUST_CHECK enum rb_err rb_logout_open(const struct rb_config *config, const char *tag,
+[[nodiscard]] enum rb_err rb_logout_open(const struct rb_config *config, const char *tag,
                                          struct rb_log *log, struct rb_logout **ret_logout,
                                          char *error, size_t error_cap);
 /** Begins lines on standard error with their priority, for the journal. Before any thread logs. */
@@ -28,13 +28,13 @@ void rb_logout_use_journal(struct rb_logout *logout);
 /** That beginning. Source: sd-daemon(3). */
 const char *rb_logout_priority(enum rb_log_level level);
 /** Changes target or form of lines after a reload. On failure all stays as before. */
-RB_MUST_CHECK enum rb_err rb_logout_switch(struct rb_logout *logout, const struct rb_config *config,
+[[nodiscard]] enum rb_err rb_logout_switch(struct rb_logout *logout, const struct rb_config *config,
                                            char *error, size_t error_cap);
 /**
  * Reopens the file for SIGUSR1. RB_ERR_UNSUPPORTED: the log is not a file. RB_ERR_IO: the old file
  * stays in use.
  */
-RB_MUST_CHECK enum rb_err rb_logout_reopen(struct rb_logout *logout, char *error, size_t error_cap);
+[[nodiscard]] enum rb_err rb_logout_reopen(struct rb_logout *logout, char *error, size_t error_cap);
 /** The same; logs the result. */
 void rb_logout_reopen_logged(struct rb_logout *logout, struct rb_log *log);
 /** Closes the target; no thread may log any more. NULL is allowed. */

@@ -24,20 +24,20 @@
 #define RB_SDNOTIFY_WAIT_MS 1000
 
 /** Reports how far the start has come, and asks for two more minutes. */
-RB_MUST_CHECK enum rb_err rb_sdnotify_starting(const char *socket_name, struct rb_slice status);
+[[nodiscard]] enum rb_err rb_sdnotify_starting(const char *socket_name, struct rb_slice status);
 /**
  * Reports the end of the start, or of a reload; `status` (may be empty) tells the addresses served.
  */
-RB_MUST_CHECK enum rb_err rb_sdnotify_ready(const char *socket_name, struct rb_slice status);
+[[nodiscard]] enum rb_err rb_sdnotify_ready(const char *socket_name, struct rb_slice status);
 /**
  * Reports the begin of a reload; rb_sdnotify_ready() must follow, also after a failure. Units:
  * CLOCK_MONOTONIC.
  */
-RB_MUST_CHECK enum rb_err rb_sdnotify_reloading(const char *socket_name, uint64_t monotonic_usec);
+[[nodiscard]] enum rb_err rb_sdnotify_reloading(const char *socket_name, uint64_t monotonic_usec);
 /** Reports that the end begins. Each status is one line: control bytes become blanks. */
-RB_MUST_CHECK enum rb_err rb_sdnotify_stopping(const char *socket_name, struct rb_slice status);
+[[nodiscard]] enum rb_err rb_sdnotify_stopping(const char *socket_name, struct rb_slice status);
 /** Sends a sign of life; due within each watchdog interval. */
-RB_MUST_CHECK enum rb_err rb_sdnotify_watchdog(const char *socket_name);
+[[nodiscard]] enum rb_err rb_sdnotify_watchdog(const char *socket_name);
 
 /**
  * The watchdog's interval from `usec` (WATCHDOG_USEC) and `pid` (WATCHDOG_PID), both may be NULL.
@@ -45,5 +45,5 @@ RB_MUST_CHECK enum rb_err rb_sdnotify_watchdog(const char *socket_name);
  * of it.
  * Errors: RB_ERR_INVALID for text that is no number above 0.
  */
-RB_MUST_CHECK enum rb_err rb_sdnotify_watchdog_usec(const char *usec, const char *pid, pid_t own,
+[[nodiscard]] enum rb_err rb_sdnotify_watchdog_usec(const char *usec, const char *pid, pid_t own,
                                                     uint64_t *ret_usec);

@@ -32,7 +32,7 @@ struct rb_signals {
  * Blocks the signals for this thread and all that it starts: call it first. SIGPIPE is ignored.
  * RB_ERR_LIMIT: no descriptor left.
  */
-RB_MUST_CHECK enum rb_err rb_signals_init(struct rb_signals *signals, const char *manager,
+[[nodiscard]] enum rb_err rb_signals_init(struct rb_signals *signals, const char *manager,
                                           const char *runtime);
 void rb_signals_deinit(struct rb_signals *signals);
 /**

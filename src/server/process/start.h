@@ -37,7 +37,7 @@ struct rb_start_options {
  * line; nothing is left behind then, except the pid file.
  * Errors: as rb_node_create and rb_node_open (RB_ERR_CANCELED); RB_ERR_IO (pid or ports file).
  */
-RB_MUST_CHECK enum rb_err rb_running_start(const struct rb_start_options *options,
+[[nodiscard]] enum rb_err rb_running_start(const struct rb_start_options *options,
                                            struct rb_running **ret_running,
                                            char error[RB_NODE_ERROR_MAX]);
 /** Logs the end, ends the server and frees it. Thread: as rb_node_stop. */

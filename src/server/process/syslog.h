@@ -16,7 +16,7 @@ struct rb_syslog;
  * Looks names up and connects, so it may take a moment.
  * Errors: RB_ERR_ADDRESS, RB_ERR_IO, RB_ERR_MEMORY; `error` has the reason.
  */
-RB_MUST_CHECK enum rb_err rb_syslog_open(const char *target, const char *tag,
+[[nodiscard]] enum rb_err rb_syslog_open(const char *target, const char *tag,
                                          struct rb_syslog **ret_syslog, char *error,
                                          size_t error_cap);
 /** NULL is allowed. */

@@ -16,7 +16,7 @@ struct rb_watchdog;
  * Starts a thread that sends signs to `manager` (as in sdnotify.h), two or more in each
  * `interval_usec`. The texts and the node must outlive it. RB_ERR_MEMORY, RB_ERR_LIMIT.
  */
-RB_MUST_CHECK enum rb_err rb_watchdog_start(struct rb_node *node, const char *manager,
+[[nodiscard]] enum rb_err rb_watchdog_start(struct rb_node *node, const char *manager,
                                             uint64_t interval_usec, struct rb_log *log,
                                             struct rb_watchdog **ret_watchdog);
 /** Ends the thread. Call before the node stops. NULL is allowed. */

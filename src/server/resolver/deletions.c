@@ -25,7 +25,7 @@ static struct rb_arena *read_request(const struct rb_resolver *resolver, struct 
 {
     const struct rb_policy *policy = resolver->writing.config->policy;
     struct rb_arena *arena = NULL;
-    (void)!rb_arena_create(ARENA_BYTES, &arena); /* the request is refused without one */
+    (void)rb_arena_create(ARENA_BYTES, &arena); /* the request is refused without one */
     *ret_valid =
         rb_jwt_deletion_read(arena, token, policy->trust, ret_request, why) &&
         (!rb_trust_has_expired(policy->trust, ret_request->jwt.issuer,

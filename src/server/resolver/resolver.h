@@ -53,11 +53,11 @@ struct rb_resolver_host {
     void (*ask)(struct rb_shard *shard, const struct rb_claims_msg *msg);
 };
 
-RB_MUST_CHECK enum rb_err rb_resolver_create(struct rb_node *node,
+[[nodiscard]] enum rb_err rb_resolver_create(struct rb_node *node,
                                              const struct rb_resolver_host *host,
                                              struct rb_resolver **ret_resolver);
 /** Makes the directory, or tries the URL. Call before the shards are made. RB_ERR_INVALID. */
-RB_MUST_CHECK enum rb_err rb_resolver_prepare(struct rb_resolver *resolver, char *error);
+[[nodiscard]] enum rb_err rb_resolver_prepare(struct rb_resolver *resolver, char *error);
 /**
  * Call when the shards run, and after each reload. Returns when the configuration's preloads and the
  * directory's files are in force. Thread: any but a shard's.

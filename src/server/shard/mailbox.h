@@ -71,7 +71,7 @@ struct rb_mail {
     uint32_t record_share; /* RB_MAIL_RECORDS_MAX divided by the number of other shards */
 };
 
-RB_MUST_CHECK enum rb_err rb_mail_init(struct rb_mail *mail, uint32_t shard_count);
+[[nodiscard]] enum rb_err rb_mail_init(struct rb_mail *mail, uint32_t shard_count);
 /** Frees every block, also those under way. Call when no shard runs any more. */
 void rb_mail_deinit(struct rb_mail *mail);
 /** Frees the blocks that shard `self` keeps for reuse. Thread: that shard's. */

@@ -107,7 +107,7 @@ struct rb_shard_options {
     uint32_t interest_blocks;
 };
 
-RB_MUST_CHECK enum rb_err rb_shard_create(const struct rb_shard_options *options,
+[[nodiscard]] enum rb_err rb_shard_create(const struct rb_shard_options *options,
                                           struct rb_shard **ret_shard);
 /**
  * Sets the JetStream of this shard; the caller keeps it, and it must outlive the shard's last turn.
@@ -143,11 +143,11 @@ void rb_shard_publish_mail(struct rb_shard *shard);
  * Binds a listener; on shard 0, before the first turn. `type`: of its connections, one of
  * RB_TYPE_*; `unix_path` NULL: TCP. *ret_addr is the address bound.
  */
-RB_MUST_CHECK enum rb_err rb_shard_bind(struct rb_shard *shard, const struct rb_addr *addr,
+[[nodiscard]] enum rb_err rb_shard_bind(struct rb_shard *shard, const struct rb_addr *addr,
                                         const char *unix_path, uint32_t type,
                                         struct rb_addr *ret_addr);
 /** The same for the last listener of a type: it tells all shards the port, and they begin to dial. */
-RB_MUST_CHECK enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
+[[nodiscard]] enum rb_err rb_shard_listen(struct rb_shard *shard, const struct rb_addr *addr,
                                           const char *unix_path, uint32_t type,
                                           struct rb_addr *ret_addr);
 /** True for a client that does not move, and could begin to. Cheap. */

@@ -64,12 +64,12 @@ bool rb_gzip(struct rb_slice in, struct rb_out *out);
 /** Returns the encoding for "Accept-Encoding" (rb_header_encoding). */
 enum rb_encoding rb_request_encoding(struct rb_slice headers);
 
-RB_MUST_CHECK enum rb_err rb_services_create(struct rb_node *node,
+[[nodiscard]] enum rb_err rb_services_create(struct rb_node *node,
                                              struct rb_services **ret_services);
 /** NULL: no operator mode, or `services` is NULL. */
 struct rb_resolver *rb_services_resolver(const struct rb_services *services);
 /** See rb_system_hooks. */
-RB_MUST_CHECK enum rb_err rb_services_prepare(struct rb_services *services, char *error);
+[[nodiscard]] enum rb_err rb_services_prepare(struct rb_services *services, char *error);
 void rb_services_configure(struct rb_services *services);
 /** Any thread. RB_ERR_FULL, also if the node stops; RB_ERR_LIMIT: no thread. `request` then stays the caller's. */
 enum rb_err rb_services_submit(struct rb_services *services, struct rb_request *request);

@@ -29,7 +29,7 @@ struct rb_sim_disk_options {
     uint32_t stuck_permille; /* writes and syncs that never complete */
 };
 
-RB_MUST_CHECK enum rb_err rb_sim_disk_create(const struct rb_sim_disk_options *options,
+[[nodiscard]] enum rb_err rb_sim_disk_create(const struct rb_sim_disk_options *options,
                                              struct rb_disk **ret_disk);
 /** Makes `disks[n]` what "../n/" names on each of them. They lose power together. */
 void rb_sim_disk_join(struct rb_disk *const *disks, uint32_t count);

@@ -18,7 +18,7 @@ struct rb_sim_net_options {
 };
 
 struct rb_sim_net;
-RB_MUST_CHECK enum rb_err rb_sim_net_create(const struct rb_sim_net_options *options,
+[[nodiscard]] enum rb_err rb_sim_net_create(const struct rb_sim_net_options *options,
                                             struct rb_sim_net **ret_net);
 /** Call after every transport was destroyed and every peer closed. */
 void rb_sim_net_destroy(struct rb_sim_net *net);
@@ -55,7 +55,7 @@ void rb_sim_net_break(struct rb_sim_net *net, uint32_t a, uint32_t b);
  *  rb_sim_transport_woken. One batch of poll() may hold several RECEIVED of a connection; those
  *  after a close() of it are already on their way and the owner ignores them. ACCEPTED and
  *  CONNECTED are the only event of their connection in a batch. */
-RB_MUST_CHECK enum rb_err rb_sim_transport_create(struct rb_sim_net *net, uint32_t node,
+[[nodiscard]] enum rb_err rb_sim_transport_create(struct rb_sim_net *net, uint32_t node,
                                                   uint32_t index, struct rb_budget *budget,
                                                   struct rb_transport **ret_transport);
 /** True once after a wake() aimed at it. */
@@ -68,7 +68,7 @@ uint32_t rb_sim_transport_conn_count(struct rb_transport *t);
 /** The remote end of a connection, controlled by the test. */
 struct rb_sim_peer;
 /** Connects to `port` of `node`; RB_ERR_ADDRESS without a listener. */
-RB_MUST_CHECK enum rb_err rb_sim_peer_connect(struct rb_sim_net *net, uint32_t node, uint16_t port,
+[[nodiscard]] enum rb_err rb_sim_peer_connect(struct rb_sim_net *net, uint32_t node, uint16_t port,
                                               struct rb_sim_peer **ret_peer);
 /** Queues bytes towards the node (copied, unbounded on the peer's side, windowed on the wire). */
 void rb_sim_peer_send(struct rb_sim_peer *peer, struct rb_slice bytes);

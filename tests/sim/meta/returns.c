@@ -99,7 +99,7 @@ static void offer_leads(struct world *world, const struct server *heir)
         if (leader != NULL) {
             server_wake(leader);
             js_rig_begin(&leader->rig);
-            (void)!rb_js_replica_move(group_of(leader, group), heir->node);
+            (void)rb_js_replica_move(group_of(leader, group), heir->node);
         }
     }
 }

@@ -299,7 +299,7 @@ static void trim_log(struct group *group)
             term = group->group.term; /* that entry is lost */
         }
         group->prefix = (struct rb_wal_write){ .owner = group, .tag = RB_JS_WRITE_STREAM };
-        (void)!rb_wal_drop_prefix(home->log, &group->prefix, info.id, through, term);
+        (void)rb_wal_drop_prefix(home->log, &group->prefix, info.id, through, term);
     }
 }
 

@@ -66,8 +66,8 @@ static void work(struct world *world)
             change_members(world, group);
         }
         if (seed_chance(&world->seed, 1)) {
-            (void)!rb_js_replica_move(&group->group,
-                                      seed_chance(&world->seed, 500) ? 0 : some_home(world)->node);
+            (void)rb_js_replica_move(&group->group,
+                                     seed_chance(&world->seed, 500) ? 0 : some_home(world)->node);
         }
     }
 }

@@ -26,7 +26,7 @@ struct dpdk_plan {
 };
 
 /** Errors: RB_ERR_INVALID (the options ask for what the port cannot do). */
-RB_MUST_CHECK enum rb_err rb_dpdk_fit(const struct dpdk_abilities *abilities,
+[[nodiscard]] enum rb_err rb_dpdk_fit(const struct dpdk_abilities *abilities,
                                       const struct rb_dpdk_options *options,
                                       struct dpdk_plan *ret_plan, char why[RB_DPDK_WHY_MAX]);
 /** A driver may refuse a combination of what it offers: asks for less. False: nothing is left. */

@@ -267,7 +267,7 @@ TEST_WITH(facts, NULL, NULL)
                          i == len - 40 ? RB_OK : RB_ERR_CORRUPT); /* those of 0.2.0 end there */
         free(copy);
         bytes[1 + i] ^= 0xff;
-        (void)!rb_js_facts_read(rb_slice_of(bytes + 1, len), &read);
+        (void)rb_js_facts_read(rb_slice_of(bytes + 1, len), &read);
         assert_true(read.founders.count <= RB_RAFT_MEMBERS_MAX &&
                     read.server.home_count <= RB_SHARDS_MAX);
         bytes[1 + i] ^= 0xff;

@@ -197,7 +197,7 @@ TEST(ends_at_any_moment)
         for (uint32_t i = 0; i < turns; i++) {
             store_rig_turn(&f->rig);
             if (rb_msgview_files(f->store) > 0 && !seen.read) {
-                (void)!rb_msgview_read(f->store, 1, 0, PIECE);
+                (void)rb_msgview_read(f->store, 1, 0, PIECE);
             }
         }
         rb_msgview_end(f->store);
