@@ -1,14 +1,6 @@
-# The dashboard's page as bytes.
-dashboard_html = custom_target('dashboard_html',
-  input: ['monitor/page/embed.py', 'monitor/page/page.html'], output: 'dashboard_html.c',
-  depend_files: files('monitor/page/accounts.js', 'monitor/page/charts.js', 'monitor/page/cluster.js', 'monitor/page/findings.js', 'monitor/page/main.js', 'monitor/page/servers.js',
-    'monitor/page/style.css', 'monitor/page/views.js', 'monitor/page/widgets.js'),
-  command: [find_program('python3'), '@INPUT0@', '@INPUT1@', '@OUTPUT@', 'rb_dashboard_html'])
-
 libraries += {'src/server': {
   'uses': ['js', 'mqtt', 'cluster', 'transport'],
   'c_args': dep_dpdk.found() ? '-DRB_HAVE_DPDK' : [],
-  'sources': dashboard_html,
   'rooms': {
     'text': ['text.c'],
     'config': ['args.c', 'args_lay.c', 'config.c', 'config_accounts.c', 'config_auth.c', 'config_bucket.c', 'config_callout.c', 'config_check.c',
@@ -31,7 +23,7 @@ libraries += {'src/server': {
       'docs_accounts.c', 'docs_connz.c', 'docs_health.c', 'docs_js.c', 'docs_links.c', 'docs_options.c', 'docs_process.c',
       'docs_subs.c', 'docs_varz.c', 'findings.c', 'findings_js.c', 'history.c', 'http_host.c', 'http_server.c', 'metrics_findings.c',
       'metrics_balance.c', 'metrics_bucket.c', 'metrics_js.c', 'metrics_links.c', 'metrics_replicas.c', 'metrics_routes.c', 'metrics_text.c',
-      'metrics_throttles.c', 'monitor.c', 'peer_pages.c', 'probe.c', 'source.c', 'table.c'],
+      'metrics_throttles.c', 'monitor.c', 'page.c', 'peer_pages.c', 'probe.c', 'source.c', 'table.c'],
     'resolver': ['deletions.c', 'directory.c', 'fetch.c', 'loader.c', 'loader_apply.c', 'requests.c', 'resolver.c', 'worker.c',
       'writer.c'],
     'system': ['ask_peers.c', 'claims.c', 'events.c', 'events_docs.c', 'events_services.c', 'far_conns.c', 'filter.c', 'services.c',

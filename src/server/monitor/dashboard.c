@@ -11,15 +11,6 @@
 #define TOP_SHOWN 20
 #define FINDINGS_SHOWN 20 /* of each kind, and as many effects; "finding_counts" has all */
 
-/* The page as bytes, made when building; see meson.build. */
-extern const unsigned char rb_dashboard_html[];
-extern const size_t rb_dashboard_html_len;
-
-struct rb_slice rb_page_dashboard(void)
-{
-    return rb_slice_of(rb_dashboard_html, rb_dashboard_html_len);
-}
-
 /* Orders subjects with most traffic: a subject may be in the table of several shards. */
 
 static int by_subject(const void *left, const void *right)
