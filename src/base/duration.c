@@ -2,6 +2,7 @@
 #include "base/duration.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "base/ascii.h"
@@ -78,7 +79,7 @@ static enum fault add_part(struct rb_slice text, size_t *at, uint64_t *sum,
             }
             const uint64_t ns = whole * unit->ns +
                                 (uint64_t)((double)fraction * ((double)unit->ns / (double)scale));
-            return __builtin_add_overflow(*sum, ns, sum) || *sum > INT64_MAX ? INVALID : NONE;
+            return ckd_add(sum, *sum, ns) || *sum > INT64_MAX ? INVALID : NONE;
         }
     }
     return ret_unit->len == 0 ? NO_UNIT : UNKNOWN_UNIT;

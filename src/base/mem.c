@@ -14,6 +14,7 @@
  */
 #include "ringbus/mem.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -206,10 +207,11 @@ struct rb_arena {
 
 static struct arena_block *create_arena_block(size_t cap)
 {
-    if (cap > SIZE_MAX - sizeof(struct arena_block)) {
+    size_t bytes;
+    if (ckd_add(&bytes, sizeof(struct arena_block), cap)) {
         return NULL;
     }
-    struct arena_block *block = calloc(1, sizeof(*block) + cap);
+    struct arena_block *block = calloc(1, bytes);
     if (block != NULL) {
         block->cap = cap;
     }

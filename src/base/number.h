@@ -2,6 +2,7 @@
 #pragma once
 
 #include <endian.h>
+#include <stdckdint.h>
 #include <stdint.h>
 #include <string.h>
 
@@ -57,7 +58,7 @@ static inline bool rb_parse_size(struct rb_slice text, int64_t *ret_size)
     uint64_t number;
     return rb_read_size_unit(unit, &factor) == unit.len &&
            rb_slice_decimal(rb_slice_of(text.ptr, digits), 18, &number) &&
-           !__builtin_mul_overflow(number, factor, ret_size);
+           !ckd_mul(ret_size, number, factor);
 }
 
 /** Spreads each bit over all. Stored checksums depend on it. Source: Steele, SplitMix64. */

@@ -1,6 +1,8 @@
 /* typed.c - see typed.h. */
 #include "base/typed.h"
 
+#include <stdckdint.h>
+
 #include "base/ascii.h"
 #include "base/duration.h"
 #include "base/number.h"
@@ -76,13 +78,12 @@ static bool add_quantity(const struct quantity *quantity, int64_t factor, int64_
         part = (part + (uint64_t)(quantity->fraction.ptr[i] - '0') * (uint64_t)factor) / 10;
     }
     for (size_t i = 0; i < quantity->whole.len; i++) {
-        if (__builtin_mul_overflow(whole, 10, &whole) ||
-            __builtin_add_overflow(whole, quantity->whole.ptr[i] - '0', &whole)) {
+        if (ckd_mul(&whole, whole, 10) || ckd_add(&whole, whole, quantity->whole.ptr[i] - '0')) {
             return false;
         }
     }
-    return !__builtin_mul_overflow(whole, factor, &whole) &&
-           !__builtin_add_overflow(*sum, whole, sum) && !__builtin_add_overflow(*sum, part, sum);
+    return !ckd_mul(&whole, whole, factor) && !ckd_add(sum, *sum, whole) &&
+           !ckd_add(sum, *sum, part);
 }
 
 /* `names` has a blank between them. */

@@ -12,6 +12,7 @@
  */
 #include "proto/transform.h"
 
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -100,8 +101,8 @@ static bool parse_number(struct rb_slice s, int64_t *ret_value)
         return false;
     }
     for (; at < s.len; at++) {
-        if (s.ptr[at] < '0' || s.ptr[at] > '9' || __builtin_mul_overflow(value, 10, &value) ||
-            __builtin_sub_overflow(value, s.ptr[at] - '0', &value)) {
+        if (s.ptr[at] < '0' || s.ptr[at] > '9' || ckd_mul(&value, value, 10) ||
+            ckd_sub(&value, value, s.ptr[at] - '0')) {
             return false;
         }
     }

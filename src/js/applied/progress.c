@@ -1,6 +1,8 @@
 /* progress.c - writes and reads ranges of sequences (progress.h). */
 #include "js/applied/progress.h"
 
+#include <stdckdint.h>
+
 #include "base/number.h"
 #include "base/varint.h"
 
@@ -87,7 +89,9 @@ bool rb_js_ranges_next(struct rb_reader *reader, struct rb_js_range *range)
     const uint64_t head = rb_read_varint(reader);
     range->op = (enum rb_js_range_op)(head & 3);
     range->len = head >> 2;
+    uint64_t end;
     range->count = has_count(range->op) ? rb_read_varint(reader) : 1;
     return rb_reader_ok(reader) && range->seq != 0 && range->len != 0 &&
-           range->len <= UINT64_MAX - range->seq && range->count != 0 && range->count <= UINT32_MAX;
+           !ckd_add(&end, range->seq, range->len) && range->count != 0 &&
+           range->count <= UINT32_MAX;
 }

@@ -8,6 +8,7 @@
 #include "js/archive/archive_state.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 
 #include "base/duration.h"
 #include "base/varint.h"
@@ -39,8 +40,8 @@ bool rb_archive_state_write(struct rb_out *out, struct rb_slice state)
         uint64_t consumer_seq = rb_read_varint(&numbers) + floor_consumer;
         int64_t age_s = rb_read_signed_varint(&numbers);
         int64_t time_ns = 0;
-        numbers.ok = numbers.ok && !__builtin_sub_overflow(newest_s, age_s, &time_ns) &&
-                     !__builtin_mul_overflow(time_ns, RB_SECOND_NS, &time_ns);
+        numbers.ok = numbers.ok && !ckd_sub(&time_ns, newest_s, age_s) &&
+                     !ckd_mul(&time_ns, time_ns, RB_SECOND_NS);
         rb_json_key_uint(out, seq);
         rb_json_object(out);
         rb_json_set_uint(out, "Sequence", consumer_seq);

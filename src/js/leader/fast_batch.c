@@ -18,6 +18,7 @@
  * 4. A batch lives until its last command is applied; after its end no message finds it, and later
  *    ones get E10208.
  */
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -86,14 +87,14 @@ static bool last_token(struct rb_slice *subject, struct rb_slice *ret_token)
 /* UINT64_MAX: it is no number, or too large. */
 static uint64_t read_sequence(struct rb_slice text)
 {
-    uint64_t tens, last;
+    uint64_t tens, last, number;
     if (text.len < 2) {
         return rb_js_header_number(text);
     }
     return rb_slice_decimal(rb_slice_of(text.ptr, text.len - 1), 19, &tens) &&
                    rb_slice_decimal(rb_slice_of(text.ptr + text.len - 1, 1), 1, &last) &&
-                   tens <= (UINT64_MAX - last) / 10
-               ? tens * 10 + last
+                   !ckd_mul(&number, tens, 10) && !ckd_add(&number, number, last)
+               ? number
                : UINT64_MAX;
 }
 

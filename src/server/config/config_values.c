@@ -9,6 +9,7 @@
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -395,7 +396,7 @@ bool rb_load_duration(struct rb_load *load, const struct rb_conf_entry *entry, u
         if (!rb_load_int(load, entry, &seconds)) {
             return false;
         }
-        if (__builtin_mul_overflow(seconds, RB_SECOND_NS, &ns)) {
+        if (ckd_mul(&ns, seconds, RB_SECOND_NS)) {
             return rb_load_error(load, entry, "%.*s value is too big", RB_KEY(entry));
         }
     }
@@ -567,7 +568,7 @@ static const char *read_suffixed(struct rb_slice text, int64_t *ret_bytes, char 
     if (suffix == NULL || *suffix == 0) {
         return "sizes defined as strings must end in K, M, G, T";
     }
-    if (__builtin_mul_overflow(number, INT64_C(1) << (10 * (suffix - suffixes + 1)), ret_bytes)) {
+    if (ckd_mul(ret_bytes, number, INT64_C(1) << (10 * (suffix - suffixes + 1)))) {
         return "is too big";
     }
     return NULL;

@@ -2,6 +2,7 @@
 #include "server/grammar/conf_inside.h"
 
 #include <math.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "base/number.h"
@@ -31,10 +32,10 @@ static const struct rb_conf_value *new_integer(struct rb_conf_parser *p, struct 
     uint64_t value = 0, limit = negative ? (uint64_t)1 << 63 : INT64_MAX;
     bool fits = true;
     for (size_t i = negative; i < digits.len; i++) {
-        fits = fits && !__builtin_mul_overflow(value, (uint64_t)10, &value) &&
-               !__builtin_add_overflow(value, (uint64_t)(digits.ptr[i] - '0'), &value);
+        fits = fits && !ckd_mul(&value, value, (uint64_t)10) &&
+               !ckd_add(&value, value, (uint64_t)(digits.ptr[i] - '0'));
     }
-    fits = fits && !__builtin_mul_overflow(value, (uint64_t)factor, &value) && value <= limit;
+    fits = fits && !ckd_mul(&value, value, (uint64_t)factor) && value <= limit;
     if (!fits) {
         rb_conf_fail_here(p, "integer '%.*s' is out of the range",
                           (int)(shown.len < 64 ? shown.len : 64), (const char *)shown.ptr);
