@@ -12,7 +12,7 @@
 #include <stdint.h>
 
 /** The common descriptors, and the reserves. */
-enum rb_fd_pool {
+enum rb_fd_pool : uint8_t {
     RB_FD_COMMON,
     RB_FD_CLIENTS, /* for those that the server is refusing, and for the system account */
     RB_FD_UNIX,    /* clients of the Unix-domain socket */

@@ -50,7 +50,7 @@ struct rb_auth_request {
 enum rb_verdict_kind { RB_VERDICT_REFUSE, RB_VERDICT_ACCEPT, RB_VERDICT_LATER };
 
 /** How the identity was proven: what logs and monitoring call it. */
-enum rb_identity_kind {
+enum rb_identity_kind : uint8_t {
     RB_IDENTITY_NONE, /* no authentication is required */
     RB_IDENTITY_USER,
     RB_IDENTITY_NKEY,

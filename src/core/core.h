@@ -131,6 +131,8 @@ struct rb_updates {
     void *ctx;
 };
 
+enum rb_pressure : uint8_t;
+
 /** The buffers of a shard's connections (conn/buffers.h). */
 struct rb_buffers {
     uint32_t grain_bytes; /* of a connection's traffic, after which its socket is measured */
@@ -141,7 +143,7 @@ struct rb_buffers {
     struct rb_list watched, due; /* the pass takes them from `due` */
     struct rb_timer timer;
     struct rb_chore pass;
-    uint8_t pressure;             /* for which the timer is set */
+    enum rb_pressure pressure;    /* for which the timer is set */
     uint64_t weight, freed_bytes; /* of this pass: the highest; by those that it has closed */
     uint64_t waiting_bytes;       /* of this pass: input that waits only for the shard */
     uint64_t waiting_bytes_max;   /* of this pass: so much of that weighs nothing */

@@ -5,7 +5,7 @@
 
 enum rb_move_kind { RB_MOVE_STREAM, RB_MOVE_CONN, RB_MOVE_KINDS };
 
-enum rb_move_reason {
+enum rb_move_reason : uint8_t {
     RB_MOVE_BUSY,  /* its shard has more work than a core should carry */
     RB_MOVE_LIGHT, /* another working shard has time for it */
     RB_MOVE_NEAR,  /* most of its messages go to, or come from, the other shard */

@@ -29,7 +29,7 @@ enum {
     RB_PASSES_UNKNOWN = 0x80, /* it has come from a server that does not count them */
 };
 
-enum rb_origin_kind {
+enum rb_origin_kind : uint8_t {
     RB_ORIGIN_SERVER,
     RB_ORIGIN_CLIENT,
     RB_ORIGIN_LEAF,
@@ -51,8 +51,8 @@ struct rb_origin {
     uint32_t feeder; /* RB_FEEDER_*; 0: none, or the client itself */
     uint8_t peer;    /* of a route: the server that sent it */
     uint8_t shard;   /* which has that connection, or the window */
-    uint8_t kind;    /* enum rb_origin_kind */
-    bool no_echo;    /* that connection does not get the message itself */
+    enum rb_origin_kind kind;
+    bool no_echo; /* that connection does not get the message itself */
 };
 
 /** One message on its way. Slices are borrowed for the call. */

@@ -6,6 +6,7 @@
 #include "core/sublist/interest.h"
 #include "proto/header.h"
 
+enum rb_trace_kind : uint8_t;
 struct rb_account;
 struct rb_event;
 struct rb_leaf_entry;
@@ -106,7 +107,7 @@ struct rb_core_shards {
 /** What the core knows of another server, mostly for traces. */
 struct rb_peer_about {
     char name[RB_PEER_NAME_MAX];
-    uint8_t kind;      /* enum rb_trace_kind */
+    enum rb_trace_kind kind;
     uint64_t cid;      /* of the connection that the message would take */
     bool traces;       /* the server reports traces itself */
     bool spares_plain; /* a peer that keeps RB_MSG_QUEUES_ONLY from its plain subscribers */

@@ -493,7 +493,7 @@ static enum parse_step step_skip(struct rb_parser *parser, struct cursor *cursor
 
 static enum parse_step step_state(struct rb_parser *parser, struct cursor *cursor, struct rb_op *op)
 {
-    switch ((enum parse_state)parser->state) {
+    switch (parser->state) {
     case STATE_START:
         return step_start(parser, cursor);
     case STATE_VERB:

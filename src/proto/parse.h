@@ -46,6 +46,8 @@ enum rb_parse_fail {
     RB_FAIL_MEMORY,  /* close without a word: the budget is spent */
 };
 
+enum rb_parse_state : uint8_t;
+
 /** The limits, `headers` and `require_connect` may be changed by the owner between calls. */
 struct rb_parser {
     struct rb_bufpool *pool;
@@ -53,7 +55,7 @@ struct rb_parser {
     uint32_t max_connect_line; /* 0: as max_control_line */
     bool headers;              /* HPUB allowed */
     bool require_connect;      /* only CONNECT may come */
-    uint8_t state;             /* private: which part of an operation comes next */
+    enum rb_parse_state state; /* private: which part of an operation comes next */
     uint8_t verb, verb_len;    /* private: the verb in hand, and how many of its letters came */
     enum rb_parse_fail fail;
     char fail_text[96];     /* for the log: what was wrong and the first bytes of it */

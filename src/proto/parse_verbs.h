@@ -5,7 +5,7 @@
 #include "proto/line.h"
 #include "proto/parse.h"
 
-enum parse_state {
+enum rb_parse_state : uint8_t {
     STATE_START,
     STATE_VERB,
     STATE_GAP,

@@ -19,7 +19,7 @@
 /** nats-server's default of max_pending, which its max_payload cannot exceed. */
 #define RB_ROUTE_PAYLOAD_DEFAULT (64u << 20)
 
-enum rb_route_op_kind {
+enum rb_route_op_kind : uint8_t {
     RB_ROUTE_INFO,    /* text: the JSON */
     RB_ROUTE_CONNECT, /* text: the JSON */
     RB_ROUTE_SUB,     /* RS+ and LS+: origin, account, subject, queue, weight */

@@ -26,7 +26,7 @@
 struct route_verb {
     char text[8];
     uint8_t len;
-    uint8_t kind;
+    enum rb_route_op_kind kind;
     bool blank;  /* must follow */
     bool origin; /* its first argument is one */
     uint8_t sizes;
@@ -195,10 +195,10 @@ static inline uint32_t split(const uint8_t *at, const uint8_t *end, struct rb_sl
 }
 
 /* Field by field: compilers clear the whole with a string instruction, at the price of a parse. */
-static inline void clear_route_op(struct rb_route_op *op, uint8_t kind)
+static inline void clear_route_op(struct rb_route_op *op, enum rb_route_op_kind kind)
 {
     const struct rb_slice none = { NULL, 0 };
-    op->kind = (enum rb_route_op_kind)kind;
+    op->kind = kind;
     op->text = none;
     op->origin = none;
     op->account = none;

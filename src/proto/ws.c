@@ -27,7 +27,7 @@
 #include "base/utf8.h"
 #include "proto/ws_inflate.h"
 
-enum { HEAD, PLAIN, DEFLATED, TAIL, CONTROL, CLOSED, BROKEN };
+enum rb_ws_state : uint8_t { HEAD, PLAIN, DEFLATED, TAIL, CONTROL, CLOSED, BROKEN };
 
 /* Result of a step: an rb_ws_result (RB_WS_MORE: no input is left), or this. */
 enum { GO_ON = -1 };

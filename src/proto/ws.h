@@ -90,6 +90,8 @@ enum {
 
 struct rb_ws_inflater;
 
+enum rb_ws_state : uint8_t;
+
 /** Reader of one connection: resumable at any byte. Embedded, must not move; layout private. */
 struct rb_ws_reader {
     struct rb_ws_read_options options;
@@ -101,7 +103,8 @@ struct rb_ws_reader {
     uint16_t fail_code;
     uint8_t head[14], head_len, head_need;
     uint8_t mask[4];
-    uint8_t opcode, state, tail_at;
+    enum rb_ws_state state;
+    uint8_t opcode, tail_at;
     bool fin, compressed, in_message;
     uint8_t control[125], control_len;
 };

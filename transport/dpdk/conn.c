@@ -494,7 +494,7 @@ enum rb_err rb_dpdk_conn_open(struct dpdk_transport *t, enum dpdk_conn_state sta
     }
     rb_list_init(&conn->due_link);
     rb_list_init(&conn->drain.link);
-    conn->state = (uint8_t)state;
+    conn->state = state;
     conn->bucket = (uint16_t)bucket;
     conn->receive = true;
     *ret_conn = conn;

@@ -8,7 +8,7 @@
 #include "transport/outgoing.h"
 #include "transport/slot.h"
 
-enum dpdk_conn_state {
+enum dpdk_conn_state : uint8_t {
     DPDK_CONN_CONNECTING,
     DPDK_CONN_OPEN,
     DPDK_CONN_LINGERING, /* closed by the owner; what was sent still has to arrive */
@@ -23,7 +23,8 @@ struct dpdk_conn {
     struct rb_outgoing out;    /* not given to the stream yet */
     struct rb_drain drain;
     uint16_t bucket;
-    uint8_t state, listener;
+    enum dpdk_conn_state state;
+    uint8_t listener;
     uint8_t failed_err, sent_err;
     bool accepted, connected, refused; /* owed: ACCEPTED, CONNECTED, FAILED as connect()'s end */
     bool receive;                      /* the owner gives credit */

@@ -365,7 +365,7 @@ struct epoll_conn *rb_epoll_conn_open(struct epoll_transport *t, struct rb_socke
     rb_list_init(&conn->drain.link);
     conn->fd = socket.fd;
     conn->pool = (uint8_t)socket.pool;
-    conn->state = (uint8_t)state;
+    conn->state = state;
     conn->receive = true;
     conn->writable = state == EPOLL_CONN_OPEN;
     uint32_t events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;

@@ -34,7 +34,7 @@ enum {
     EPOLL_DUE_CLOSED = 16,
 };
 
-enum epoll_conn_state {
+enum epoll_conn_state : uint8_t {
     EPOLL_CONN_CONNECTING,
     EPOLL_CONN_OPEN,
     EPOLL_CONN_LINGERING, /* closed by the owner; what was sent still has to arrive */
@@ -46,8 +46,9 @@ struct epoll_conn {
     struct rb_list due_link;    /* in transport.due while due != 0 */
     struct rb_list active_link; /* in transport.active: may be able to read or write */
     int fd;
-    uint8_t pool; /* enum rb_fd_pool */
-    uint8_t state, due, due_err, sent_err;
+    enum rb_fd_pool pool;
+    enum epoll_conn_state state;
+    uint8_t due, due_err, sent_err;
     bool receive;   /* the owner gives credit, or we drain */
     bool readable;  /* the kernel may have bytes, an end or an error for us */
     bool writable;  /* the kernel may have room */

@@ -369,7 +369,7 @@ struct uring_conn *rb_uring_conn_open(struct uring_transport *t, struct rb_socke
         rb_list_init(&conn->drain.link);
         conn->fd = socket.fd;
         conn->pool = (uint8_t)socket.pool;
-        conn->state = (uint8_t)state;
+        conn->state = state;
         conn->receive = true;
     }
     return conn;

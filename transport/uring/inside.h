@@ -39,7 +39,7 @@ enum uring_op {
 /* Events that wait for room (struct uring_conn.due). */
 enum { URING_DUE_FAILED = 1, URING_DUE_CLOSED = 2 };
 
-enum uring_conn_state {
+enum uring_conn_state : uint8_t {
     URING_CONN_CONNECTING,
     URING_CONN_OPEN,
     URING_CONN_LINGERING, /* closed by the owner; what was sent still has to arrive */
@@ -51,8 +51,9 @@ struct uring_conn {
     struct rb_list due_link; /* in transport.due while due != 0 */
     struct rb_list starved_link;
     int fd;
-    uint8_t pool; /* enum rb_fd_pool */
-    uint8_t state, due, due_err;
+    enum rb_fd_pool pool;
+    enum uring_conn_state state;
+    uint8_t due, due_err;
     bool receive;     /* the owner gives credit, or we drain */
     bool recv_armed;  /* a receive is in the kernel */
     bool reads_once;  /* RB_SOCKET_READ: its receives are not multishot */

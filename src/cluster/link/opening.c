@@ -264,9 +264,9 @@ void rb_link_opening_end(struct rb_link *link)
     const char *error = rb_codec_tls_error(conn->codec);
     bool lost = conn->end_reason == RB_CLOSE_CLIENT || conn->end_reason == RB_CLOSE_READ;
     (void)snprintf(link->why, sizeof(link->why), "%s: %s", step_name(link),
-                   error != NULL                      ? error
-                   : conn->end_reason == RB_CLOSE_TLS ? "timed out"
-                   : !lost ? rb_close_reason_text((enum rb_close_reason)conn->end_reason)
+                   error != NULL                       ? error
+                   : conn->end_reason == RB_CLOSE_TLS  ? "timed out"
+                   : !lost                             ? rb_close_reason_text(conn->end_reason)
                    : link->state == RB_LINK_CONNECTING ? "refused or unreachable"
                                                        : "the other side closed the connection");
 }

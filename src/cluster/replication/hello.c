@@ -34,10 +34,9 @@ void rb_hello_send(const struct rb_replicator *home, uint64_t address, enum rb_p
     put_text(&out, core->options.info.server_id);
     put_text(&out, core->options.info.server_name);
     put_text(&out, core->options.info.cluster);
-    (void)rb_tunnel_send(
-        home, address,
-        (struct rb_piece){ .kind = (uint8_t)kind, .frame_len = core->options.shard_count },
-        rb_slice_of(body, rb_writer_len(&out)));
+    (void)rb_tunnel_send(home, address,
+                         (struct rb_piece){ .kind = kind, .frame_len = core->options.shard_count },
+                         rb_slice_of(body, rb_writer_len(&out)));
 }
 
 void rb_hello_take(struct rb_replicator *home, const struct rb_piece *piece, struct rb_slice body)

@@ -25,7 +25,7 @@ struct rb_frame_source {
 #define RB_PIECE_BYTES_MAX 32768u
 
 /** On the wire; RB_PIECE_NONE marks mail that is a whole frame. */
-enum rb_piece_kind {
+enum rb_piece_kind : uint8_t {
     RB_PIECE_NONE,
     RB_PIECE_DATA,
     RB_PIECE_DATA_ASKS, /* wants RB_PIECE_ACK */
@@ -36,7 +36,8 @@ enum rb_piece_kind {
 
 /** The head of a message in the tunnel. */
 struct rb_piece {
-    uint8_t kind, channel, from_home, to_home;
+    enum rb_piece_kind kind;
+    uint8_t channel, from_home, to_home;
     uint32_t stamp_us; /* when it was sent; an ack repeats it */
     uint64_t from;     /* the sender's address */
     uint64_t serial;   /* as of a link */

@@ -428,7 +428,7 @@ static void end_client(struct rb_conn *conn)
     struct rb_core *core = conn->core;
     rb_conn_log(conn, RB_LOG_DBG, "%s connection closed: %s",
                 conn->type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client",
-                rb_close_reason_text((enum rb_close_reason)conn->end_reason));
+                rb_close_reason_text(conn->end_reason));
     rb_parser_deinit(&conn->parser);
     rb_list_remove(&conn->checking_link);
     rb_admit_leave(conn);

@@ -406,7 +406,7 @@ uint64_t rb_migrate_arrive(struct rb_migration *migration)
     }
     if (state->end_reason != RB_CLOSE_NONE) { /* its -ERR is the last thing that the client gets */
         rb_conn_drop_output(twin);
-        rb_conn_want_end(twin, (enum rb_close_reason)state->end_reason, state->drop_output);
+        rb_conn_want_end(twin, state->end_reason, state->drop_output);
     } else {
         rb_wheel_arm(&twin->core->wheel, &twin->timer, state->timer.due_ns);
     }

@@ -290,7 +290,7 @@ void rb_buffers_end_turn(struct rb_core *core)
     const enum rb_pressure pressure = rb_buffers_pressure(core);
     const bool rises = pressure > buffers->pressure;
     if (!rb_chore_waits(&buffers->pass) && (rises || !rb_timer_armed(&buffers->timer))) {
-        buffers->pressure = (uint8_t)pressure;
+        buffers->pressure = pressure;
         rb_wheel_arm(&core->wheel, &buffers->timer,
                      core->now_ns + (rises ? 0 : by_pressure[pressure].pause_ns));
     }

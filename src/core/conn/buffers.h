@@ -18,7 +18,7 @@
 
 #include "core/conn/conn.h"
 
-enum rb_pressure {
+enum rb_pressure : uint8_t {
     RB_PRESSURE_NONE,
     RB_PRESSURE_SLOWS,  /* buffers have half: receivers that lag slow their publishers (stall.h) */
     RB_PRESSURE_CLOSES, /* three quarters: large messages wait, and the heaviest are closed */

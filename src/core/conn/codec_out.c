@@ -475,7 +475,7 @@ void rb_codec_finish(struct rb_conn *conn)
         rb_codec_encode_all(conn);
     }
     if (codec->ws && !codec->finished) {
-        enum rb_close_reason reason = (enum rb_close_reason)conn->end_reason;
+        enum rb_close_reason reason = conn->end_reason;
         (void)rb_codec_put_control(conn, RB_WS_OP_CLOSE, close_code(reason),
                                    rb_slice_text(rb_close_reason_text(reason)));
     }

@@ -104,7 +104,7 @@ void rb_conn_want_end(struct rb_conn *conn, enum rb_close_reason reason, bool dr
         return;
     }
     if (conn->end_reason == RB_CLOSE_NONE) {
-        conn->end_reason = (uint8_t)reason;
+        conn->end_reason = reason;
     }
     conn->drop_output |= drop_output;
     rb_effects_want(&conn->core->effects, &conn->effect, RB_CONN_WANT_END);
@@ -141,7 +141,7 @@ void rb_conn_free(struct rb_conn *conn)
 static void set_state(struct rb_conn *conn, enum rb_conn_state state)
 {
     rb_assert(state >= conn->state);
-    conn->state = (uint8_t)state;
+    conn->state = state;
 }
 
 static void begin_end(struct rb_conn *conn)

@@ -16,10 +16,10 @@
  * In HELLO a connection may wait for a verdict (verdict.c), or for a TLS handshake step on a helper
  * thread. It is freed only when that step is back.
  */
-enum rb_conn_state { RB_CONN_HELLO, RB_CONN_READY, RB_CONN_ENDING, RB_CONN_CLOSING };
+enum rb_conn_state : uint8_t { RB_CONN_HELLO, RB_CONN_READY, RB_CONN_ENDING, RB_CONN_CLOSING };
 
 /** Why a connection ended, with nats-server's texts. */
-enum rb_close_reason {
+enum rb_close_reason : uint8_t {
     RB_CLOSE_NONE,
     RB_CLOSE_CLIENT,
     RB_CLOSE_AUTH_TIMEOUT,
@@ -108,7 +108,7 @@ struct rb_conn_buffers {
 
 /*  STAYS --> QUEUED --> PAUSES --> ORIGINAL --> freed      on the target: TWIN --> STAYS
  *    ^----------'----------'----------' given up                             `--refused--> freed */
-enum rb_conn_move_state {
+enum rb_conn_move_state : uint8_t {
     RB_CONN_STAYS,
     RB_CONN_QUEUED,
     RB_CONN_PAUSES,
@@ -118,7 +118,8 @@ enum rb_conn_move_state {
 
 /** A client's part in its move to another shard (client/migrate.h). */
 struct rb_conn_move {
-    uint8_t state, reason;
+    enum rb_conn_move_state state;
+    enum rb_move_reason reason;
     uint64_t not_before_ns;
     struct rb_list link; /* while it is QUEUED */
 };
@@ -198,9 +199,10 @@ struct rb_conn {
     uint64_t cid;
     struct rb_codec *codec; /* PROXY header, TLS, WebSocket; NULL: plain */
     struct rb_perms *perms; /* NULL: everything is permitted */
-    uint8_t state, end_reason;
-    uint16_t type;         /* one of RB_TYPE_* */
-    uint8_t identity_kind; /* enum rb_identity_kind */
+    enum rb_conn_state state;
+    enum rb_close_reason end_reason;
+    uint16_t type; /* one of RB_TYPE_* */
+    enum rb_identity_kind identity_kind;
     bool verbose, pedantic, echo, headers, no_responders;
     bool connected;       /* a CONNECT was accepted */
     bool up;              /* bound to its account, announced by conn_up */

@@ -54,7 +54,7 @@ static bool is_refusing(const struct rb_core *core, const struct rb_match_group 
  * link, a service import gives each repeat another reply subject; and if this server stops, another one gets it. */
 static bool may_repeat(const struct rb_core *core, const struct rb_msg *msg)
 {
-    switch ((enum rb_origin_kind)msg->origin.kind) {
+    switch (msg->origin.kind) {
     case RB_ORIGIN_SERVER:
         return true;
     case RB_ORIGIN_CLIENT:

@@ -14,7 +14,7 @@ struct rb_conn;
 struct rb_trace;
 
 /** Kinds of connections, with nats-server's numbers. */
-enum rb_trace_kind {
+enum rb_trace_kind : uint8_t {
     RB_TRACE_CLIENT = 0,
     RB_TRACE_ROUTE = 1,
     RB_TRACE_GATEWAY = 2,

@@ -14,7 +14,7 @@
 #include "core/sublist/dests.h"
 #include "ringbus/mem.h"
 
-enum rb_interest_kind {
+enum rb_interest_kind : uint8_t {
     RB_OF_CLUSTER,  /* subscriptions on shards and peers */
     RB_OF_GATEWAYS, /* of other clusters: number n stands as peer n */
     RB_OF_LEAFS,    /* of the leaf nodes of shards and peers */
@@ -28,7 +28,8 @@ enum rb_interest_kind {
 struct rb_interest_key {
     struct rb_slice subject, queue;
     struct rb_slice origin; /* of leaf nodes, never empty there */
-    uint8_t kind, flags;    /* `flags`: of leaf nodes */
+    enum rb_interest_kind kind;
+    uint8_t flags; /* of leaf nodes */
 };
 
 #define RB_LITERAL_STAMPS 4096u

@@ -13,7 +13,7 @@
 #define RB_MQTT_INBOX_LEN (sizeof(RB_MQTT_INBOX) - 1 + 16)
 
 /** Names, subjects and contents are those of nats-server. */
-enum rb_mqtt_stream {
+enum rb_mqtt_stream : uint8_t {
     RB_MQTT_SESSIONS,
     RB_MQTT_MESSAGES, /* of QoS 1 and 2, until each subscription's consumer is done with them */
     RB_MQTT_HELD,     /* of QoS 2, until their publisher's PUBREL */

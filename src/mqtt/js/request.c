@@ -467,7 +467,7 @@ void rb_mqtt_js_store(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct 
                       const struct rb_mqtt_message *message, const struct rb_mqtt_call *call)
 {
     struct rb_mqtt_request model = {
-        .js = js, .call = *call, .kind = RB_MQTT_STORE, .stream = (uint8_t)stream
+        .js = js, .call = *call, .kind = RB_MQTT_STORE, .stream = stream
     };
     uint8_t subject[SUBJECT_MAX];
     if (call->publisher != NULL) {
@@ -513,8 +513,7 @@ void rb_mqtt_js_ask(struct rb_mqtt_js *js, const char *verb, enum rb_mqtt_stream
                     const char *consumer, struct rb_out *body, const struct rb_mqtt_call *call)
 {
     send_to_api(
-        &(struct rb_mqtt_request){
-            .js = js, .call = *call, .kind = RB_MQTT_ASK, .stream = (uint8_t)stream },
+        &(struct rb_mqtt_request){ .js = js, .call = *call, .kind = RB_MQTT_ASK, .stream = stream },
         verb, consumer, body);
 }
 
@@ -530,8 +529,7 @@ void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb
     rb_mqtt_js_put_subject(js, &body, stream, filter);
     rb_json_object_end(&body);
     send_to_api(
-        &(struct rb_mqtt_request){
-            .js = js, .call = *call, .kind = RB_MQTT_GET, .stream = (uint8_t)stream },
+        &(struct rb_mqtt_request){ .js = js, .call = *call, .kind = RB_MQTT_GET, .stream = stream },
         "DIRECT.GET", NULL, &body);
 }
 

@@ -3,7 +3,7 @@
 
 #include "mqtt/js/js.h"
 
-enum rb_mqtt_kind { RB_MQTT_STORE, RB_MQTT_GET, RB_MQTT_ASK, RB_MQTT_TELL };
+enum rb_mqtt_kind : uint8_t { RB_MQTT_STORE, RB_MQTT_GET, RB_MQTT_ASK, RB_MQTT_TELL };
 
 struct rb_mqtt_request {
     struct rb_mqtt_timer timer; /* of a lane's writes, only the first one's runs */
@@ -18,7 +18,8 @@ struct rb_mqtt_request {
     uint32_t first_attempt;        /* answers to those before it are ignored */
     uint32_t lone_attempt;         /* the first one without the writes behind it; 0: none */
     uint32_t subject_len, payload_len, header_len;
-    uint8_t kind, stream;
+    enum rb_mqtt_kind kind;
+    enum rb_mqtt_stream stream;
     uint8_t mark_count; /* attempts that were refused for their mark */
     bool waits;         /* in its lane: no attempt is under way */
     bool silent;        /* nothing has come for the last attempt */

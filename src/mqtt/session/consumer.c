@@ -69,7 +69,7 @@ bool rb_mqtt_group_consumes(const struct rb_mqtt_sub *sub)
 
 static void set_step(struct rb_mqtt_consumer *consumer, enum rb_mqtt_consumer_step step)
 {
-    consumer->step = (uint8_t)step;
+    consumer->step = step;
     if (rb_list_empty(&consumer->link)) {
         rb_list_append(&consumer->session->changing, &consumer->link);
     }
@@ -266,7 +266,7 @@ static enum rb_mqtt_consumer_step next_step(const struct rb_mqtt_consumer *consu
 {
     const enum rb_mqtt_consumer_step last =
         consumer->announced_ns != 0 && !consumer->in_doubt ? RB_MQTT_RETRACT : RB_MQTT_GONE;
-    switch ((enum rb_mqtt_consumer_step)consumer->step) {
+    switch (consumer->step) {
     case RB_MQTT_JOIN:
         return rb_mqtt_js_may_meet_old_leader(&consumer->session->account->js) ? RB_MQTT_AWAIT
                                                                                : RB_MQTT_CREATE;

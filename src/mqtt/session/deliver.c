@@ -194,7 +194,7 @@ static void finish(struct rb_mqtt_delivery *delivery)
 static void move_to(struct rb_mqtt_delivery *delivery, struct rb_list *list,
                     enum rb_mqtt_flight state)
 {
-    delivery->state = (uint8_t)state;
+    delivery->state = state;
     rb_list_remove(&delivery->link);
     rb_list_append(list, &delivery->link);
 }

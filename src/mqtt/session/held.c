@@ -27,7 +27,7 @@
 #define ALL_IDS UINT32_MAX
 #define LOAD_BYTES (1u << 20)
 
-enum held_step { STORING, PURGING, ASKING, DONE };
+enum held_step : uint8_t { STORING, PURGING, ASKING, DONE };
 
 struct rb_mqtt_held {
     struct rb_list link; /* of session->held_list, until its PUBREL */
@@ -35,8 +35,8 @@ struct rb_mqtt_held {
     uint64_t number, seq;       /* of its stored copy; 0: not known */
     char once[RB_NUID_LEN + 1]; /* its id for duplicate detection */
     uint16_t id;
-    uint8_t flags; /* RB_MSG_* */
-    uint8_t step;  /* from its PUBREL on */
+    uint8_t flags;       /* RB_MSG_* */
+    enum held_step step; /* from its PUBREL on */
     bool stored, restored;
     bool unchecked, denied; /* by the permissions */
     bool mine;              /* to publish (invariant 2) */

@@ -442,7 +442,7 @@ static void take_step(struct rb_mqtt_session *session, uint32_t *steps)
     if (rb_mqtt_step_mark(session) || session->stores.count > 0) {
         return;
     }
-    switch ((enum rb_mqtt_state)session->state) {
+    switch (session->state) {
     case RB_MQTT_HELLO:
         break;
     case RB_MQTT_LOAD:

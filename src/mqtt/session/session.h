@@ -88,7 +88,7 @@ struct rb_mqtt_account {
     bool full;          /* the one under way is not just for the watch */
 };
 
-enum rb_mqtt_state {
+enum rb_mqtt_state : uint8_t {
     RB_MQTT_HELLO,
     RB_MQTT_LOAD,
     RB_MQTT_CLAIM,
@@ -110,7 +110,7 @@ struct rb_mqtt_job {
 };
 
 /** will.c has the diagram. */
-enum rb_mqtt_will_step {
+enum rb_mqtt_will_step : uint8_t {
     RB_MQTT_WILL_WAITS,
     RB_MQTT_WILL_MARKED,
     RB_MQTT_WILL_CHECKED,
@@ -128,7 +128,7 @@ struct rb_mqtt_will {
     uint64_t issued_s, expires_s; /* of that JWT */
     uint64_t scope;               /* identifies the scope of the issuer; 0: unknown */
     bool by_default;              /* the user has the account's default permissions */
-    uint8_t step;
+    enum rb_mqtt_will_step step;
     uint64_t due_ms;
     uint64_t epoch;     /* of its connection: tells it from the session's other wills */
     uint64_t marked_ns; /* when it became MARKED */
@@ -141,7 +141,7 @@ struct rb_mqtt_session {
     uint64_t number;
     struct rb_slice id; /* the client id, allocated */
     char hash[RB_NODE_HASH_LEN + 1];
-    uint8_t state;
+    enum rb_mqtt_state state;
     uint32_t expiry_s;
     struct rb_mqtt_will will;
 
@@ -262,7 +262,7 @@ struct rb_mqtt_sub {
     bool consumes;         /* its consumer brings the messages of QoS 1 and 2 */
 };
 
-enum rb_mqtt_consumer_step {
+enum rb_mqtt_consumer_step : uint8_t {
     RB_MQTT_JOIN,  /* a shared one: the session notes itself as a member */
     RB_MQTT_AWAIT, /* it waits until no other session has a notice of deletion */
     RB_MQTT_CREATE,
@@ -293,7 +293,7 @@ struct rb_mqtt_consumer {
     uint64_t last_seq; /* of its last delivery */
     uint64_t looked_ns;    /* of a shared one: the leader's time at LOOK */
     uint64_t announced_ns; /* monotonic, of the last ANNOUNCE; 0: there was none */
-    uint8_t step;
+    enum rb_mqtt_consumer_step step;
     bool memory;
     bool fenced;   /* the leader refuses a DELETE if a member has come since LOOK */
     bool in_doubt; /* a DELETE has had no answer */
@@ -308,7 +308,7 @@ struct rb_mqtt_consumer {
  * A persistent session writes its record in RESERVED and in RELEASING. COMPLETED lasts until
  * JetStream has confirmed the ack. A RESTORED one has its packet id, and waits for its message.
  */
-enum rb_mqtt_flight {
+enum rb_mqtt_flight : uint8_t {
     RB_MQTT_QUEUED,
     RB_MQTT_RESTORED,
     RB_MQTT_RESERVED,
@@ -330,7 +330,8 @@ struct rb_mqtt_delivery {
     uint32_t bytes;       /* of the message */
     uint32_t save_number; /* that it waits for in the outbox */
     uint16_t id, ack_len;
-    uint8_t state, qos;
+    enum rb_mqtt_flight state;
+    uint8_t qos;
     uint8_t renewal; /* the session's, when it was last renewed */
     bool retained, dup;
     bool counted, indexed; /* in flight_count; in by_seq */

@@ -115,7 +115,7 @@ void rb_mqtt_write_connack(struct rb_mqtt_session *session)
 /* 0: the client has gone, or is not told. */
 static uint8_t code_of(const struct rb_mqtt_session *session)
 {
-    switch ((enum rb_close_reason)session->conn->end_reason) {
+    switch (session->conn->end_reason) {
     case RB_CLOSE_AUTH:
     case RB_CLOSE_AUTH_TIMEOUT:
     case RB_CLOSE_AUTH_EXPIRED:

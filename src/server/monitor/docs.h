@@ -23,7 +23,7 @@ struct rb_doc_error {
     char text[RB_DOC_TEXT_MAX + 128];
 };
 
-enum rb_monitor_doc {
+enum rb_monitor_doc : uint8_t {
     RB_DOC_VARZ,
     RB_DOC_CONNZ,
     RB_DOC_ROUTEZ,

@@ -158,7 +158,7 @@ void rb_closed_add(struct rb_closed *closed, const struct rb_conn *conn)
     struct rb_writer out = rb_writer_over((uint8_t *)entry + head, bytes - head);
     entry->bytes = bytes;
     entry->conn = shown;
-    entry->conn.reason = rb_close_reason_text((enum rb_close_reason)conn->end_reason);
+    entry->conn.reason = rb_close_reason_text(conn->end_reason);
     entry->conn.stop_wall_ns = conn->core->env->wall_ns(conn->core->env->ctx);
     entry->conn.pending_bytes = 0;
     struct rb_slice *texts[] = RB_REPORT_CONN_TEXTS(&entry->conn);

@@ -186,7 +186,7 @@ bool rb_shard_move_conn(struct rb_shard *shard, struct rb_conn *conn, uint32_t t
         return false;
     }
     conn->move.state = RB_CONN_QUEUED;
-    conn->move.reason = (uint8_t)reason;
+    conn->move.reason = reason;
     rb_list_append(&shard->moves.queued[to], &conn->move.link);
     shard->moves.targets |= UINT64_C(1) << to;
     return true;

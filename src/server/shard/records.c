@@ -70,7 +70,8 @@ struct interest_record {
     struct record_head head;
     uint32_t account, subject_len, queue_len;
     uint16_t origin_len;
-    uint8_t kind, flags, dest;
+    enum rb_interest_kind kind;
+    uint8_t flags, dest;
     bool added, for_routes, for_gateways;
 };
 

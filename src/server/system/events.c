@@ -175,7 +175,7 @@ static void send_disconnect(struct rb_events *events, const struct rb_conn *conn
 {
     struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
     rb_event_disconnect(&text, RB_ORIGIN(events), conn, conn->account,
-                        rb_close_reason_text((enum rb_close_reason)conn->end_reason));
+                        rb_close_reason_text(conn->end_reason));
     rb_events_send(system, subject, &text);
 }
 

@@ -14,9 +14,9 @@
 struct rb_service {
     struct rb_internal_sub internal;
     struct rb_events *events;
-    uint8_t kind; /* enum rb_request_kind */
-    uint8_t doc;  /* enum rb_monitor_doc */
-    bool own;     /* answers about the requestor's own account */
+    enum rb_request_kind kind;
+    enum rb_monitor_doc doc;
+    bool own; /* answers about the requestor's own account */
 };
 
 struct rb_claims;

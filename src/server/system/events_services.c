@@ -172,8 +172,8 @@ static void submit(struct rb_service *service, struct rb_account *account, const
         rb_request_create(limiting_account(service, account, msg), msg->reply, body);
     enum rb_err err = RB_ERR_FULL;
     if (request != NULL && events->shared->services != NULL) {
-        request->kind = (enum rb_request_kind)service->kind;
-        request->doc = (enum rb_monitor_doc)service->doc;
+        request->kind = service->kind;
+        request->doc = service->doc;
         request->encoding = rb_request_encoding(rb_slice_of(msg->payload.ptr, msg->header_len));
         request->home = events->core->options.shard_index;
         request->reply_account = account->id;
@@ -232,7 +232,7 @@ static bool on_service_request(struct rb_account *account, void *ctx, const stru
     if (ask_all(service, account, msg)) {
         return true;
     }
-    switch ((enum rb_request_kind)service->kind) {
+    switch (service->kind) {
     case RB_REQUEST_IDZ: {
         struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
         rb_event_id(&text, RB_ORIGIN(events));
@@ -266,7 +266,7 @@ static enum rb_err listen_at(struct rb_events *events, struct rb_service *servic
     *service = (struct rb_service){
         .internal = { .take = on_service_request, .ctx = service, .local = local },
         .events = events,
-        .kind = (uint8_t)definition->kind,
+        .kind = definition->kind,
         .doc = (uint8_t)definition->doc,
         .own = own,
     };

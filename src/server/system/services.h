@@ -25,7 +25,7 @@ struct rb_services;
 #define RB_REQUEST_BODY_MAX 65536
 #define RB_ANSWER_BYTES_MAX (64u * 1024 * 1024)
 
-enum rb_request_kind {
+enum rb_request_kind : uint8_t {
     RB_REQUEST_IDZ, /* the shard answers these four */
     RB_REQUEST_STATSZ,
     RB_REQUEST_CONNS,
