@@ -30,8 +30,8 @@ LIVE = {**ALL, "NATS_SERVER": TOOLS + "/nats-server"}
 SEED = os.environ.get("RINGBUS_SEED") or str(int(time.time()))
 SECONDS = os.environ.get("RINGBUS_SECONDS") or "30"
 
-# 0.5.0 and 0.4.0, from which a cluster is upgraded; 0.3.0 and 0.2.0, which it refuses
-RELEASES = ("7a3c307", "e4f690b", "967e7b5", "6f508f9")
+# 0.5.0, from which a cluster is upgraded; 0.4.0, which it refuses
+RELEASES = ("7a3c307", "e4f690b")
 
 # The two suites of the gate, with the seconds of CPU time that each part may take on a 2 GHz Xeon, from a fresh clone.
 BUDGETS = {
@@ -255,14 +255,14 @@ def old_server(release):
 
 
 def upgrade(release):
-    script = "check_rolling.py" if release in RELEASES[:2] else "check_refused.py"
+    script = "check_rolling.py" if release == RELEASES[0] else "check_refused.py"
     return Job("from_" + release, ["python3", "tests/compat/" + script, old_server(release), RELEASE], ALL,
                skip="" if has_commit(release) else "needs the commit of that release: git fetch --unshallow")
 
 
 def rolling():
     return [*map(upgrade, RELEASES), pytest("mqtt", "migration", RELEASE, "features/mqtt/test_mqtt_old_leader.py", workers=2,
-                                            env=ALL | {"OLD_SERVER": old_server("967e7b5"), "PREVIOUS_SERVER": old_server(RELEASES[0])})]
+                                            env=with_nats_server() | {"PREVIOUS_SERVER": old_server(RELEASES[0])})]
 
 
 def smoke(server):

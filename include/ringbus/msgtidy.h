@@ -21,15 +21,13 @@ uint64_t rb_msgtidy_index_used_bytes(const struct rb_msgstore *store);
 
 /** How checkpoints write the pages of the index. A view is plain, unless the store has remote messages. */
 enum rb_msgtidy_form {
-    RB_MSGTIDY_PLAIN, /* as release 0.4.0 reads them */
-    RB_MSGTIDY_FAST,  /* packed pages stay; changed ones are not packed, if the index has several */
+    RB_MSGTIDY_PLAIN,
+    RB_MSGTIDY_FAST, /* packed pages stay; changed ones are not packed, if the index has several */
     RB_MSGTIDY_PACKED,
 };
 
 /** For the calls that follow. A new store is plain, and an opened one keeps the form of its files. */
 void rb_msgtidy_set_form(struct rb_msgstore *store, enum rb_msgtidy_form form);
-/** True if the form is plain and the files are not. Two checkpoints make them so. */
-bool rb_msgtidy_must_unpack(const struct rb_msgstore *store);
 
 /** What the disk's free space allows. */
 struct rb_msgtidy_need {

@@ -17,8 +17,9 @@ struct rb_js_homes_options {
     uint32_t shard_count, home_count; /* the second includes those that retire */
     const struct rb_loads *loads;     /* NULL: streams and accounts are dealt out evenly */
     bool clustered;
-    bool packs_indexes; /* without a cluster; in one, its version decides */
-    bool inspects;      /* the home recovers its streams and goes no further: rb_js_inspected() */
+    bool
+        stays_unraised; /* for simulators: as release 0.5.0 in a cluster whose version was never raised */
+    bool inspects; /* the home recovers its streams and goes no further: rb_js_inspected() */
     /** Wakes a shard; any thread. May be NULL if there is one shard. */
     void (*wake)(void *ctx, uint32_t shard);
     void *ctx;

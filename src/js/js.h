@@ -121,6 +121,10 @@ struct rb_js_lead_log {
     struct rb_log_batch batch;
 };
 
+#define RB_JS_TOO_OLD_REMEDY                                                                       \
+    "Upgrade all servers to 0.5.0 first, or stop them all and start them with this release "       \
+    "(upgrading.md)."
+
 /** With a home's number: a file in the store directory, which says that the home was missing. */
 #define RB_JS_MISSING_HOME "missing-home-"
 
@@ -241,10 +245,9 @@ struct rb_js_api_hooks {
     struct rb_slice (*server_name)(const struct rb_js_stream *stream, uint64_t node);
     /** The meta group's stream has other records than before. */
     void (*rebuild_meta)(struct rb_js *js);
-    /** These three are rb_js_api_take_diverted(), rb_js_api_is_answering() (api/api.h) and rb_js_meta_may_inherit(). */
+    /** These two are rb_js_api_take_diverted() and rb_js_api_is_answering() (api/api.h). */
     void (*take_diverted)(struct rb_js_stream *stream, const struct rb_msg *msg, bool leads);
     bool (*is_answering)(const struct rb_js_stream *stream, uint64_t before_ns);
-    bool (*may_inherit)(const struct rb_js *js, uint64_t node);
 };
 
 /** A timer in js->wheel with its owner; its kind is an enum rb_js_timer. */
@@ -360,6 +363,11 @@ static inline bool rb_js_leaves(const struct rb_js *js)
 static inline bool rb_js_is_alone(const struct rb_js *js)
 {
     return js->options.peers == NULL && !js->homes->options.clustered;
+}
+/** True if another server may inherit the messages of a leader here, which needs a route. */
+static inline bool rb_js_may_have_heirs(const struct rb_js *js)
+{
+    return js->meta != nullptr && js->core->cluster.live != 0;
 }
 /** True until the operator has accepted that this home, or a file of its log, was missing. */
 static inline bool rb_js_home_was_missing(const struct rb_js *js)

@@ -59,7 +59,7 @@ struct rb_leaf_connect {
     bool is_hub, isolate, jetstream;
     bool ringbus;              /* extra field: the sender is a ringbus server */
     bool ringbus_system;       /* extra field: its account is its system account */
-    uint32_t ringbus_protocol; /* extra field: protocol.h; 0 before release 0.5.0 */
+    uint32_t ringbus_protocol; /* extra field: protocol.h */
     uint32_t extension;        /* extra field: rb_core_settings.extension, if it offers one */
 };
 size_t rb_leaf_connect_format(uint8_t *out, size_t cap, const struct rb_leaf_connect *connect);

@@ -95,12 +95,3 @@ struct rb_arena *rb_info_parse(struct rb_slice json, struct rb_info *ret_info)
     }
     return arena;
 }
-
-uint32_t rb_info_protocol(const struct rb_info *info)
-{
-    const struct rb_slice release = info->ringbus_version;
-    return info->protocol != 0 || release.len == 0  ? info->protocol
-           : rb_slice_equal(release, RB_S("0.1.0")) ? RB_PROTOCOL_0_2 /* that is its name */
-           : rb_slice_equal(release, RB_S("0.3.0")) ? RB_PROTOCOL_0_3
-                                                    : RB_PROTOCOL_0_4;
-}

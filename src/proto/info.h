@@ -48,7 +48,7 @@ struct rb_info {
 
     /* Only ringbus sends the rest. */
     struct rb_slice ringbus_version;
-    uint32_t protocol;  /* to a server; read it with rb_info_protocol() */
+    uint32_t protocol;  /* to a server: protocol.h */
     uint32_t extension; /* to a leaf node: as rb_core_settings.extension */
     bool is_edge; /* likewise: the JetStream name of its account is `js_account`, if it has one */
     struct rb_slice js_account;
@@ -63,5 +63,3 @@ struct rb_info {
 size_t rb_info_format(uint8_t *out, size_t cap, const struct rb_info *info);
 /** As rb_doc_parse(): the texts lie in the arena that it returns. */
 struct rb_arena *rb_info_parse(struct rb_slice json, struct rb_info *ret_info);
-/** The sender's enum rb_protocol. Releases before 0.5.0 tell only their name. */
-uint32_t rb_info_protocol(const struct rb_info *info);

@@ -141,11 +141,6 @@ void rb_msgtidy_set_need(struct rb_msgstore *store, struct rb_msgtidy_need need)
     store->need = need;
 }
 
-bool rb_msgtidy_must_unpack(const struct rb_msgstore *store)
-{
-    return store->form == RB_MSGTIDY_PLAIN && (store->slots[0].sparse || store->slots[1].sparse);
-}
-
 uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_bytes)
 {
     *ret_moved_bytes = 0;

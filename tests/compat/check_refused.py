@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""check_refused.py OLD_BINARY NEW_BINARY: OLD_BINARY is of release 0.2.0 or 0.3.0, which shares no JetStream with this one.
+"""check_refused.py OLD_BINARY NEW_BINARY: OLD_BINARY is of a release before 0.5.0, which shares no JetStream with this one.
 
 A new server refuses the old ones, whether they are the majority or not, and says what to do. Nothing is lost by the attempt.
 Routes, leaf nodes and gateways carry messages all the same. Exit code 1 when something is wrong.
@@ -29,7 +29,7 @@ def count_on(cluster, name):
 
 def expect_refusal(server, names):
     log = pathlib.Path(server.log).read_text()
-    expect(all('"%s" runs release' % name in log for name in names) and "Upgrade all servers to 0.4.0 first" in log, "the log does not say what to do")
+    expect(all('"%s" runs a release' % name in log for name in names) and "Upgrade all servers to 0.5.0 first" in log, "the log does not say what to do")
     expect(server.findings("server_too_old") & names, "no finding names an old server")
 
 

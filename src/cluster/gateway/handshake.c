@@ -171,7 +171,7 @@ static void log_in(struct rb_gateway *gateway, const struct rb_info *info)
                                                    .takes_origin = info->ringbus_version.len > 0 &&
                                                                    info->leaf_origin,
                                                    .traces = info->proto >= PROTO_TRACES };
-    link->protocol = rb_info_protocol(info);
+    link->protocol = info->protocol;
     gateway->about.takes_marks = rb_protocol_has(link->protocol, RB_FEATURE_MARKS);
     rb_holds_begin(&link->holds, link->conn.core, link->protocol);
     memcpy(gateway->about.server_id, link->peer_id, sizeof(link->peer_id));
@@ -269,7 +269,7 @@ static void register_inbound(struct rb_gateway *gateway, const struct rb_info *i
                 link->peer_cluster, link->peer_id);
     gateway->state = RB_GATEWAY_ESTABLISHED;
     gateway->about.ringbus = info->ringbus_version.len > 0;
-    link->protocol = rb_info_protocol(info);
+    link->protocol = info->protocol;
     rb_gateways_count_inbound(gateways, true);
     gateways->info_hash = 0; /* the next change is told, even if it undoes the last one */
     send_info(gateways, link, true);

@@ -1,10 +1,9 @@
 /* binding.c - which accounts the links to another server have bound (core/account/bindings.h).
  *
  * 1. The side that dials knows all its bindings, so it translates names in both directions.
- * 2. A nats-server and release 0.4.0 do not. The side that accepts them lets a name pass only if some
+ * 2. A nats-server does not. The side that accepts it lets a name pass only if some
  *    server of its cluster has a link that binds two accounts of this name.
- * 3. The cluster knows such a link by the subject for loops of a ringbus server, which is made of its
- *    id and its account. For a nats-server, a member of RB_LEADING_QUEUE stands on a similar subject.
+ * 3. The cluster knows such a link by a member of RB_LEADING_QUEUE, on a subject with the peer's id and the account.
  */
 #include "cluster/leaf/leaf_inside.h"
 
@@ -97,7 +96,8 @@ void rb_leaf_tell_binding(struct rb_leaf *leaf)
 {
     struct rb_conn *const conn = &leaf->link.conn;
     char subject[RB_LINK_SUBJECT_MAX];
-    if (leaf->connect->server_id.len > 0 && !leaf->connect->ringbus &&
+    if (leaf->connect->server_id.len > 0 &&
+        !rb_protocol_has(leaf->link.protocol, RB_FEATURE_RINGBUS) &&
         rb_slice_equal(conn->account->name, leaf->remote_account)) {
         leaf->tells_binding = rb_leaf_post_notice(
             leaf,
@@ -114,35 +114,20 @@ void rb_leaf_withdraw_binding(struct rb_leaf *leaf)
     }
 }
 
-static bool has(const struct rb_account *account, const struct rb_interest_key *key)
-{
-    const struct rb_dests dests = rb_account_weights(account, key, 0).dests;
-    return (dests.shards | (dests.peers & account->core->cluster.live)) != 0;
-}
-
 /* Invariants 2 and 3. */
 static bool is_bound_alike(const struct rb_leaf *leaf, struct rb_slice name)
 {
-    static const uint8_t flags[] = { 0, RB_LEAF_ISOLATED, RB_LEAF_SPOKE,
-                                     RB_LEAF_SPOKE | RB_LEAF_ISOLATED };
     const struct rb_account *const account = rb_account_find(leaf->link.conn.core, name);
     if (account == NULL) {
         return false;
     }
-    char subject[RB_LINK_SUBJECT_MAX], origin[RB_LINK_TEXT_MAX];
-    struct rb_interest_key key = { .subject = rb_binding_subject(NOTICE_PREFIX, leaf->link.peer_id,
-                                                                 name, subject),
-                                   .queue = RB_LEADING_QUEUE };
-    bool found = has(account, &key);
-    key = (struct rb_interest_key){ .subject = rb_binding_subject(
-                                        RB_LEAF_LOOP_PREFIX, leaf->link.peer_id, name, subject),
-                                    .origin = rb_leaf_origin_for(leaf, name, origin),
-                                    .kind = RB_OF_LEAFS };
-    for (size_t i = 0; i < sizeof(flags) && !found; i++) {
-        key.flags = flags[i];
-        found = has(account, &key);
-    }
-    return found;
+    char subject[RB_LINK_SUBJECT_MAX];
+    const struct rb_interest_key key = {
+        .subject = rb_binding_subject(NOTICE_PREFIX, leaf->link.peer_id, name, subject),
+        .queue = RB_LEADING_QUEUE,
+    };
+    const struct rb_dests dests = rb_account_weights(account, &key, 0).dests;
+    return (dests.shards | (dests.peers & account->core->cluster.live)) != 0;
 }
 
 /* Both sides, on a link of the system account */

@@ -10,7 +10,7 @@
  *    nats-server's meta group as it is. It then asks, and refuses the connection if the answer is yes.
  * 4. Between ringbus servers such a link carries the tunnel (replication/replicator.h), and the edge
  *    joins its hub's meta group. Once it has, the subjects of streams cross the links whose bindings
- *    count (binding.c); for an edge that does not translate, those between accounts of one name.
+ *    count (binding.c).
  */
 #include "cluster/leaf/leaf_inside.h"
 
@@ -67,8 +67,7 @@ static bool extends(const struct rb_leaf *leaf, const struct rb_account *account
            (rb_account_is_system(account)
                 ? system
                 : !system && (connect == NULL ||
-                              rb_protocol_has(connect->ringbus_protocol, RB_FEATURE_BINDINGS) ||
-                              rb_slice_equal(account->name, leaf->remote_account)));
+                              rb_protocol_has(connect->ringbus_protocol, RB_FEATURE_RINGBUS)));
 }
 
 /* Invariants 2 and 3, for a link of the system account with equal domains. */

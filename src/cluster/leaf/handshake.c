@@ -174,8 +174,8 @@ static bool identify(struct rb_leaf *leaf, struct rb_slice server_id, struct rb_
 /* Joining the account */
 
 /* Leaves the shadows' origin in `text`. */
-struct rb_slice rb_leaf_origin_for(const struct rb_leaf *leaf, struct rb_slice remote_account,
-                                   char text[RB_LINK_TEXT_MAX])
+static struct rb_slice origin_for(const struct rb_leaf *leaf, struct rb_slice remote_account,
+                                  char text[RB_LINK_TEXT_MAX])
 {
     const struct rb_link *const link = &leaf->link;
     char hash[RB_NODE_HASH_LEN + 1];
@@ -195,7 +195,7 @@ static bool name_origins(struct rb_leaf *leaf, struct rb_account *account)
 {
     struct rb_link *link = &leaf->link;
     char text[RB_LINK_TEXT_MAX];
-    const struct rb_slice origin = rb_leaf_origin_for(leaf, leaf->remote_account, text);
+    const struct rb_slice origin = origin_for(leaf, leaf->remote_account, text);
     if (!rb_slice_set(account->core->budget, &leaf->end.shadow_origin, rb_slice_text(text))) {
         return false;
     }
@@ -380,7 +380,7 @@ static void join_dialled(struct rb_leaf *leaf)
     } else if (join(leaf, account, rb_leaf_domain_of(info), info->remote_account)) {
         rb_remote_discover(leaf, info);
         leaf->translates = rb_account_is_system(account);
-        leaf->link.protocol = rb_info_protocol(info);
+        leaf->link.protocol = info->protocol;
         leaf->remote_is_system = info->acc_is_sys;
         rb_remote_bind(leaf, rb_leaf_binding(leaf, info));
         rb_remote_connected(leaf);
@@ -569,7 +569,7 @@ static void join_accepted(struct rb_leaf *leaf, struct rb_account *account)
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     } else if (join(leaf, account, connect->domain, connect->remote_account)) {
         leaf->translates = rb_account_is_system(account) &&
-                           !(rb_protocol_has(connect->ringbus_protocol, RB_FEATURE_BINDINGS) &&
+                           !(rb_protocol_has(connect->ringbus_protocol, RB_FEATURE_RINGBUS) &&
                              connect->ringbus_system);
         leaf->link.protocol = connect->ringbus_protocol;
         rb_leaf_tell_binding(leaf);

@@ -120,7 +120,7 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
     case RB_ROUTE_PING:
         rb_leaf_catch_up(leaf);
         rb_link_answer_ping(
-            link, !leaf->end.spoke && rb_protocol_has(leaf->link.protocol, RB_FEATURE_LAG_IN_PONG),
+            link, !leaf->end.spoke && rb_protocol_has(leaf->link.protocol, RB_FEATURE_RINGBUS),
             leaf->leafs->members != NULL);
         break;
     case RB_ROUTE_PONG:

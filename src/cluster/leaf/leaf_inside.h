@@ -132,9 +132,6 @@ void rb_leaf_send_info(struct rb_link *link);
 void rb_leaf_read_info(struct rb_leaf *leaf, struct rb_slice json, struct rb_slice *input);
 void rb_leaf_read_connect(struct rb_leaf *leaf, struct rb_slice json);
 void rb_leaf_take_verdict(struct rb_link *link, const struct rb_verdict *verdict);
-/** Returns the origin of a connection of the same server with that account, perhaps in `text`. */
-struct rb_slice rb_leaf_origin_for(const struct rb_leaf *leaf, struct rb_slice remote_account,
-                                   char text[RB_LINK_TEXT_MAX]);
 /** Takes a connection that ends out of the tables. */
 void rb_leaf_leave(struct rb_leaf *leaf);
 /** Sends a PING beside those of the timer; `mark` is the connection's. */

@@ -229,11 +229,10 @@ static bool check_js_request(struct rb_leaf *leaf, const struct rb_msg *msg, boo
         return true;
     }
     if (out == leaf->link.dialled && rb_core_may_log(conn->core, &conn->core->err_limit)) {
-        rb_conn_log(conn, RB_LOG_WRN, "JetStream request of account \"%.*s\" dropped: %s",
-                    RB_S_ARG(name),
-                    out ? "its own link to the hub is down"
-                        : "an edge of release 0.4.0 needs a link of that account, with the same "
-                          "name on both sides");
+        rb_conn_log(
+            conn, RB_LOG_WRN, "JetStream request of account \"%.*s\" dropped: %s", RB_S_ARG(name),
+            out ? "its own link to the hub is down"
+                : "the edge needs a link of that account, with the same name on both sides");
     }
     return false;
 }

@@ -41,7 +41,7 @@ static void expire_holds(struct rb_core *core, struct rb_timer *timer)
 
 void rb_holds_begin(struct rb_holds *holds, struct rb_core *core, uint32_t protocol)
 {
-    holds->peer_knows = rb_protocol_has(protocol, RB_FEATURE_HOLDS);
+    holds->peer_knows = rb_protocol_has(protocol, RB_FEATURE_RINGBUS);
     rb_map_init(&holds->by_id, core->budget, RB_HOLDS_OF_LINK_MAX,
                 RB_MAP_BYTES(struct peer_hold, id));
     rb_list_init(&holds->by_expiry);

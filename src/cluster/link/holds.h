@@ -18,7 +18,7 @@ struct rb_holds {
     uint64_t cid;     /* `id` is that of an origin with this cid */
     uint32_t feeder;  /* and this feeder */
     uint32_t id, tag; /* `tag`: of the last FROM */
-    bool peer_knows;  /* RB_FEATURE_HOLDS */
+    bool peer_knows;  /* RB_FEATURE_RINGBUS */
     struct rb_map by_id;
     struct rb_list by_expiry;
     struct rb_timer timer;

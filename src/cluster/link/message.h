@@ -25,7 +25,7 @@ void rb_link_send_interest(struct rb_link *link, const struct rb_link_line *line
 /** Returns the link's fence for a way; NULL: its peer names the groups of new leaders itself. */
 static inline const struct rb_lead_fence *rb_link_lead_fence(const struct rb_link *link)
 {
-    return rb_protocol_has(link->protocol, RB_FEATURE_LEAD_QUEUES) ? NULL : &link->lead_fence;
+    return rb_protocol_has(link->protocol, RB_FEATURE_RINGBUS) ? NULL : &link->lead_fence;
 }
 
 /** True for a new leader's queue group on a link whose peer must not learn of it. Then call the next function. */

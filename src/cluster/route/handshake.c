@@ -183,10 +183,10 @@ static void start(struct rb_route *route, const struct rb_info *info)
     link->conn.headers = info->headers;
     route->peer.traces = info->headers && info->proto >= PROTO_TRACES;
     route->peer.ringbus = info->ringbus_version.len > 0;
-    link->protocol = rb_info_protocol(info);
+    link->protocol = info->protocol;
     rb_holds_begin(&link->holds, link->conn.core, link->protocol);
-    route->mark.diverts = rb_protocol_has(link->protocol, RB_FEATURE_SUCCESSION);
-    if (!rb_protocol_has(link->protocol, RB_FEATURE_MARKED_REPEATS)) {
+    route->mark.diverts = rb_protocol_has(link->protocol, RB_FEATURE_RINGBUS);
+    if (!route->mark.diverts) {
         atomic_store(&link->conn.core->account_table->unmarked_repeats, true);
     }
     if (info->jetstream && !route->peer.ringbus && route->id.slot == 0 &&
@@ -231,7 +231,7 @@ static void join(struct rb_route *route, const struct rb_info *info, uint32_t po
         .shard = conn->core->options.shard_index,
         .dialled = dialer != NULL,
         .explicit = dialer != NULL && dialer->origin == RB_DIAL_CONFIGURED,
-        .protocol = rb_info_protocol(info),
+        .protocol = info->protocol,
         .ringbus = info->ringbus_version.len > 0,
         .renews = info->renews && dialer == NULL,
         .replication = replication_of(route, info),

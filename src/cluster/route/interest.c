@@ -30,9 +30,7 @@
 static bool knows_queue(const struct rb_route *route, struct rb_slice queue)
 {
     return !rb_queue_is_handover(queue) ||
-           rb_protocol_has(route->link.protocol, rb_queue_is_flag(queue)
-                                                     ? RB_FEATURE_HANDOVER_QUEUES
-                                                     : RB_FEATURE_SUCCESSION);
+           rb_protocol_has(route->link.protocol, RB_FEATURE_RINGBUS);
 }
 
 static void write_interest(struct rb_route *route, const struct rb_account *account,

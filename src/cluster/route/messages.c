@@ -75,9 +75,7 @@ __attribute__((noinline)) static bool send_flagged(struct rb_route *route,
     if ((msg->flags & RB_MSG_REFUSED) != 0) {
         queues[count++] = RB_REFUSING_QUEUE;
     } else if ((msg->flags & RB_MSG_HANDOVER) == 0) {
-        if (rb_protocol_has(route->link.protocol, RB_FEATURE_ONLY_QUEUE)) {
-            queues[count++] = RB_ONLY_QUEUE;
-        }
+        queues[count++] = RB_ONLY_QUEUE;
     } else if (!to_leader || (msg->flags & RB_MSG_CONTESTED) != 0) {
         queues[count++] = RB_LEADING_QUEUE;
     }
@@ -102,7 +100,7 @@ static bool send_msg(struct rb_route *route, struct rb_account *account, const s
         return false;
     }
     return (msg->flags & (RB_MSG_HANDOVER | RB_MSG_QUEUES_ONLY)) != 0 &&
-                   rb_protocol_has(route->link.protocol, RB_FEATURE_HANDOVER_QUEUES)
+                   rb_protocol_has(route->link.protocol, RB_FEATURE_RINGBUS)
                ? send_flagged(route, account, msg, line)
                : rb_link_send_msg(&route->link, account, &line, msg);
 }
@@ -210,7 +208,7 @@ static bool about_peer(void *ctx, uint32_t peer, const struct rb_account *accoun
     memcpy(ret_about->name, name->text, sizeof(ret_about->name));
     ret_about->cid = stats.cid;
     ret_about->traces = stats.traces != 0;
-    ret_about->spares_plain = rb_protocol_has(name->protocol, RB_FEATURE_ONLY_QUEUE);
+    ret_about->spares_plain = rb_protocol_has(name->protocol, RB_FEATURE_RINGBUS);
     ret_about->takes_marks = rb_protocol_has(name->protocol, RB_FEATURE_MARKS);
     return true;
 }
@@ -256,17 +254,16 @@ void rb_route_deliver(struct rb_route *route, const struct rb_route_op *op)
                           .lead_fence = rb_link_lead_fence(&route->link) };
     rb_link_read_msg(&route->link, account, op, &msg);
     msg.origin.peer = (uint8_t)route->id.ref.peer;
-    if (!rb_protocol_has(route->link.protocol, RB_FEATURE_HANDOVER_QUEUES)) {
+    const bool is_ringbus = rb_protocol_has(route->link.protocol, RB_FEATURE_RINGBUS);
+    if (!is_ringbus) {
         msg.flags |= RB_MSG_UNCHECKED;
     }
-    for (uint32_t i = 0;
-         rb_protocol_has(route->link.protocol, RB_FEATURE_HANDOVER_QUEUES) && i < op->queue_count;
-         i++) {
+    for (uint32_t i = 0; is_ringbus && i < op->queue_count; i++) {
         msg.flags |= rb_slice_equal(op->queues[i], RB_REFUSING_QUEUE)  ? RB_MSG_REFUSED
                      : rb_slice_equal(op->queues[i], RB_LEADING_QUEUE) ? RB_MSG_CONTESTED
                                                                        : 0;
     }
-    if (op->queue_count > 1 && rb_protocol_has(route->link.protocol, RB_FEATURE_ONLY_QUEUE) &&
+    if (op->queue_count > 1 && is_ringbus &&
         rb_slice_equal(op->queues[op->queue_count - 1], RB_ONLY_QUEUE)) {
         msg.flags |= RB_MSG_QUEUES_ONLY;
         way.queue_count--;

@@ -146,7 +146,7 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
             rb_link_refuse_connect(link);
             break;
         case RB_ROUTE_PING:
-            rb_link_answer_ping(link, rb_protocol_has(route->link.protocol, RB_FEATURE_LAG_IN_PONG),
+            rb_link_answer_ping(link, rb_protocol_has(route->link.protocol, RB_FEATURE_RINGBUS),
                                 false);
             break;
         case RB_ROUTE_PONG:

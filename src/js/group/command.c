@@ -317,7 +317,7 @@ enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_comm
         return RB_ERR_CORRUPT;
     }
     if (type == RB_COMMAND_SKIP && (uint32_t)slots.value != 0) {
-        type = RB_COMMAND_EPOCH; /* rb_command_record_type() */
+        type = RB_COMMAND_EPOCH; /* as logs before version 5 have it */
     }
     *ret_command =
         (struct rb_command){ .type = type, .as_memory = head[RB_COMMAND_AS_MEMORY_AT] != 0 };

@@ -34,7 +34,6 @@ enum rb_command_type {
     RB_COMMAND_DELIVERED_BY_KEY = 15, /* DELIVERED of a consumer with order per key */
     RB_COMMAND_DEAD = 16,
     RB_COMMAND_LETTER = 17,
-    /* A log has the following only from some version on: rb_command_record_type(). */
     RB_COMMAND_VERSION = 18,
     RB_COMMAND_EPOCH = 19,
     RB_COMMAND_SEQUENCED = 20, /* a write of an MQTT session */
@@ -76,8 +75,7 @@ struct rb_command_publish {
     uint32_t total_bytes_max; /* a counter's message with its total; 0: the server's max_payload */
     uint8_t flags;
     bool shrinks; /* it replaces messages that take more; not encoded */
-    bool
-        exempt; /* from the limits of `discard: new`, if that still holds. RB_FEATURE_EXEMPT_PUBLISH */
+    bool exempt;  /* from the limits of `discard: new`, if that still holds */
     bool chained; /* FAST: the message is refused if the command at `previous_index` was */
     uint64_t seq; /* KEEP_SEQ */
     union {
@@ -271,27 +269,6 @@ struct rb_command {
 #define RB_COMMAND_OF(message)                                                                     \
     (&(const struct rb_command){                                                                   \
         .type = RB_COMMAND_PUBLISH, .urgent = (message)->shrinks, .publish = *(message) })
-
-/**
- * The type of a command's record in a log of that version. A version without the command may have another type with the
- * same bytes and effect. Otherwise the proposer asks for the feature, and this function asserts it.
- */
-static inline uint8_t rb_command_record_type(uint8_t type, uint32_t version)
-{
-    switch (type) {
-    case RB_COMMAND_EPOCH:
-        return rb_protocol_has(version, RB_FEATURE_EPOCH_COMMAND) ? type : RB_COMMAND_SKIP;
-    case RB_COMMAND_SEQUENCED:
-        return rb_protocol_has(version, RB_FEATURE_SEQUENCED_COMMAND) ? type : RB_COMMAND_LETTER;
-    case RB_COMMAND_OBJECTS:
-    case RB_COMMAND_RECALL:
-        rb_assert(rb_protocol_has(version, RB_FEATURE_OBJECTS));
-        return type;
-    default:
-        rb_assert(type <= RB_COMMAND_VERSION);
-        return type;
-    }
-}
 
 /** True if a command of that type may store messages. */
 static inline bool rb_command_stores(uint8_t type)

@@ -178,8 +178,7 @@ void rb_js_group_fail_unsent(struct rb_js_group *group, enum rb_err err)
 static struct rb_js_entry *make_entry(struct rb_js_group *group, const struct rb_command *command,
                                       size_t body_bytes, struct rb_slice reply)
 {
-    const uint8_t type = rb_command_record_type(command->type, group->version);
-    struct rb_js_entry *entry = group_new_entry(group, type, body_bytes, reply.len);
+    struct rb_js_entry *entry = group_new_entry(group, command->type, body_bytes, reply.len);
     if (entry == NULL) {
         return NULL;
     }

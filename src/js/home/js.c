@@ -455,7 +455,6 @@ static const struct rb_js_api_hooks hooks = {
     .rebuild_meta = rb_js_meta_rebuild,
     .take_diverted = rb_js_api_take_diverted,
     .is_answering = rb_js_api_is_answering,
-    .may_inherit = rb_js_meta_may_inherit,
 };
 
 static void init_parts(struct rb_js_home *home)
@@ -497,9 +496,7 @@ static void init_parts(struct rb_js_home *home)
 enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret_js)
 {
     struct rb_core *const core = options->core;
-    const struct rb_js_homes_options only_one = { .shard_count = 1,
-                                                  .home_count = 1,
-                                                  .packs_indexes = true };
+    const struct rb_js_homes_options only_one = { .shard_count = 1, .home_count = 1 };
     struct rb_js_homes *homes = options->homes;
     struct rb_js_home *const home = rb_alloc(core->budget, sizeof(*home));
     if (home == NULL || (homes == NULL && rb_js_homes_create(&only_one, &homes) != RB_OK)) {

@@ -335,27 +335,26 @@ bool rb_js_givers_are_many(const struct rb_js *js)
            js->now_ns < js->leaders->giver_ns + STALL_NS;
 }
 
-static bool may_give(const struct rb_js_stream *stream, uint64_t heir)
+static bool may_give(const struct rb_js_stream *stream)
 {
     return stream->leader != NULL && stream->leader->listening && stream->giver == NULL &&
            !stream->consumers_rest && rb_js_may_take_part(stream) &&
-           stream->account->js->api.may_inherit(stream->account->js, heir);
+           rb_js_may_have_heirs(stream->account->js);
 }
 
 bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir)
 {
     const struct rb_js *const js = stream->account->js;
-    if (stream->account->hidden && js->api.may_inherit(js, 0)) { /* control/pass_on.c */
+    if (stream->account->hidden && rb_js_may_have_heirs(js)) { /* control/pass_on.c */
         js->shared->meta_lead.heir = heir;
         js->shared->meta_lead.term = rb_js_group_status(&stream->group).term;
         js->shared->meta_lead.withdrawn_ns = js->now_ns;
     }
     js->leaders->stop_ns = js->close_begun ? rb_or_default(js->leaders->stop_ns, js->now_ns) : 0;
     const bool has_time = !js->close_begun || js->now_ns < js->leaders->stop_ns + STOP_NS;
-    struct rb_js_giver *const giver =
-        has_time && may_give(stream, heir) && !rb_js_givers_are_many(js)
-            ? rb_alloc(js->budget, sizeof(*giver))
-            : NULL;
+    struct rb_js_giver *const giver = has_time && may_give(stream) && !rb_js_givers_are_many(js)
+                                          ? rb_alloc(js->budget, sizeof(*giver))
+                                          : NULL;
     if (giver == NULL) {
         return false;
     }
@@ -385,9 +384,8 @@ enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
     if (leader == NULL) {
         return RB_ERR_LEADER;
     }
-    if (is_optional(reason) &&
-        !(may_give(stream, node) && rb_js_replica_is_fit(&stream->group, node) &&
-          rb_watermark_all_divert(stream->account->js->core))) {
+    if (is_optional(reason) && !(may_give(stream) && rb_js_replica_is_fit(&stream->group, node) &&
+                                 rb_watermark_all_divert(stream->account->js->core))) {
         return RB_ERR_BUSY;
     }
     if (stream->giver != NULL && stream->giver->stage == ASKS && is_optional(leader->reason)) {

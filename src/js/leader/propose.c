@@ -62,22 +62,6 @@ uint8_t rb_js_header_flags(const struct rb_js_stream *stream)
                : 0;
 }
 
-/* Only where a limit may be in the way, since release 0.4.0 cannot replay such a command. */
-static bool needs_exemption(const struct rb_js_stream *stream, uint64_t bytes)
-{
-    const struct rb_js_stream_config *const config = stream->config;
-    const struct rb_js_group *const group = &stream->group;
-    const uint64_t coming_bytes = group->pending_bytes + RB_COMMAND_HEAD_BYTES + bytes;
-    return config->discard == RB_JS_DISCARD_NEW &&
-           ((config->max_bytes > 0 &&
-             stream->usage.bytes + stream->usage.evicted_bytes + coming_bytes >
-                 (uint64_t)config->max_bytes) ||
-            (config->max_msgs > 0 &&
-             stream->usage.messages + group->pending_count >= (uint64_t)config->max_msgs)) &&
-           (rb_js_is_alone(stream->account->js) ||
-            rb_protocol_has(group->version, RB_FEATURE_EXEMPT_PUBLISH));
-}
-
 void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command_publish *command)
 {
     struct rb_js *js = stream->account->js;
@@ -89,7 +73,7 @@ void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command_publish *
         command->flags |= rb_js_header_flags(stream);
     }
     if (command->shrinks) {
-        command->exempt = needs_exemption(stream, bytes);
+        command->exempt = stream->config->discard == RB_JS_DISCARD_NEW;
     } else {
         command->flags |= rb_js_stream_space_flags(stream, 0, bytes);
     }

@@ -133,13 +133,6 @@ static bool has_files(const struct rb_js_stream *stream)
            stream->group.options.log != NULL && !rb_js_staging_keeps(stream);
 }
 
-static bool may_pack(const struct rb_js_stream *stream)
-{
-    const struct rb_js_homes *const homes = stream->account->js->homes;
-    return homes->options.clustered ? rb_protocol_has(homes->version, RB_FEATURE_PACKED_INDEXES)
-                                    : homes->options.packs_indexes;
-}
-
 static bool is_short_of_room(const struct rb_js_stream *stream)
 {
     const struct rb_js_space *const space = &stream->account->js->space;
@@ -154,9 +147,7 @@ void rb_js_reclaim_choose_form(const struct rb_js_stream *stream, bool hurries)
 {
     const bool fast = (hurries || stream->account->js->reclaim->busy) &&
                       !rb_js_offloads(&stream->local) && !is_short_of_room(stream);
-    rb_msgtidy_set_form(stream->store, !may_pack(stream) ? RB_MSGTIDY_PLAIN
-                                       : fast            ? RB_MSGTIDY_FAST
-                                                         : RB_MSGTIDY_PACKED);
+    rb_msgtidy_set_form(stream->store, fast ? RB_MSGTIDY_FAST : RB_MSGTIDY_PACKED);
 }
 
 /* Only a leader knows of one. */
@@ -238,8 +229,7 @@ static bool look_at(struct rb_js_stream *stream, uint64_t move_bytes_max)
         (is_nearly_full(js) || pay(stream, waste_bytes + log_bytes, moved_bytes))) {
         stream->life->waste.attempts++;
         stream->life->waste.moved_bytes = rb_msgtidy_begin(stream->store);
-    } else if (!rb_msgtidy_must_unpack(stream->store) &&
-               (!holds_log || !pay(stream, log_bytes, 0))) {
+    } else if (!holds_log || !pay(stream, log_bytes, 0)) {
         return false;
     }
     stream->life->waste.until_ns = js->now_ns + WAIT_NS;

@@ -1,4 +1,5 @@
-/* version.c - a stream's leader raises the stream's version to that of its cluster (docs/internals/versions.md). */
+/* version.c - a stream's leader raises the stream's version to what all its replicas know (docs/internals/versions.md). */
+#include "base/number.h"
 #include "js/lifecycle/lifecycle_inside.h"
 
 #define RAISES_MAX 1024u /* that one walk over a home's streams proposes */
@@ -13,10 +14,10 @@ static void on_raised(struct rb_js_waiter *waiter, enum rb_err err, const void *
 bool rb_js_stream_raise(struct rb_js_stream *stream)
 {
     const struct rb_js *const js = stream->account->js;
-    const uint32_t version = js->homes->version;
-    if (stream->group.version >= version || !rb_protocol_has(version, RB_FEATURE_VERSION_COMMAND) ||
-        !rb_js_stream_leads(stream) || stream->phase != RB_JS_STREAM_SERVING ||
-        stream->account->hidden) {
+    const uint32_t version = (uint32_t)rb_max(js->homes->version, RB_PROTOCOL_PREVIOUS);
+    const bool proposes = rb_js_stream_leads(stream) && stream->phase == RB_JS_STREAM_SERVING;
+    const bool is_held_back = js->homes->options.stays_unraised && js->homes->version < version;
+    if (stream->group.version >= version || !proposes || is_held_back || stream->account->hidden) {
         return false;
     }
     /* The rest of a full disk is for commands that free space. */

@@ -4,9 +4,7 @@
  *    of the leaf node links shows that the group is this side's own.
  * 2. An edge tells the meta leader its accounts in a Bloom filter. A stream that it gets by a false
  *    match is one without a binding (home/rebind.c).
- * 3. An edge of release 0.4.0 gives a stream to its account of the same name. It serves an account only
- *    if a link joins those two, which its subject for loops shows.
- * 4. The store says that its meta group is a hub's, also when the configuration has lost the remote. A rescue
+ * 3. The store says that its meta group is a hub's, also when the configuration has lost the remote. A rescue
  *    by such a server would give the hub's records to local accounts of the same names.
  */
 #include "core/account/bindings.h"
@@ -52,16 +50,6 @@ static uint32_t bit_of(struct rb_slice account, uint32_t round)
 
 bool rb_js_server_serves(const struct rb_js_server *server, const struct rb_js_account *account)
 {
-    if (server->is_edge &&
-        !rb_protocol_has(server->protocol, RB_FEATURE_BINDINGS)) { /* invariant 3 */
-        const struct rb_core *const core = account->js->core;
-        char text[RB_LINK_SUBJECT_MAX];
-        const struct rb_slice subject =
-            rb_binding_subject(RB_LEAF_LOOP_PREFIX, server->id, account->ledger->name, text);
-        return core->settings->policy->trust != NULL ||
-               rb_extension_is_near(core, rb_slice_text(server->cluster)) ||
-               rb_account_has(account->account, subject, RB_S(""));
-    }
     bool found = true;
     for (uint32_t i = 0; server->filter_words > 0 && i < HASHES; i++) {
         const uint32_t bit = bit_of(account->ledger->name, i);
@@ -94,7 +82,7 @@ static bool is_noted_as_hubs(const struct rb_js_meta *meta)
                                              RB_JS_STATE_HUB_NAME, meta->identity.cluster);
 }
 
-/* Invariant 4. After an error the next call tries again. */
+/* Invariant 3. After an error the next call tries again. */
 static void note_owner(const struct rb_js_meta *meta)
 {
     const struct rb_js_stream *const stream = rb_js_meta_stream(meta);

@@ -33,7 +33,6 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, facts->records);
     rb_write_u8(&writer, (uint8_t)(facts->complete | facts->ends << 1 | facts->votes << 2 |
                                    facts->rescues << 3 | server->lame_duck << 4 |
-                                   (server->version >= RB_PROTOCOL_0_3) << 5 |
                                    server->takes_over << 6 | server->is_edge << 7));
     rb_write_u64(&writer, (uint64_t)server->storage_max);
     rb_write_u64(&writer, (uint64_t)server->storage_used);
@@ -91,26 +90,24 @@ static bool get_numbers(struct rb_reader *reader, uint64_t *numbers, uint32_t ma
     return rb_reader_ok(reader);
 }
 
-/* Release 0.2.0 tells no protocol version, and 0.4.0 tells that of 0.3.0. Their lengths tell them apart. */
+/* A server that is too old gets the protocol version 0, and its further facts are not read. */
 static bool read_additions(struct rb_reader *reader, struct rb_js_facts *facts)
 {
     struct rb_js_server *const server = &facts->server;
-    server->protocol = RB_PROTOCOL_0_2;
     if (reader->at == reader->end) {
         return true;
     }
     server->incomplete = rb_read_u32(reader);
-    server->protocol = rb_read_u32(reader);
-    const bool named = get_text(reader, server->cluster, sizeof(server->cluster));
-    if (!named || (server->protocol == RB_PROTOCOL_0_3 && reader->at == reader->end)) {
-        return named;
+    const uint32_t protocol = rb_read_u32(reader);
+    if (protocol < RB_PROTOCOL_PREVIOUS) {
+        return true;
+    }
+    server->protocol = protocol;
+    if (!get_text(reader, server->cluster, sizeof(server->cluster))) {
+        return false;
     }
     facts->stake = (enum rb_js_stake)rb_read_u8(reader);
     facts->left = rb_read_u64(reader);
-    if (server->protocol < RB_PROTOCOL_0_5) {
-        server->protocol = RB_PROTOCOL_0_4;
-        return true;
-    }
     const bool fits =
         get_numbers(reader, server->accounts, RB_JS_FILTER_WORDS, &server->filter_words);
     server->version = rb_read_u32(reader);
@@ -142,7 +139,6 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     facts.votes = (flags & 4) != 0;
     facts.rescues = (flags & 8) != 0;
     server->lame_duck = (flags & 16) != 0;
-    server->version = (flags & 32) != 0 ? RB_PROTOCOL_0_3 : RB_PROTOCOL_0_2;
     server->takes_over = (flags & 64) != 0;
     server->is_edge = (flags & 128) != 0;
     server->storage_max = (int64_t)rb_read_u64(&reader);

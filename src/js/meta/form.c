@@ -83,15 +83,15 @@ static struct rb_js_other *need(struct rb_js_meta *meta, uint64_t node)
     return other;
 }
 
-static bool is_shut_out(const struct rb_js_other *other)
+bool rb_js_other_is_shut_out(const struct rb_js_other *other)
 {
     return other->heard && other->facts.server.protocol < RB_PROTOCOL_PREVIOUS;
 }
 
 bool rb_js_other_lives(const struct rb_js_meta *meta, const struct rb_js_other *other)
 {
-    return other->connected && other->heard && !other->facts.ends && !is_shut_out(other) &&
-           other->heard_ns + SILENT_NS > meta->js->now_ns;
+    return other->connected && other->heard && !other->facts.ends &&
+           !rb_js_other_is_shut_out(other) && other->heard_ns + SILENT_NS > meta->js->now_ns;
 }
 
 void rb_js_meta_changed(struct rb_js *js, uint64_t node, uint32_t home_count)
@@ -173,7 +173,7 @@ static void learn_own(struct rb_js_meta *meta)
     meta->form->leading_homes = rb_js_feed_leads(meta->feed, js->now_ns, server);
     server->faults = own_faults(js);
     report_faults(js, server->faults & ~known_faults);
-    server->protocol = rb_js_version_known(meta);
+    server->protocol = RB_PROTOCOL_NEWEST;
     /* A higher one counts when it is durable. That of a cluster which it has just left does not. */
     server->version =
         meta->identity.version < js->homes->version ? meta->identity.version : js->homes->version;
@@ -185,7 +185,7 @@ static void tell_facts(struct rb_js_meta *meta)
     for (uint32_t i = 0; i < form->other_count; i++) {
         const struct rb_js_other *const other = form->others[i];
         struct rb_js_facts facts = form->own;
-        facts.ends |= is_shut_out(other); /* or it would place replicas here */
+        facts.ends |= rb_js_other_is_shut_out(other); /* or it would place replicas here */
         if (rb_js_found_gives_way(meta, other)) {
             facts.cluster = facts.term = 0; /* so that it offers its cluster */
         }
@@ -194,6 +194,19 @@ static void tell_facts(struct rb_js_meta *meta)
             send(meta, other->node, rb_slice_of(bytes, rb_js_facts_write(&facts, bytes)));
         }
     }
+}
+
+/* A leader of this release writes commands that such a server refuses, so no group may count on it. */
+static void shut_out_old(const struct rb_js_meta *meta)
+{
+    uint64_t nodes[RB_RAFT_MEMBERS_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < meta->form->other_count && count < _Countof(nodes); i++) {
+        if (rb_js_other_is_shut_out(meta->form->others[i])) {
+            nodes[count++] = meta->form->others[i]->node;
+        }
+    }
+    rb_js_peers_shut_out(meta->js->peers, nodes, count);
 }
 
 /* For all homes: this server, then all that were heard of, or are members. */
@@ -214,6 +227,7 @@ static void tell_servers(struct rb_js_meta *meta)
             server->too_old = rb_js_version_refuses(meta, other);
         }
     }
+    shut_out_old(meta);
     if (stream != NULL) {
         rb_js_members_describe(meta, stream, servers);
     }
@@ -313,7 +327,7 @@ static void take_offer(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
     if (!rb_reader_ok(&reader) || (cluster & RB_JS_META_BIT) == 0 ||
         rb_raft_members_decode(list, &founders) != RB_OK ||
         meta->identity.phase != RB_JS_IDENTITY_KNOWN || meta->identity.set_aside || other == NULL ||
-        !other->heard || is_shut_out(other) || rb_js_found_at_edge(meta, other)) {
+        !other->heard || rb_js_other_is_shut_out(other) || rb_js_found_at_edge(meta, other)) {
         return;
     }
     if (rb_js_rescued_from(cluster, meta->identity.cluster)) {
@@ -468,7 +482,6 @@ void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *
     const struct rb_js_other *const refused = rb_js_version_refused(meta);
     if (refused != NULL) {
         memcpy(status->too_old, refused->facts.server.name, sizeof(status->too_old));
-        status->too_old_protocol = refused->facts.server.protocol;
     }
     if (meta->doubted) {
         rb_js_clone_status(meta, status);

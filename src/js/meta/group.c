@@ -471,7 +471,7 @@ static void tell_status(struct rb_js_meta *meta, const struct rb_js_stream *stre
     rb_js_feed_set_status(meta->feed, &meta->view, &status);
 }
 
-/* For control/pass_on.c. A leader of an older release carries requests out until its transfer. */
+/* For control/pass_on.c. */
 static void note_given(struct rb_js *js, const struct rb_js_stream *stream)
 {
     struct rb_js_meta_lead *const lead = &js->shared->meta_lead;
@@ -480,7 +480,7 @@ static void note_given(struct rb_js *js, const struct rb_js_stream *stream)
         lead->withdrawn_ns = 0;
     }
     if (status.given_ns > lead->given_ns && js->now_ns < status.given_ns + RB_JS_META_GIVES_NS &&
-        rb_js_meta_may_inherit(js, 0)) {
+        rb_js_may_have_heirs(js)) {
         lead->given_ns = status.given_ns;
     }
 }

@@ -37,14 +37,14 @@ static size_t encode(const struct rb_js_identity *own, uint8_t out[BODY_MAX])
 }
 
 /* RB_ERR_UNSUPPORTED: a later version wrote it. */
-static enum rb_err decode(struct rb_js_identity *own, uint32_t protocol, struct rb_slice body)
+static enum rb_err decode(struct rb_js_identity *own, struct rb_slice body)
 {
     struct rb_reader reader = rb_reader_over(body);
     struct rb_raft_members founders = { 0 };
     const uint64_t format = rb_read_u64(&reader);
     uint64_t cluster = rb_read_u64(&reader);
     struct rb_slice list = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
-    if (rb_reader_ok(&reader) && format > protocol) {
+    if (rb_reader_ok(&reader) && format > RB_PROTOCOL_NEWEST) {
         return RB_ERR_UNSUPPORTED;
     }
     if (!rb_reader_ok(&reader) || format < FORMAT_0_2 || cluster == 0 ||
@@ -99,9 +99,7 @@ void rb_js_meta_was_read(struct rb_js *js, struct rb_wal_read *read)
         rb_js_name_was_read(js->meta);
         return;
     }
-    enum rb_err err = read->err == RB_OK
-                          ? decode(own, rb_js_version_known(js->meta), read->records[0].body)
-                          : read->err;
+    enum rb_err err = read->err == RB_OK ? decode(own, read->records[0].body) : read->err;
     own->in_flight = false;
     if (err == RB_OK) {
         know(js->meta);

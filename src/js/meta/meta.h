@@ -112,8 +112,6 @@ struct rb_js_feed_options {
     void (*wake)(void *ctx, uint32_t home);
     void *ctx;
     uint32_t home_count;
-    uint32_t
-        protocol; /* for simulators: the highest version that this server knows; 0: the newest */
 };
 /** Homes of one server tell each other here. RB_ERR_MEMORY. */
 [[nodiscard]] enum rb_err rb_js_feed_create(const struct rb_js_feed_options *options,
@@ -145,8 +143,7 @@ struct rb_js_meta_status {
     uint32_t version;  /* rb_js_homes.version */
     bool doubted;      /* it may be a clone, and serves nothing meanwhile */
     char too_old[256]; /* name of a server that is refused for its release; empty: none */
-    uint32_t too_old_protocol;
-    char leader[256]; /* name; empty: there is none, or it is not known */
+    char leader[256];  /* name; empty: there is none, or it is not known */
     /** Without a leader: which voters lack for a majority, or why it refuses. Empty: neither. */
     char lacking[RB_JS_LACKING_MAX];
 };
@@ -238,12 +235,8 @@ void rb_js_meta_wait_end(struct rb_js_meta_wait *wait);
 /** Forgets what other servers reported too long before `now_ns` of the account's usage; UINT64_MAX: all. */
 void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns);
 
-/** True if this server has routes, and it and that one have RB_FEATURE_SUCCESSION. `node` 0: all that are online. */
-bool rb_js_meta_may_inherit(const struct rb_js *js, uint64_t node);
 /** True if it keeps the cluster's version from being raised. One that is away may return with the former release. */
 bool rb_js_server_holds_back(const struct rb_js_server *server);
-/** What an operator does about a server that is too old, in a cluster of that version; any thread. */
-const char *rb_js_version_remedy(uint32_t version);
 /** A server that holds the version back; NULL: there is none. */
 const struct rb_js_server *rb_js_version_obstacle(const struct rb_js *js);
 /** On the server that leads: has it raised at once, unless there is an obstacle. RB_ERR_MEMORY. */

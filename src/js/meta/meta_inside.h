@@ -465,8 +465,8 @@ bool rb_js_spread_voters(struct rb_js_meta *meta, struct rb_js_group *group);
 
 /* ---- home 0: version.c ---- */
 
-/** The highest version that this server knows; any home. */
-uint32_t rb_js_version_known(const struct rb_js_meta *meta);
+/** True if that server is too old for this release (form.c). */
+bool rb_js_other_is_shut_out(const struct rb_js_other *other);
 /** The version of a cluster that this server founds now. */
 uint32_t rb_js_version_to_found(const struct rb_js_meta *meta);
 /** The highest version that other servers have told of that cluster. */

@@ -298,7 +298,7 @@ static struct rb_js_uploader *make_uploader(struct rb_js_stream *stream)
     return uploader;
 }
 
-/* In a cluster the life cycle raises the version. A single server does so only for this. */
+/* The life cycle raises the version when it takes the lead. If a full disk has prevented that, only a cluster tries again. */
 static bool has_version(struct rb_js_stream *stream, bool ticks)
 {
     const bool has = rb_protocol_has(stream->group.version, RB_FEATURE_OBJECTS);

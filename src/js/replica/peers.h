@@ -75,6 +75,8 @@ struct rb_js_peers_options {
 
 [[nodiscard]] enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
                                              struct rb_js_peers **ret_peers);
+/** From now on no home of this server takes a frame of these servers, and of no others. */
+void rb_js_peers_shut_out(struct rb_js_peers *p, const uint64_t *nodes, uint32_t count);
 /** Sets the cluster that was not known before. */
 void rb_js_peers_join(struct rb_js_peers *peers, uint64_t cluster);
 /** While muted it sends no frame, and of those that come it reads only what they say of this log. */

@@ -174,6 +174,26 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
     }
 }
 
+void rb_js_peers_shut_out(struct rb_js_peers *p, const uint64_t *nodes, uint32_t count)
+{
+    struct rb_js_relay *const relay = p->options.relay;
+    rb_assert(count <= _Countof(relay->shut_out));
+    for (uint32_t i = 0; i < count; i++) {
+        relay->shut_out[i] = nodes[i];
+    }
+    relay->shut_out_count = count;
+}
+
+static bool is_shut_out(const struct rb_js_peers *p, uint64_t node)
+{
+    const struct rb_js_relay *const relay = p->options.relay;
+    bool found = false;
+    for (uint32_t i = 0; i < relay->shut_out_count; i++) {
+        found |= relay->shut_out[i] == node;
+    }
+    return found;
+}
+
 void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_channel channel,
                          struct rb_slice bytes, const struct rb_js_parcel *parcel)
 {
@@ -182,8 +202,8 @@ void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_
     struct rb_js_remote *remote =
         peer != NULL && from.home < peer->home_count ? &peer->remotes[from.home] : NULL;
     enum rb_err err = rb_js_frame_read(bytes, &frame);
-    if (p->options.cluster == 0 ||
-        err == RB_ERR_STALE) { /* meta/version.c names a server that is too old */
+    /* meta/version.c names a server that is too old. */
+    if (p->options.cluster == 0 || err == RB_ERR_STALE || is_shut_out(p, from.node)) {
         return;
     }
     if (err != RB_OK || frame.cluster != p->options.cluster) {

@@ -3,8 +3,8 @@
  * 1. Elections and heartbeats go through the relay, so that those of all homes share frames.
  * 2. So do the first commands and reads after a pause, at once. A home that has more of them dials links of its own,
  *    and uses the relay until those are there. Home 0 has its links anyway.
- * 3. A server gets only bundles until it is heard. So a release before 0.4.0, which cannot read them and whose frames
- *    do not count, gets no entry that it would apply in another way. */
+ * 3. A server gets only bundles until it is heard. So one that is too old to read them gets no entry that it would
+ *    apply in another way. */
 #include "js/replica/replica_inside.h"
 
 #define UNCHECKED_BYTES 8192u /* from here on, a second checksum beside the link's costs too much */

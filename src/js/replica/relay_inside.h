@@ -64,6 +64,8 @@ struct rb_js_relay {
     _Atomic uint64_t send_ns; /* no bundle is due earlier */
     _Atomic bool cut_off;     /* as the carrier has found */
     _Atomic uint64_t led_elsewhere[RB_JS_LED_ELSEWHERE];
+    _Atomic uint32_t shut_out_count; /* rb_js_peers_shut_out() */
+    _Atomic uint64_t shut_out[RB_RAFT_MEMBERS_MAX];
     pthread_mutex_t lock;
     struct rb_map listings;
     struct rb_js_pulse pulse; /* of this server, but for `cluster` and `leads` */

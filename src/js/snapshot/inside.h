@@ -51,12 +51,11 @@
 
 enum frame_kind {
     /*
-     * View 0: for a view; `count` 1: in a hurry; `offset`: the view that the replica has as a whole, 0: none;
-     * `file` 1: it wants the ends of terms.
+     * View 0: for a view; `count` 1: in a hurry; `offset`: the view that the replica has as a whole, 0: none.
      * Else for `count` pieces from `file`, `offset` on; `bytes`: number of this request.
      */
     FRAME_ASK = 1,
-    FRAME_VIEW, /* there is one: its place, files and bytes; `file` 1: the sender knows IDLE */
+    FRAME_VIEW, /* there is one: its place, files and bytes */
     FRAME_PIECE,
     FRAME_GONE, /* there is no such view; or nobody needs it any more */
     /* `count` more pieces, behind those that were asked for. `bytes` not 0: IDLE is wanted. */

@@ -167,7 +167,6 @@ static void ask_view(struct rb_js_receiving *receiving)
 {
     struct frame frame = { .kind = FRAME_ASK,
                            .number = receiving->number,
-                           .file = 1, /* release 0.4.0 then sends the ends of terms */
                            .count = receiving->view != 0 || rb_js_receiving_hurries(receiving),
                            .offset = receiving->view };
     uint8_t rest[8];

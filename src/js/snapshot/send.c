@@ -154,7 +154,6 @@ static void tell_view(struct sending *sending, const struct reader *reader)
     struct frame frame = { .kind = FRAME_VIEW,
                            .number = sending->number,
                            .view = sending->view,
-                           .file = 1, /* release 0.4.0 then asks whether this one is idle */
                            .count = rb_msgview_files(sending->stream->store),
                            .offset = sending->point.members.index,
                            .bytes = sending->bytes,

@@ -207,18 +207,6 @@ void rb_js_position_set_epochs(struct rb_js_positions *positions,
     }
 }
 
-static void save_extra(const struct rb_js_source_position *position, uint64_t time_ns,
-                       struct rb_slice word, struct rb_slice more, struct rb_out *out)
-{
-    uint8_t digits[20];
-    rb_js_put_number(out, time_ns);
-    rb_js_put_number(out, position->key_len + word.len + more.len);
-    rb_out_put(out, rb_slice_of(position->text, position->key_len));
-    rb_out_put(out, word);
-    rb_out_put(out, more);
-    rb_js_put_text(out, rb_slice_of(digits, rb_format_decimal(digits, position->seq)));
-}
-
 static void load_extra(struct rb_js_positions *positions, const struct rb_js_source_header *saved,
                        struct rb_slice rest)
 {
@@ -260,39 +248,16 @@ static void load_details(struct rb_js_source_position *position, struct rb_reade
     position->epochs_ns = ANY_CLOCK;
 }
 
-void rb_js_positions_save(const struct rb_js_positions *positions, uint32_t version,
-                          uint64_t clock_ns, struct rb_out *out)
+void rb_js_positions_save(const struct rb_js_positions *positions, struct rb_out *out)
 {
-    char text[RB_JS_EPOCHS_TEXT_BYTES];
-    const bool details = rb_protocol_has(version, RB_FEATURE_POSITION_DETAILS);
-    uint32_t count = positions->count;
-    for (uint32_t i = 0; !details && i < positions->count; i++) {
-        const struct rb_js_source_position *position = positions->items[i];
-        count += (uint32_t)(position->time_ns != 0 || position->bound_ns != 0) +
-                 (position->epochs.len > 0);
-    }
-    rb_js_put_number(out, count);
+    rb_js_put_number(out, positions->count);
     for (uint32_t i = 0; i < positions->count; i++) {
         const struct rb_js_source_position *position = positions->items[i];
         rb_js_put_number(out, position->seq);
         rb_js_put_text(out, rb_slice_of(position->text, position->key_len));
         rb_js_put_text(out,
                        rb_slice_of(position->text + position->key_len, position->identity_len));
-        if (details) {
-            save_details(position, out);
-            continue;
-        }
-        if (position->time_ns != 0) {
-            save_extra(position, position->time_ns,
-                       position->approximate ? RB_S(" by") : RB_S(" at"), RB_S(""), out);
-        } else if (position->bound_ns != 0) {
-            save_extra(position, position->bound_ns,
-                       position->loose ? RB_S(" before") : RB_S(" until"), RB_S(""), out);
-        }
-        if (position->epochs.len > 0) {
-            save_extra(position, clock_ns, RB_S(" epochs "),
-                       rb_js_epochs_print(&position->epochs, text), out);
-        }
+        save_details(position, out);
     }
 }
 

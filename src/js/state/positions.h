@@ -56,9 +56,7 @@ struct rb_js_epochs rb_js_position_epochs(const struct rb_js_positions *position
 void rb_js_position_set_epochs(struct rb_js_positions *positions,
                                const struct rb_js_source_header *key,
                                const struct rb_js_epochs *epochs);
-/** `version` and `clock_ns` are those of the stream. */
-void rb_js_positions_save(const struct rb_js_positions *positions, uint32_t version,
-                          uint64_t clock_ns, struct rb_out *out);
+void rb_js_positions_save(const struct rb_js_positions *positions, struct rb_out *out);
 [[nodiscard]] enum rb_err rb_js_positions_load(struct rb_js_positions *positions, uint32_t version,
                                                struct rb_reader *reader);
 /** Call after loading, with the clock that the stream's checkpoint has. */

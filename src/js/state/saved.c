@@ -12,6 +12,7 @@
  * versions do not have them. A replica has its part of the record before them, that part's length,
  * and FOOTER_REPLICA.
  */
+#include "base/number.h"
 #include "js/consumer/consumer.h"
 #include "js/group/saved.h"
 #include "js/state/state_inside.h"
@@ -19,30 +20,17 @@
 #include "js/states.h"
 #include "js/stream/growth.h"
 
-#define VERSION 3u
-#define VERSION_WITH_SETTINGS 4u /* only where it is needed: release 0.2.0 refuses it */
+#define VERSION_WITH_SETTINGS 4u
+/* In the next consumer's id: the state has the layout of version 5, but no leader has raised the log to that. */
+#define LOG_UNRAISED (UINT64_C(1) << 63)
 #define VERSION_WITHOUT_FAST 2u
 #define FOOTER UINT64_C(0x31305453534A4252)         /* "RBJSST01" */
 #define FOOTER_REPLICA UINT64_C(0x32305453534A4252) /* "RBJSST02" */
 
-static uint64_t version_of(const struct rb_js_stream *stream)
-{
-    if (stream->group.version > VERSION_WITH_SETTINGS) {
-        return stream->group.version;
-    }
-    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
-        if (rb_js_consumer_has_settings(consumer)) {
-            return VERSION_WITH_SETTINGS;
-        }
-    }
-    return stream->state->senders.lists[RB_JS_RECENT].oldest != NULL ? VERSION_WITH_SETTINGS
-                                                                     : VERSION;
-}
-
 static void save_head(const struct rb_js_stream *stream, struct rb_out *out)
 {
     struct rb_out config;
-    rb_js_put_number(out, version_of(stream));
+    rb_js_put_number(out, rb_max(stream->group.version, RB_PROTOCOL_PREVIOUS));
     rb_js_put_number(out, stream->clock_ns);
     rb_js_put_text(out, stream->state->last_msg_id);
     rb_out_init(&config, out->budget);
@@ -54,7 +42,8 @@ static void save_head(const struct rb_js_stream *stream, struct rb_out *out)
 
 void rb_js_stream_save_consumers(const struct rb_js_stream *stream, struct rb_out *out)
 {
-    rb_js_put_number(out, stream->next_consumer_id);
+    rb_js_put_number(out,
+                     stream->next_consumer_id | (stream->group.version == 0 ? LOG_UNRAISED : 0));
     rb_js_put_number(out, rb_list_count(&stream->consumers));
     RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
         rb_js_consumer_save(consumer, out);
@@ -64,9 +53,7 @@ void rb_js_stream_save_consumers(const struct rb_js_stream *stream, struct rb_ou
 static void save_rest(const struct rb_js_stream *stream, struct rb_out *out)
 {
     rb_js_fast_save(stream, out);
-    if (version_of(stream) >= VERSION_WITH_SETTINGS) {
-        rb_js_senders_save(&stream->state->senders, out);
-    }
+    rb_js_senders_save(&stream->state->senders, out);
     rb_js_stream_save_consumers(stream, out);
 }
 
@@ -105,7 +92,7 @@ bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_blob *blo
                                out, steps)) {
             return false;
         }
-        rb_js_positions_save(&state->positions, stream->group.version, stream->clock_ns, out);
+        rb_js_positions_save(&state->positions, out);
         blob->part = RB_JS_SAVE_SCHEDULES;
     }
     if (blob->part == RB_JS_SAVE_SCHEDULES) {
@@ -300,6 +287,10 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
     }
     if (err == RB_OK && head.version >= VERSION_WITH_SETTINGS) {
         err = rb_js_senders_load(&stream->state->senders, stream->budget, &reader);
+    }
+    struct rb_reader ahead = reader;
+    if ((rb_read_u64(&ahead) & LOG_UNRAISED) != 0) {
+        stream->group.version = 0;
     }
     err = err == RB_OK ? rb_js_stream_load_consumers(stream, &reader) : err;
     err = err == RB_OK ? rb_js_objects_load(stream, &reader) : err;

@@ -142,9 +142,7 @@ bool rb_js_bucket_check(const struct rb_js_account *account,
     const char *const why =
         js->settings->bucket == NULL      ? " needs object_storage in the server's configuration"
         : account->limits.max_remote == 0 ? " needs max_remote in the account's limits"
-        : !rb_js_is_alone(js) && !rb_protocol_has(js->homes->version, RB_FEATURE_OBJECTS)
-            ? " needs release 0.5.0 on all servers of the cluster"
-            : NULL;
+                                          : NULL;
     for (uint32_t i = 0; i < config->metadata.count; i++) {
         if (is_local_limit(&config->metadata.items[i])) {
             return accept(&config->metadata.items[i], why, RB_JS_E_STREAM_CONFIG, error);

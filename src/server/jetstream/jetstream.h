@@ -51,9 +51,9 @@ struct rb_jetstream_options {
     struct rb_progress *steps; /* counts the work of the start; may be NULL */
     /** The homes' disks are simulated: there is no store directory, and log files are small. */
     bool simulated;
-    bool simulated_staging;      /* the smallest messages count as large ones */
-    uint32_t simulated_protocol; /* rb_js_feed_options.protocol */
-    uint32_t simulated_homes;    /* that have such a disk, if they are more than the shards */
+    bool simulated_staging;   /* the smallest messages count as large ones */
+    bool simulated_unraised;  /* rb_js_homes_options.stays_unraised */
+    uint32_t simulated_homes; /* that have such a disk, if they are more than the shards */
     struct rb_jetstream_simulated_bucket {
         struct rb_bucket *driver;    /* of a server without object_storage; NULL: none */
         uint64_t upload_interval_ns; /* these two as in rb_js_settings */
@@ -115,7 +115,6 @@ struct rb_jetstream_meta {
         uint32_t protocol; /* 0: the server is away */
     } too_old, holders[RB_JETSTREAM_HOLDERS_MAX];
     uint32_t holder_count;
-    const char *too_old_remedy;
 };
 #define RB_JETSTREAM_PROGRESS_MAX 256
 /** What files take for messages of 100 bytes, in percent of what limits count. */

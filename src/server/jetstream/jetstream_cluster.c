@@ -184,7 +184,6 @@ enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream)
                                           .servers = share,
                                           .wake = wake,
                                           .ctx = jetstream,
-                                          .protocol = jetstream->options.simulated_protocol,
                                           .home_count = jetstream->options.shard_count };
     enum rb_err err = rb_js_feed_create(&options, &jetstream->feed);
     rb_jetstream_set_tags(jetstream, config->lists);
@@ -244,8 +243,6 @@ static void view_version(const struct rb_js_meta_status *status, const struct rb
 {
     meta->version = status->version;
     memcpy(meta->too_old.name, status->too_old, sizeof(meta->too_old.name));
-    meta->too_old.protocol = status->too_old_protocol;
-    meta->too_old_remedy = rb_js_version_remedy(status->version);
     for (uint32_t i = 1; status->formed && status->version < RB_PROTOCOL_NEWEST && i < count; i++) {
         if (rb_js_server_holds_back(&servers[i]) && !servers[i].too_old &&
             meta->holder_count < RB_JETSTREAM_HOLDERS_MAX) {

@@ -7,7 +7,6 @@
  *    Meanwhile the home's streams with one replica give out no sequences (js/leader/propose.c).
  * 3. A server of a cluster gets its replicas back from the others (js/home/siblings.c). It notes only
  *    a missing file of a log that has streams without other replicas.
- * 4. A store without any home is new. No earlier release has to read it, so it gets the file ".packed-indexes".
  */
 #include <dirent.h>
 #include <errno.h>
@@ -140,21 +139,6 @@ void rb_jetstream_count_homes(const struct rb_jetstream *jetstream)
                    "JetStream: the number of homes cannot be written to \"%s/lock\": %s",
                    jetstream->directory, strerror(errno));
     }
-}
-
-bool rb_jetstream_choose_packing(const struct rb_jetstream *jetstream)
-{
-    if (jetstream->options.simulated) {
-        return true;
-    }
-    char marker[PATH_BYTES];
-    (void)snprintf(marker, sizeof(marker), "%s/.packed-indexes", jetstream->directory);
-    for (uint32_t home = 0; home < jetstream->home_count; home++) {
-        if (look_into(jetstream->homes_directory, home, ".") >= 0) {
-            return access(marker, F_OK) == 0;
-        }
-    }
-    return put_marker(jetstream->directory, marker);
 }
 
 uint32_t rb_jetstream_home_count(const struct rb_jetstream *jetstream)

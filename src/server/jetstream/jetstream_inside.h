@@ -59,8 +59,6 @@ void rb_jetstream_miss_home(struct rb_jetstream *jetstream, uint32_t home);
 void rb_jetstream_miss_homes(struct rb_jetstream *jetstream);
 /** Call when all homes have recovered, and before one retires. */
 void rb_jetstream_count_homes(const struct rb_jetstream *jetstream);
-/** True if the store has the marker for packed indexes, which one without homes gets now. */
-bool rb_jetstream_choose_packing(const struct rb_jetstream *jetstream);
 
 /* jetstream_cluster.c */
 /** Prepares for other servers, if there is a cluster. RB_ERR_MEMORY. */

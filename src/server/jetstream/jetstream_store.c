@@ -527,8 +527,7 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
                                                .home_count = jetstream->home_count,
                                                .loads = options->loads,
                                                .clustered = options->members != NULL,
-                                               .packs_indexes =
-                                                   rb_jetstream_choose_packing(jetstream),
+                                               .stays_unraised = options->simulated_unraised,
                                                .wake = options->wake,
                                                .ctx = options->ctx };
     err = rb_js_homes_create(&homes, &jetstream->homes);

@@ -23,7 +23,7 @@ static const struct {
     [RB_FINDING_STORAGE_FAILED] = { "storage_failed", "Repair the disk, and restart the server. "
                                                       "Its log has the details." },
     [RB_FINDING_RESOURCE_EXHAUSTED] = { "resource_exhausted", NULL },
-    [RB_FINDING_SERVER_TOO_OLD] = { "server_too_old", NULL },
+    [RB_FINDING_SERVER_TOO_OLD] = { "server_too_old", RB_JS_TOO_OLD_REMEDY },
     [RB_FINDING_META_LEADERLESS] = { "meta_leaderless",
                                      "Bring a majority of the servers back. If they are lost for "
                                      "good, read operations.md and run: nats server cluster "
@@ -503,16 +503,14 @@ static void find_old_servers(const struct rb_jetstream_meta *meta,
 {
     if (meta->too_old.name[0] != '\0') {
         struct rb_finding finding = about(RB_FINDING_SERVER_TOO_OLD, meta->too_old.name);
-        finding.advice = meta->too_old_remedy;
-        rb_finding_give(sink, finding, "%s runs release 0.%u.0, which is too old for this cluster",
-                        meta->too_old.name, rb_protocol_release(meta->too_old.protocol));
+        rb_finding_give(sink, finding, "%s runs a release which is too old for this cluster",
+                        meta->too_old.name);
     }
     for (uint32_t i = 0; i < meta->holder_count; i++) {
         const struct rb_jetstream_old_server *const old = &meta->holders[i];
         char why[32] = "is down";
         if (old->protocol != 0) {
-            (void)snprintf(why, sizeof(why), "runs release 0.%u.0",
-                           rb_protocol_release(old->protocol));
+            (void)snprintf(why, sizeof(why), "runs release 0.%u.0", old->protocol);
         }
         rb_finding_give(sink,
                         rb_finding_effect(about(RB_FINDING_VERSION_HELD_BACK, old->name),

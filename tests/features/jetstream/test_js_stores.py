@@ -487,7 +487,7 @@ def test_stores_of_earlier_releases_are_exported(binary, folder):
     stores_of_earlier_releases_are_exported(binary, folder)
 
 
-def test_only_a_new_store_or_its_marker_packs_indexes(binary, tmp_path):
+def test_a_single_server_packs_indexes_in_any_store(binary, tmp_path):
     def newest_version():
         with server_of(binary, tmp_path) as server, jetstream.Js(server) as js:
             name = "S%d" % len(list(tmp_path.glob("jetstream/0/streams/*")))
@@ -495,9 +495,4 @@ def test_only_a_new_store_or_its_marker_packs_indexes(binary, tmp_path):
             js.request(name, b"x")
         newest = max(tmp_path.glob("jetstream/0/streams/*"), key=lambda path: int(path.name))
         return max(path.read_bytes()[4] for path in newest.glob("*.ckpt"))
-    marker = tmp_path / "jetstream/.packed-indexes"
-    assert newest_version() == 5
-    marker.unlink()
-    assert newest_version() == 3
-    marker.touch()
-    assert newest_version() == 5
+    assert [newest_version(), newest_version()] == [5, 5]

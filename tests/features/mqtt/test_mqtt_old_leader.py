@@ -1,4 +1,4 @@
-"""MQTT on ringbus while $OLD_SERVER, a nats-server or release 0.3.0, leads the streams and ignores the numbers of writes."""
+"""MQTT on ringbus while a nats-server leads the streams and ignores the numbers of writes."""
 
 import concurrent.futures
 import functools
@@ -20,9 +20,9 @@ pytestmark = [pytest.mark.part("migration"), pytest.mark.paired, pytest.mark.sta
 
 
 def old_server():
-    found = os.environ.get("OLD_SERVER") or servers.find_oracle()
+    found = servers.find_oracle()
     if not found:
-        raise Skipped("neither OLD_SERVER nor NATS_SERVER is set")
+        raise Skipped("NATS_SERVER is not set")
     return found
 
 

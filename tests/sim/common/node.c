@@ -175,7 +175,7 @@ static bool start_jetstream(struct node *node)
                                             .ctx = node,
                                             .simulated = true,
                                             .simulated_staging = node->seed_number % 2 == 0,
-                                            .simulated_protocol = node->protocol,
+                                            .simulated_unraised = node->stays_unraised,
                                             .simulated_homes = count_homes(node),
                                             .simulated_bucket = node->bucket };
     return !node->config.jetstream.enabled ||

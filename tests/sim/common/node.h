@@ -45,8 +45,8 @@ struct node {
     uint32_t core_count;            /* that balance_shards may use; 0: that option is off */
     uint64_t (*cpu_ns)(void *node); /* of the shard `turning`; NULL: shards have no load */
     uint32_t listen_shard;          /* it accepts all connections */
-    uint32_t protocol;     /* the highest version that its JetStream knows; 0: the newest */
-    uint64_t budget_bytes; /* of memory; 0: no limit, and no reports of shortages */
+    bool stays_unraised;            /* as in struct rb_js_homes_options */
+    uint64_t budget_bytes;          /* of memory; 0: no limit, and no reports of shortages */
     bool log_all;
     bool misnamed; /* JetStream has to refuse the start; the node then ends */
     void (*logged)(struct node *node, const char *line); /* NULL: lines are only traced */

@@ -40,7 +40,7 @@ static uint64_t head(const struct rb_js_stream *stream)
     rb_js_put_number(&out, stream->created_ns);
     rb_js_put_number(&out, stream->next_consumer_id);
     rb_js_put_text(&out, stream->state->last_msg_id);
-    rb_js_positions_save(&stream->state->positions, stream->group.version, stream->clock_ns, &out);
+    rb_js_positions_save(&stream->state->positions, &out);
     return end_out(&out);
 }
 

@@ -38,9 +38,13 @@ static void begin(struct world *w, uint64_t number)
     if (w->sources) {
         replica_make_origin(w);
     }
+    /* The stream begins without a command, as one of 0.5.0. Its next leader raises its version. */
+    bool *const stays_unraised = &w->replicas[0].rig.js->homes->options.stays_unraised;
+    *stays_unraised = true;
     do { /* some combinations are refused */
         ask_config(w, config);
     } while (js_rig_create(&w->replicas[0].rig, config, NULL) == NULL);
+    *stays_unraised = false;
     seed_trace(&w->seed, "%s", config);
     replica_make(w);
     ask_steady(w);

@@ -226,11 +226,6 @@ static uint32_t versions_of(const struct world *w)
     return versions;
 }
 
-uint32_t check_highest_version(const struct world *w)
-{
-    return 31 - (uint32_t)__builtin_clz(versions_of(w) | 1);
-}
-
 const char *check_unhealthy(struct world *w)
 {
     const char *why = meta_unhealthy(w);

@@ -326,49 +326,29 @@ static void slow_links(struct world *w)
 
 /* ---- an upgrade ---- */
 
-static void replace_program(struct world *w, uint32_t server, uint32_t protocol)
+static void replace_program(struct world *w, uint32_t server, bool is_new)
 {
     sim_host_take_down(&w->hosts, server, sim_fault_draw_end(&w->seed));
-    seed_trace(&w->seed, "n%u knows version %u", server, protocol);
-    w->servers[server].node.protocol = protocol;
+    seed_trace(&w->seed, "n%u runs the %s release", server, is_new ? "new" : "old");
+    w->servers[server].node.stays_unraised = !is_new;
     w->servers[server].node.start_ns = w->now_ns + seed_below(&w->seed, 500) * MS;
 }
 
-/* An operator asks again and again, for a round at most. True: the first server has the version. */
-static bool ask_for_version(struct world *w, bool faults)
-{
-    for (uint32_t i = 0; i < ROUND_NS / STEP_NS && check_highest_version(w) < RB_PROTOCOL_NEWEST;
-         i++) {
-        if (i % 50 == 0) {
-            client_request(w, 0, "$JS.API.META.UPGRADE", REQUEST_ADMIN, 0, 0, "");
-        }
-        live(w, STEP_NS, everything, faults);
-    }
-    return check_highest_version(w) == RB_PROTOCOL_NEWEST;
-}
-
-/* One server after the other gets the new release, and the first goes back once. Faults follow the moment of the raise. */
+/* One server after the other gets the new release, and the first goes back once. The cluster was never raised before. */
 static void upgrade(struct world *w)
 {
     const uint32_t last = some_server(w);
-    replace_program(w, last, RB_PROTOCOL_NEWEST);
+    replace_program(w, last, true);
     live(w, ROUND_NS / 2, everything, true);
-    replace_program(w, last, RB_PROTOCOL_PREVIOUS);
+    replace_program(w, last, false);
     (void)heal(w);
     for (uint32_t i = 1; i < w->server_count; i++) {
-        replace_program(w, (last + i) % w->server_count, RB_PROTOCOL_NEWEST);
+        replace_program(w, (last + i) % w->server_count, true);
         live(w, ROUND_NS / 4, everything, true);
     }
-    if (ask_for_version(w, seed_chance(&w->seed, 500))) {
-        seed_fail(&w->seed, "the version is raised while n%u does not know it", last);
-    }
-    replace_program(w, last, RB_PROTOCOL_NEWEST);
+    replace_program(w, last, true);
     faults_heal(w);
-    if (ask_for_version(w, true)) {
-        w->totals->raised_in_faults++;
-    } else if (heal(w) && !ask_for_version(w, false)) {
-        seed_fail(&w->seed, "a healthy cluster does not raise its version");
-    }
+    live(w, ROUND_NS / 4, everything, true);
     for (uint32_t i = 0; i < 3; i++) {
         fault_any(w);
         live(w, seed_below(&w->seed, 500) * MS, everything, true);

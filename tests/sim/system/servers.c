@@ -2,7 +2,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "proto/protocol.h"
 #include "world.h"
 
 #define KEYS_BYTES 96
@@ -149,8 +148,7 @@ void system_begin(struct world *w)
         server->key_owner = i;
         node->client = &server->client;
         node->shard_count = 1 + seed_below(&w->seed, 3);
-        node->protocol =
-            seed_has_upgrade(w->seed.number) && i < w->server_count ? RB_PROTOCOL_PREVIOUS : 0;
+        node->stays_unraised = seed_has_upgrade(w->seed.number) && i < w->server_count;
         node->logged = count_line;
         node->start_ns = UINT64_MAX;
         if (i < w->server_count) {

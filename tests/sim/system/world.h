@@ -28,7 +28,7 @@
 SWEEP_TOTALS(backups_noticed, clones_refused, conversions, snapshots, moves, created, grown, shrunk,
              deleted, lost_streams, acked, delivered, confirmed, read, compared, ordered, letters,
              fresh_gets, refused_gets, followed, arrivals, excused, refused, repeats, listings,
-             raised_in_faults, objects, downloads, evicted, removals, heal_ns);
+             objects, downloads, evicted, removals, heal_ns);
 
 struct server {
     struct node node;
@@ -300,7 +300,5 @@ const struct rb_js_stream *check_replica_in_transit(const struct world *w, uint3
 uint32_t check_only_replica(struct world *w, const struct stream *stream);
 /** What keeps the cluster from being healthy; NULL: nothing. */
 const char *check_unhealthy(struct world *w);
-/** The highest version that a running server or one of its replicas has. */
-uint32_t check_highest_version(const struct world *w);
 /** At a quiet point: reads every message of every replica. */
 void check_replicas(struct world *w);

@@ -102,13 +102,9 @@ TEST(commands_of_streams_keep_their_slots)
     expect_slots(COMMAND(VERSION, .version = { 5 }), SLOTS(0, 0, 0, 5, "", "", ""));
 }
 
-TEST(a_log_of_an_earlier_version_has_only_its_own_types)
+TEST(a_log_of_an_earlier_version_has_an_epoch_as_a_skip)
 {
     struct rb_command command;
-    assert_int_equal(rb_command_record_type(RB_COMMAND_EPOCH, 0), 13);
-    assert_int_equal(rb_command_record_type(RB_COMMAND_SEQUENCED, 0), 17);
-    assert_int_equal(rb_command_record_type(RB_COMMAND_EPOCH, 5), 19);
-    assert_int_equal(rb_command_record_type(RB_COMMAND_SEQUENCED, 5), 20);
     assert_int_equal(rb_command_decode(13, bytes_of(SLOTS(0, 0, 0, 7, "", "", "")), &command),
                      RB_OK);
     assert_true(command.type == RB_COMMAND_EPOCH && command.epoch.id == 7);

@@ -131,8 +131,8 @@ TEST(log_is_cut)
         js_rig_settle(rig);
     }
     assert_true(rb_wal_group(rig->js->log, stream->group.options.id, &info));
-    assert_int_equal(info.base, 21); /* the first entry begins an epoch */
-    assert_int_equal(info.last, 31);
+    assert_int_equal(info.base, 22); /* a version and an epoch come first */
+    assert_int_equal(info.last, 32);
     js_rig_cut(rig, true);
     js_rig_open(rig);
     assert_int_equal(messages(rig, "G"), 30);
@@ -812,7 +812,7 @@ TEST(terms)
     rb_js_checkpoint(stream, true);
     js_rig_settle(rig);
     assert_true(rb_wal_group(rig->js->log, group, &info));
-    assert_int_equal(info.base, 2);
+    assert_int_equal(info.base, 3);
     assert_int_equal(info.base_term, 7);
     assert_non_null(js_rig_request(rig, "s", NULL, "x"));
     js_rig_cut(rig, true);

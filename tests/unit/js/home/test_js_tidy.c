@@ -368,17 +368,13 @@ static void expect_checkpoint_version(struct js_rig *rig, uint8_t version)
     assert_int_equal(count, 2);
 }
 
-TEST(a_quiet_stream_takes_the_format_that_its_server_may_write)
+TEST(a_quiet_stream_packs_its_index)
 {
     struct js_rig *const rig = *state;
-    struct rb_js_homes_options *const options = &rig->js->homes->options;
     make(rig, "S", "");
     fill(rig, "S", 12000, 10);
-    for (int round = 0; round < 3; round++) {
-        options->packs_indexes = round == 1;
-        wait_a_minute(rig, 64, false);
-        expect_checkpoint_version(rig, options->packs_indexes ? 5 : 3);
-    }
+    wait_a_minute(rig, 64, false);
+    expect_checkpoint_version(rig, 5);
 }
 
 /* The log is longer than its cache. */

@@ -80,6 +80,7 @@ static struct pair *make(const char *json)
     rb_js_stream_step(pair->follower);
     js_rig_settle(pair->rig);
     assert_int_equal(pair->follower->phase, RB_JS_STREAM_SERVING);
+    pair->follower->group.version = pair->leader->group.version; /* its first command is over */
     pair->apply = pair->leader->group.options.apply;
     pair->leader->group.options.apply = apply_both;
     return pair;

@@ -272,30 +272,23 @@ TEST_WITH(facts, NULL, NULL)
                     read.server.home_count <= RB_SHARDS_MAX);
         bytes[1 + i] ^= 0xff;
     }
-    bytes[1 + len - 36] = 2; /* what both 0.3.0 and 0.4.0 tell */
-    const struct {
-        size_t lacks;
-        uint32_t protocol;
-    } releases[] = { { 40, RB_PROTOCOL_0_2 }, { 29, RB_PROTOCOL_0_3 }, { 20, RB_PROTOCOL_0_4 } };
-    for (size_t i = 0; i < 3; i++) {
-        assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len - releases[i].lacks), &read),
-                         RB_OK);
-        assert_int_equal(read.server.protocol, releases[i].protocol);
-        assert_int_equal(read.server.version, RB_PROTOCOL_0_3);
+    bytes[1 + len - 36] = 2;               /* what both 0.3.0 and 0.4.0 tell */
+    const size_t lacks[] = { 40, 29, 20 }; /* in releases 0.2.0, 0.3.0 and 0.4.0 */
+    for (size_t i = 0; i < _Countof(lacks); i++) {
+        assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len - lacks[i]), &read), RB_OK);
+        assert_int_equal(read.server.protocol, 0);
+        assert_string_equal(read.server.name, good.server.name);
     }
     bytes[1]++;
     assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len), &read), RB_ERR_UNSUPPORTED);
 }
 
-TEST(the_version_rises_after_a_day)
+TEST(a_cluster_that_was_never_raised_rises_at_once)
 {
-    const uint64_t hour_ns = UINT64_C(3600000000000);
     struct js_rig *rig = *state;
     js_rig_lead(rig);
     rig->js->meta->identity.version = RB_PROTOCOL_0_2;
-    js_rig_advance(rig, 23 * hour_ns);
-    assert_int_equal(rig->js->meta->identity.version, RB_PROTOCOL_0_3);
-    js_rig_advance(rig, 2 * hour_ns);
+    js_rig_advance(rig, UINT64_C(3000000000));
     js_rig_close(rig);
     js_rig_open(rig);
     js_rig_lead(rig);

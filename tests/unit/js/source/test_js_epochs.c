@@ -1,6 +1,8 @@
 /* Epochs: what two lists say about a history, and when a stream begins one. */
+#include <stdio.h>
 #include <string.h>
 
+#include "js/group/saved.h"
 #include "js/leader/leader.h"
 #include "js/source/source.h"
 #include "js/state/positions.h"
@@ -60,6 +62,30 @@ TEST(malformed_text_has_no_epochs)
     assert_int_equal(rb_js_epochs_parse(printed).len, 0);
 }
 
+/* Before version 5 a checkpoint has each detail of a position as a further position. */
+static void put_old_extra(struct rb_out *out, const char *key, uint64_t number,
+                          const char *identity)
+{
+    rb_js_put_number(out, number);
+    rb_js_put_text(out, rb_slice_text(key));
+    rb_js_put_text(out, rb_slice_text(identity));
+}
+
+static void put_old_position(struct rb_out *out, uint64_t count, const char *key, uint64_t seq)
+{
+    rb_js_put_number(out, count);
+    put_old_extra(out, key, seq, "");
+}
+
+static void put_old_epochs(struct rb_out *out, const char *key, const struct rb_js_epochs *epochs,
+                           const char *seq)
+{
+    char digits[RB_JS_EPOCHS_TEXT_BYTES], text[RB_JS_EPOCHS_TEXT_BYTES + 32];
+    (void)snprintf(text, sizeof(text), "%s epochs %.*s", key,
+                   RB_S_ARG(rb_js_epochs_print(epochs, digits)));
+    put_old_extra(out, text, 7, seq);
+}
+
 /* Release 0.3.0 saves the epochs as it found them, whatever it has stored since. */
 TEST(a_checkpoint_with_another_clock_has_no_epochs)
 {
@@ -71,7 +97,8 @@ TEST(a_checkpoint_with_another_clock_has_no_epochs)
         rb_js_positions_init(&loaded, NULL);
         assert_true(rb_js_position_set(&saved, &RB_JS_MIRROR_KEY));
         rb_js_position_set_epochs(&saved, &RB_JS_MIRROR_KEY, &epochs);
-        rb_js_positions_save(&saved, 0, 7, &out);
+        put_old_position(&out, 2, ". > >", 0);
+        put_old_epochs(&out, ". > >", &epochs, "0");
         struct rb_reader reader = rb_reader_over(rb_out_slice(&out));
         assert_int_equal(rb_js_positions_load(&loaded, 0, &reader), RB_OK);
         rb_js_positions_loaded(&loaded, clock_ns);
@@ -98,8 +125,14 @@ TEST(both_versions_of_a_checkpoint_keep_the_details_of_a_position)
         rb_js_positions_init(&loaded, NULL);
         assert_true(rb_js_position_set(&saved, &given));
         rb_js_position_set_epochs(&saved, &given, &epochs);
-        rb_js_positions_save(&saved, version, 7, &out);
-        assert_int_equal(out.bytes[0], version == 0 ? 3 : 1); /* records */
+        if (version == 0) {
+            const char *const keys[] = { "O > > at", "O > > until", "O > > by", "O > > before" };
+            put_old_position(&out, 3, "O > >", 3);
+            put_old_extra(&out, keys[i], 5, "3");
+            put_old_epochs(&out, "O > >", &epochs, "3");
+        } else {
+            rb_js_positions_save(&saved, &out);
+        }
         struct rb_reader reader = rb_reader_over(rb_out_slice(&out));
         assert_int_equal(rb_js_positions_load(&loaded, version, &reader), RB_OK);
         rb_js_positions_loaded(&loaded, 7);

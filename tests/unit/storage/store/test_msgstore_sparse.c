@@ -212,7 +212,6 @@ TEST(a_view_and_the_way_back_are_plain)
     for (int i = 0; i < 2; i++) {
         restart(f, true);
         save(f, RB_MSGTIDY_PLAIN, 1);
-        assert_int_equal(rb_msgtidy_must_unpack(f->store), i == 0);
     }
     expect_plain(f, files[0]);
     expect_plain(f, files[1]);
