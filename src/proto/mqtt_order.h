@@ -1,7 +1,7 @@
 /* mqtt_order.h - how an MQTT session numbers its writes for the leader of a stream (docs/internals/mqtt.md).
  *
- * The numbers travel in subjects that JetStream treats as opaque, so a leader that does not know them, as one of
- * release 0.3.0 or a nats-server, carries the write out as any other. */
+ * The numbers travel in subjects that JetStream treats as opaque, so a leader that does not know them, as
+ * a nats-server, carries the write out as any other. */
 #pragma once
 
 #include "ringbus/slice.h"
@@ -11,7 +11,7 @@
 #define RB_MQTT_INBOX "$MQTT.JSA." /* the reply subjects of sessions begin with it */
 #define RB_MQTT_DIGITS 16          /* of a number: hexadecimal, in lower case */
 #define RB_MQTT_MARK '~'
-/** A member of a consumer's info for a session. True: each possible leader knows these numbers. */
+/** A member of a stream's or consumer's info for a session. True: each possible leader knows these numbers. */
 #define RB_MQTT_FENCED "fenced"
 /** Ends the reply subject of a write: the mark, then the four numbers. */
 #define RB_MQTT_ORDER_LEN (1 + 4 * RB_MQTT_DIGITS)

@@ -11,6 +11,7 @@
 
 #include "base/steps.h"
 #include "js/api/api_inside.h"
+#include "js/leader/mqtt_fence.h"
 #include "proto/subject.h"
 
 #define COUNTED_MAX 64u /* subjects counted at a time */
@@ -128,6 +129,7 @@ static void answer_info(struct rb_js_request *request, const struct lists *lists
     rb_js_answer_page(&out, lists->total, lists->total > 0 ? lists->offset : 0,
                       lists->total > 0 ? RB_JS_PAGE_SUBJECTS : 0);
     rb_js_write_info(&out, lists->stream, &options);
+    rb_json_opt_bool(&out, RB_MQTT_FENCED, rb_js_mqtt_fences(lists->stream, request->reply));
     out.failed =
         out.failed || request->lists[0].failed || request->lists[1].failed || alternates->failed;
     rb_js_answer_send(request, &out, RB_S(""));

@@ -4,6 +4,7 @@
 
 #include "core/account/account.h"
 #include "core/account/bindings.h"
+#include "js/leader/mqtt_fence.h"
 #include "js/request/request.h"
 
 #define AUDIT_SUBJECT "$JS.EVENT.ADVISORY.API"
@@ -156,6 +157,7 @@ void rb_js_answer_stream(struct rb_js_request *request, struct rb_js_stream *str
         &out, stream,
         &(struct rb_js_info_options){ .dynamic_metadata = true, .no_domain = creates });
     rb_json_opt_bool(&out, "did_create", did_create);
+    rb_json_opt_bool(&out, RB_MQTT_FENCED, rb_js_mqtt_fences(stream, request->reply));
     rb_js_answer_send(request, &out, RB_S(""));
 }
 

@@ -145,6 +145,7 @@ struct rb_mqtt_js {
     /* Of streams.c */
     bool ready; /* the streams were found, and nothing has put that in doubt */
     bool by_leaf[RB_MQTT_STREAM_COUNT]; /* the stream is behind a leaf node connection */
+    bool unfenced;                      /* the info of a stream has lacked RB_MQTT_FENCED */
     bool few_replicas, warned;
     struct rb_mqtt_wait checking;
     struct rb_mqtt_wait checking_optional; /* of the stream that may be missing; nobody waits */
@@ -159,10 +160,10 @@ static inline const struct rb_mqtt_options *rb_mqtt_options(const struct rb_core
     return core->settings->mqtt;
 }
 
-/** True if a stream's leader may be a nats-server or of release 0.3.0. It stays true. */
-static inline bool rb_mqtt_js_may_meet_old_leader(const struct rb_mqtt_js *js)
+/** True if a stream's leader may be a nats-server. It stays true. */
+static inline bool rb_mqtt_js_may_meet_nats_server(const struct rb_mqtt_js *js)
 {
-    return js->far || js->remote || !js->core->options.info.jetstream;
+    return js->unfenced && (js->far || js->remote || !js->core->options.info.jetstream);
 }
 
 static inline void rb_mqtt_timer_init(struct rb_mqtt_timer *timer,

@@ -9,6 +9,7 @@
 
 #include "core/account/domain.h"
 #include "core/deliver/extension.h"
+#include "proto/mqtt_order.h"
 
 #define REPLICAS_DEFAULT_MAX 3
 #define READ_AFTER_WRITE "ringbus.read_after_write"
@@ -44,6 +45,7 @@ static void note_place(const struct rb_mqtt_check *check, const struct rb_mqtt_a
     const struct rb_slice cluster =
         rb_mqtt_json_text(json_object_get(json_object_get(answer->document, "cluster"), "name"));
     if (answer->result == RB_MQTT_DONE) {
+        check->js->unfenced |= !json_is_true(json_object_get(answer->document, RB_MQTT_FENCED));
         check->js->by_leaf[check->stream] =
             answer->by_leaf || (cluster.len > 0 && !rb_extension_is_near(core, cluster));
     }

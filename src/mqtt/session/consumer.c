@@ -15,7 +15,7 @@
  *    delivery comes before it.
  * 5. The deliver subject ends with a number of the session's writer. The leader takes only a higher
  *    one, so a late CREATE cannot take the consumer from its next owner.
- * 6. A nats-server or release 0.3.0 deletes without a condition. There the last member stores a
+ * 6. A nats-server deletes without a condition. There the last member stores a
  *    notice before it counts, and a new member stores its note before it looks for notices, so one of
  *    them sees the other. A notice expires, and stays until then if its DELETE may still arrive.
  */
@@ -256,7 +256,7 @@ void rb_mqtt_consumer_free(struct rb_mqtt_consumer *consumer)
 static bool lacks_notice(const struct rb_mqtt_consumer *consumer)
 {
     const struct rb_mqtt_js *js = &consumer->session->account->js;
-    return consumer->shared.len > 0 && !consumer->fenced && rb_mqtt_js_may_meet_old_leader(js) &&
+    return consumer->shared.len > 0 && !consumer->fenced && rb_mqtt_js_may_meet_nats_server(js) &&
            (consumer->announced_ns == 0 ||
             js->core->now_ns > consumer->announced_ns + NOTICE_FRESH_NS);
 }
@@ -268,8 +268,8 @@ static enum rb_mqtt_consumer_step next_step(const struct rb_mqtt_consumer *consu
         consumer->announced_ns != 0 && !consumer->in_doubt ? RB_MQTT_RETRACT : RB_MQTT_GONE;
     switch (consumer->step) {
     case RB_MQTT_JOIN:
-        return rb_mqtt_js_may_meet_old_leader(&consumer->session->account->js) ? RB_MQTT_AWAIT
-                                                                               : RB_MQTT_CREATE;
+        return rb_mqtt_js_may_meet_nats_server(&consumer->session->account->js) ? RB_MQTT_AWAIT
+                                                                                : RB_MQTT_CREATE;
     case RB_MQTT_COUNT:
         return !found ? RB_MQTT_DELETE : consumer->in_doubt ? RB_MQTT_RECREATE : last;
     case RB_MQTT_ANNOUNCE:

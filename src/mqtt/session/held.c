@@ -194,7 +194,7 @@ static enum rb_mqtt_result held_read(void *item, const struct rb_mqtt_answer *an
         answer->more) {
         return answer->result;
     }
-    if (rb_mqtt_js_may_meet_old_leader(js)) {
+    if (rb_mqtt_js_may_meet_nats_server(js)) {
         const struct rb_mqtt_call call = rb_mqtt_call_of(session, session, held_checked);
         rb_mqtt_js_find(js, RB_MQTT_HELD, rb_mqtt_held_key(session, ALL_IDS, key),
                         session->held_seq, &call);

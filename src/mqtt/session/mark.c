@@ -31,7 +31,7 @@ void rb_mqtt_store_fenced(struct rb_mqtt_session *session, enum rb_mqtt_stream s
     const bool held = stream == RB_MQTT_HELD;
     uint8_t mark[RB_MQTT_HELD_KEY_MAX];
     call.lane = &session->writer.lanes[held ? RB_MQTT_LANE_HELD : RB_MQTT_LANE_RETAINED];
-    if (rb_mqtt_js_may_meet_old_leader(js)) {
+    if (rb_mqtt_js_may_meet_nats_server(js)) {
         rb_out_printf(lines,
                       "Nats-Expected-Last-Subject-Sequence-Subject: %.*s%.*s\r\n"
                       "Nats-Expected-Last-Subject-Sequence: %0*d\r\n",

@@ -48,7 +48,7 @@ static enum rb_mqtt_result record_loaded(void *item, const struct rb_mqtt_answer
     struct rb_mqtt_session *session = item;
     struct rb_mqtt_js *js = &session->account->js;
     session->loaded = answer->result == RB_MQTT_DONE;
-    if (session->loaded && session->unsure && rb_mqtt_js_may_meet_old_leader(js)) {
+    if (session->loaded && session->unsure && rb_mqtt_js_may_meet_nats_server(js)) {
         const struct rb_mqtt_call call = rb_mqtt_call_of(session, session, checked);
         rb_mqtt_js_find(js, RB_MQTT_SESSIONS, rb_slice_text(session->hash), session->record_seq + 1,
                         &call);
