@@ -34,29 +34,30 @@ static void begin_life(struct rig *rig)
     rb_list_init(&js->ready);
     rb_list_init(&rig->account.tombstones);
     rb_wheel_init(&js->wheel, js->now_ns);
-    rb_list_init(&rig->stream.consumers);
-    rb_list_init(&rig->stream.consumers_coming);
-    rb_map_init(&rig->stream.consumer_map, &rig->budget, 0,
+    rb_list_init(&rig->stream.consumers.all);
+    rb_list_init(&rig->stream.consumers.proposed);
+    rb_map_init(&rig->stream.consumers.by_name, &rig->budget, 0,
                 RB_MAP_SLICE(struct rb_js_consumer, name));
-    assert_int_equal(rb_sublist_create(&rig->budget, 1, &rig->stream.filters), RB_OK);
+    assert_int_equal(rb_sublist_create(&rig->budget, 1, &rig->stream.consumers.filters), RB_OK);
     rig->stream.budget = &rig->budget;
     rig->stream.role = RB_JS_LEADING;
-    rig->stream.next_consumer_id = 0;
-    rig->stream.consumer_count = 0;
+    rig->stream.consumers.next_id = 0;
+    rig->stream.consumers.count = 0;
 }
 
 static void end_life(struct rig *rig)
 {
     struct rb_js_stream *stream = &rig->stream;
-    while (!rb_list_empty(&stream->consumers)) {
-        rb_js_consumer_close(RB_CONTAINER(stream->consumers.next, struct rb_js_consumer, of_stream),
-                             RB_S("409 Server Shutdown"));
+    while (!rb_list_empty(&stream->consumers.all)) {
+        rb_js_consumer_close(
+            RB_CONTAINER(stream->consumers.all.next, struct rb_js_consumer, of_stream),
+            RB_S("409 Server Shutdown"));
     }
     assert_true(rb_list_empty(&rig->js.ready));
     assert_int_equal(rig->js.wheel.count, 0);
-    assert_int_equal(stream->consumer_count, 0);
-    rb_map_deinit(&stream->consumer_map);
-    rb_sublist_destroy(stream->filters);
+    assert_int_equal(stream->consumers.count, 0);
+    rb_map_deinit(&stream->consumers.by_name);
+    rb_sublist_destroy(stream->consumers.filters);
     for (uint32_t i = rig->committed; i < rig->command_count; i++) {
         if (rig->commands[i].waiter != NULL) {
             rig->commands[i].waiter->done(rig->commands[i].waiter, RB_ERR_CANCELED, NULL);
@@ -213,7 +214,7 @@ void rig_unlisten(struct rig *rig, const char *subject)
 static void each_match(struct rig *rig, struct rb_slice subject, uint64_t seq,
                        void (*call)(struct rb_js_consumer *consumer, uint64_t seq))
 {
-    const struct rb_match *match = rb_sublist_match(rig->stream.filters, subject);
+    const struct rb_match *match = rb_sublist_match(rig->stream.consumers.filters, subject);
     for (uint32_t i = 0; i < match->plain_count; i++) {
         call(RB_CONTAINER(match->plain[i], struct rb_js_filter, ref)->consumer, seq);
     }
@@ -277,7 +278,7 @@ void rig_purge(struct rig *rig, const char *filter, uint64_t below, uint64_t kee
     } else {
         (void)rb_msgstore_purge(rig->stream.store, rb_slice_text(filter), below, keep);
     }
-    rig->stream.removals.gone_all = rig->stream.removals.purged = true;
+    rig->stream.consumers.removals.gone_all = rig->stream.consumers.removals.purged = true;
     while (!rb_js_consumers_look_over(&rig->stream, 3)) {
     }
 }
@@ -331,10 +332,11 @@ struct rb_js_consumer *rig_consumer(struct rig *rig, const char *json)
 static void count_uncounted(struct rig *rig)
 {
     uint32_t steps = 3;
-    while (rig->stream.uncounted != NULL && !rb_js_consumer_count(rig->stream.uncounted, &steps)) {
+    while (rig->stream.consumers.uncounted != NULL &&
+           !rb_js_consumer_count(rig->stream.consumers.uncounted, &steps)) {
         steps = 3;
     }
-    rig->stream.uncounted = NULL;
+    rig->stream.consumers.uncounted = NULL;
 }
 
 void rig_commit(struct rig *rig)
@@ -513,7 +515,7 @@ bool rig_saw(struct rig *rig, const char *to, const char *text)
 void rig_checkpoint(struct rig *rig, struct rb_out *out, uint32_t *ret_committed)
 {
     rb_out_init(out, &rig->budget);
-    for (struct rb_list *at = rig->stream.consumers.next; at != &rig->stream.consumers;
+    for (struct rb_list *at = rig->stream.consumers.all.next; at != &rig->stream.consumers.all;
          at = at->next) {
         rb_js_consumer_save(RB_CONTAINER(at, struct rb_js_consumer, of_stream), out);
     }
@@ -540,8 +542,8 @@ void rig_recover(struct rig *rig, const struct rb_out *checkpoint, uint32_t comm
     rig_commit(rig);
     assert_int_equal(rig->sent_count, 0);
     rig->stream.role = RB_JS_LEADING;
-    for (struct rb_list *at = rig->stream.consumers.next, *next; at != &rig->stream.consumers;
-         at = next) {
+    for (struct rb_list *at = rig->stream.consumers.all.next, *next;
+         at != &rig->stream.consumers.all; at = next) {
         next = at->next;
         rb_js_consumer_opened(RB_CONTAINER(at, struct rb_js_consumer, of_stream));
         count_uncounted(rig);

@@ -324,7 +324,7 @@ static void list_consumers(struct rb_js_request *request, uint32_t limit, bool w
     }
     uint64_t total = 0, index = 0;
     rb_js_consumers_sort(stream);
-    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         total += !consumer->config->direct; /* those of mirrors and sources are hidden */
     }
     uint64_t offset = doc.paged.offset < 0 ? 0 : (uint64_t)doc.paged.offset;
@@ -333,7 +333,7 @@ static void list_consumers(struct rb_js_request *request, uint32_t limit, bool w
     rb_js_answer_begin(request, &out);
     rb_js_answer_page(&out, total, offset, limit);
     rb_json_set_array(&out, "consumers");
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         if (index == offset + limit) {
             break;
         }

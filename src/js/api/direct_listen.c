@@ -71,7 +71,7 @@ static bool answers(const struct rb_js_stream *stream)
 static bool listens(const struct rb_js_stream *stream)
 {
     return answers(stream) ||
-           (stream->config->allow_direct && stream->traits.objects && stream->heir != NULL);
+           (stream->config->allow_direct && stream->traits.objects && stream->lead.heir != NULL);
 }
 
 static void take_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
@@ -251,15 +251,15 @@ static bool stands_in(const struct rb_js_stream *stream)
 {
     /* Before its own record, that of the origin may be missing, too. */
     return wants_origin(stream->config) && !stream->unconfirmed &&
-           (stream->origin_state == RB_JS_ORIGIN_GONE ||
-            (stream->origin_state == RB_JS_ORIGIN_SHARED && stream->has_caught_up &&
+           (stream->gets.origin_state == RB_JS_ORIGIN_GONE ||
+            (stream->gets.origin_state == RB_JS_ORIGIN_SHARED && stream->gets.has_caught_up &&
              rb_js_stream_leads(stream)));
 }
 
 static void stand_in(struct rb_js_stream *stream)
 {
     struct rb_js_api *api = stream->account->api;
-    if (api == NULL || !stream->reads) {
+    if (api == NULL || !stream->gets.is_open) {
         return;
     }
     if (stands_in(stream)) {
@@ -273,7 +273,7 @@ static void take_origin_state(struct rb_js *js, struct rb_js_call *call)
 {
     struct rb_js_stream *stream = rb_js_stream_find(call->account, call->body);
     if (stream != NULL && stream->phase == RB_JS_STREAM_SERVING) {
-        stream->origin_state = (enum rb_js_origin_state)call->number;
+        stream->gets.origin_state = (enum rb_js_origin_state)call->number;
         stand_in(stream);
     }
 }
@@ -293,9 +293,9 @@ static void take_origin_question(struct rb_js *js, struct rb_js_call *call)
 void rb_js_direct_stand_in(struct rb_js_stream *stream)
 {
     struct rb_js_account *account = stream->account;
-    if (stream->reads && wants_origin(stream->config) && account->is_home) {
-        stream->origin_state = state_of(account, stream->config->mirror);
-    } else if (stream->reads && wants_origin(stream->config)) {
+    if (stream->gets.is_open && wants_origin(stream->config) && account->is_home) {
+        stream->gets.origin_state = state_of(account, stream->config->mirror);
+    } else if (stream->gets.is_open && wants_origin(stream->config)) {
         struct rb_js_call call = rb_js_call_to_account(account, take_origin_question);
         call.body = stream->name;
         (void)rb_js_call_send(account->js, &call);
@@ -311,7 +311,7 @@ enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
     if (api == NULL) {
         return RB_ERR_MEMORY;
     }
-    stream->reads = true;
+    stream->gets.is_open = true;
     rb_js_direct_stand_in(stream);
     if (!listens(stream)) {
         close_for(api, stream, false);
@@ -322,7 +322,7 @@ enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
 
 void rb_js_direct_follow(struct rb_js_stream *stream)
 {
-    if (stream->reads && !listens(stream) && !rb_js_handover_waits(stream) &&
+    if (stream->gets.is_open && !listens(stream) && !rb_js_handover_waits(stream) &&
         !rb_js_direct_withdraw(stream)) {
         close_for(stream->account->api, stream, false);
     }
@@ -332,7 +332,7 @@ enum rb_err rb_js_directs_reopen(struct rb_js_account *account)
 {
     enum rb_err err = RB_OK;
     RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
-        if (err == RB_OK && stream->reads && listens(stream)) {
+        if (err == RB_OK && stream->gets.is_open && listens(stream)) {
             err = open_direct(account->api, stream, false);
         }
         stand_in(stream);

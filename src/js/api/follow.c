@@ -48,7 +48,7 @@ static void ask_for_rescue(const struct rb_js_stream *stream, uint32_t *advisori
 
 static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
 {
-    struct rb_js_follower *follower = &stream->follower;
+    struct rb_js_follower *follower = &stream->gets.follower;
     rb_js_direct_stand_in(stream);
     if (stream->phase != RB_JS_STREAM_SERVING || stream->role != RB_JS_FOLLOWING) {
         *follower = (struct rb_js_follower){ .caught_up = false };
@@ -74,10 +74,10 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
     rb_js_direct_follow(stream);
     bool reads =
         has_all(follower, stream, &status) && stream->config->allow_direct && !status.damaged;
-    if (reads && !stream->reads) {
+    if (reads && !stream->gets.is_open) {
         (void)rb_js_direct_open(stream); /* without memory the others answer */
-    } else if (stream->reads && (is_lost || !rb_js_group_may_serve_reads(&status))) {
-        stream->reads = false;
+    } else if (stream->gets.is_open && (is_lost || !rb_js_group_may_serve_reads(&status))) {
+        stream->gets.is_open = false;
         rb_js_direct_close(stream);
     }
 }
@@ -129,7 +129,7 @@ static void look(struct rb_js_api_timed *timed)
     for (uint32_t i = 0; i < LOOKS_MAX && stream != NULL; i++) {
         rb_steps_take(1);
         look_at(stream, &advisories);
-        if (stream->reads && stream->follower.alone_since_ns != 0) {
+        if (stream->gets.is_open && stream->gets.follower.alone_since_ns != 0) {
             api->calm_rounds = 0; /* its next campaign may come later than the end of its gets */
         }
         api->follows_mirror |= stream->config != NULL && stream->config->mirror != NULL;

@@ -139,11 +139,11 @@ void rb_js_stream_acked(struct rb_js_stream *stream, struct rb_js_consumer *cons
 /** Removes messages that no consumer needs, as the stream's retention says. False: call again with the next slice. */
 bool rb_js_remove_unwanted(struct rb_js_stream *stream, struct rb_js_release_walk *walk,
                            uint32_t *steps);
-/** Sets stream->removals.release to the messages that the consumer keeps; call before it changes or `leaves`. */
+/** Sets stream->consumers.removals.release to the messages that the consumer keeps; call before it changes or `leaves`. */
 void rb_js_release_prepare(struct rb_js_consumer *consumer, bool leaves);
 /** Frees what that walk holds. */
 void rb_js_release_end(struct rb_js_stream *stream);
-/** rb_js_remove_unwanted() for stream->removals.release, as a step of rb_js_stream_go_on(). */
+/** rb_js_remove_unwanted() for stream->consumers.removals.release, as a step of rb_js_stream_go_on(). */
 bool rb_js_release_some(struct rb_js_stream *stream, struct rb_js_work *work,
                         struct rb_js_outcome *outcome, uint32_t steps);
 /**

@@ -181,7 +181,8 @@ static void apply_by_key(struct rb_js_consumer *consumer, struct rb_reader *read
 static void release_interest(struct rb_js_consumer *consumer)
 {
     if (consumer->stream->config->retention == RB_JS_INTEREST) {
-        consumer->stream->removals.release = (struct rb_js_release_walk){ .consumer = consumer };
+        consumer->stream->consumers.removals.release =
+            (struct rb_js_release_walk){ .consumer = consumer };
         rb_js_consumer_refiltered(consumer);
     }
 }

@@ -33,13 +33,13 @@ static bool counts(const struct rb_js_stream *stream, const struct rb_js_consume
 static bool needed(struct rb_js_stream *stream, uint64_t seq, struct rb_slice subject,
                    const struct rb_js_consumer *except)
 {
-    const struct rb_match *match = rb_sublist_match(stream->filters, subject);
-    uint32_t at = stream->removals.needed_at;
+    const struct rb_match *match = rb_sublist_match(stream->consumers.filters, subject);
+    uint32_t at = stream->consumers.removals.needed_at;
     for (uint32_t left = match->plain_count; left > 0; left--, at++) {
         at = at < match->plain_count ? at : 0;
         const struct rb_js_consumer *consumer = rb_js_filter_of(match->plain[at])->consumer;
         if (consumer != except && counts(stream, consumer) && rb_js_consumer_needs(consumer, seq)) {
-            stream->removals.needed_at = at;
+            stream->consumers.removals.needed_at = at;
             return true;
         }
     }
@@ -50,7 +50,7 @@ static bool needed(struct rb_js_stream *stream, uint64_t seq, struct rb_slice su
 static bool may_release(struct rb_js_stream *stream, struct rb_slice subject,
                         const struct rb_js_consumer *consumer)
 {
-    const struct rb_match *match = rb_sublist_match(stream->filters, subject);
+    const struct rb_match *match = rb_sublist_match(stream->consumers.filters, subject);
     bool own = false, other = stream->config->retention != RB_JS_WORKQUEUE;
     for (uint32_t i = 0; i < match->plain_count && !(own && other); i++) {
         const struct rb_js_consumer *found = rb_js_filter_of(match->plain[i])->consumer;
@@ -67,13 +67,13 @@ void rb_js_stream_acked(struct rb_js_stream *stream, struct rb_js_consumer *cons
         return;
     }
     struct rb_slice subject = rb_msgstore_subject_of(stream->store, seq, bytes);
-    const bool shared = stream->config->retention == RB_JS_INTEREST || stream->consumer_count > 1;
+    const bool shared = stream->config->retention == RB_JS_INTEREST || stream->consumers.count > 1;
     if (subject.len == 0 || (shared && needed(stream, seq, subject, consumer))) {
         return;
     }
-    stream->removals.acking = consumer;
+    stream->consumers.removals.acking = consumer;
     (void)rb_msgstore_remove(stream->store, seq, false);
-    stream->removals.acking = NULL;
+    stream->consumers.removals.acking = NULL;
 }
 
 /* True if a consumer needs a message of an interest stream. `consumer` NULL: decided by the filters
@@ -95,7 +95,7 @@ static bool is_needed(struct rb_js_stream *stream, uint64_t seq,
 static bool is_all_unwanted(const struct rb_js_stream *stream,
                             const struct rb_js_release_walk *walk)
 {
-    const struct rb_list *consumers = &stream->consumers;
+    const struct rb_list *consumers = &stream->consumers.all;
     if (!walk->leaves) {
         return rb_list_empty(consumers);
     }
@@ -128,7 +128,7 @@ static uint64_t first_kept(const struct rb_js_consumer *consumer)
     const struct rb_js_consumer_applied *const applied = &consumer->applied;
     if (applied->held != NULL || applied->starts.logged_left > 0 || applied->epoch > 0 ||
         consumer->config->deliver_policy == RB_JS_DELIVER_BY_START_SEQUENCE ||
-        consumer->stream->consumers.next == consumer->stream->consumers.prev) {
+        consumer->stream->consumers.all.next == consumer->stream->consumers.all.prev) {
         return 1;
     }
     const struct rb_js_unacked_entry *const unacked = rb_js_unacked_first_logged(&applied->unacked);
@@ -144,7 +144,7 @@ void rb_js_release_prepare(struct rb_js_consumer *consumer, bool leaves)
     const bool narrow =
         stream->config->retention == RB_JS_INTEREST &&
         (!stream->replicated || rb_protocol_has(stream->group.version, RB_FEATURE_NARROW_RELEASE));
-    stream->removals.release = (struct rb_js_release_walk){
+    stream->consumers.removals.release = (struct rb_js_release_walk){
         .consumer = consumer,
         .leaves = leaves,
         .cursor = leaves || narrow ? consumer->cursor : NULL,
@@ -154,8 +154,8 @@ void rb_js_release_prepare(struct rb_js_consumer *consumer, bool leaves)
 
 void rb_js_release_end(struct rb_js_stream *stream)
 {
-    rb_msgstore_cursor_destroy(stream->removals.release.former);
-    stream->removals.release.former = NULL;
+    rb_msgstore_cursor_destroy(stream->consumers.removals.release.former);
+    stream->consumers.removals.release.former = NULL;
 }
 
 /* Removes messages of an interest stream that no consumer needs; with walk->consumer, only those
@@ -172,7 +172,7 @@ bool rb_js_remove_unwanted(struct rb_js_stream *stream, struct rb_js_release_wal
         rb_js_stream_clear(stream, 0, &walk->removed)) {
         return true;
     }
-    stream->removals.acking = walk->leaves ? walk->consumer : NULL;
+    stream->consumers.removals.acking = walk->leaves ? walk->consumer : NULL;
     bool done = false;
     while (!done && *steps > 0) {
         uint64_t seq;
@@ -186,14 +186,14 @@ bool rb_js_remove_unwanted(struct rb_js_stream *stream, struct rb_js_release_wal
         }
         walk->at = seq;
     }
-    stream->removals.acking = NULL;
+    stream->consumers.removals.acking = NULL;
     return done;
 }
 
 bool rb_js_release_some(struct rb_js_stream *stream, struct rb_js_work *work,
                         struct rb_js_outcome *outcome, uint32_t steps)
 {
-    struct rb_js_release_walk *const walk = &stream->removals.release;
+    struct rb_js_release_walk *const walk = &stream->consumers.removals.release;
     if (!rb_js_remove_unwanted(stream, walk, &steps)) {
         return true;
     }
@@ -215,22 +215,22 @@ bool rb_js_stream_needs(struct rb_js_stream *stream, uint64_t seq)
 
 bool rb_js_stream_wanted(struct rb_js_stream *stream, struct rb_slice subject)
 {
-    return rb_sublist_match(stream->filters, subject)->plain_count > 0;
+    return rb_sublist_match(stream->consumers.filters, subject)->plain_count > 0;
 }
 
 bool rb_js_stream_clear(struct rb_js_stream *stream, uint64_t keep, uint64_t *removed)
 {
     uint64_t count;
     const struct rb_msgstore_state state = rb_js_store_state(stream);
-    if (stream->ordered_count > 0) {
+    if (stream->consumers.ordered_count > 0) {
         return false; /* those consumers need the subject of each message */
     }
     if (keep > RB_JS_CLEAR_KEPT_MAX ||
         state.messages <= keep + stream->account->js->core->chores.slice_steps) {
         return false;
     }
-    stream->removals.gone_all = true;
-    stream->removals.gone_whole = false;
+    stream->consumers.removals.gone_all = true;
+    stream->consumers.removals.gone_whole = false;
     if (rb_msgstore_clear(stream->store, keep, &count) != RB_OK) {
         return false;
     }

@@ -7,24 +7,24 @@
 enum rb_err rb_js_consumers_init(struct rb_js_stream *stream)
 {
     struct rb_budget *const budget = stream->budget;
-    rb_list_init(&stream->consumers);
-    rb_list_init(&stream->consumers_coming);
-    rb_map_init(&stream->consumer_map, budget, 0, RB_MAP_SLICE(struct rb_js_consumer, name));
-    return rb_sublist_create(budget, 1, &stream->filters);
+    rb_list_init(&stream->consumers.all);
+    rb_list_init(&stream->consumers.proposed);
+    rb_map_init(&stream->consumers.by_name, budget, 0, RB_MAP_SLICE(struct rb_js_consumer, name));
+    return rb_sublist_create(budget, 1, &stream->consumers.filters);
 }
 
 void rb_js_consumers_deinit(struct rb_js_stream *stream)
 {
-    const struct rb_js_removals *const removals = &stream->removals;
-    rb_assert(rb_list_empty(&stream->consumers));
-    rb_map_deinit(&stream->consumer_map);
-    rb_sublist_destroy(stream->filters);
+    const struct rb_js_removals *const removals = &stream->consumers.removals;
+    rb_assert(rb_list_empty(&stream->consumers.all));
+    rb_map_deinit(&stream->consumers.by_name);
+    rb_sublist_destroy(stream->consumers.filters);
     rb_free(stream->budget, removals->gone, removals->gone_cap * sizeof(*removals->gone));
 }
 
 struct rb_js_consumer *rb_js_consumer_find(struct rb_js_stream *stream, struct rb_slice name)
 {
-    return rb_map_find(&stream->consumer_map, rb_slice_hash(name), name);
+    return rb_map_find(&stream->consumers.by_name, rb_slice_hash(name), name);
 }
 
 static struct rb_slice name_of(const struct rb_list *link)
@@ -39,11 +39,11 @@ static bool comes_before(const struct rb_list *a, const struct rb_list *b)
 
 void rb_js_consumers_link(struct rb_js_stream *stream, struct rb_js_consumer *consumer)
 {
-    if (!rb_list_empty(&stream->consumers) &&
-        comes_before(&consumer->of_stream, stream->consumers.prev)) {
-        stream->consumers_mixed = true;
+    if (!rb_list_empty(&stream->consumers.all) &&
+        comes_before(&consumer->of_stream, stream->consumers.all.prev)) {
+        stream->consumers.is_unsorted = true;
     }
-    rb_list_append(&stream->consumers, &consumer->of_stream);
+    rb_list_append(&stream->consumers.all, &consumer->of_stream);
 }
 
 /* Merges two sorted lists that are linked forwards only. */
@@ -75,10 +75,10 @@ static struct rb_list *take_run(struct rb_list *list)
 void rb_js_consumers_sort(struct rb_js_stream *stream)
 {
     struct rb_list *sorted[32] = { NULL }, *all = NULL;
-    if (!stream->consumers_mixed) {
+    if (!stream->consumers.is_unsorted) {
         return;
     }
-    for (struct rb_list *link; (link = take_run(&stream->consumers)) != NULL;) {
+    for (struct rb_list *link; (link = take_run(&stream->consumers.all)) != NULL;) {
         uint32_t i = 0;
         for (; sorted[i] != NULL; i++) {
             link = merge(sorted[i], link);
@@ -93,20 +93,21 @@ void rb_js_consumers_sort(struct rb_js_stream *stream)
         struct rb_list *link = all;
         all = all->next;
         rb_list_init(link);
-        rb_list_append(&stream->consumers, link);
+        rb_list_append(&stream->consumers.all, link);
     }
-    stream->consumers_mixed = false;
+    stream->consumers.is_unsorted = false;
 }
 
 struct rb_js_consumer *rb_js_consumer_after(struct rb_js_stream *stream, struct rb_slice name)
 {
     rb_js_consumers_sort(stream);
     const struct rb_js_consumer *there = rb_js_consumer_find(stream, name);
-    struct rb_list *at = there != NULL ? there->of_stream.next : stream->consumers.next;
-    while (there == NULL && at != &stream->consumers && rb_slice_order(name_of(at), name) <= 0) {
+    struct rb_list *at = there != NULL ? there->of_stream.next : stream->consumers.all.next;
+    while (there == NULL && at != &stream->consumers.all &&
+           rb_slice_order(name_of(at), name) <= 0) {
         at = at->next; /* the consumer was deleted */
     }
-    return at == &stream->consumers ? NULL : RB_CONTAINER(at, struct rb_js_consumer, of_stream);
+    return at == &stream->consumers.all ? NULL : RB_CONTAINER(at, struct rb_js_consumer, of_stream);
 }
 
 void rb_js_consumer_go_offline(struct rb_js_consumer *consumer)

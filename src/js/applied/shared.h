@@ -44,7 +44,7 @@ struct rb_js_gone {
     uint64_t seq;
 };
 
-/** A filter of a consumer, in stream->filters. */
+/** A filter of a consumer, in stream->consumers.filters. */
 struct rb_js_filter {
     struct rb_sub_ref ref;
     struct rb_js_consumer *consumer;

@@ -35,13 +35,14 @@ static void start_at(struct rb_js_consumer *consumer, uint64_t start)
 static void count_later(struct rb_js_consumer *consumer)
 {
     struct rb_js_stream *stream = consumer->stream;
-    if (stream->uncounted != NULL && stream->uncounted != consumer) { /* a stream is being opened */
+    if (stream->consumers.uncounted != NULL &&
+        stream->consumers.uncounted != consumer) { /* a stream is being opened */
         uint32_t steps;
         do {
             steps = UINT32_MAX;
-        } while (!rb_js_consumer_count(stream->uncounted, &steps));
+        } while (!rb_js_consumer_count(stream->consumers.uncounted, &steps));
     }
-    stream->uncounted = consumer;
+    stream->consumers.uncounted = consumer;
 }
 
 static void find_start(struct rb_js_consumer *consumer)
@@ -157,7 +158,7 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
     }
     if (filters_changed) {
         rb_js_consumer_recount(consumer);
-        consumer->stream->removals.release.former = former;
+        consumer->stream->consumers.removals.release.former = former;
         rb_js_consumer_refiltered(consumer);
     } else {
         rb_msgstore_cursor_destroy(former);
@@ -253,13 +254,13 @@ static void create_consumer(struct rb_js_stream *stream, const struct rb_command
                             struct rb_js_outcome *outcome)
 {
     struct rb_js_consumer *consumer =
-        rb_js_consumer_make(stream, command->consumer.name, stream->coming);
+        rb_js_consumer_make(stream, command->consumer.name, stream->consumers.coming);
     if (consumer == NULL) {
         rb_js_stream_go_offline(stream, "memory was refused for a consumer");
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
     }
-    consumer->id = ++stream->next_consumer_id;
+    consumer->id = ++stream->consumers.next_id;
     consumer->created_ns = command->consumer.created_ns;
     consumer->life->restored = rb_js_stream_recovers(stream);
     if (starts_with_lasts(consumer)) {
@@ -301,7 +302,7 @@ static bool decide(struct rb_js_coming *coming, const struct rb_command_consumer
 static bool apply_some(struct rb_js_stream *stream, struct rb_js_work *work,
                        struct rb_js_outcome *outcome, uint32_t steps)
 {
-    struct rb_js_coming *coming = stream->coming;
+    struct rb_js_coming *coming = stream->consumers.coming;
     struct rb_js_consumer *existing = rb_js_consumer_find(stream, work->command.consumer.name);
     if (!coming->allowed) {
         if (!compare(coming, &work->command.consumer, existing, &steps)) {
@@ -326,10 +327,10 @@ static void apply_consumer(struct rb_js_stream *stream, const struct rb_command 
                            struct rb_js_outcome *outcome)
 {
     rb_assert(command->type == RB_COMMAND_CONSUMER);
-    stream->coming = rb_alloc(NULL, sizeof(*stream->coming));
-    rb_assert(stream->coming != NULL); /* a replay would do what this leaves undone */
-    if (rb_js_coming_read(stream->coming, stream, command->consumer.json) != RB_OK) {
-        rb_assert(stream->coming->arena != NULL);
+    stream->consumers.coming = rb_alloc(NULL, sizeof(*stream->consumers.coming));
+    rb_assert(stream->consumers.coming != NULL); /* a replay would do what this leaves undone */
+    if (rb_js_coming_read(stream->consumers.coming, stream, command->consumer.json) != RB_OK) {
+        rb_assert(stream->consumers.coming->arena != NULL);
         rb_js_coming_end(stream);
         rb_js_stream_go_offline(stream, "the configuration of a consumer cannot be read");
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
@@ -338,7 +339,7 @@ static void apply_consumer(struct rb_js_stream *stream, const struct rb_command 
     const struct rb_js_consumer *existing = rb_js_consumer_find(stream, command->consumer.name);
     /* only PAUSE changes this field, even if proposed after this command was checked */
     if (existing != NULL) {
-        rb_js_consumer_set_pause(stream->coming->config, existing->config->pause_until);
+        rb_js_consumer_set_pause(stream->consumers.coming->config, existing->config->pause_until);
     }
     rb_js_stream_go_on(stream, command, "adding the filters of a consumer", apply_some);
 }
@@ -347,7 +348,7 @@ static void apply_consumer(struct rb_js_stream *stream, const struct rb_command 
 static bool delete_some(struct rb_js_stream *stream, struct rb_js_work *work,
                         struct rb_js_outcome *outcome, uint32_t steps)
 {
-    struct rb_js_consumer *consumer = stream->removals.release.consumer;
+    struct rb_js_consumer *consumer = stream->consumers.removals.release.consumer;
     if (rb_js_release_some(stream, work, outcome, steps)) {
         return true;
     }
@@ -470,7 +471,7 @@ static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command
     rb_js_release_prepare(consumer, false);
     if (applied->unacked.logged + applied->unacked.spent.count > 0) {
         /* former filters may have matched those */
-        consumer->stream->removals.release.cursor = NULL;
+        consumer->stream->consumers.removals.release.cursor = NULL;
     }
     applied->epoch++;
     rb_js_dead_shut(consumer);

@@ -13,7 +13,7 @@ void rb_js_check_consumer(const struct rb_js_consumer *consumer)
     rb_assert(consumer->life->config == consumer->config && consumer->cursor != NULL);
     rb_assert(consumer->filter_count == 0 || consumer->filter_count == consumer->subject_count);
     rb_assert((leader->order == NULL) == (applied->held == NULL));
-    rb_assert(leader->order == NULL || consumer->stream->ordered_count > 0);
+    rb_assert(leader->order == NULL || consumer->stream->consumers.ordered_count > 0);
     rb_assert(consumer->ack_floor.consumer_seq <= consumer->delivered.consumer_seq);
     rb_assert(applied->ack_floor.consumer_seq <= applied->delivered.consumer_seq);
     rb_assert(applied->unacked.acking <= applied->unacked.live &&

@@ -68,7 +68,7 @@ enum rb_err rb_js_consumer_load(struct rb_js_stream *stream, struct rb_reader *r
     consumer->created_ns = created_ns;
     consumer->applied.epoch = epoch;
     consumer->life->restored = true;
-    stream->next_consumer_id = (uint32_t)rb_max(id, stream->next_consumer_id);
+    stream->consumers.next_id = (uint32_t)rb_max(id, stream->consumers.next_id);
     err = rb_js_consumer_read_state(&inner, consumer);
     if (err != RB_OK) {
         rb_js_consumer_free(consumer);

@@ -47,7 +47,7 @@ static void propose_change(struct rb_js_stream *stream, const struct rb_command 
 static bool reaches_limit(const struct rb_js_stream *stream, int64_t count, int64_t max)
 {
     if (count >= max) {
-        RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
             count -= consumer->config->sourcing && !consumer->config->direct;
         }
     }
@@ -137,9 +137,9 @@ bool rb_js_consumer_may_create(struct rb_js_stream *stream,
     uint64_t max = stream->config->max_consumers > 0 ? (uint64_t)stream->config->max_consumers
                    : server_max > 0                  ? server_max
                                                      : server_consumers_max(stream, config);
-    if (existing == NULL && !config->direct && stream->consumer_count >= max &&
+    if (existing == NULL && !config->direct && stream->consumers.count >= max &&
         ((filters != NULL && filters->sharer == NULL) ||
-         (!config->sourcing && reaches_limit(stream, stream->consumer_count, (int64_t)max)))) {
+         (!config->sourcing && reaches_limit(stream, stream->consumers.count, (int64_t)max)))) {
         return rb_js_error_set(error, RB_JS_E_MAX_CONSUMERS, NULL);
     }
     if (stream->config->retention == RB_JS_WORKQUEUE && !config->direct &&
@@ -207,7 +207,7 @@ static void propose_plan(struct plan *plan, const struct rb_command *command)
     plan->waiter.done = plan_done;
     plan->stream->usage.consumer_bytes += plan->coming_bytes;
     rb_js_growth_count(plan->stream);
-    rb_list_append(&plan->stream->consumers_coming, &plan->proposal.link);
+    rb_list_append(&plan->stream->consumers.proposed, &plan->proposal.link);
     enum rb_err err = rb_js_stream_propose(plan->stream, command, &plan->waiter);
     if (err != RB_OK) {
         plan_done(&plan->waiter, err, NULL);
@@ -239,11 +239,11 @@ static bool admits_consumer(struct plan *plan)
     const int64_t max = rb_js_limits_of(account, replicas)->max_consumers;
     const uint32_t tier = rb_js_tier(replicas);
     int64_t count =
-        account->tiers == NULL ? stream->consumer_count : rb_js_stream_consumers_in(stream, tier);
+        account->tiers == NULL ? stream->consumers.count : rb_js_stream_consumers_in(stream, tier);
     if (plan->counts <= 0 || max <= 0) {
         return true;
     }
-    RB_LIST_EACH (const struct plan, coming, &stream->consumers_coming, proposal.link) {
+    RB_LIST_EACH (const struct plan, coming, &stream->consumers.proposed, proposal.link) {
         if (rb_js_tiers_share(account, tier, rb_js_tier(replicas_of(stream, &coming->config)))) {
             count += coming->counts;
         }
@@ -282,7 +282,7 @@ static bool prepare(struct plan *plan, const struct rb_js_consumer_config *given
     struct rb_js_consumer *existing =
         was == NULL ? NULL : rb_js_consumer_find(stream, config->name);
     /* otherwise apply decides alone */
-    bool settled = rb_list_empty(&stream->consumers_coming) && !rb_js_filters_are_many(config);
+    bool settled = rb_list_empty(&stream->consumers.proposed) && !rb_js_filters_are_many(config);
     if ((settled &&
          !rb_js_consumer_may_create(stream, config, NULL, existing, plan->action,
                                     server_consumers_max(stream, config), &plan->outcome.error)) ||

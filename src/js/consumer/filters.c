@@ -42,7 +42,7 @@ void rb_js_filters_drop(struct rb_js_stream *stream, struct rb_js_filter *added,
 {
     struct rb_interest_change change;
     for (uint32_t i = 0; i < count; i++) {
-        rb_sublist_remove(stream->filters, &added[i].ref, &change);
+        rb_sublist_remove(stream->consumers.filters, &added[i].ref, &change);
     }
     rb_free(stream->budget, added, slots * sizeof(*added));
 }
@@ -140,9 +140,9 @@ bool rb_js_filters_compare_others(struct rb_js_filters *filters,
         if (rb_js_overlaps_none(filters, except)) {
             return true;
         }
-        filters->other = stream->consumers.next;
+        filters->other = stream->consumers.all.next;
     }
-    for (; filters->other != &stream->consumers && !filters->shared;
+    for (; filters->other != &stream->consumers.all && !filters->shared;
          filters->other = filters->other->next) {
         const struct rb_js_consumer *other =
             RB_CONTAINER(filters->other, const struct rb_js_consumer, of_stream);
@@ -151,7 +151,7 @@ bool rb_js_filters_compare_others(struct rb_js_filters *filters,
             continue;
         }
         /* now, because a request that lists them would sort them between slices */
-        if (stream->consumers_mixed) {
+        if (stream->consumers.is_unsorted) {
             rb_js_consumers_sort(stream);
             filters->other = NULL;
             filters->other_at = 0;
@@ -180,7 +180,8 @@ bool rb_js_filters_add(struct rb_js_filters *filters, uint32_t *steps)
         }
         filter->overlaps =
             filters->count > 1 && rb_subject_set_overlaps(&filters->set, subject, 2) > 1;
-        if (rb_sublist_add(stream->filters, subject, RB_S(""), &filter->ref, &change) != RB_OK) {
+        if (rb_sublist_add(stream->consumers.filters, subject, RB_S(""), &filter->ref, &change) !=
+            RB_OK) {
             filters->refused = true;
             break;
         }
@@ -208,12 +209,12 @@ enum rb_err rb_js_coming_read(struct rb_js_coming *coming, struct rb_js_stream *
 
 void rb_js_coming_end(struct rb_js_stream *stream)
 {
-    struct rb_js_coming *coming = stream->coming;
+    struct rb_js_coming *coming = stream->consumers.coming;
     if (coming == NULL) {
         return;
     }
     rb_js_filters_end(&coming->filters);
     rb_arena_destroy(coming->arena);
     rb_free(NULL, coming, sizeof(*coming));
-    stream->coming = NULL;
+    stream->consumers.coming = NULL;
 }

@@ -30,7 +30,7 @@ static bool configure_order(struct rb_js_consumer *consumer, uint64_t tokens)
         rb_free(consumer->stream->budget, applied->held, sizeof(struct order_block));
         applied->held = NULL;
         consumer->leader->order = NULL;
-        consumer->stream->ordered_count--;
+        consumer->stream->consumers.ordered_count--;
     }
     if (applied->held != NULL || tokens == 0) {
         return true;
@@ -44,14 +44,15 @@ static bool configure_order(struct rb_js_consumer *consumer, uint64_t tokens)
     rb_js_keys_init(&block->order.own, consumer->stream->pools);
     applied->held = &block->held;
     consumer->leader->order = &block->order;
-    consumer->stream->ordered_count++;
+    consumer->stream->consumers.ordered_count++;
     return true;
 }
 
 static void count_in_tier(const struct rb_js_consumer *consumer, int32_t by)
 {
     if (!consumer->config->direct && consumer->config->num_replicas > 0) {
-        consumer->stream->tiered_counts[rb_js_tier(consumer->config->num_replicas)] += (uint32_t)by;
+        consumer->stream->consumers.tiered_counts[rb_js_tier(consumer->config->num_replicas)] +=
+            (uint32_t)by;
     }
 }
 
@@ -119,7 +120,7 @@ static void count_consumer(struct rb_js_consumer *consumer, int32_t by)
 {
     struct rb_js_stream *stream = consumer->stream;
     if (!consumer->config->direct) {
-        stream->consumer_count += (uint32_t)by;
+        stream->consumers.count += (uint32_t)by;
         count_in_tier(consumer, by);
         stream->account->ledger->consumers += by;
         rb_js_stream_count_led(stream);
@@ -160,7 +161,7 @@ struct rb_js_consumer *rb_js_consumer_make(struct rb_js_stream *stream, struct r
     rb_js_unacked_init(&consumer->applied.unacked, stream->budget);
     consumer->applied.unacked.state_bytes = &stream->usage.consumer_bytes;
     if (!rb_js_consumer_configure(consumer, coming) ||
-        rb_map_insert(&stream->consumer_map, rb_slice_hash(name), consumer) != RB_OK) {
+        rb_map_insert(&stream->consumers.by_name, rb_slice_hash(name), consumer) != RB_OK) {
         free_block(consumer);
         return NULL;
     }
@@ -181,16 +182,17 @@ void rb_js_consumer_free(struct rb_js_consumer *consumer)
     rb_js_consumer_unlisten(consumer);
     rb_js_consumer_end_overheard(consumer, false);
     rb_list_remove(&consumer->of_stream);
-    (void)rb_map_remove(&stream->consumer_map, rb_slice_hash(consumer->name), consumer);
+    (void)rb_map_remove(&stream->consumers.by_name, rb_slice_hash(consumer->name), consumer);
     count_consumer(consumer, -1);
     rb_js_unacked_clear(&consumer->applied.unacked);
     rb_js_lasts_end(consumer);
-    if (stream->removals.release.consumer == consumer) {
+    if (stream->consumers.removals.release.consumer == consumer) {
         rb_js_release_end(stream);
     }
     rb_js_starts_clear(&consumer->applied.starts);
     rb_msgstore_scan_destroy(consumer->life->scan);
-    stream->uncounted = stream->uncounted == consumer ? NULL : stream->uncounted;
+    stream->consumers.uncounted =
+        stream->consumers.uncounted == consumer ? NULL : stream->consumers.uncounted;
     free_block(consumer);
 }
 
@@ -202,8 +204,8 @@ void rb_js_consumer_close(struct rb_js_consumer *consumer, struct rb_slice line)
 
 void rb_js_stream_close_consumers(struct rb_js_stream *stream, struct rb_slice line)
 {
-    while (!rb_list_empty(&stream->consumers)) {
-        rb_js_consumer_close(RB_CONTAINER(stream->consumers.next, struct rb_js_consumer, of_stream),
-                             line);
+    while (!rb_list_empty(&stream->consumers.all)) {
+        rb_js_consumer_close(
+            RB_CONTAINER(stream->consumers.all.next, struct rb_js_consumer, of_stream), line);
     }
 }

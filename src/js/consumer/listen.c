@@ -133,11 +133,11 @@ static void keep_overheard(struct rb_js_consumer *consumer, struct rb_slice repl
 void rb_js_consumer_end_overheard(struct rb_js_consumer *consumer, bool tell)
 {
     struct rb_js_stream *stream = consumer->stream;
-    uint64_t given_ns = rb_js_stream_leads(stream) ? stream->given_ns : 0;
+    uint64_t given_ns = rb_js_stream_leads(stream) ? stream->lead.given_ns : 0;
     while (consumer->life->overheard_count > 0) {
         struct overheard *one = of_link(consumer->life->overheard.next);
-        const bool inherited =
-            stream->inherited_ns != 0 && (one->diverted || one->heard_ns <= stream->inherited_ns);
+        const bool inherited = stream->lead.inherited_ns != 0 &&
+                               (one->diverted || one->heard_ns <= stream->lead.inherited_ns);
         if (tell && !inherited && one->heard_ns + UNDERWAY_NS >= given_ns &&
             may_be_open(consumer, one)) {
             turn_away(consumer, one);
@@ -150,7 +150,7 @@ static bool on_next(struct rb_account *account, void *ctx, const struct rb_msg *
 {
     struct rb_js_consumer *consumer = ctx;
     const bool diverted = (msg->flags & RB_MSG_REFUSED) != 0;
-    if (diverted && consumer->opened && consumer->stream->inherited_ns != 0) {
+    if (diverted && consumer->opened && consumer->stream->lead.inherited_ns != 0) {
         return true; /* the heir has its own copy */
     }
     if (msg->reply.len > 0 && consumer->opened && !diverted) {
@@ -178,7 +178,7 @@ void rb_js_consumer_give_pulls(struct rb_js_consumer *consumer, struct rb_out *o
 
 void rb_js_consumers_end_given(struct rb_js_stream *stream)
 {
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         rb_js_consumer_end_overheard(consumer, true);
     }
 }
@@ -310,7 +310,7 @@ void rb_js_consumer_overhear(struct rb_js_consumer *consumer)
     if (!stream->replicated || rb_js_stream_leads(stream) || rb_js_consumer_is_push(consumer)) {
         rb_js_consumer_unlisten(consumer);
         rb_js_consumer_end_overheard(consumer, true);
-    } else if (stream->deaf) {
+    } else if (stream->consumers.is_deaf) {
         rb_js_consumer_unlisten(consumer);
         strand(consumer);
     } else {

@@ -37,7 +37,7 @@ void rb_js_meta_copy_write(struct rb_js_stream *stream, struct rb_out *out)
     struct rb_js *js = stream->account->js;
     uint64_t skipped;
     rb_js_consumers_sort(stream);
-    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         size_t before = out->len;
         if (!is_kept(consumer->config)) {
             continue;
@@ -94,12 +94,12 @@ bool rb_js_meta_copy_restore(struct rb_js_stream *stream, struct rb_slice text)
     if (rb_js_group_suspended(&stream->group)) {
         return false; /* a consumer may be half made */
     }
-    if (!stream->in_memory || stream->restore_at == SIZE_MAX) {
+    if (!stream->in_memory || stream->consumers.restore_at == SIZE_MAX) {
         return true;
     }
-    for (uint32_t i = 0; stream->restore_at < text.len; i++) {
-        const uint8_t *begin = text.ptr + stream->restore_at;
-        const uint8_t *end = memchr(begin, '\n', text.len - stream->restore_at);
+    for (uint32_t i = 0; stream->consumers.restore_at < text.len; i++) {
+        const uint8_t *begin = text.ptr + stream->consumers.restore_at;
+        const uint8_t *end = memchr(begin, '\n', text.len - stream->consumers.restore_at);
         if (end == NULL) {
             break;
         }
@@ -107,12 +107,12 @@ bool rb_js_meta_copy_restore(struct rb_js_stream *stream, struct rb_slice text)
             restore(stream, rb_slice_of(begin, (size_t)(end - begin))) != RB_OK) {
             return false;
         }
-        stream->restore_at = (size_t)(end + 1 - text.ptr);
-        stream->restore_index = rb_js_group_newest(&stream->group);
+        stream->consumers.restore_at = (size_t)(end + 1 - text.ptr);
+        stream->consumers.restore_index = rb_js_group_newest(&stream->group);
     }
-    if (stream->group.applied < stream->restore_index) {
+    if (stream->group.applied < stream->consumers.restore_index) {
         return false;
     }
-    stream->restore_at = SIZE_MAX;
+    stream->consumers.restore_at = SIZE_MAX;
     return true;
 }

@@ -25,15 +25,15 @@ struct rb_js_overlaps {
 
 static void forget_overlaps(struct rb_js_stream *stream)
 {
-    rb_subject_set_deinit(&stream->overlaps->set);
-    rb_arena_destroy(stream->overlaps->texts);
-    rb_free(stream->budget, stream->overlaps, sizeof(*stream->overlaps));
-    stream->overlaps = NULL;
+    rb_subject_set_deinit(&stream->consumers.overlaps->set);
+    rb_arena_destroy(stream->consumers.overlaps->texts);
+    rb_free(stream->budget, stream->consumers.overlaps, sizeof(*stream->consumers.overlaps));
+    stream->consumers.overlaps = NULL;
 }
 
 void rb_js_overlaps_add(const struct rb_js_consumer *consumer)
 {
-    struct rb_js_overlaps *const overlaps = consumer->stream->overlaps;
+    struct rb_js_overlaps *const overlaps = consumer->stream->consumers.overlaps;
     if (overlaps == NULL) {
         return;
     }
@@ -54,7 +54,7 @@ void rb_js_overlaps_add(const struct rb_js_consumer *consumer)
 
 void rb_js_overlaps_remove(const struct rb_js_consumer *consumer)
 {
-    struct rb_js_overlaps *const overlaps = consumer->stream->overlaps;
+    struct rb_js_overlaps *const overlaps = consumer->stream->consumers.overlaps;
     if (overlaps == NULL) {
         return;
     }
@@ -72,19 +72,19 @@ static void collect_overlaps(struct rb_js_stream *stream)
 {
     struct rb_budget *const budget = stream->budget;
     struct rb_sublist_stats stats;
-    rb_sublist_stats(stream->filters, &stats);
-    if (stream->consumer_count < COLLECTED_MIN || stats.sub_count > COLLECTED_MAX) {
+    rb_sublist_stats(stream->consumers.filters, &stats);
+    if (stream->consumers.count < COLLECTED_MIN || stats.sub_count > COLLECTED_MAX) {
         return;
     }
-    stream->overlaps = rb_alloc(budget, sizeof(*stream->overlaps));
-    if (stream->overlaps == NULL) {
+    stream->consumers.overlaps = rb_alloc(budget, sizeof(*stream->consumers.overlaps));
+    if (stream->consumers.overlaps == NULL) {
         return;
     }
-    rb_subject_set_init(&stream->overlaps->set, budget);
-    if (rb_arena_create(OVERLAPS_ARENA_BYTES, &stream->overlaps->texts) != RB_OK) {
+    rb_subject_set_init(&stream->consumers.overlaps->set, budget);
+    if (rb_arena_create(OVERLAPS_ARENA_BYTES, &stream->consumers.overlaps->texts) != RB_OK) {
         forget_overlaps(stream);
     }
-    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         rb_js_overlaps_add(consumer);
     }
 }
@@ -95,18 +95,19 @@ bool rb_js_overlaps_none(const struct rb_js_filters *filters, const struct rb_js
     const uint32_t own_count =
         except == NULL || except->config->sourcing ? 0 : except->subject_count;
     const bool ignores_sourcing = filters->sharer != NULL && !filters->sharer->sourcing;
-    if (stream->overlaps == NULL) {
+    if (stream->consumers.overlaps == NULL) {
         collect_overlaps(stream);
     }
-    bool none = stream->overlaps != NULL && filters->count + own_count <= OWN_FILTERS_MAX &&
-                (ignores_sourcing || stream->overlaps->sourcing_count == 0);
+    bool none = stream->consumers.overlaps != NULL &&
+                filters->count + own_count <= OWN_FILTERS_MAX &&
+                (ignores_sourcing || stream->consumers.overlaps->sourcing_count == 0);
     for (uint32_t i = 0; none && i < filters->count; i++) {
         uint32_t own = 0;
         for (uint32_t k = 0; k < own_count; k++) {
             own += rb_subject_overlap(except->subjects[k], filters->subjects[i]);
         }
-        none =
-            rb_subject_set_overlaps(&stream->overlaps->set, filters->subjects[i], own + 1) == own;
+        none = rb_subject_set_overlaps(&stream->consumers.overlaps->set, filters->subjects[i],
+                                       own + 1) == own;
     }
     return none;
 }

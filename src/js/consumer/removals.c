@@ -23,7 +23,7 @@ static bool records_gone(const struct rb_js_removals *removals)
 
 static void record_gone(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq)
 {
-    struct rb_js_removals *const removals = &stream->removals;
+    struct rb_js_removals *const removals = &stream->consumers.removals;
     if (removals->gone_count == removals->gone_cap &&
         (removals->gone_cap == GONE_MAX ||
          !RB_GROW(stream->budget, removals->gone, removals->gone_cap, GONE_FIRST))) {
@@ -40,12 +40,12 @@ void rb_js_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice su
     if (stream == NULL) {
         return;
     }
-    struct rb_js_removals *const removals = &stream->removals;
-    bool ordered = stream->ordered_count > 0;
-    if ((!records_gone(removals) && !ordered) || rb_list_empty(&stream->consumers)) {
+    struct rb_js_removals *const removals = &stream->consumers.removals;
+    bool ordered = stream->consumers.ordered_count > 0;
+    if ((!records_gone(removals) && !ordered) || rb_list_empty(&stream->consumers.all)) {
         return;
     }
-    const struct rb_match *match = rb_sublist_match(stream->filters, subject);
+    const struct rb_match *match = rb_sublist_match(stream->consumers.filters, subject);
     for (uint32_t i = 0; i < match->plain_count && (ordered || records_gone(removals)); i++) {
         struct rb_js_consumer *consumer = rb_js_matched_consumer(match, i);
         if (consumer != NULL && consumer->applied.held != NULL) {
@@ -63,8 +63,8 @@ void rb_js_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice su
 
 void rb_js_stream_purged(struct rb_js_stream *stream)
 {
-    stream->removals.gone_whole = records_gone(&stream->removals);
-    stream->removals.gone_all = stream->removals.purged = true;
+    stream->consumers.removals.gone_whole = records_gone(&stream->consumers.removals);
+    stream->consumers.removals.gone_all = stream->consumers.removals.purged = true;
 }
 
 void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq)
@@ -85,7 +85,7 @@ void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq)
 /* Tells consumers of single removed messages. */
 static void tell_gone(struct rb_js_stream *stream)
 {
-    struct rb_js_removals *const removals = &stream->removals;
+    struct rb_js_removals *const removals = &stream->consumers.removals;
     while (!removals->gone_all && removals->gone_count > 0) {
         struct rb_js_gone gone = removals->gone[--removals->gone_count];
         rb_js_consumer_removed(gone.consumer, gone.seq);
@@ -95,7 +95,7 @@ static void tell_gone(struct rb_js_stream *stream)
 /* True if its pending messages are just those from next_seq on, so that it can subtract the purged ones. */
 static bool subtracts(const struct rb_js_consumer *consumer)
 {
-    return consumer->stream->removals.gone_whole && consumer->applied.held == NULL &&
+    return consumer->stream->consumers.removals.gone_whole && consumer->applied.held == NULL &&
            consumer->applied.starts.logged_left == 0;
 }
 
@@ -130,7 +130,7 @@ static bool look_over(struct rb_js_consumer *consumer, uint64_t first_seq, uint3
         return false;
     }
     consumer->applied.sweep.part = 0;
-    if (consumer->stream->removals.purged) {
+    if (consumer->stream->consumers.removals.purged) {
         rb_js_applied_purge(consumer, first_seq);
     }
     if (consumer->opened) {
@@ -141,14 +141,14 @@ static bool look_over(struct rb_js_consumer *consumer, uint64_t first_seq, uint3
 
 bool rb_js_consumers_look_over(struct rb_js_stream *stream, uint32_t steps)
 {
-    struct rb_js_removals *const removals = &stream->removals;
-    if (stream->uncounted != NULL) {
+    struct rb_js_removals *const removals = &stream->consumers.removals;
+    if (stream->consumers.uncounted != NULL) {
         removals->gone_whole &= removals->looked != NULL; /* or it would subtract them twice */
         tell_gone(stream); /* before the remaining messages are counted */
-        if (!rb_js_consumer_count(stream->uncounted, &steps)) {
+        if (!rb_js_consumer_count(stream->consumers.uncounted, &steps)) {
             return false;
         }
-        stream->uncounted = NULL;
+        stream->consumers.uncounted = NULL;
     }
     if (!removals->gone_all) {
         return true;
@@ -157,10 +157,10 @@ bool rb_js_consumers_look_over(struct rb_js_stream *stream, uint32_t steps)
         subtract_gone(removals);
         /* now, because a request that lists them would sort them between slices */
         rb_js_consumers_sort(stream);
-        removals->looked = stream->consumers.next;
+        removals->looked = stream->consumers.all.next;
     }
     const uint64_t first_seq = rb_js_store_state(stream).first_seq;
-    for (; removals->looked != &stream->consumers; removals->looked = removals->looked->next) {
+    for (; removals->looked != &stream->consumers.all; removals->looked = removals->looked->next) {
         struct rb_js_consumer *consumer =
             RB_CONTAINER(removals->looked, struct rb_js_consumer, of_stream);
         if (steps == 0 || !look_over(consumer, first_seq, &steps)) {
@@ -175,14 +175,14 @@ bool rb_js_consumers_look_over(struct rb_js_stream *stream, uint32_t steps)
 
 void rb_js_consumers_settle(struct rb_js_stream *stream)
 {
-    struct rb_js_removals *const removals = &stream->removals;
-    bool consumers = !rb_list_empty(&stream->consumers);
+    struct rb_js_removals *const removals = &stream->consumers.removals;
+    bool consumers = !rb_list_empty(&stream->consumers.all);
     if (consumers != removals->wants_subjects) {
         removals->wants_subjects = consumers;
         rb_msgstore_want_subjects(stream->store, consumers);
     }
-    while (removals->gone_all || stream->uncounted != NULL || removals->gone_count > 0) {
-        if (removals->gone_all || stream->uncounted != NULL) {
+    while (removals->gone_all || stream->consumers.uncounted != NULL || removals->gone_count > 0) {
+        if (removals->gone_all || stream->consumers.uncounted != NULL) {
             (void)rb_js_consumers_look_over(stream, UINT32_MAX);
             continue;
         }

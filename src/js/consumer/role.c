@@ -96,7 +96,7 @@ void rb_js_consumer_shut(struct rb_js_consumer *consumer)
 
 void rb_js_consumers_leave(struct rb_js_stream *stream, struct rb_list *timers)
 {
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         struct rb_js_consumer_leader *const leader = consumer->leader;
         leader->look |= leader->watch != NULL; /* its next run watches again */
         rb_js_consumer_unwatch(consumer);
@@ -109,7 +109,7 @@ void rb_js_consumers_leave(struct rb_js_stream *stream, struct rb_list *timers)
 
 void rb_js_consumers_resume(struct rb_js_stream *stream)
 {
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         if (consumer->opened) {
             rb_js_consumer_move_windows(consumer, rb_window_arrive);
             rb_js_consumer_ready(consumer);

@@ -88,7 +88,7 @@ static bool is_known_here(const struct rb_js_stream *stream)
     if (stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(stream)) {
         return !rb_js_assign_lacks_consumers(assignment, stream);
     }
-    return assignment != NULL && stream->follower.alone_since_ns != 0 &&
+    return assignment != NULL && stream->gets.follower.alone_since_ns != 0 &&
            rb_js_assign_lost(assignment, stream);
 }
 

@@ -99,13 +99,13 @@ void rb_js_lead_changed(struct rb_js_stream *stream, struct rb_js_consumer *cons
 
 void rb_js_advise_lost(struct rb_js_stream *stream, uint32_t *left)
 {
-    struct rb_js_follower *follower = &stream->follower;
+    struct rb_js_follower *follower = &stream->gets.follower;
     uint64_t now_ns = stream->account->js->now_ns;
     if (*left == 0 || !has_others(stream)) {
         return;
     }
     if (follower->told_ns == 0 || (now_ns >= follower->told_ns + QUORUM_NS &&
-                                   follower->told_consumers >= stream->consumer_count)) {
+                                   follower->told_consumers >= stream->consumers.count)) {
         if (follower->told_ns < follower->alone_since_ns) {
             rb_log_wrn(
                 stream->account->js->text_log,
@@ -119,8 +119,8 @@ void rb_js_advise_lost(struct rb_js_stream *stream, uint32_t *left)
         advise(stream, NULL, false);
     }
     uint32_t index = 0;
-    for (const struct rb_list *at = stream->consumers.next; at != &stream->consumers && *left > 0;
-         at = at->next) {
+    for (const struct rb_list *at = stream->consumers.all.next;
+         at != &stream->consumers.all && *left > 0; at = at->next) {
         const struct rb_js_consumer *consumer =
             RB_CONTAINER(at, const struct rb_js_consumer, of_stream);
         if (!consumer->config->direct && index++ == follower->told_consumers) {

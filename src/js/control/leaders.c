@@ -212,7 +212,7 @@ void rb_js_control_consumer_stepdown(struct rb_js_request *request)
     struct rb_js_consumer *consumer = rb_js_request_consumer(request);
     if (consumer != NULL) {
         move_lead_of(request, consumer->stream,
-                     request->js->wall_ns < consumer->stream->led_since_ns + CONSUMER_MOVE_NS);
+                     request->js->wall_ns < consumer->stream->lead.since_ns + CONSUMER_MOVE_NS);
     }
 }
 

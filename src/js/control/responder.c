@@ -219,7 +219,7 @@ static bool is_long_alone(struct rb_js_account *account, const struct rb_js_assi
 {
     uint64_t since_ns =
         is_replica(account, assignment)
-            ? rb_js_stream_find(account, assignment->doc->config.name)->follower.alone_since_ns
+            ? rb_js_stream_find(account, assignment->doc->config.name)->gets.follower.alone_since_ns
             : 0;
     return since_ns != 0 && account->js->now_ns > since_ns + LONG_NS;
 }
@@ -388,7 +388,7 @@ static bool has_led(const struct rb_js_request *request)
     const struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
     return stream != NULL && stream->replicated &&
            (rb_js_stream_leads(stream) ||
-            (stream->led_until_ns != 0 && request->since_ns < stream->led_until_ns + LED_NS));
+            (stream->lead.until_ns != 0 && request->since_ns < stream->lead.until_ns + LED_NS));
 }
 
 static void on_responder_timer(struct rb_js_api_timed *timed)

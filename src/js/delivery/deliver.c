@@ -616,7 +616,7 @@ static bool log_turn(struct rb_js_consumer *consumer)
 
 void rb_js_stream_log_all(struct rb_js_stream *stream)
 {
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         if (consumer->opened && !consumer->leader->doomed) {
             (void)log_turn(consumer);
             if (consumer->leader->position_due_ns != 0 && rb_js_consumer_log_position(consumer)) {
@@ -628,7 +628,7 @@ void rb_js_stream_log_all(struct rb_js_stream *stream)
 
 void rb_js_consumers_log_more(struct rb_js_stream *stream)
 {
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         if (consumer->opened && rb_js_consumer_logs(consumer) &&
             !rb_js_consumer_log_state(consumer)) {
             rb_js_consumer_ready(consumer); /* the log refused: the next run tries again */

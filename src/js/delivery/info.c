@@ -80,7 +80,7 @@ static const char *why_now(struct rb_js_consumer *consumer)
     if (leader->wait.waiting) {
         return "waiting for a message from disk";
     }
-    if (consumer->stream->consumers_rest) {
+    if (consumer->stream->consumers.rests) {
         return "waiting for the next leader";
     }
     if (leader->resume_ns > rb_js_consumer_js(consumer)->now_ns) {
@@ -154,7 +154,7 @@ static uint64_t still_ns(const struct rb_js_consumer *consumer)
     }
     uint64_t moved_ns =
         rb_max(rb_max((uint64_t)consumer->delivered.last_ns, (uint64_t)consumer->ack_floor.last_ns),
-               rb_max(consumer->created_ns, consumer->stream->led_since_ns));
+               rb_max(consumer->created_ns, consumer->stream->lead.since_ns));
     if (!rb_js_consumer_is_push(consumer) && leader->waiting == 0 &&
         consumer->applied.unacked.live == 0) { /* perhaps between two pulls */
         moved_ns = rb_max(moved_ns, rb_js_consumer_used_ns(consumer));

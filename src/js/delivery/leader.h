@@ -30,7 +30,7 @@ struct rb_js_outbox {
 
 /** A CONSUMER or CONSUMER_DELETE that is proposed and not applied yet. */
 struct rb_js_consumer_proposal {
-    struct rb_list link; /* in stream->consumers_coming */
+    struct rb_list link; /* in stream->consumers.proposed */
     struct rb_slice name;
     const struct rb_js_consumer_config *config; /* NULL: the consumer is deleted */
 };

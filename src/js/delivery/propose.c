@@ -156,8 +156,8 @@ bool rb_js_consumer_propose_end(struct rb_js_consumer *consumer)
 const struct rb_js_consumer_proposal *rb_js_consumer_proposed(const struct rb_js_stream *stream,
                                                               struct rb_slice name)
 {
-    for (const struct rb_list *at = stream->consumers_coming.prev; at != &stream->consumers_coming;
-         at = at->prev) {
+    for (const struct rb_list *at = stream->consumers.proposed.prev;
+         at != &stream->consumers.proposed; at = at->prev) {
         const struct rb_js_consumer_proposal *proposal =
             RB_CONTAINER(at, struct rb_js_consumer_proposal, link);
         if (rb_slice_equal(proposal->name, name)) {
@@ -181,8 +181,8 @@ const struct rb_js_consumer_config *rb_js_consumer_config_to_come(struct rb_js_s
 const struct rb_js_consumer_config *rb_js_consumer_next_coming(struct rb_js_stream *stream,
                                                                struct rb_list **at)
 {
-    *at = *at == NULL ? stream->consumers_coming.next : (*at)->next;
-    for (; *at != &stream->consumers_coming; *at = (*at)->next) {
+    *at = *at == NULL ? stream->consumers.proposed.next : (*at)->next;
+    for (; *at != &stream->consumers.proposed; *at = (*at)->next) {
         const struct rb_js_consumer_proposal *proposal =
             RB_CONTAINER(*at, const struct rb_js_consumer_proposal, link);
         if (proposal->config != NULL && rb_js_consumer_find(stream, proposal->name) == NULL &&

@@ -513,7 +513,7 @@ uint64_t rb_js_pulls_due(struct rb_js_consumer *consumer)
     uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns, due_ns = UINT64_MAX;
     bool delivers = !rb_list_empty(&consumer->link) || leader->wait.waiting ||
                     leader->resume_ns > now_ns || leader->rate_due_ns != 0 ||
-                    consumer->stream->consumers_rest;
+                    consumer->stream->consumers.rests;
     bool end = !delivers && some_due(consumer, now_ns);
     RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &leader->pulls, link) {
         if (pull->expires_ns != 0 && now_ns >= pull->expires_ns) {

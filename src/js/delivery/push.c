@@ -245,9 +245,9 @@ void rb_js_consumer_mark_last(struct rb_js_consumer *consumer)
 void rb_js_consumer_await_last(struct rb_js_consumer *consumer)
 {
     const int64_t wait_ns = under_way_ns(consumer);
-    if (consumer->stream->given_ns != 0 && wait_ns > 0) {
+    if (consumer->stream->lead.given_ns != 0 && wait_ns > 0) {
         consumer->leader->resume_ns = consumer->leader->awaits_last_ns =
-            consumer->stream->given_ns + rb_min((uint64_t)wait_ns, UNDER_WAY_NS);
+            consumer->stream->lead.given_ns + rb_min((uint64_t)wait_ns, UNDER_WAY_NS);
     }
 }
 
@@ -293,7 +293,7 @@ void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
     struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_js_flow *flow = leader->flow;
     if (flow != NULL && !leader->doomed && rb_slice_equal(token, RB_S(RB_JS_HANDOVER_TOKEN))) {
-        const bool owes_request = awaits_last(consumer) && consumer->stream->consumers_rest;
+        const bool owes_request = awaits_last(consumer) && consumer->stream->consumers.rests;
         leader->resume_ns = leader->awaits_last_ns = 0;
         if (owes_request) {
             rb_js_consumer_mark_last(consumer);
@@ -330,7 +330,7 @@ void rb_js_consumer_heartbeat(struct rb_js_consumer *consumer, struct rb_slice t
     }
     if (leader->flow != NULL && leader->flow->compares) {
         len += snprintf(fields + len, sizeof(fields) - (size_t)len, RB_JS_EPOCH_HEADER ": %u\r\n",
-                        consumer->stream->epoch);
+                        consumer->stream->lead.epoch);
     }
     rb_js_outbox_status(consumer, to, RB_S(""), RB_S("100 Idle Heartbeat"),
                         rb_slice_of(fields, (size_t)len), false);

@@ -19,8 +19,8 @@ void rb_js_rate_open(struct rb_js_consumer *consumer)
     const struct rb_js *const js = rb_js_consumer_js(consumer);
     const struct rb_js_stream *const stream = consumer->stream;
     /* Otherwise a crash may have lost the record of the last deliveries. */
-    const bool all_logged = stream->given_ns != 0 || (rb_js_consumer_logs(consumer) &&
-                                                      rb_js_stream_has_other_replicas(stream));
+    const bool all_logged = stream->lead.given_ns != 0 || (rb_js_consumer_logs(consumer) &&
+                                                           rb_js_stream_has_other_replicas(stream));
     const uint64_t last_ns = (uint64_t)consumer->delivered.last_ns;
     const uint64_t age_ns = all_logged && last_ns < js->wall_ns ? js->wall_ns - last_ns : 0;
     consumer->leader->rate_full_ns = js->now_ns + RB_SECOND_NS - rb_min(age_ns, RB_SECOND_NS);

@@ -14,7 +14,7 @@ bool rb_js_consumer_could_run(const struct rb_js_consumer *consumer)
 {
     const struct rb_js_consumer_leader *leader = consumer->leader;
     return consumer->opened && !leader->paused && consumer->applied.listing == NULL &&
-           !leader->uncounted && !consumer->applied.seeks && !consumer->stream->consumers_rest &&
+           !leader->uncounted && !consumer->applied.seeks && !consumer->stream->consumers.rests &&
            (rb_js_consumer_is_push(consumer) ? leader->active : leader->waiting > 0);
 }
 
@@ -37,10 +37,10 @@ void rb_js_consumer_stored(struct rb_js_consumer *consumer, uint64_t seq)
 
 void rb_js_stream_announce(struct rb_js_stream *stream, struct rb_slice subject, uint64_t seq)
 {
-    if (rb_list_empty(&stream->consumers)) {
+    if (rb_list_empty(&stream->consumers.all)) {
         return;
     }
-    const struct rb_match *match = rb_sublist_match(stream->filters, subject);
+    const struct rb_match *match = rb_sublist_match(stream->consumers.filters, subject);
     for (uint32_t i = 0; i < match->plain_count; i++) {
         struct rb_js_consumer *consumer = rb_js_matched_consumer(match, i);
         if (consumer != NULL) {
@@ -66,11 +66,11 @@ void rb_js_consumer_retry(struct rb_js_consumer *consumer, uint64_t wait_ns)
 
 void rb_js_consumers_rest(struct rb_js_stream *stream, bool rest)
 {
-    if (stream->consumers_rest == rest) {
+    if (stream->consumers.rests == rest) {
         return;
     }
-    stream->consumers_rest = rest;
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    stream->consumers.rests = rest;
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         if (rest) {
             rb_js_consumer_mark_last(consumer);
         } else if (rb_js_stream_leads(stream)) {

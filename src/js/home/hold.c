@@ -171,7 +171,7 @@ bool rb_js_hold_stand_in(struct rb_js_hold *hold, struct rb_js_stream *stream)
 bool rb_js_hold_subscribe(const struct rb_js_hold *former, struct rb_js_stream *stream)
 {
     struct rb_js_account *const account = stream->account;
-    bool whole = !stream->reads || account->js->api.direct_open(stream) == RB_OK;
+    bool whole = !stream->gets.is_open || account->js->api.direct_open(stream) == RB_OK;
     RB_LIST_EACH (const struct stand_in, one, &former->carried, link) {
         if (one->original != NULL) {
             const enum rb_err err =

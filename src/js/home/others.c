@@ -122,7 +122,7 @@ bool rb_js_others_leave(struct rb_js_stream *stream)
         return false; /* a checkpoint must not have half a command */
     }
     bool proposed = rb_js_group_status(group).leads ? !rb_js_group_idle(group)
-                                                    : group->applied < stream->led_index;
+                                                    : group->applied < stream->lead.last_index;
     if (proposed && js->now_ns < rb_js_home(js)->shutdown.begun_ns + END_NS) {
         return false;
     }

@@ -13,8 +13,7 @@
 static bool is_behind_beside_log(const struct rb_js_stream *stream, uint32_t part)
 {
     const struct rb_js *const js = stream->account->js;
-    return stream->leader->unhashed_bytes > UNHASHED_BYTES_MAX / part || stream->awaits_uploads ||
-           (stream->heir != NULL && rb_js_heir_is_behind(stream)) ||
+    return stream->leader->unhashed_bytes > UNHASHED_BYTES_MAX / part || stream->brakes != 0 ||
            (js->space.reclaims && !stream->in_memory && rb_js_space_runs_out(js));
 }
 

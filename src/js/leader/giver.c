@@ -42,7 +42,7 @@ struct rb_js_giver {
 
 struct rb_js_party *rb_js_giver_party(const struct rb_js_stream *stream)
 {
-    return stream->giver == NULL ? NULL : &stream->giver->party;
+    return stream->lead.giver == NULL ? NULL : &stream->lead.giver->party;
 }
 
 static bool is_optional(enum rb_js_lead_reason reason)
@@ -65,7 +65,7 @@ static void enter(struct rb_js_giver *giver, enum giver_stage stage)
 static bool tell_heir(const struct rb_js_stream *stream, struct rb_js_succession_note note)
 {
     struct rb_js *const js = stream->account->js;
-    struct rb_js_succession_id id = stream->giver->party.id;
+    struct rb_js_succession_id id = stream->lead.giver->party.id;
     bool sent = false;
     for (uint64_t homes = js->peers == NULL ? 0
                                             : rb_js_peers_homes(js->peers, id.group, id.other.node);
@@ -78,14 +78,14 @@ static bool tell_heir(const struct rb_js_stream *stream, struct rb_js_succession
 
 static bool ask_heir(struct rb_js_stream *stream)
 {
-    stream->giver->asked_ns = stream->account->js->now_ns;
+    stream->lead.giver->asked_ns = stream->account->js->now_ns;
     return tell_heir(
         stream, (struct rb_js_succession_note){ RB_JS_SUCCESSION_ASK, { stream->leader->reason } });
 }
 
 static void end_giver(struct rb_js_stream *stream, enum rb_js_prepared next)
 {
-    struct rb_js_giver *const giver = stream->giver;
+    struct rb_js_giver *const giver = stream->lead.giver;
     const enum giver_stage stage = giver->stage;
     const bool leads = rb_js_stream_leads(stream) && stream->leader != NULL;
     if (leads || stage < SEALED) {
@@ -96,7 +96,7 @@ static void end_giver(struct rb_js_stream *stream, enum rb_js_prepared next)
     }
     rb_js_party_deinit(&giver->party);
     rb_free(stream->account->js->budget, giver, sizeof(*giver));
-    stream->giver = NULL;
+    stream->lead.giver = NULL;
     if (leads && stage >= DIVERTS) {
         rb_js_consumers_end_given(stream);
     }
@@ -111,7 +111,7 @@ static void end_giver(struct rb_js_stream *stream, enum rb_js_prepared next)
 
 void rb_js_giver_end(struct rb_js_stream *stream)
 {
-    if (stream->giver != NULL) {
+    if (stream->lead.giver != NULL) {
         end_giver(stream, RB_JS_PREPARED_STAY);
     }
 }
@@ -127,9 +127,9 @@ static void resume(struct rb_js_stream *stream)
 {
     struct rb_js *const js = stream->account->js;
     rb_js_giver_end(stream);
-    if (stream->handover != NULL && stream->handover->stage == RB_JS_HANDOVER_WITHDRAWN) {
-        stream->handover->until_ns = js->now_ns;
-        rb_wheel_arm(&js->wheel, &stream->handover->alarm.timer, js->now_ns);
+    if (stream->lead.handover != NULL && stream->lead.handover->stage == RB_JS_HANDOVER_WITHDRAWN) {
+        stream->lead.handover->until_ns = js->now_ns;
+        rb_wheel_arm(&js->wheel, &stream->lead.handover->alarm.timer, js->now_ns);
     }
 }
 
@@ -137,7 +137,7 @@ static void resume(struct rb_js_stream *stream)
 
 static void begin_diversion(struct rb_js_stream *stream)
 {
-    struct rb_js_giver *const giver = stream->giver;
+    struct rb_js_giver *const giver = stream->lead.giver;
     const struct rb_js *const js = stream->account->js;
     char subject[sizeof(RB_DIVERSION_PREFIX) + sizeof(giver->party.queue)];
     (void)snprintf(subject, sizeof(subject), RB_DIVERSION_PREFIX "%s",
@@ -150,10 +150,10 @@ static void begin_diversion(struct rb_js_stream *stream)
     }
     giver->diverted_ns = js->now_ns;
     giver->peers = js->core->cluster.live;
-    stream->inherited_ns = 0;
+    stream->lead.inherited_ns = 0;
     enter(giver, DIVERTS);
-    if (rb_js_handover_withdraw(stream) == RB_OK && stream->handover != NULL) {
-        stream->handover->until_ns = js->now_ns + RB_REFUSING_NS;
+    if (rb_js_handover_withdraw(stream) == RB_OK && stream->lead.handover != NULL) {
+        stream->lead.handover->until_ns = js->now_ns + RB_REFUSING_NS;
     } else {
         resume(stream);
     }
@@ -161,7 +161,7 @@ static void begin_diversion(struct rb_js_stream *stream)
 
 static void step_asks(struct rb_js_stream *stream)
 {
-    const struct rb_js_giver *const giver = stream->giver;
+    const struct rb_js_giver *const giver = stream->lead.giver;
     const struct rb_js *const js = stream->account->js;
     const bool optional = is_optional(stream->leader->reason);
     const uint64_t limit_ns = optional          ? BALANCING_ASK_NS
@@ -169,7 +169,7 @@ static void step_asks(struct rb_js_stream *stream)
                                                 : ASK_NS;
     const bool is_late = js->now_ns >= giver->party.since_ns + limit_ns;
     const bool is_ready = giver->heir_is_ready && stream->subs.divert == NULL &&
-                          (stream->heir == NULL || rb_js_heir_is_done(stream));
+                          (stream->lead.heir == NULL || rb_js_heir_is_done(stream));
     const bool is_light =
         rb_js_batches_bytes(stream) <= RB_JS_GIVEN_BYTES / 8 && !rb_js_uploads_wait(stream->leader);
     if (is_ready && (is_late ? !optional : is_light)) {
@@ -183,7 +183,7 @@ static void step_asks(struct rb_js_stream *stream)
 
 static bool is_drained(struct rb_js_stream *stream)
 {
-    struct rb_js_giver *const giver = stream->giver;
+    struct rb_js_giver *const giver = stream->lead.giver;
     const struct rb_js *const js = stream->account->js;
     if (giver->fenced_ns == 0 && rb_js_party_fence(&giver->party) &&
         !rb_js_uploads_wait(stream->leader) && !rb_js_puts_wait(stream->leader)) {
@@ -201,7 +201,7 @@ static void give_pulls(struct rb_js_stream *stream, struct rb_out *out)
 {
     struct rb_out pulls;
     rb_out_init(&pulls, stream->account->js->budget);
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         if (rb_js_consumer_is_open(consumer) && !rb_js_consumer_is_push(consumer) &&
             out->len < RB_JS_GIVEN_BYTES) {
             pulls.len = 0;
@@ -229,7 +229,7 @@ static void give_state(struct rb_js_stream *stream, bool drained)
     if (has_pulls) {
         give_pulls(stream, &out);
     }
-    enter(stream->giver, SEALED);
+    enter(stream->lead.giver, SEALED);
     bool sent = !out.failed;
     for (size_t at = 0; sent && (at == 0 || at < out.len); at += PIECE_BYTES) {
         const struct rb_js_succession_note note = {
@@ -237,7 +237,7 @@ static void give_state(struct rb_js_stream *stream, bool drained)
             { index, has_pulls, out.len, at },
             out.len == 0 ? RB_S("") : rb_slice_of(out.bytes + at, rb_min(out.len - at, PIECE_BYTES))
         };
-        sent = rb_js_succession_send(js, &stream->giver->party.id, note);
+        sent = rb_js_succession_send(js, &stream->lead.giver->party.id, note);
     }
     rb_out_deinit(&out);
     if (!sent) {
@@ -247,21 +247,21 @@ static void give_state(struct rb_js_stream *stream, bool drained)
 
 static void transfer_lead(struct rb_js_stream *stream)
 {
-    stream->giver->stage = TRANSFERS;
+    stream->lead.giver->stage = TRANSFERS;
     stream->account->js->leaders->giver_count--;
-    rb_wheel_disarm(&stream->account->js->wheel, &stream->giver->party.alarm.timer);
+    rb_wheel_disarm(&stream->account->js->wheel, &stream->lead.giver->party.alarm.timer);
     rb_js_replica_prepared(&stream->group, RB_JS_PREPARED_TRANSFER);
 }
 
 static void step_giver(struct rb_js_stream *stream)
 {
-    struct rb_js_giver *const giver = stream->giver;
+    struct rb_js_giver *const giver = stream->lead.giver;
     const struct rb_js *const js = stream->account->js;
     /* After RB_REFUSING_NS other servers send to this one again, so the turn's time is too old. */
     const uint64_t diverted_ns =
         giver->stage == ASKS ? 0 : rb_env_now(js->env) - giver->diverted_ns;
     if (stream->leader == NULL || !rb_js_may_take_part(stream) || diverted_ns >= RB_REFUSING_NS ||
-        (giver->stage != ASKS && stream->handover == NULL) ||
+        (giver->stage != ASKS && stream->lead.handover == NULL) ||
         rb_js_peers_homes(js->peers, giver->party.id.group, giver->party.id.other.node) == 0) {
         resume(stream);
         return;
@@ -299,7 +299,7 @@ static void step_giver(struct rb_js_stream *stream)
 void rb_js_giver_note(struct rb_js_stream *stream, struct rb_home_id from,
                       enum rb_js_succession_kind kind)
 {
-    struct rb_js_giver *const giver = stream->giver;
+    struct rb_js_giver *const giver = stream->lead.giver;
     if (stream->leader == NULL) {
         return;
     }
@@ -315,13 +315,13 @@ void rb_js_giver_note(struct rb_js_stream *stream, struct rb_home_id from,
 
 bool rb_js_giver_may_overtake(const struct rb_js_stream *stream, const struct rb_msg *msg)
 {
-    return stream->giver->stage >= DIVERTS && rb_msg_is_routed(msg) &&
-           (stream->giver->peers >> msg->origin.peer & 1) == 0;
+    return stream->lead.giver->stage >= DIVERTS && rb_msg_is_routed(msg) &&
+           (stream->lead.giver->peers >> msg->origin.peer & 1) == 0;
 }
 
 void rb_js_giver_follow_subjects(struct rb_js_stream *stream)
 {
-    if (stream->giver != NULL && !rb_js_party_join(&stream->giver->party)) {
+    if (stream->lead.giver != NULL && !rb_js_party_join(&stream->lead.giver->party)) {
         resume(stream);
     }
 }
@@ -337,8 +337,8 @@ bool rb_js_givers_are_many(const struct rb_js *js)
 
 static bool may_give(const struct rb_js_stream *stream)
 {
-    return stream->leader != NULL && stream->leader->listening && stream->giver == NULL &&
-           !stream->consumers_rest && rb_js_may_take_part(stream) &&
+    return stream->leader != NULL && stream->leader->listening && stream->lead.giver == NULL &&
+           !stream->consumers.rests && rb_js_may_take_part(stream) &&
            rb_js_may_have_heirs(stream->account->js);
 }
 
@@ -359,7 +359,7 @@ bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir)
         return false;
     }
     struct rb_reader origin = rb_reader_over(stream->group_origin);
-    stream->giver = giver;
+    stream->lead.giver = giver;
     if (js->leaders->giver_count++ < GIVERS_MAX) {
         js->leaders->giver_ns = js->now_ns;
     }
@@ -374,7 +374,7 @@ bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir)
         /* The replica has no heir yet, so the caller withdraws. */
         end_giver(stream, RB_JS_PREPARED_WITHDRAW);
     }
-    return stream->giver != NULL;
+    return stream->lead.giver != NULL;
 }
 
 enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
@@ -388,7 +388,8 @@ enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
                                  rb_watermark_all_divert(stream->account->js->core))) {
         return RB_ERR_BUSY;
     }
-    if (stream->giver != NULL && stream->giver->stage == ASKS && is_optional(leader->reason)) {
+    if (stream->lead.giver != NULL && stream->lead.giver->stage == ASKS &&
+        is_optional(leader->reason)) {
         rb_js_giver_end(stream); /* a person goes first */
     }
     const enum rb_js_lead_reason former = leader->reason;

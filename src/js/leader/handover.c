@@ -35,13 +35,13 @@
 
 static bool is_near(const struct rb_js_stream *stream)
 {
-    const struct rb_slice queue = rb_slice_text(stream->handover->queue);
-    return !stream->spans_clusters && (queue.len == 0 || rb_queue_is_near_lead(queue));
+    const struct rb_slice queue = rb_slice_text(stream->lead.handover->queue);
+    return !stream->lead.spans_clusters && (queue.len == 0 || rb_queue_is_near_lead(queue));
 }
 
 bool rb_js_handover_is_sure(const struct rb_js_stream *stream)
 {
-    const struct rb_js_handover *const handover = stream->handover;
+    const struct rb_js_handover *const handover = stream->lead.handover;
     return handover != NULL && handover->confirmed && !handover->doubts && is_near(stream) &&
            stream->account->js->now_ns < handover->until_ns;
 }
@@ -50,11 +50,11 @@ bool rb_js_handover_is_sure(const struct rb_js_stream *stream)
 static bool on_handover_message(struct rb_js_stream *stream, const struct rb_msg *msg,
                                 uint8_t rivals)
 {
-    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js_handover *const handover = stream->lead.handover;
     const bool doubtful = (msg->flags & (rivals | RB_MSG_UNCHECKED)) != 0;
     /* A stream that records the API's requests also takes those that go to the heir of another. */
     if (((msg->flags & RB_MSG_REFUSED) != 0 && !rb_msg_is_js_request(msg)) ||
-        (stream->giver != NULL && rb_js_giver_may_overtake(stream, msg))) {
+        (stream->lead.giver != NULL && rb_js_giver_may_overtake(stream, msg))) {
         return true;
     }
     if (handover != NULL && handover->stage >= RB_JS_HANDOVER_HANDED_OVER) {
@@ -68,10 +68,10 @@ static bool on_handover_message(struct rb_js_stream *stream, const struct rb_msg
         handover->doubts = true;
     }
     /* A deposed leader may not know it yet, and must not refuse for lack of room what the next one stores. */
-    stream->contested = (msg->flags & rivals) != 0 && (handover == NULL || is_near(stream));
+    stream->lead.contested = (msg->flags & rivals) != 0 && (handover == NULL || is_near(stream));
     const bool taken =
-        (stream->heir != NULL && rb_js_heir_queues(stream, msg)) || rb_js_ingest(stream, msg);
-    stream->contested = false;
+        (stream->lead.heir != NULL && rb_js_heir_queues(stream, msg)) || rb_js_ingest(stream, msg);
+    stream->lead.contested = false;
     return taken;
 }
 
@@ -86,7 +86,7 @@ bool rb_js_handover_take(struct rb_account *account, void *ctx, const struct rb_
     struct rb_js_stream *const stream = ctx;
     rb_js_stream_works(stream, msg->payload.len, msg->from);
     account->core->delivered += account->core->publish_weight;
-    return (stream->handover != NULL && stream->handover->queue[0] != '\0' &&
+    return (stream->lead.handover != NULL && stream->lead.handover->queue[0] != '\0' &&
             (msg->flags & RB_MSG_OF_SYSTEM) == 0) ||
            on_handover_message(stream, msg, RB_MSG_CONTESTED | RB_MSG_NEW_LEADER);
 }
@@ -101,7 +101,7 @@ static bool take_nothing(struct rb_account *account, void *ctx, const struct rb_
 
 static bool join(struct rb_js_stream *stream, struct rb_slice subject, struct rb_internal_sub model)
 {
-    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js_handover *const handover = stream->lead.handover;
     struct rb_internal_sub *const internal = &handover->subs[handover->sub_count].internal;
     *internal = model;
     internal->ctx = stream;
@@ -123,7 +123,7 @@ static bool join_subjects(struct rb_js_stream *stream, struct rb_internal_sub mo
 /* The lead's group comes first: a server that hears of the next one names it from then on. */
 static bool join_all(struct rb_js_stream *stream)
 {
-    const struct rb_js_handover *const handover = stream->handover;
+    const struct rb_js_handover *const handover = stream->lead.handover;
     const struct rb_internal_sub named = {
         .take = take_named, .queue = rb_slice_text(handover->queue), .traces = true, .imports = true
     };
@@ -133,7 +133,7 @@ static bool join_all(struct rb_js_stream *stream)
     const bool is_new = named.queue.len > 0 && !handed_over;
     bool joined = named.queue.len == 0 || join_subjects(stream, named);
     if (handover->stage != RB_JS_HANDOVER_LEADS && !stream->config->no_ack &&
-        !stream->spans_clusters) {
+        !stream->lead.spans_clusters) {
         joined &= join_subjects(stream, refusing);
     } else if (is_new) {
         joined &= join_subjects(stream, leading);
@@ -166,7 +166,7 @@ static void leave(struct rb_js_stream *stream, struct rb_importer *subs, uint32_
 /* Ends the former subscriptions last, so that other shards and servers see no gap. */
 bool rb_js_handover_listen(struct rb_js_stream *stream)
 {
-    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js_handover *const handover = stream->lead.handover;
     rb_js_giver_follow_subjects(stream);
     rb_js_heir_follow_subjects(stream);
     if (handover == NULL) {
@@ -200,14 +200,14 @@ static void take_confirmation(struct rb_js_read *read, enum rb_err err)
 static struct rb_js_handover *need_handover(struct rb_js_stream *stream)
 {
     struct rb_budget *const budget = stream->account->js->budget;
-    struct rb_js_handover *handover = stream->handover;
+    struct rb_js_handover *handover = stream->lead.handover;
     if (handover == NULL && (handover = rb_alloc(budget, sizeof(*handover))) != NULL) {
         rb_timer_init(&handover->alarm.timer, RB_JS_TIMER_STREAM);
         handover->alarm.owner = stream;
         rb_list_init(&handover->read.link);
         handover->read.done = take_confirmation;
         rb_out_init(&handover->acks, budget);
-        stream->handover = handover;
+        stream->lead.handover = handover;
     }
     return handover;
 }
@@ -215,7 +215,7 @@ static struct rb_js_handover *need_handover(struct rb_js_stream *stream)
 static void set_stage(struct rb_js_stream *stream, enum rb_js_handover_stage stage,
                       uint64_t until_ns)
 {
-    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js_handover *const handover = stream->lead.handover;
     struct rb_js *const js = stream->account->js;
     if (rb_js_leaves(js)) {
         atomic_store(&js->core->account_table->leaves, true);
@@ -239,14 +239,15 @@ enum rb_err rb_js_handover_lead(struct rb_js_stream *stream)
     rb_js_heir_lead(stream);
     const bool succeeds = stream->replicated && !stream->account->hidden &&
                           rb_js_group_status(&stream->group).term > 1;
-    struct rb_js_handover *const handover = succeeds ? need_handover(stream) : stream->handover;
+    struct rb_js_handover *const handover =
+        succeeds ? need_handover(stream) : stream->lead.handover;
     if (handover == NULL) {
         return succeeds ? RB_ERR_MEMORY : RB_OK;
     }
     if (succeeds) {
         (void)snprintf(handover->queue, sizeof(handover->queue),
                        RB_LEAD_QUEUE_PREFIX "%016" PRIx64 "%s", rb_env_random(js->env),
-                       stream->spans_clusters ? "" : RB_LEAD_QUEUE_NEAR);
+                       stream->lead.spans_clusters ? "" : RB_LEAD_QUEUE_NEAR);
         handover->watermark_ns = js->now_ns + RIVAL_NS;
     }
     set_stage(stream, RB_JS_HANDOVER_LEADS, handover->watermark_ns);
@@ -259,7 +260,7 @@ enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream)
     if (stream->account->hidden) { /* only rb_js_giver_begin() withdraws the meta leader */
         return js->shared->meta_lead.withdrawn_ns == js->now_ns ? RB_OK : RB_ERR_MISSING;
     }
-    if (stream->consumers_rest || (stream->giver == NULL && rb_js_givers_are_many(js))) {
+    if (stream->consumers.rests || (stream->lead.giver == NULL && rb_js_givers_are_many(js))) {
         return RB_ERR_BUSY;
     }
     rb_js_stream_log_all(stream);
@@ -278,7 +279,7 @@ enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream)
 
 bool rb_js_handover_is_ready(const struct rb_js_stream *stream)
 {
-    const struct rb_js_handover *const handover = stream->handover;
+    const struct rb_js_handover *const handover = stream->lead.handover;
     if (stream->account->hidden) {
         return stream->account->js->shared->meta_lead.request_count == 0;
     }
@@ -288,8 +289,8 @@ bool rb_js_handover_is_ready(const struct rb_js_stream *stream)
 void rb_js_handover_transfer(struct rb_js_stream *stream)
 {
     rb_js_stream_log_all(stream);
-    if (stream->handover != NULL && stream->handover->stage == RB_JS_HANDOVER_WITHDRAWN) {
-        stream->handover->until_ns = stream->account->js->now_ns + TRANSFER_NS;
+    if (stream->lead.handover != NULL && stream->lead.handover->stage == RB_JS_HANDOVER_WITHDRAWN) {
+        stream->lead.handover->until_ns = stream->account->js->now_ns + TRANSFER_NS;
     }
 }
 
@@ -300,16 +301,16 @@ void rb_js_handover_begin(struct rb_js_stream *stream)
         return;
     }
     const bool alone = !stream->replicated || rb_js_replica_alone(&stream->group);
-    const bool planned = stream->handover != NULL &&
-                         stream->handover->stage == RB_JS_HANDOVER_WITHDRAWN &&
-                         js->now_ns < stream->handover->until_ns;
+    const bool planned = stream->lead.handover != NULL &&
+                         stream->lead.handover->stage == RB_JS_HANDOVER_WITHDRAWN &&
+                         js->now_ns < stream->lead.handover->until_ns;
     if (planned) {
         js->shared->lead_moved_ns = js->now_ns;
         js->shared->lead_moves[rb_js_stream_lead_reason(stream)]++;
     }
     if ((alone || planned) && need_handover(stream) != NULL) {
-        stream->consumers_rest = false;
-        stream->handover->confirmed |= alone;
+        stream->consumers.rests = false;
+        stream->lead.handover->confirmed |= alone;
         set_stage(stream, RB_JS_HANDOVER_HANDED_OVER, js->now_ns + TRANSFER_NS);
         (void)rb_js_handover_listen(stream);
     }
@@ -317,7 +318,8 @@ void rb_js_handover_begin(struct rb_js_stream *stream)
 
 bool rb_js_handover_keeps_reads(const struct rb_js_stream *stream)
 {
-    return stream->handover != NULL && stream->handover->stage == RB_JS_HANDOVER_HANDED_OVER &&
+    return stream->lead.handover != NULL &&
+           stream->lead.handover->stage == RB_JS_HANDOVER_HANDED_OVER &&
            stream->phase == RB_JS_STREAM_SERVING && !stream->account->js->closing &&
            !rb_js_group_stopped(&stream->group) && stream->refill != RB_JS_REFILL_RUNS &&
            !rb_js_replica_alone(&stream->group) && stream->replicated;
@@ -326,7 +328,7 @@ bool rb_js_handover_keeps_reads(const struct rb_js_stream *stream)
 /* Invariant 1. No watermark covers a former leader in another cluster. */
 static void await_watermark(struct rb_js_stream *stream)
 {
-    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js_handover *const handover = stream->lead.handover;
     const struct rb_js *const js = stream->account->js;
     if (!rb_queue_is_near_lead(rb_slice_text(handover->queue))) {
         handover->until_ns = UINT64_MAX;
@@ -339,7 +341,7 @@ static void await_watermark(struct rb_js_stream *stream)
 
 void rb_js_handover_timer(struct rb_js_stream *stream)
 {
-    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js_handover *const handover = stream->lead.handover;
     struct rb_js *const js = stream->account->js;
     if (handover->stage == RB_JS_HANDOVER_LEADS && handover->watermark_ns != 0 &&
         js->now_ns >= handover->until_ns) {
@@ -367,11 +369,11 @@ void rb_js_handover_timer(struct rb_js_stream *stream)
 void rb_js_handover_end(struct rb_js_stream *stream)
 {
     struct rb_js *const js = stream->account->js;
-    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js_handover *const handover = stream->lead.handover;
     if (handover == NULL) {
         return;
     }
-    stream->handover = NULL;
+    stream->lead.handover = NULL;
     rb_js_consumers_rest(stream, false);
     leave(stream, handover->subs, handover->sub_count, handover->sub_cap);
     rb_list_remove(&handover->read.link);

@@ -43,7 +43,7 @@ struct rb_js_heir {
 
 struct rb_js_party *rb_js_heir_party(const struct rb_js_stream *stream)
 {
-    return stream->heir == NULL ? NULL : &stream->heir->party;
+    return stream->lead.heir == NULL ? NULL : &stream->lead.heir->party;
 }
 
 static void advance(struct rb_js_heir *heir, enum heir_stage stage)
@@ -91,10 +91,17 @@ static void dispatch(struct rb_js_stream *stream, const struct rb_msg *msg, bool
     }
 }
 
+/* Publishers wait while the heir holds much. */
+static void count_held(struct rb_js_stream *stream, struct rb_js_heir *heir, uint64_t bytes)
+{
+    heir->held_bytes = bytes;
+    rb_js_stream_set_brake(stream, RB_JS_BRAKE_HEIR, bytes > BEHIND_BYTES);
+}
+
 /* False: there is no room. */
 static bool hold_copy(struct rb_js_stream *stream, const struct rb_msg *msg)
 {
-    struct rb_js_heir *const heir = stream->heir;
+    struct rb_js_heir *const heir = stream->lead.heir;
     struct rb_budget *const budget = stream->account->js->budget;
     uint8_t info[CLIENT_INFO_MAX];
     const struct rb_slice sender =
@@ -117,8 +124,8 @@ static bool hold_copy(struct rb_js_stream *stream, const struct rb_msg *msg)
     held->msg.payload = rb_js_copy_into(&out, msg->payload);
     held->msg.sender = rb_js_copy_into(&out, sender);
     held->bytes = sizeof(*held) + len;
-    held->contested = stream->contested;
-    heir->held_bytes += held->bytes;
+    held->contested = stream->lead.contested;
+    count_held(stream, heir, heir->held_bytes + held->bytes);
     rb_list_append(&heir->held, &held->link);
     return true;
 }
@@ -133,7 +140,7 @@ static void hold(struct rb_js_stream *stream, const struct rb_msg *msg)
             : rb_trace_redirect(stream->account->js->core, msg, RB_TRACE_DISABLED, &plain);
     if ((msg->trace != NULL && buf == NULL) || !hold_copy(stream, &plain)) {
         dispatch(stream, msg, false);
-    } else if (stream->heir->stage >= OPENS && stream->leader != NULL) {
+    } else if (stream->lead.heir->stage >= OPENS && stream->leader != NULL) {
         rb_js_brake_publisher(stream, msg);
     }
     if (buf != NULL) {
@@ -145,23 +152,18 @@ static void dispatch_oldest(struct rb_js_stream *stream, struct rb_js_heir *heir
 {
     struct heir_message *const held =
         RB_CONTAINER(rb_list_pop(&heir->held), struct heir_message, link);
-    heir->held_bytes -= held->bytes;
-    stream->contested = held->contested;
+    count_held(stream, heir, heir->held_bytes - held->bytes);
+    stream->lead.contested = held->contested;
     if (stream->account->enabled) {
         dispatch(stream, &held->msg, leads);
     }
-    stream->contested = false;
+    stream->lead.contested = false;
     rb_free(stream->account->js->budget, held, held->bytes);
 }
 
 bool rb_js_heir_is_done(const struct rb_js_stream *stream)
 {
-    return stream->heir->stage == SERVES && rb_list_empty(&stream->heir->held);
-}
-
-bool rb_js_heir_is_behind(const struct rb_js_stream *stream)
-{
-    return stream->heir->held_bytes > BEHIND_BYTES;
+    return stream->lead.heir->stage == SERVES && rb_list_empty(&stream->lead.heir->held);
 }
 
 bool rb_js_heir_queues(struct rb_js_stream *stream, const struct rb_msg *msg)
@@ -201,7 +203,7 @@ static void open_reads(struct rb_js_stream *stream)
 /* Pieces may come in any order. */
 void rb_js_heir_take_state(struct rb_js_stream *stream, const struct rb_js_succession_note *note)
 {
-    struct rb_js_heir *const heir = stream->heir;
+    struct rb_js_heir *const heir = stream->lead.heir;
     const struct rb_js *const js = stream->account->js;
     const uint64_t bytes = note->numbers[2], offset = note->numbers[3];
     if (heir->stage == HOLDS && heir->state == NULL && bytes > 0 && bytes <= HEIR_BYTES_MAX) {
@@ -227,7 +229,7 @@ void rb_js_heir_take_state(struct rb_js_stream *stream, const struct rb_js_succe
 
 static void use_state(struct rb_js_stream *stream)
 {
-    const struct rb_js_heir *const heir = stream->heir;
+    const struct rb_js_heir *const heir = stream->lead.heir;
     struct rb_reader in = rb_reader_over(rb_slice_of(heir->state, heir->state_bytes));
     while (rb_reader_ok(&in) && in.at != in.end) {
         const uint64_t kind = rb_read_u64(&in);
@@ -250,31 +252,31 @@ static void use_state(struct rb_js_stream *stream)
 
 static bool has_opened(const struct rb_js_stream *stream)
 {
-    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         if (!rb_js_consumer_is_open(consumer)) {
             return false;
         }
     }
-    return stream->uncounted == NULL;
+    return stream->consumers.uncounted == NULL;
 }
 
 static void serve_held(struct rb_js_stream *stream)
 {
     struct rb_js *const js = stream->account->js;
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
-    while (stream->heir != NULL && !rb_list_empty(&stream->heir->held)) {
+    while (stream->lead.heir != NULL && !rb_list_empty(&stream->lead.heir->held)) {
         if (js->core->mail_tight || rb_js_group_waits(&stream->group, 1) ||
             !rb_pass_goes_on(&pass)) {
-            rb_js_party_restart(&stream->heir->party);
+            rb_js_party_restart(&stream->lead.heir->party);
             return;
         }
-        dispatch_oldest(stream, stream->heir, true);
+        dispatch_oldest(stream, stream->lead.heir, true);
     }
 }
 
 static void step_heir(struct rb_js_stream *stream)
 {
-    struct rb_js_heir *const heir = stream->heir;
+    struct rb_js_heir *const heir = stream->lead.heir;
     struct rb_js_party *const party = &heir->party;
     struct rb_js *const js = stream->account->js;
     const bool has_work = heir->stage >= OPENS && !rb_js_heir_is_done(stream);
@@ -323,19 +325,19 @@ void rb_js_heir_begin(struct rb_js_stream *stream, const struct rb_js_succession
         return;
     }
     rb_js_heir_end(stream);
-    stream->placed_term = reason == RB_JS_LEAD_REQUEST ? id->term + 1 : 0;
-    stream->balance.rests_until_ns = reason == RB_JS_LEAD_LOAD ? js->now_ns + REST_NS : 0;
+    stream->lead.placed_term = reason == RB_JS_LEAD_REQUEST ? id->term + 1 : 0;
+    stream->lead.balance.rests_until_ns = reason == RB_JS_LEAD_LOAD ? js->now_ns + REST_NS : 0;
     struct rb_js_heir *const heir = rb_js_may_take_part(stream) && !js->close_begun
                                         ? rb_alloc(js->budget, sizeof(*heir))
                                         : NULL;
     if (heir != NULL) {
-        stream->heir = heir;
+        stream->lead.heir = heir;
         rb_list_init(&heir->held);
         heir->party = (struct rb_js_party){ .step = step_heir, .take = take_diverted, .id = *id };
         rb_js_party_init(&heir->party, stream, RB_HEIR_QUEUE_PREFIX);
         rb_js_heir_follow_subjects(stream);
     }
-    if (stream->heir == NULL) {
+    if (stream->lead.heir == NULL) {
         (void)rb_js_succession_send(js, id,
                                     (struct rb_js_succession_note){ RB_JS_SUCCESSION_DECLINE });
     }
@@ -344,12 +346,12 @@ void rb_js_heir_begin(struct rb_js_stream *stream, const struct rb_js_succession
 /* Invariant 3. A giver that did not wait for TAKEN has ended its pulls. */
 void rb_js_heir_lead(struct rb_js_stream *stream)
 {
-    struct rb_js_heir *const heir = stream->heir;
+    struct rb_js_heir *const heir = stream->lead.heir;
     if (heir != NULL && (heir->stage == FLUSHES || heir->stage == AWAITS) &&
         rb_js_group_status(&stream->group).term == heir->party.id.term + 1 &&
         stream->group.last == heir->sealed_index + 1) {
         heir->has_pulls &= heir->stage == AWAITS;
-        stream->inherited_ns = heir->has_pulls ? heir->party.since_ns : 1;
+        stream->lead.inherited_ns = heir->has_pulls ? heir->party.since_ns : 1;
         advance(heir, OPENS);
     } else {
         rb_js_heir_end(stream);
@@ -358,20 +360,20 @@ void rb_js_heir_lead(struct rb_js_stream *stream)
 
 void rb_js_heir_follow_subjects(struct rb_js_stream *stream)
 {
-    if (stream->heir != NULL && !rb_js_party_join(&stream->heir->party)) {
+    if (stream->lead.heir != NULL && !rb_js_party_join(&stream->lead.heir->party)) {
         rb_js_heir_end(stream);
     }
 }
 
 void rb_js_heir_end(struct rb_js_stream *stream)
 {
-    struct rb_js_heir *const heir = stream->heir;
+    struct rb_js_heir *const heir = stream->lead.heir;
     struct rb_budget *const budget = stream->account->js->budget;
     if (heir == NULL) {
         return;
     }
-    stream->heir = NULL;
-    stream->inherited_ns = 0;
+    stream->lead.heir = NULL;
+    stream->lead.inherited_ns = 0;
     rb_js_party_deinit(&heir->party);
     while (!rb_list_empty(&heir->held)) {
         dispatch_oldest(stream, heir, false);

@@ -21,14 +21,14 @@ bool rb_js_held_acks_add(const struct rb_js_consumer *consumer, const struct rb_
                          bool idempotent)
 {
     const struct rb_js_stream *const stream = consumer->stream;
-    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js_handover *const handover = stream->lead.handover;
     struct rb_js *const js = stream->account->js;
     if (handover == NULL ||
         (handover->stage == RB_JS_HANDOVER_LEADS && rb_js_consumer_is_open(consumer))) {
         return false;
     }
     const bool doubtful = handover->stage == RB_JS_HANDOVER_HANDED_OVER &&
-                          ((msg->flags & RB_MSG_HANDOVER) != 0 || stream->spans_clusters);
+                          ((msg->flags & RB_MSG_HANDOVER) != 0 || stream->lead.spans_clusters);
     const struct rb_slice reply = doubtful ? RB_S("") : msg->reply, body = rb_msg_body(msg);
     const size_t bytes = msg->subject.len + reply.len + FORWARDED.len + body.len;
     if ((doubtful && (!idempotent || msg->header_len > 0)) || bytes > ACK_BYTES_MAX ||
@@ -51,7 +51,7 @@ bool rb_js_held_acks_add(const struct rb_js_consumer *consumer, const struct rb_
 
 static bool leader_listens(const struct rb_js_stream *stream)
 {
-    if (stream->handover->stage != RB_JS_HANDOVER_HANDED_OVER) {
+    if (stream->lead.handover->stage != RB_JS_HANDOVER_HANDED_OVER) {
         return !rb_js_stream_leads(stream) || !rb_js_group_blocked(&stream->group);
     }
     struct rb_account *const account = stream->account->account;
@@ -59,19 +59,19 @@ static bool leader_listens(const struct rb_js_stream *stream)
     struct rb_internal_sub unused;
     const struct rb_slice subject = rb_js_ack_form(stream, RB_JS_ACK_FORMS - 1, text, &unused);
     return rb_account_has(account, subject, RB_LEADING_QUEUE) ||
-           (stream->spans_clusters && stream->group.committed > stream->led_index &&
+           (stream->lead.spans_clusters && stream->group.committed > stream->lead.last_index &&
             rb_account_wanted_beyond(account, subject));
 }
 
 bool rb_js_handover_waits(const struct rb_js_stream *stream)
 {
-    return stream->handover != NULL && stream->handover->stage == RB_JS_HANDOVER_HANDED_OVER &&
-           !leader_listens(stream);
+    return stream->lead.handover != NULL &&
+           stream->lead.handover->stage == RB_JS_HANDOVER_HANDED_OVER && !leader_listens(stream);
 }
 
 bool rb_js_held_acks_forward(struct rb_js_stream *stream)
 {
-    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js_handover *const handover = stream->lead.handover;
     const size_t end = handover->acks.len > 0 && leader_listens(stream) ? handover->acks.len : 0;
     for (uint32_t i = 0; handover->acks_offset < handover->acks.len; i++) {
         if (handover->acks_offset >= end || i == FORWARDED_AT_ONCE ||

@@ -23,7 +23,7 @@ enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream)
     rb_js_uploads_init(leader);
     rb_js_puts_init(leader);
     if (!stream->account->hidden) {
-        stream->epoch = 1 + (uint32_t)rb_env_below(js->env, UINT32_MAX);
+        stream->lead.epoch = 1 + (uint32_t)rb_env_below(js->env, UINT32_MAX);
         leader->owes_epoch = true;
     }
     stream->leader = leader;
@@ -81,7 +81,7 @@ void rb_js_leader_carry_out(struct rb_js_stream *stream, uint8_t effects)
         if ((effects & RB_JS_EFFECT_CONFIGURED) != 0) {
             /* Another stream may get its former subjects. */
             (void)rb_js_handover_listen(stream);
-            if (stream->reads) { /* without memory the others answer */
+            if (stream->gets.is_open) { /* without memory the others answer */
                 (void)stream->account->js->api.direct_open(stream);
             }
         }

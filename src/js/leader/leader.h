@@ -5,7 +5,7 @@
  *
  * 1. The state makes all decisions. The leader refuses only what cannot be proposed.
  * 2. stream->leader exists while the stream leads, and nothing of it survives the lead. Publishers still get answers
- *    afterwards, from stream->fast and stream->handover.
+ *    afterwards, from stream->fast and stream->lead.handover.
  * 3. Unless a comment says otherwise, a function may be called for a stream that does not lead.
  */
 #pragma once

@@ -46,7 +46,7 @@ struct rb_js_leader {
     struct rb_internal_sub acks[RB_JS_ACK_FORMS];
     bool listening;
     struct rb_js_brake brake;
-    bool owes_epoch;               /* it has not proposed stream->epoch */
+    bool owes_epoch;               /* it has not proposed stream->lead.epoch */
     bool restoring;                /* rb_js_leader_restoring() */
     bool ends_restore;             /* the next configuration ends a restore: no advisory */
     enum rb_js_lead_reason reason; /* of the move that is under way */

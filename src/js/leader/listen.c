@@ -93,7 +93,8 @@ void rb_js_stream_unlisten(struct rb_js_stream *stream)
         unlisten_one(stream, &leader->acks[form]);
     }
     rb_js_heir_end(stream);
-    if (stream->handover == NULL || stream->handover->stage < RB_JS_HANDOVER_HANDED_OVER) {
+    if (stream->lead.handover == NULL ||
+        stream->lead.handover->stage < RB_JS_HANDOVER_HANDED_OVER) {
         rb_js_giver_end(stream);
         rb_js_handover_end(stream);
     }

@@ -41,7 +41,8 @@ void rb_js_epoch_begin(struct rb_js_stream *stream)
 {
     struct rb_js_leader *const leader = stream->leader;
     if (leader != NULL && leader->owes_epoch && stream->config->mirror == NULL) {
-        const struct rb_command command = { .type = RB_COMMAND_EPOCH, .epoch.id = stream->epoch };
+        const struct rb_command command = { .type = RB_COMMAND_EPOCH,
+                                            .epoch.id = stream->lead.epoch };
         leader->owes_epoch = rb_js_stream_propose(stream, &command, NULL) != RB_OK;
     }
 }
@@ -49,7 +50,7 @@ void rb_js_epoch_begin(struct rb_js_stream *stream)
 struct rb_js_epochs rb_js_stream_epochs(const struct rb_js_stream *stream)
 {
     return stream->config->mirror != NULL ? (struct rb_js_epochs){ 0 }
-                                          : rb_js_epochs_with(stream, stream->epoch);
+                                          : rb_js_epochs_with(stream, stream->lead.epoch);
 }
 
 uint8_t rb_js_header_flags(const struct rb_js_stream *stream)

@@ -10,7 +10,7 @@
 static void answer_error(struct rb_js_stream *stream, struct rb_slice reply, struct rb_slice header,
                          const struct rb_js_error *error)
 {
-    if (stream->contested) {
+    if (stream->lead.contested) {
         return;
     }
     struct rb_out out;

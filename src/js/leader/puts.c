@@ -84,13 +84,13 @@ static bool decide_some(struct rb_chore *chore, uint32_t steps)
            rb_js_take_step(stream, &steps)) {
         rb_list_remove(&first->link); /* the answer may cause further publishes */
         leader->puts.waiting_bytes -= first->bytes;
-        stream->contested = first->put.contested;
+        stream->lead.contested = first->put.contested;
         enum rb_err err = rb_js_stream_may_store(stream, first->put.command.shrinks);
         err = err == RB_OK ? decide_put(leader, &first->put) : err;
         if (err != RB_OK) {
             rb_js_stream_refuse(stream, first->put.reply, err);
         }
-        stream->contested = false;
+        stream->lead.contested = false;
         rb_free(stream->budget, first, first->bytes);
     }
     return first != NULL && stream->phase == RB_JS_STREAM_SERVING;
@@ -116,7 +116,7 @@ static enum rb_err let_wait(struct rb_js_leader *leader, const struct rb_js_put 
     one->put.command.payload = rb_js_copy_into(&texts, put->command.payload);
     one->put.reply = rb_js_copy_into(&texts, put->reply);
     one->put.chunks = rb_js_copy_into(&texts, put->chunks);
-    one->put.contested = leader->stream->contested;
+    one->put.contested = leader->stream->lead.contested;
     rb_list_append(&puts->waiting, &one->link);
     puts->waiting_bytes += one->bytes;
     return RB_OK;

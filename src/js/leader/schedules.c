@@ -91,7 +91,7 @@ void rb_js_schedules_open(struct rb_js_stream *stream)
     struct rb_js_leader *const leader = stream->leader;
     struct rb_map *map = &stream->state->schedules.map;
     rb_js_schedules_stop(stream);
-    leader->opening = ++stream->opening_count;
+    leader->opening = ++stream->lead.opening_count;
     bool many = map->count > js->core->chores.slice_steps;
     struct rb_js_arming *arming = many ? rb_alloc(js->budget, sizeof(*arming)) : NULL;
     if (arming == NULL) {

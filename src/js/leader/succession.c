@@ -39,7 +39,7 @@ bool rb_js_may_take_part(const struct rb_js_stream *stream)
 {
     const struct rb_js_account *const account = stream->account;
     return stream->phase == RB_JS_STREAM_SERVING && account->enabled && !account->hidden &&
-           !account->js->closing && !stream->spans_clusters && !stream->unconfirmed &&
+           !account->js->closing && !stream->lead.spans_clusters && !stream->unconfirmed &&
            !records_requests(stream);
 }
 

@@ -105,8 +105,6 @@ void rb_js_heir_take_state(struct rb_js_stream *stream, const struct rb_js_succe
 void rb_js_heir_lead(struct rb_js_stream *stream);
 /** True if the new leader has taken all that it held. */
 bool rb_js_heir_is_done(const struct rb_js_stream *stream);
-/** True if it holds so much that publishers are to wait. */
-bool rb_js_heir_is_behind(const struct rb_js_stream *stream);
 /** True: a publish that was not diverted waits behind those that were. */
 bool rb_js_heir_queues(struct rb_js_stream *stream, const struct rb_msg *msg);
 void rb_js_heir_follow_subjects(struct rb_js_stream *stream);

@@ -122,7 +122,7 @@ static void finish_upload(struct rb_js_upload *upload, const char *why)
                            upload->hashed_count < upload->held.chunk_count &&
                            stream->leader->refusal_ns >= upload->begin_ns;
     enum rb_err err = rb_js_stream_may_store(stream, false);
-    stream->contested = upload->held.contested;
+    stream->lead.contested = upload->held.contested;
     upload->held.reply = rb_slice_of(NULL, 0);
     rb_list_remove(&upload->busy); /* a refusal must not find it */
     if (why == NULL && err == RB_OK) {
@@ -139,7 +139,7 @@ static void finish_upload(struct rb_js_upload *upload, const char *why)
     } else if (why != NULL) {
         rb_js_stream_reject(stream, reply, RB_JS_E_STORE, why);
     }
-    stream->contested = false;
+    stream->lead.contested = false;
     rb_slice_free(stream->budget, &reply);
 }
 
@@ -367,7 +367,7 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command_p
     memcpy(upload->held.digest, digest, sizeof(digest));
     upload->held.header_len = command->header_len;
     upload->held.chunk_count = info->chunks;
-    upload->held.contested = stream->contested;
+    upload->held.contested = stream->lead.contested;
     if (!verify(upload) || !rb_slice_set(budget, &upload->held.subject, command->subject) ||
         !rb_slice_set(budget, &upload->held.payload, command->payload) ||
         !rb_slice_set(budget, &upload->held.reply, reply)) {
@@ -446,7 +446,7 @@ void rb_js_uploads_init(struct rb_js_leader *leader)
     rb_list_init(&leader->busy_uploads);
     rb_map_init(&leader->uploads_by_subject, leader->stream->budget, 0,
                 RB_MAP_SLICE(struct rb_js_upload, subject));
-    if (leader->stream->handover != NULL) {
+    if (leader->stream->lead.handover != NULL) {
         leader->new_until_ns = leader->stream->account->js->now_ns + NEW_LEADER_NS;
     }
     if (leader->stream->traits.objects) {

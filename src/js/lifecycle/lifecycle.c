@@ -273,17 +273,17 @@ void rb_js_stream_close_store(struct rb_js_stream *stream, struct rb_slice line)
 static void check_consumers(const struct rb_js_stream *stream)
 {
     const bool counted = stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(stream);
-    rb_assert(stream->consumer_count <= stream->consumer_map.count);
-    rb_assert(stream->ordered_count <= stream->consumer_map.count);
+    rb_assert(stream->consumers.count <= stream->consumers.by_name.count);
+    rb_assert(stream->consumers.ordered_count <= stream->consumers.by_name.count);
     uint32_t led = 0;
     for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
-        led += stream->led_counts[tier];
+        led += stream->consumers.led_counts[tier];
     }
-    rb_assert(led == (counted ? stream->consumer_count : 0));
-    rb_assert(stream->store != NULL || stream->consumer_map.count == 0);
-    if (stream->consumer_map.count <= WALKED_MAX) {
-        rb_assert(rb_list_count(&stream->consumers) == stream->consumer_map.count);
-        RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    rb_assert(led == (counted ? stream->consumers.count : 0));
+    rb_assert(stream->store != NULL || stream->consumers.by_name.count == 0);
+    if (stream->consumers.by_name.count <= WALKED_MAX) {
+        rb_assert(rb_list_count(&stream->consumers.all) == stream->consumers.by_name.count);
+        RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
             rb_js_check_consumer(consumer);
         }
     }

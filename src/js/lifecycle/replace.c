@@ -8,11 +8,11 @@
 static struct rb_msgstore *change_store(struct rb_js_stream *stream, struct rb_msgstore *store,
                                         uint64_t store_id)
 {
-    struct rb_js_removals *const removals = &stream->removals;
+    struct rb_js_removals *const removals = &stream->consumers.removals;
     struct rb_msgstore *old = stream->store;
     rb_assert(stream->role == RB_JS_FOLLOWING && !rb_js_group_suspended(&stream->group) &&
               !stream->life->checkpointing);
-    stream->reads = false; /* they are opened when it has caught up */
+    stream->gets.is_open = false; /* they are opened when it has caught up */
     stream->account->js->api.direct_close(stream);
     rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
     rb_js_remote_stop(stream);

@@ -31,13 +31,13 @@ static bool change_some(struct rb_js_stream *stream, uint32_t steps)
 {
     struct rb_list **next = &stream->life->changing;
     for (;;) {
-        if (stream->uncounted != NULL && rb_js_stream_leads(stream)) {
-            if (!rb_js_consumer_count(stream->uncounted, &steps)) {
+        if (stream->consumers.uncounted != NULL && rb_js_stream_leads(stream)) {
+            if (!rb_js_consumer_count(stream->consumers.uncounted, &steps)) {
                 return false;
             }
-            stream->uncounted = NULL;
+            stream->consumers.uncounted = NULL;
         }
-        if (*next == &stream->consumers) {
+        if (*next == &stream->consumers.all) {
             return true;
         }
         if (steps == 0) {
@@ -60,7 +60,7 @@ static bool change_some(struct rb_js_stream *stream, uint32_t steps)
 /* Shuts all consumers that are open. */
 static void shut_all(struct rb_js_stream *stream)
 {
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         rb_js_consumer_shut(consumer);
     }
 }
@@ -82,7 +82,7 @@ static bool change_consumers(struct rb_chore *chore, uint32_t steps)
         }
         rb_js_group_pause(&stream->group, true);
         rb_js_consumers_sort(stream); /* a request that lists them would sort them between slices */
-        life->changing = stream->consumers.next;
+        life->changing = stream->consumers.all.next;
     }
     if (!change_some(stream, steps)) {
         return true;
@@ -127,8 +127,8 @@ bool rb_js_stream_subscribe(struct rb_js_stream *stream)
 
 void rb_js_stream_stop_reads(struct rb_js_stream *stream)
 {
-    if (stream->reads) {
-        stream->reads = false;
+    if (stream->gets.is_open) {
+        stream->gets.is_open = false;
         stream->account->js->api.direct_close(stream);
     }
 }
@@ -157,9 +157,9 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
     }
     stream->role = RB_JS_LEADING;
     rb_js_stream_count_led(stream);
-    stream->deaf = false;
-    stream->given_ns = rb_js_group_status(&stream->group).given_ns;
-    stream->led_since_ns = stream->account->js->wall_ns;
+    stream->consumers.is_deaf = false;
+    stream->lead.given_ns = rb_js_group_status(&stream->group).given_ns;
+    stream->lead.since_ns = stream->account->js->wall_ns;
     if (stream->account->hidden) {
         return; /* its commands come from the meta group alone */
     }
@@ -228,8 +228,8 @@ void rb_js_stream_follow(struct rb_js_stream *stream)
     }
     stream->role = RB_JS_FOLLOWING;
     rb_js_stream_count_led(stream);
-    stream->led_until_ns = stream->account->js->now_ns;
-    stream->led_index = rb_js_group_newest(&stream->group);
+    stream->lead.until_ns = stream->account->js->now_ns;
+    stream->lead.last_index = rb_js_group_newest(&stream->group);
     rb_js_handover_begin(stream);
     rb_js_stream_stop_serving(stream);
     rb_js_leader_release(stream);
@@ -246,8 +246,8 @@ void rb_js_stream_follow(struct rb_js_stream *stream)
 
 void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears)
 {
-    if (stream->deaf == hears && stream->life->changing == NULL) {
-        stream->deaf = !hears;
+    if (stream->consumers.is_deaf == hears && stream->life->changing == NULL) {
+        stream->consumers.is_deaf = !hears;
         rb_chore_cancel(&stream->life->role_chore);
         change(stream, stream->account->js->core->chores.slice_steps);
     }
@@ -255,9 +255,9 @@ void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears)
 
 void rb_js_stream_end_missed(struct rb_js_stream *stream, const struct rb_js_group_status *status)
 {
-    if (stream->follower.found_ns != status->found_ns && stream->life->changing == NULL &&
+    if (stream->gets.follower.found_ns != status->found_ns && stream->life->changing == NULL &&
         rb_js_follower_has_settled(stream, status)) {
-        stream->follower.found_ns = status->found_ns;
+        stream->gets.follower.found_ns = status->found_ns;
         rb_chore_cancel(&stream->life->role_chore);
         change(stream, stream->account->js->core->chores.slice_steps);
     }

@@ -178,7 +178,7 @@ static enum rb_err write_drop(struct rb_js_stream *stream)
 void rb_js_stream_advise_deleted(struct rb_js_stream *stream)
 {
     rb_js_advise_stream(stream, "delete");
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         if (!consumer->config->direct) {
             rb_js_advise_consumer(stream, consumer->name, "delete");
         }

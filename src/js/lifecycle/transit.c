@@ -12,7 +12,7 @@
 
 bool rb_js_stream_is_bulky(const struct rb_js_stream *stream)
 {
-    const size_t part_count = stream->consumer_map.count + stream->config->subjects.count +
+    const size_t part_count = stream->consumers.by_name.count + stream->config->subjects.count +
                               stream->config->sources.count + stream->state->schedules.map.count;
     return part_count > MOVED_PARTS_MAX;
 }
@@ -22,12 +22,12 @@ bool rb_js_stream_is_movable(const struct rb_js_stream *stream)
     const struct rb_js_life *const life = stream->life;
     return stream->phase == RB_JS_STREAM_SERVING && stream->store != NULL &&
            !stream->account->hidden && !stream->unconfirmed && !life->damaged &&
-           life->growth == NULL && life->spill == NULL && stream->handover == NULL &&
-           stream->giver == NULL && stream->heir == NULL && stream->refill != RB_JS_REFILL_RUNS &&
-           !rb_js_stream_is_restoring(stream) && !rb_js_stream_is_bulky(stream) &&
-           !rb_js_group_stopped(&stream->group) && !stream->group.no_space &&
-           rb_js_replica_can_move(&stream->group) && rb_msgmove_is_able(stream->store) &&
-           !stream->account->js->api.gets_snapshot(stream);
+           life->growth == NULL && life->spill == NULL && stream->lead.handover == NULL &&
+           stream->lead.giver == NULL && stream->lead.heir == NULL &&
+           stream->refill != RB_JS_REFILL_RUNS && !rb_js_stream_is_restoring(stream) &&
+           !rb_js_stream_is_bulky(stream) && !rb_js_group_stopped(&stream->group) &&
+           !stream->group.no_space && rb_js_replica_can_move(&stream->group) &&
+           rb_msgmove_is_able(stream->store) && !stream->account->js->api.gets_snapshot(stream);
 }
 
 void rb_js_stream_pause(struct rb_js_stream *stream, bool paused)

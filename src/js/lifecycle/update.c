@@ -43,7 +43,7 @@ bool rb_js_stream_consumers_fit(struct rb_js_stream *stream,
         return true;
     }
     rb_js_consumers_sort(stream);
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         look_for_violation(&violators, rb_js_consumer_config_to_come(stream, consumer->name));
     }
     const struct rb_js_consumer_config *coming;

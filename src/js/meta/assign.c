@@ -248,7 +248,7 @@ bool rb_js_assign_lost(const struct rb_js_assignment *assignment, const struct r
 bool rb_js_assign_lacks_consumers(const struct rb_js_assignment *assignment,
                                   const struct rb_js_stream *stream)
 {
-    return stream->in_memory && stream->restore_at != SIZE_MAX && assignment != NULL &&
+    return stream->in_memory && stream->consumers.restore_at != SIZE_MAX && assignment != NULL &&
            rb_js_assignment_keeps_nothing(assignment->doc) && assignment->doc->consumers.len > 0;
 }
 
@@ -515,7 +515,7 @@ static uint64_t carry_out(struct rb_js_duty *duty)
         rb_is_unbound_name(stream->account->account->name)) {
         return LEADER_NS; /* no client could reach it here, so another replica is to lead */
     }
-    stream->spans_clusters = rb_js_spans_clusters(duty->js, doc);
+    stream->lead.spans_clusters = rb_js_spans_clusters(duty->js, doc);
     rb_js_listed_note(duty->assignment);
     rb_js_stream_confirm(stream);
     if (rb_js_assign_lost(duty->assignment, stream)) {

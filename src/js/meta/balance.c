@@ -42,13 +42,13 @@ uint64_t rb_js_load_after(uint64_t load, uint64_t idle_ns)
 /* Followers measure, too, so a lead brings its load along. */
 static void measure(struct rb_js_stream *stream, uint64_t elapsed_ns)
 {
-    struct rb_js_lead_load *const own = &stream->balance;
+    struct rb_js_lead_load *const own = &stream->lead.balance;
     own->load = rb_js_load_after(own->load, elapsed_ns);
     if (own->index == stream->group.applied) {
         return;
     }
     uint64_t work = stream->group.applied;
-    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+    RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         work += consumer->applied.delivered.consumer_seq;
     }
     if (own->index != 0 && work > own->work) {
@@ -70,7 +70,7 @@ void rb_js_balance_measure(struct rb_js *js, uint64_t since_ns, struct rb_js_hom
         if (stream->phase == RB_JS_STREAM_SERVING && !stream->account->hidden) {
             measure(stream, js->now_ns - since_ns);
             facts->leads += rb_js_stream_leads(stream) && stream->config->num_replicas > 1;
-            facts->load += rb_js_stream_leads(stream) ? stream->balance.load : 0;
+            facts->load += rb_js_stream_leads(stream) ? stream->lead.balance.load : 0;
         }
     }
 }
@@ -123,7 +123,7 @@ static struct rb_js_lead_share *choose_heir(struct rb_js_lead_plan *plan,
                                             enum rb_js_lead_reason *ret_reason)
 {
     const struct rb_js_lead_share *const own = &plan->shares[0];
-    const uint64_t load = stream->balance.load;
+    const uint64_t load = stream->lead.balance.load;
     struct rb_js_lead_share *idlest = NULL, *poorest = NULL;
     struct rb_raft_progress member;
     int64_t surplus = 0;
@@ -176,16 +176,17 @@ static void consider(struct rb_js_lead_plan *plan, struct rb_js_stream *stream)
     const struct rb_js_assignment *const assignment =
         to == NULL ? NULL : rb_js_assignment_find(stream->account, stream->name);
     if (assignment == NULL || rb_js_assignment_moves(assignment->doc) ||
-        js->now_ns < stream->balance.rests_until_ns ||
-        stream->placed_term == rb_js_group_status(&stream->group).term || would_notice(stream)) {
+        js->now_ns < stream->lead.balance.rests_until_ns ||
+        stream->lead.placed_term == rb_js_group_status(&stream->group).term ||
+        would_notice(stream)) {
         return;
     }
-    if (js->wall_ns < stream->led_since_ns + YOUNG_NS) {
+    if (js->wall_ns < stream->lead.since_ns + YOUNG_NS) {
         plan->waits = true;
     } else if (rb_js_stream_give_lead(stream, to->node, reason) == RB_OK) {
-        stream->balance.rests_until_ns =
+        stream->lead.balance.rests_until_ns =
             js->now_ns + YOUNG_NS; /* if it is given up, others get their turn */
-        count_move(plan, to, stream->balance.load);
+        count_move(plan, to, stream->lead.balance.load);
     }
 }
 

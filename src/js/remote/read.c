@@ -523,10 +523,11 @@ enum rb_err rb_js_remote_get(void *owner, uint64_t seq, enum rb_msgstore_reading
     struct loaded_block *block = find_block(stream->remote, seq);
     if (block == NULL || block->state == CACHED_FAILED) {
         rb_js_remote_review(stream);
-        const enum rb_err err = reading == RB_READS_CACHE ? RB_ERR_BUSY
-                                : js_of(stream)->settings->bucket == NULL || !stream->uses_bucket
-                                    ? fail_reader(js_of(stream), reading, false)
-                                    : load_block(stream, seq, reading, &block);
+        const enum rb_err err =
+            reading == RB_READS_CACHE ? RB_ERR_BUSY
+            : js_of(stream)->settings->bucket == NULL || !stream->remote->is_used
+                ? fail_reader(js_of(stream), reading, false)
+                : load_block(stream, seq, reading, &block);
         if (err != RB_OK) {
             return err;
         }

@@ -109,7 +109,8 @@ void rb_js_trouble_clear(struct rb_js_stream *stream, enum rb_js_trouble trouble
 
 bool rb_js_remote_status(const struct rb_js_stream *stream, struct rb_js_remote_status *ret_status)
 {
-    if (!stream->uses_bucket || stream->store == NULL || stream->phase != RB_JS_STREAM_SERVING) {
+    if (!stream->remote->is_used || stream->store == NULL ||
+        stream->phase != RB_JS_STREAM_SERVING) {
         return false;
     }
     const struct rb_js_objects *const objects = objects_of(stream);
@@ -194,9 +195,11 @@ static void pace_publishers(struct rb_js_uploader *uploader, bool ticks)
     if (!is_busy && uploader->hurries) {
         uploader->sent_ns = now_ns; /* the stall counts from here */
     }
-    stream->awaits_uploads = is_tight && rb_js_offloads(&stream->local) && !uploader->is_failing &&
-                             now_ns < uploader->sent_ns + STALL_NS && !is_held_up(uploader) &&
-                             stream->remote->troubles[RB_JS_TROUBLE_EVICTION] == NULL;
+    const bool uploads_go_on =
+        !uploader->is_failing && now_ns < uploader->sent_ns + STALL_NS && !is_held_up(uploader);
+    const bool may_evict =
+        rb_js_offloads(&stream->local) && stream->remote->troubles[RB_JS_TROUBLE_EVICTION] == NULL;
+    rb_js_stream_set_brake(stream, RB_JS_BRAKE_UPLOADS, is_tight && uploads_go_on && may_evict);
     if (is_tight && rb_msgstore_holds_dead_files(stream->store)) {
         stream->wants_checkpoints = true;
         rb_js_stream_step_later(stream);
@@ -216,16 +219,16 @@ void rb_js_remote_init(struct rb_js_stream *stream)
 
 void rb_js_remote_wake(struct rb_js_stream *stream)
 {
-    if (stream->uses_bucket && rb_list_empty(&stream->remote->ready_link)) {
+    if (stream->remote->is_used && rb_list_empty(&stream->remote->ready_link)) {
         rb_list_append(&js_of(stream)->remotes->ready, &stream->remote->ready_link);
     }
 }
 
 void rb_js_remote_review(struct rb_js_stream *stream)
 {
-    if (!stream->uses_bucket && !rb_list_empty(&stream->link) &&
+    if (!stream->remote->is_used && !rb_list_empty(&stream->link) &&
         (rb_js_offloads(&stream->local) || !rb_js_objects_are_empty(objects_of(stream)))) {
-        stream->uses_bucket = true;
+        stream->remote->is_used = true;
         stream->remote->served_ns =
             rb_or_default(stream->remote->served_ns, js_of(stream)->wall_ns);
         rb_list_append(&js_of(stream)->remotes->all, &stream->remote->link);
@@ -249,7 +252,7 @@ void rb_js_remote_resign(struct rb_js_stream *stream)
     rb_out_deinit(&uploader->spare);
     rb_free(js_of(stream)->budget, uploader, sizeof(*uploader));
     stream->remote->uploader = NULL;
-    stream->awaits_uploads = false;
+    rb_js_stream_set_brake(stream, RB_JS_BRAKE_UPLOADS, false);
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_LIMIT);
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_DAMAGE);
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_RECALL);
@@ -266,7 +269,7 @@ void rb_js_remote_stop(struct rb_js_stream *stream)
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_OBJECT);
     rb_list_remove(&stream->remote->link);
     rb_list_remove(&stream->remote->ready_link);
-    stream->uses_bucket = false;
+    stream->remote->is_used = false;
 }
 
 static struct rb_js_uploader *make_uploader(struct rb_js_stream *stream)

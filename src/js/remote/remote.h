@@ -28,12 +28,13 @@ enum rb_js_trouble {
 /** Of a stream; it lies in the stream's memory. */
 struct rb_js_bucket_user {
     struct rb_js_stream *stream;
-    struct rb_list link;                 /* in js->remotes->all, while stream->uses_bucket */
+    struct rb_list link;                 /* in js->remotes->all, while `is_used` */
     struct rb_list ready_link;           /* in js->remotes->ready */
     struct rb_list blocks;               /* read.c: the last used one first */
     struct rb_js_uploader *uploader;     /* NULL unless it leads */
     uint64_t resigned_index;             /* the last command of the one before */
     uint64_t tick_ns;                    /* the next one */
+    bool is_used;                        /* the stream has a local limit, or objects */
     bool evicts;                         /* the list of objects has grown */
     bool is_changed;                     /* since the leader began its last manifest */
     bool is_starved;                     /* a reader waits for room in the cache */
@@ -93,7 +94,7 @@ void rb_js_remote_wake(struct rb_js_stream *stream);
 /** Call after each command. */
 static inline void rb_js_remote_applied(struct rb_js_stream *stream, uint8_t type)
 {
-    if (stream->uses_bucket || type == RB_COMMAND_CONFIG || type == RB_COMMAND_OBJECTS) {
+    if (stream->remote->is_used || type == RB_COMMAND_CONFIG || type == RB_COMMAND_OBJECTS) {
         stream->remote->is_changed |= type != RB_COMMAND_OBJECTS;
         stream->remote->evicts |= type == RB_COMMAND_OBJECTS;
         rb_js_remote_review(stream);

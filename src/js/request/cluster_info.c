@@ -259,7 +259,7 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
     rb_json_opt_string(out, "leader", leader);
     if (several) {
         if (rb_js_stream_leads(stream)) {
-            rb_json_set_time(out, "leader_since", stream->led_since_ns);
+            rb_json_set_time(out, "leader_since", stream->lead.since_ns);
         }
         if (policy->system_account >= 0) {
             rb_json_set_bool(out, "system_account", true);
@@ -363,7 +363,7 @@ void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_
     } else if (assignment != NULL && rb_js_assign_lost(assignment, stream)) {
         ret_view->behind = RB_JS_ONLY_REPLICA_LOST;
     } else if (stream->replicated && !ret_view->leads && !rb_js_assignment_is_new(assignment)) {
-        const uint64_t alone_ns = stream->follower.alone_since_ns;
+        const uint64_t alone_ns = stream->gets.follower.alone_since_ns;
         ret_view->stranded = status.leader.node == 0 && alone_ns != 0 &&
                              stream->account->js->now_ns > alone_ns + SEEN_NS;
         uint64_t allowed = status.quiet ? 0 : UNDERWAY_MAX;

@@ -73,7 +73,7 @@ static void write_state_members(struct rb_out *out, struct rb_js_stream *stream,
     if (stream->store != NULL) {
         rb_msgstore_state(stream->store, &state);
     }
-    write_store_state(out, &state, stream->consumer_count, options);
+    write_store_state(out, &state, stream->consumers.count, options);
 }
 
 void rb_js_write_state_of(struct rb_out *out, const struct rb_msgstore_state *state,

@@ -66,10 +66,10 @@ static void put_role(struct rb_out *out, const struct rb_js_stream *stream,
         rb_json_set_string(out, "leader", id_of(&status->leader.node));
     }
     if (rb_js_stream_leads(stream)) {
-        rb_json_set_time(out, "leader_since", stream->led_since_ns);
+        rb_json_set_time(out, "leader_since", stream->lead.since_ns);
     }
     bool led =
-        status->leader.node != 0 || status->told_commit_index > 0 || stream->led_since_ns > 0;
+        status->leader.node != 0 || status->told_commit_index > 0 || stream->lead.since_ns > 0;
     rb_json_set_bool(out, "ever_had_leader", led);
     rb_json_set_uint(out, "term", status->term);
     if (log->vote.node != 0) {

@@ -198,9 +198,9 @@ static bool is_silent(struct rb_js_source *source, uint64_t ns)
 void rb_js_source_note_lag(const struct rb_js_source *source)
 {
     struct rb_js_stream *stream = source->stream;
-    if (source->role == RB_JS_MIRROR && !stream->has_caught_up &&
+    if (source->role == RB_JS_MIRROR && !stream->gets.has_caught_up &&
         source->lag + source->proposed - source->applied < CAUGHT_UP_LAG) {
-        stream->has_caught_up = true;
+        stream->gets.has_caught_up = true;
         (void)rb_js_source_js(source)->api.direct_open(stream); /* or when it asks next */
     }
 }

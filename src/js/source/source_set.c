@@ -304,7 +304,7 @@ enum rb_err rb_js_sources_configure(struct rb_js_stream *stream)
 
 void rb_js_sources_stop(struct rb_js_stream *stream)
 {
-    stream->has_caught_up = false;
+    stream->gets.has_caught_up = false;
     if (stream->sources == NULL) {
         return;
     }
@@ -364,7 +364,7 @@ static void wake_here(struct rb_js_account *account, struct rb_slice origin)
         }
         source->failures = 0;
         rb_js_source_again(source, 0);
-        if (stream->reads && stream->config->mirror_direct) {
+        if (stream->gets.is_open && stream->config->mirror_direct) {
             (void)account->js->api.direct_open(stream); /* its origin may have changed */
         }
     }

@@ -232,7 +232,7 @@ void rb_js_state_apply(struct rb_js_stream *stream, const struct rb_command *com
 /* Call before consumers are told: that ends what the removals say. */
 static void forget_lifetimes(struct rb_js_stream *stream)
 {
-    if (stream->removals.gone_all && stream->removals.looked == NULL) {
+    if (stream->consumers.removals.gone_all && stream->consumers.removals.looked == NULL) {
         rb_js_expiry_purged(&stream->state->expiry, stream->store);
     }
 }

@@ -43,9 +43,9 @@ static void save_head(const struct rb_js_stream *stream, struct rb_out *out)
 void rb_js_stream_save_consumers(const struct rb_js_stream *stream, struct rb_out *out)
 {
     rb_js_put_number(out,
-                     stream->next_consumer_id | (stream->group.version == 0 ? LOG_UNRAISED : 0));
-    rb_js_put_number(out, rb_list_count(&stream->consumers));
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+                     stream->consumers.next_id | (stream->group.version == 0 ? LOG_UNRAISED : 0));
+    rb_js_put_number(out, rb_list_count(&stream->consumers.all));
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         rb_js_consumer_save(consumer, out);
     }
 }
@@ -216,7 +216,7 @@ static enum rb_err load_config(struct rb_js_stream *stream, struct rb_slice json
 
 enum rb_err rb_js_stream_load_consumers(struct rb_js_stream *stream, struct rb_reader *reader)
 {
-    stream->next_consumer_id = (uint32_t)rb_read_u64(reader);
+    stream->consumers.next_id = (uint32_t)rb_read_u64(reader);
     uint64_t count = rb_read_u64(reader);
     for (uint64_t i = 0; i < count && rb_reader_ok(reader); i++) {
         enum rb_err err = rb_js_consumer_load(stream, reader);

@@ -17,6 +17,9 @@
 #include "core/sublist/sublist.h"
 #include "js/group/group.h"
 #include "js/js.h"
+#include "js/stream/consumer_set.h"
+#include "js/stream/direct_gets.h"
+#include "js/stream/lead.h"
 #include "js/stream/metadata.h"
 #include "js/stream/work.h"
 #include "proto/transform.h"
@@ -103,13 +106,9 @@ enum rb_js_refill {
     RB_JS_REFILL_DONE /* it has all, and waits for its configuration */
 };
 
-/** Of a replica that follows; api/follow.c, which looks at it now and then. */
-struct rb_js_follower {
-    bool caught_up;          /* at the last look */
-    uint64_t alone_since_ns; /* no leader is known; 0: there is one */
-    uint64_t told_ns;        /* when advisories last began to say so */
-    uint64_t found_ns;       /* of the last leader for which it has ended missed pulls */
-    uint32_t told_consumers; /* about which they have said so since */
+enum rb_js_brake_cause : uint8_t {
+    RB_JS_BRAKE_UPLOADS = 1, /* remote/remote.c */
+    RB_JS_BRAKE_HEIR = 2,    /* handover/heir.c */
 };
 
 /** What a stream's name says about its use. */
@@ -118,9 +117,6 @@ struct rb_js_traits {
     bool mqtt_messages; /* of those, the one with their messages */
     bool objects;       /* an object store */
 };
-
-/** Whether a mirror answers direct gets for its origin: never, when it has caught up, or always. */
-enum rb_js_origin_state { RB_JS_ORIGIN_ALONE, RB_JS_ORIGIN_SHARED, RB_JS_ORIGIN_GONE };
 
 /** The stream's part in the sums of its account and of the server (usage.c). */
 struct rb_js_stream_usage {
@@ -137,29 +133,6 @@ struct rb_js_stream_usage {
     /* snapshot/room.c */
     bool gives_way; /* the replica is to be removed, since its snapshot needs that space */
     uint64_t no_room_until_ns; /* it asks for no snapshot before then; 0: none was too large */
-};
-
-/** A walk over the messages that consumers may need no more. */
-struct rb_js_release_walk {
-    struct rb_js_consumer *consumer; /* its filters changed, or it `leaves`; NULL: any */
-    bool leaves;
-    struct rb_msgstore_cursor *cursor; /* over the messages to check; NULL: all */
-    struct rb_msgstore_cursor *former; /* of the consumer's filters before the command; or NULL */
-    uint64_t at, removed;
-};
-
-/** Removed messages of which consumers have yet to hear (consumer/removals.c). */
-struct rb_js_removals {
-    struct rb_js_gone *gone;
-    uint32_t gone_count, gone_cap;
-    bool gone_all;          /* too many for `gone`: all consumers recount */
-    bool purged;            /* by a purge, which also moves their places */
-    bool gone_whole;        /* yet `gone` has all that the purge has removed: they subtract those */
-    bool wants_subjects;    /* the store reports subjects of removed messages */
-    uint32_t needed_at;     /* among the filters of a subject: the last that needed a message */
-    struct rb_list *looked; /* next consumer to recount, while that is done in slices */
-    const struct rb_js_consumer *acking; /* its ack removes messages, of which it is not told */
-    struct rb_js_release_walk release;   /* of the command under way */
 };
 
 struct rb_js_stream {
@@ -183,19 +156,14 @@ struct rb_js_stream {
     struct rb_js_bucket_user *remote;
     /* These are NULL until they are needed. */
     struct rb_js_fast_batches *fast; /* leader/fast_batch.c */
-    struct rb_js_handover *handover; /* leader/handover.c */
-    struct rb_js_giver *giver;       /* leader/giver.c */
-    struct rb_js_heir *heir;         /* leader/heir.c */
     struct rb_js_sources *sources;   /* source/source_set.c */
     struct rb_js_recovery *recovery; /* home/recover_job.c */
     struct rb_list step_link;        /* in js->streams->stepping */
     struct rb_sub_set subs;          /* its own, and those of its consumers and sources */
     bool paused;                     /* it moves to another home, so its consumers do not run */
     bool wants_staging;              /* large messages queue up */
-    /* remote/remote.h */
-    bool uses_bucket;
-    bool awaits_uploads;    /* its publishers are to wait */
-    bool wants_checkpoints; /* two, soon */
+    bool wants_checkpoints;          /* two, soon */
+    uint8_t brakes; /* enum rb_js_brake_cause, as bits: these parts want its publishers to wait */
 
     /* its configuration */
     struct rb_arena *config_arena;
@@ -226,55 +194,11 @@ struct rb_js_stream {
     /* the server keeps none of it: a stream with memory storage, unless it is replicated */
     bool in_memory;
 
-    /* its consumers */
-    struct rb_list consumers; /* struct rb_js_consumer.of_stream; rb_js_consumers_sort() */
-    bool consumers_mixed;     /* `consumers` is not in the order of names */
-    struct rb_map consumer_map;
-    uint32_t consumer_count; /* without direct ones */
-    uint32_t ordered_count;  /* consumers with order per key */
-    /* Of those, by tier: the ones with a number of replicas of their own; the ones that the ledger counts. */
-    uint32_t tiered_counts[RB_JS_TIERS], led_counts[RB_JS_TIERS];
-    /* a consumer that still needs rb_js_consumer_count(), or NULL */
-    struct rb_js_consumer *uncounted;
-    struct rb_list consumers_coming; /* consumer/create.c: consumers proposed and not yet applied */
-    /* consumer/filters.c: the consumer being created or changed, or NULL */
-    struct rb_js_coming *coming;
-    uint32_t next_consumer_id;
-    /* of struct rb_js_filter, plain: finds the consumers that match a message */
-    struct rb_sublist *filters;
-    struct rb_js_overlaps *overlaps; /* consumer/overlaps.c; NULL: not collected */
-    struct rb_js_removals removals;
-    bool consumers_rest; /* rb_js_consumers_rest() */
-    bool deaf;           /* rb_js_stream_overhear() */
-    /* consumer/meta_copy.c: the next consumer to restore, SIZE_MAX: all are; the command of the last one */
-    size_t restore_at;
-    uint64_t restore_index;
-
-    /* this replica's present or last lead */
-    uint64_t led_since_ns;  /* wall clock; for documents */
-    uint64_t led_until_ns;  /* monotonic: when it lost the lead last; 0: never */
-    uint64_t opening_count; /* leader/schedules.c */
-    uint64_t led_index;     /* the last entry that it had when it lost the lead */
-    uint64_t given_ns;   /* monotonic: when the leader before gave it the lead; 0: it was elected */
-    uint32_t epoch;      /* epochs.h: the id that it drew when it took the lead */
-    bool spans_clusters; /* the stream is moving to or from another cluster */
-    bool contested;      /* another leader may store the message at hand, so it gets no error */
     enum rb_js_refill refill;
-    uint64_t inherited_ns; /* it has the diverted pulls, and all from before this time; 0: none */
-    uint64_t placed_term;  /* a person has given it the lead of this term */
-    struct rb_js_lead_load {
-        uint64_t index,
-            work;      /* at the last tick: applied (0: not known), and that plus deliveries */
-        uint64_t load; /* work a second, smoothed */
-        uint64_t rests_until_ns;
-    } balance; /* meta/balance.c */
 
-    /* direct gets */
-    bool reads; /* it answers them; js->api.direct_open() sets it */
-    /* Of a mirror. */
-    enum rb_js_origin_state origin_state; /* as the account's home said last */
-    bool has_caught_up;                   /* since it has begun to lead */
-    struct rb_js_follower follower;
+    struct rb_js_consumer_set consumers;
+    struct rb_js_stream_lead lead;
+    struct rb_js_direct_gets gets;
 };
 
 /** Counts a step towards the stream's share of the load. `feeder`: a message's `from`, or NULL. */
@@ -282,6 +206,12 @@ static inline void rb_js_stream_works(struct rb_js_stream *stream, size_t bytes,
                                       struct rb_conn *feeder)
 {
     rb_survey_step(stream->account->js->core->survey, stream, bytes, feeder);
+}
+
+static inline void rb_js_stream_set_brake(struct rb_js_stream *stream, enum rb_js_brake_cause cause,
+                                          bool is_on)
+{
+    stream->brakes = is_on ? stream->brakes | cause : stream->brakes & (uint8_t)~cause;
 }
 
 static inline bool rb_js_stream_leads(const struct rb_js_stream *stream)

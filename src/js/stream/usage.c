@@ -53,13 +53,13 @@ static void count_in_tier(struct rb_js_stream *stream, uint64_t bytes, uint64_t 
 
 uint32_t rb_js_stream_consumers_in(const struct rb_js_stream *stream, uint32_t tier)
 {
-    uint32_t rest = stream->consumer_count; /* count in the stream's tier */
+    uint32_t rest = stream->consumers.count; /* count in the stream's tier */
     for (uint32_t i = 0; i < RB_JS_TIERS; i++) {
         const bool apart = i != stream->tier && rb_js_has_limits(stream->account, i + 1);
         if (apart && i == tier) {
-            return stream->tiered_counts[i];
+            return stream->consumers.tiered_counts[i];
         }
-        rest -= apart ? stream->tiered_counts[i] : 0;
+        rest -= apart ? stream->consumers.tiered_counts[i] : 0;
     }
     return tier == stream->tier ? rest : 0;
 }
@@ -69,10 +69,10 @@ void rb_js_stream_count_led(struct rb_js_stream *stream)
     const bool leads = stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(stream);
     for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
         const uint32_t count = leads ? rb_js_stream_consumers_in(stream, tier) : 0;
-        if (count != stream->led_counts[tier]) {
+        if (count != stream->consumers.led_counts[tier]) {
             stream->account->ledger->led_consumers[tier] +=
-                (int64_t)count - stream->led_counts[tier];
-            stream->led_counts[tier] = count;
+                (int64_t)count - stream->consumers.led_counts[tier];
+            stream->consumers.led_counts[tier] = count;
         }
     }
 }

@@ -508,7 +508,7 @@ static void end_filling(struct rb_js_import *import)
                                        .bytes = state.bytes,
                                        .first_seq = state.first_seq,
                                        .last_seq = state.last_seq,
-                                       .consumers = rb_list_count(&stream->consumers) });
+                                       .consumers = rb_list_count(&stream->consumers.all) });
     set_config(import, import->config);
     const struct rb_command expire = {
         .type = RB_COMMAND_EXPIRE,

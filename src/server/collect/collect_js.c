@@ -199,7 +199,7 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
         .created_ns = stream->created_ns,
         .offline = stream->phase == RB_JS_STREAM_OFFLINE,
         .why = rb_report_text(report, rb_slice_text(why)),
-        .consumer_count = stream->consumer_count,
+        .consumer_count = stream->consumers.count,
         .max_messages = stream->config->max_msgs,
         .max_bytes = stream->config->max_bytes,
         .max_local_bytes = stream->usage.reserved_bytes,
@@ -377,14 +377,14 @@ static void list_consumers(struct rb_report *report, struct rb_js_collect *colle
         return;
     }
     rb_js_consumers_sort(stream);
-    for (struct rb_list *link = stream->consumers.next; link != &stream->consumers;
+    for (struct rb_list *link = stream->consumers.all.next; link != &stream->consumers.all;
          link = link->next) {
         count++;
     }
     collect->names = rb_report_take(report, count * sizeof(*collect->names));
     collect->consumer_cap = 0;
-    for (struct rb_list *link = stream->consumers.next;
-         collect->names != NULL && link != &stream->consumers; link = link->next) {
+    for (struct rb_list *link = stream->consumers.all.next;
+         collect->names != NULL && link != &stream->consumers.all; link = link->next) {
         collect->names[collect->consumer_end++] =
             rb_report_text(report, RB_CONTAINER(link, struct rb_js_consumer, of_stream)->name);
     }
@@ -448,7 +448,7 @@ static void step_stream(struct rb_report *report, struct rb_js_collect *collect)
     go_past(collect, stream->name);
     if (rb_js_stream_leads(stream)) {
         report->js_accounts[collect->account_at].led_streams++;
-        report->js_accounts[collect->account_at].led_consumers += stream->consumer_count;
+        report->js_accounts[collect->account_at].led_consumers += stream->consumers.count;
     }
     struct rb_report_stream *to =
         request->js_streams && rb_js_stream_find(collect->account, stream->name) != NULL

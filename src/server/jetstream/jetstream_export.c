@@ -68,7 +68,7 @@ static struct rb_export_stream exported_of(const struct rb_js_stream *stream)
 {
     struct rb_export_stream exported = { .account = stream->account->ledger->name,
                                          .config = stream->config,
-                                         .consumer_count = stream->consumer_count };
+                                         .consumer_count = stream->consumers.count };
     rb_msgstore_state(stream->store, &exported.state);
     return exported;
 }

@@ -38,7 +38,7 @@ static uint64_t head(const struct rb_js_stream *stream)
     rb_doc_write(&out, &rb_js_stream_config_type, stream->config);
     rb_js_put_number(&out, stream->clock_ns);
     rb_js_put_number(&out, stream->created_ns);
-    rb_js_put_number(&out, stream->next_consumer_id);
+    rb_js_put_number(&out, stream->consumers.next_id);
     rb_js_put_text(&out, stream->state->last_msg_id);
     rb_js_positions_save(&stream->state->positions, &out);
     return end_out(&out);
@@ -129,7 +129,8 @@ static uint64_t refused(const struct rb_js_stream *stream)
 static uint64_t consumers(const struct rb_js_stream *stream)
 {
     uint64_t sum = 0;
-    for (struct rb_list *at = stream->consumers.next; at != &stream->consumers; at = at->next) {
+    for (struct rb_list *at = stream->consumers.all.next; at != &stream->consumers.all;
+         at = at->next) {
         struct rb_out out;
         rb_out_init(&out, NULL);
         rb_js_consumer_save(RB_CONTAINER(at, struct rb_js_consumer, of_stream), &out);
@@ -204,7 +205,8 @@ void digest_print(const struct rb_js_stream *stream, uint32_t replica)
     rb_msgstore_state(stream->store, &state);
     printf("  replica %u at %" PRIu64 ": %" PRIu64 " messages, %" PRIu64 " to %" PRIu64 "\n",
            replica, stream->group.applied, state.messages, state.first_seq, state.last_seq);
-    for (struct rb_list *at = stream->consumers.next; at != &stream->consumers; at = at->next) {
+    for (struct rb_list *at = stream->consumers.all.next; at != &stream->consumers.all;
+         at = at->next) {
         print_consumer(RB_CONTAINER(at, struct rb_js_consumer, of_stream));
     }
 }

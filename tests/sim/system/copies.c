@@ -134,7 +134,7 @@ static bool keeps_for_all(const struct world *w, uint32_t flow)
         return false;
     }
     return retention == RETENTION_LIMITS || (retention == RETENTION_QUEUE && flow != WORKED) ||
-           origin->consumer_map.count > (flow == WORKED);
+           origin->consumers.by_name.count > (flow == WORKED);
 }
 
 /* Each message is sent once, some through the link, and some with a header that no target permits. */

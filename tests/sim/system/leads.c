@@ -71,7 +71,8 @@ static uint64_t live_for(struct lead_run *run, uint32_t seconds, uint32_t hot)
             before[i] = moves_of(w, i);
         }
         for (uint32_t i = 0; i < run->count; i++) {
-            send_some(run, i, (hot >> i & 1) != 0 ? BURST : replica_of(w, 0, i)->giver != NULL);
+            send_some(run, i,
+                      (hot >> i & 1) != 0 ? BURST : replica_of(w, 0, i)->lead.giver != NULL);
             sim_hosts_run(&w->hosts, SECOND / 4 / run->count);
         }
         for (uint32_t i = 0; i < w->server_count; i++) {

@@ -141,7 +141,7 @@ void uploads_set_lame_duck(struct server *server, bool lame_duck)
 /* Hits the leader, its heir or another server, at any stage of their succession. */
 static void interrupt(struct world *w, uint32_t leader)
 {
-    for (uint32_t ms = 0; ms < 1000 && !uploads_replica(w, leader, UPLOADS_STREAM)->consumers_rest;
+    for (uint32_t ms = 0; ms < 1000 && !uploads_replica(w, leader, UPLOADS_STREAM)->consumers.rests;
          ms++) {
         upload(w, 1, ms < 50);
     }
@@ -303,7 +303,8 @@ static void change_with_late_link(struct world *w)
     settle(w);
     check_answers(w, 0);
     sim_hosts_run(&w->hosts, 20 * SECOND);
-    if (!w->seed.failed && check_replica(w, await_leader(w), UPLOADS_STREAM)->handover != NULL) {
+    if (!w->seed.failed &&
+        check_replica(w, await_leader(w), UPLOADS_STREAM)->lead.handover != NULL) {
         seed_fail(&w->seed, "the leader stays in its queue group after all links have caught up");
     }
 }

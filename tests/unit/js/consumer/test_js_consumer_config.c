@@ -218,15 +218,15 @@ TEST(the_accounts_limit_holds_in_a_turn)
     rig_run(rig);
     assert_int_equal(changes[0].code, 0);
     assert_int_equal(changes[1].code, 0);
-    assert_true(rb_list_empty(&rig->stream.consumers_coming));
-    assert_int_equal(rig->stream.consumer_count, 2);
+    assert_true(rb_list_empty(&rig->stream.consumers.proposed));
+    assert_int_equal(rig->stream.consumers.count, 2);
     /* what could not be proposed does not count */
     rig->account.limits.max_consumers = 3;
     rig->refuse = RB_ERR_FULL;
     config.name = config.durable_name = RB_S("D");
     rb_js_consumer_create(&rig->stream, &config, RB_JS_CONSUMER_ANY, false, &changes[2].change);
     assert_int_not_equal(changes[2].code, 0);
-    assert_true(rb_list_empty(&rig->stream.consumers_coming));
+    assert_true(rb_list_empty(&rig->stream.consumers.proposed));
     rig->refuse = RB_OK;
     assert_non_null(rig_consumer(rig, "{\"durable_name\":\"D\"}"));
     rig->ledger.consumers -= 7;
@@ -328,7 +328,7 @@ TEST(limits_hold)
     /* who was there before stays, also with less room */
     rig->account.limits.max_consumers = 1;
     rig_recover(rig, NULL, 0);
-    assert_int_equal(rig->stream.consumer_count, 2);
+    assert_int_equal(rig->stream.consumers.count, 2);
 }
 
 /* Bytes of a checkpoint that were changed are refused, or read as something; never more. */
@@ -352,7 +352,7 @@ TEST(damaged_states_are_refused)
     for (size_t len = 0; len < out.len; len++) {
         struct rb_reader reader = rb_reader_over(rb_slice_of(out.bytes, len));
         assert_int_equal(rb_js_consumer_load(&rig->stream, &reader), RB_ERR_CORRUPT);
-        assert_int_equal(rig->stream.consumer_count, 0);
+        assert_int_equal(rig->stream.consumers.count, 0);
     }
     for (size_t at = 0; at < out.len; at++) {
         for (uint32_t bit = 0; bit < 8; bit += 3) {
@@ -362,7 +362,7 @@ TEST(damaged_states_are_refused)
             refused += err != RB_OK;
             if (err == RB_OK) {
                 rb_js_consumer_close(
-                    RB_CONTAINER(rig->stream.consumers.next, struct rb_js_consumer, of_stream),
+                    RB_CONTAINER(rig->stream.consumers.all.next, struct rb_js_consumer, of_stream),
                     RB_S(""));
             }
             out.bytes[at] ^= (uint8_t)(1u << bit);

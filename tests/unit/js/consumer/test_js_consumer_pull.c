@@ -384,7 +384,7 @@ TEST(the_unused_are_deleted)
     assert_non_null(rb_js_consumer_find(&rig->stream, RB_S("E")));
     rig_pass(rig, 1 * RIG_SECOND);
     assert_null(rb_js_consumer_find(&rig->stream, RB_S("E")));
-    assert_true(rig->stream.removals.release.leaves);
+    assert_true(rig->stream.consumers.removals.release.leaves);
     assert_true(rig_saw(rig, "$JS.EVENT.ADVISORY.CONSUMER.delete.E", ""));
     (void)pull_consumer(rig, ""); /* durable: stays */
     rig_pass(rig, 60 * RIG_SECOND);

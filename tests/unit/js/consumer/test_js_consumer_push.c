@@ -477,7 +477,7 @@ TEST(names_come_in_order)
     for (uint32_t round = 0; round < 2; round++) {
         uint32_t count = 0;
         rb_js_consumers_sort(&rig->stream);
-        for (struct rb_list *at = rig->stream.consumers.next; at != &rig->stream.consumers;
+        for (struct rb_list *at = rig->stream.consumers.all.next; at != &rig->stream.consumers.all;
              at = at->next, count++) {
             struct rb_slice name = RB_CONTAINER(at, struct rb_js_consumer, of_stream)->name;
             assert_true(rb_slice_equal(name, rb_slice_text(sorted[count])));

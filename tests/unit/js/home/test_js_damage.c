@@ -130,7 +130,7 @@ static const char *check_streams(struct js_rig *rig, uint32_t missing_max)
         }
         missing += wanted[i].count - count_messages(rig, stream);
     }
-    if (rb_list_empty(&js_rig_stream(rig, "A")->consumers)) {
+    if (rb_list_empty(&js_rig_stream(rig, "A")->consumers.all)) {
         return "a consumer is not there";
     }
     js_rig_settle(rig);

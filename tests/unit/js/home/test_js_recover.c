@@ -783,7 +783,7 @@ TEST(lower_settings)
     rig->settings.default_max_consumers = 1;
     ((struct rb_core_settings *)(uintptr_t)rig->core.settings)->options.max_payload = 30;
     js_rig_open(rig);
-    assert_int_equal(js_rig_stream(rig, "S")->consumer_count, 3);
+    assert_int_equal(js_rig_stream(rig, "S")->consumers.count, 3);
     assert_non_null(strstr(js_rig_request(rig, "$JS.API.CONSUMER.INFO.S.c", NULL, ""),
                            "\"ack_floor\":{\"consumer_seq\":1,\"stream_seq\":1"));
     assert_int_equal(messages(rig, "C"), 1);

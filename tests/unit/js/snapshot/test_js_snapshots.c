@@ -156,7 +156,7 @@ TEST(was_away)
     servers_run_for(&w->all, 5000);
     assert_true(came_as_snapshot(away));
     check_whole(w, away, 2 * MESSAGES - 1);
-    assert_false(rb_list_empty(&replica(away)->consumers));
+    assert_false(rb_list_empty(&replica(away)->consumers.all));
 
     /* it can lead, and is found by the next start */
     stop(away);
@@ -946,8 +946,8 @@ TEST(no_direct_get_before_the_snapshot)
     server_hold_disk(away, UINT64_MAX);
     servers_run_for(&w->all, 1000);
     assert_false(came_as_snapshot(away));
-    assert_false(replica(away)->reads);
+    assert_false(replica(away)->gets.is_open);
     server_hold_disk(away, 0);
     servers_run_for(&w->all, 5000);
-    assert_true(came_as_snapshot(away) && replica(away)->reads);
+    assert_true(came_as_snapshot(away) && replica(away)->gets.is_open);
 }

@@ -510,16 +510,16 @@ TEST(many_sources_end_in_slices)
     (void)snprintf(json + len, sizeof(json) - len, "]}");
     assert_non_null(js_rig_create(rig, json, NULL));
     const struct rb_js_stream *origin = js_rig_stream(rig, "O");
-    for (int i = 0; i < 100 && origin->consumer_map.count < SOURCES; i++) {
+    for (int i = 0; i < 100 && origin->consumers.by_name.count < SOURCES; i++) {
         js_rig_advance(rig, SECOND_NS / 10);
     }
-    assert_int_equal(origin->consumer_map.count, SOURCES);
+    assert_int_equal(origin->consumers.by_name.count, SOURCES);
     rig->core.chores.slice_steps = rig->core.chores.turn_steps = 256;
     rig->turn_steps_max = 4 * SOURCES;
     assert_true(js_rig_delete(rig, "M", NULL));
     js_rig_settle(rig);
     js_rig_advance(rig, SECOND_NS);
-    assert_int_equal(origin->consumer_map.count, 0);
+    assert_int_equal(origin->consumers.by_name.count, 0);
 }
 
 TEST(a_source_waits_for_memory)
