@@ -17,7 +17,7 @@
  * 2. The original takes those that were matched before CUT, and the twin all others.
  * 3. For a queue group with members on both shards, nobody chooses the one that 2 rules out.
  *
- * A stream that moves needs no stages: any new phase is its cut (js/home/hold.h).
+ * A stream that moves needs no stages: any new phase is its cut (js/move/hold.h).
  */
 #pragma once
 

@@ -12,7 +12,7 @@ enum {
     /** Only for the queue groups sent along: plain subscribers have the message. */
     RB_MSG_QUEUES_ONLY = 4,
     RB_MSG_OF_SYSTEM = 8, /* its reply subject is one of the system account (deliver/extension.h) */
-    /* What the server at which it entered the cluster knew of its stream's leader (js/leader/handover.c): */
+    /* What the server at which it entered the cluster knew of its stream's leader (js/handover/handover.c): */
     RB_MSG_REFUSED = 16, /* it has answered "no responders" or named an heir: no leader takes it */
     RB_MSG_NEW_LEADER =
         32, /* there is a new leader, which gets the message by its own queue group */

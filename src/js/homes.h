@@ -53,7 +53,7 @@ struct rb_js_homes {
     _Atomic bool pinned; /* at the start, the cluster lacked RB_FEATURE_ANY_HOME */
     /** home/erasure.c, as bits: their logs have nothing of a stream that has left; they are to see to that. */
     _Atomic uint64_t clean_homes, asked_homes;
-    /* home/migrate.c */
+    /* move/migrate.c */
     _Atomic uint32_t migration_count;
     _Atomic uint32_t pause_count,
         report_count; /* no stream pauses while a report visits the homes */

@@ -245,6 +245,8 @@ struct rb_js_api_hooks {
     struct rb_slice (*server_name)(const struct rb_js_stream *stream, uint64_t node);
     /** The meta group's stream has other records than before. */
     void (*rebuild_meta)(struct rb_js *js);
+    /** True if no other leader has the messages that this one could not propose. */
+    bool (*had_message_alone)(const struct rb_js_stream *stream);
     /** These two are rb_js_api_take_diverted() and rb_js_api_is_answering() (api/api.h). */
     void (*take_diverted)(struct rb_js_stream *stream, const struct rb_msg *msg, bool leads);
     bool (*is_answering)(const struct rb_js_stream *stream, uint64_t before_ns);
@@ -284,14 +286,16 @@ struct rb_js {
     struct rb_list ready;    /* struct rb_js_consumer.link: may have something to deliver */
 
     /* These parts lie in struct rb_js_home, since this header may not include theirs. */
-    struct rb_js_states *states;       /* states.h */
-    struct rb_js_streams *streams;     /* stream/stream.h */
-    struct rb_js_barriers *barriers;   /* stream/barrier.h */
-    struct rb_js_leaders *leaders;     /* leader/leader.h */
-    struct rb_js_sourcing *sourcing;   /* source/source.h */
-    struct rb_js_remotes *remotes;     /* remote/remote.h */
-    struct rb_js_reclaim *reclaim;     /* lifecycle/reclaim.h */
-    struct rb_js_assigning *assigning; /* meta/assignment.h */
+    struct rb_js_states *states;           /* states.h */
+    struct rb_js_streams *streams;         /* stream/stream.h */
+    struct rb_js_barriers *barriers;       /* stream/barrier.h */
+    struct rb_js_leaders *leaders;         /* leader/leader.h */
+    struct rb_js_successions *successions; /* handover/handover.h */
+    struct rb_js_moving *moving;           /* move/move.h */
+    struct rb_js_sourcing *sourcing;       /* source/source.h */
+    struct rb_js_remotes *remotes;         /* remote/remote.h */
+    struct rb_js_reclaim *reclaim;         /* lifecycle/reclaim.h */
+    struct rb_js_assigning *assigning;     /* meta/assignment.h */
 
     struct rb_js_taking *taking;       /* takeover/home.c; NULL: no take-over is under way */
     struct rb_js_peers *peers;         /* others.c; NULL: none, or the log is not open yet */
@@ -316,9 +320,11 @@ struct rb_js {
 
 enum rb_js_timer {
     RB_JS_TIMER_CONSUMER = 1, /* delivery/: ack wait, heartbeat, pull expiry, inactivity, pause */
-    RB_JS_TIMER_STREAM,       /* stream.c: expiry, dedup window */
-    RB_JS_TIMER_UPKEEP,       /* home/upkeep.c */
-    RB_JS_TIMER_API,          /* api: snapshot flow and the like */
+    RB_JS_TIMER_STREAM,       /* leader/timer.c: expiry, dedup window */
+    RB_JS_TIMER_HANDOVER,
+    RB_JS_TIMER_SUCCESSION,
+    RB_JS_TIMER_UPKEEP, /* home/upkeep.c */
+    RB_JS_TIMER_API,    /* api: snapshot flow and the like */
     RB_JS_TIMER_SOURCE,
     RB_JS_TIMER_SOURCES,
     RB_JS_TIMER_SCHEDULE, /* schedule.c: one is due */
@@ -329,9 +335,15 @@ enum rb_js_timer {
     RB_JS_TIMER_LEAD_LOG,
 };
 
+/** Bounds a pass over streams, groups, consumers or timers; simulators make it short. */
+static inline struct rb_pass rb_js_pass(const struct rb_js *js)
+{
+    return rb_pass_of(js->env, js->core->chores.slice_steps);
+}
+
 /** read->tag of the log's reads for meta/identity.c. */
 #define RB_JS_READ_META 0x4d455441u
-/** The same for home/copy.c. */
+/** The same for move/copy.c. */
 #define RB_JS_READ_MOVE 0x4d4f5645u
 
 /** Owner of a wait for a message's body. */

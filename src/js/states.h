@@ -23,7 +23,7 @@ enum rb_js_state_type {
         11, /* of RB_JS_HOME_GROUP, key: another home's incarnation; home/siblings.c */
     RB_JS_STATE_FIRST = 12, /* key: another home's incarnation, with which the replica begins */
     RB_JS_STATE_MOVING =
-        13, /* key 0: the group counts only if its directory is here; home/move.c */
+        13, /* key 0: the group counts only if its directory is here; move/move.c */
     RB_JS_STATE_RENEWED = 14, /* of RB_JS_HOME_GROUP: meta/group.c, invariant 7 */
     /* key 0: its account has another name here (meta/listed.c); key the cluster: the meta group is a hub's (meta/edge.c) */
     RB_JS_STATE_HUB_NAME = 15,

@@ -1,7 +1,7 @@
 /* leads.c - announces the queue group of a stream's new leader also on the sources of mappings.
  *
  * A hub sends a copy to each server of a cluster, so only a copy that names the group is surely new
- * (js/leader/handover.c). The hub knows nothing of this server's mappings. Only a hub of ringbus is told
+ * (js/handover/handover.c). The hub knows nothing of this server's mappings. Only a hub of ringbus is told
  * (core/conn/lead_fence.h).
  *
  * 1. A spoke remembers the subjects of each such group, also without mappings: a reload may add one.

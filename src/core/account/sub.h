@@ -109,7 +109,7 @@ static inline enum rb_queue_kind rb_queue_kind(struct rb_slice queue)
 /** The replicas of a stream that answer direct gets; nats-server's name, which clients may not use. */
 #define RB_REPLICA_QUEUE RB_S("_sys_")
 /**
- * Queue names for a change of a stream's leader (js/leader/handover.c). Their members get no messages.
+ * Queue names for a change of a stream's leader (js/handover/handover.c). Their members get no messages.
  * On a route a message names the first for RB_MSG_REFUSED, and the second for RB_MSG_CONTESTED. So the
  * names have no blanks; clients may not use them, and they do not leave the cluster.
  */
@@ -125,7 +125,7 @@ static inline enum rb_queue_kind rb_queue_kind(struct rb_slice queue)
 #define RB_LEAD_QUEUE_PREFIX "_rb_lead_"
 #define RB_LEAD_QUEUE_NEAR "_"
 /**
- * The groups of a leader that gives its lead away, and of its heir (js/leader/succession.h). Behind the prefix both have
+ * The groups of a leader that gives its lead away, and of its heir (js/handover/succession.h). Behind the prefix both have
  * the same id, which sorts by term. They do not leave the cluster, and only the second gets messages.
  */
 #define RB_GIVER_QUEUE_PREFIX "_rb_from_"

@@ -1,6 +1,6 @@
 /* lead_fence.h - stands in for the queue groups of new leaders on a link to a server that must not learn of them.
  *
- * A new leader takes only messages that name its group (js/leader/handover.c). A nats-server that knew the group would
+ * A new leader takes only messages that name its group (js/handover/handover.c). A nats-server that knew the group would
  * name it, and then serve no other group behind a mapping. So the link sends a PING where it would announce the group,
  * and each message behind the PONG counts as naming it.
  */

@@ -1,4 +1,4 @@
-/* watermark.h - the time before which no copy of a message is still on its way to this shard (js/leader/handover.c).
+/* watermark.h - the time before which no copy of a message is still on its way to this shard (js/handover/handover.c).
  *
  * 1. A shard publishes its mail before its turn ends. So the oldest running turn bounds the mail of a server.
  * 2. A PONG follows all that the link's peer has written before. ringbus adds how many ms its own watermark lags,
@@ -22,7 +22,7 @@ struct rb_watermark {
     uint64_t time_ns;
     uint64_t timed_ns; /* when PING number `timed` was sent */
     uint32_t pings, pongs, timed;
-    bool diverts; /* its peer diverts messages to a stream's heir (js/leader/succession.h) */
+    bool diverts; /* its peer diverts messages to a stream's heir (js/handover/succession.h) */
 };
 
 /** Lets `mark` count for the shard, unless it does already. */

@@ -1,5 +1,5 @@
 /* handover.c - the part of the server at which a message enters the cluster while its stream changes the leader
- * (js/leader/handover.c has the rules). It refuses the message, or names the leader or heir that is to store it, and
+ * (js/handover/handover.c has the rules). It refuses the message, or names the leader or heir that is to store it, and
  * says so in the flags of every copy. */
 #include <string.h>
 

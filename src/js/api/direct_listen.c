@@ -16,7 +16,7 @@
 #include "js/api/direct_confirm.h"
 #include "js/backup/backup.h"
 #include "js/control/control.h"
-#include "js/leader/leader.h"
+#include "js/handover/handover.h"
 #include "js/meta/meta.h"
 #include "js/stream/metadata.h"
 #include "js/stream/rules.h"

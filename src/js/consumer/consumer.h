@@ -32,7 +32,7 @@ void rb_js_consumer_shut(struct rb_js_consumer *consumer);
 bool rb_js_follower_has_settled(const struct rb_js_stream *stream,
                                 const struct rb_js_group_status *status);
 
-/* A planned change of leader (leader/succession.h) */
+/* A planned change of leader (handover/succession.h) */
 /** As rb_js_pulls_give(); this replica then knows those pulls as a follower does. */
 void rb_js_consumer_give_pulls(struct rb_js_consumer *consumer, struct rb_out *out);
 /** Call when the heir will not serve the given and diverted pulls, which then end. */

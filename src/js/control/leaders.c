@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "js/control/control.h"
-#include "js/leader/leader.h"
+#include "js/handover/handover.h"
 #include "js/meta/meta.h"
 #include "proto/node_hash.h"
 

@@ -24,7 +24,7 @@
  * 8. While a server takes over a store of nats-server, the meta leader lets requests wait: it does not know all streams yet.
  * 9. A replica tells its own state only if no leader is to be expected, and it has applied all that it heard from the last one.
  *    One that is new, or has heard no leader since its start, may have nothing of a full stream.
- * 10. A planned change avoids the errors of rules 2 and 6: leader/succession.h for a stream, pass_on.c for the meta group.
+ * 10. A planned change avoids the errors of rules 2 and 6: handover/succession.h for a stream, pass_on.c for the meta group.
  * 11. A request that has found no memory waits for nothing. The leader refuses it at once; without one it gets no answer.
  */
 #include <string.h>

@@ -295,7 +295,9 @@ void rb_js_destroy(struct rb_js *js)
     if (rb_timer_armed(&js->lead_log_timer)) {
         rb_js_lead_log_flush(js);
     }
-    rb_js_migrations_abandon(js);
+    if (!rb_js_closed(js)) {
+        rb_js_migrations_abandon(js);
+    }
     rb_js_recover_deinit(js);
     rb_js_meta_end(js);
     rb_js_snapshots_destroy(js); /* they refer to streams */

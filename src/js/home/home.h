@@ -2,6 +2,7 @@
 #pragma once
 
 #include "js/js.h"
+#include "js/move/move.h"
 
 [[nodiscard]] enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret_js);
 /** Gives the operations that one poll of the disk has returned to their owners. */
@@ -53,12 +54,3 @@ uint64_t rb_js_close_progress_ns(const struct rb_js *js);
 void rb_js_destroy(struct rb_js *js);
 /** For whoever has the replication links to other servers, from when js->peers is there until the end. */
 struct rb_replication_user rb_js_replication_user(struct rb_js *js);
-
-/* Moves of streams that serve (migrate.h); call these on the stream's shard. */
-
-/** False while it moves, has just failed to, or would pause for long. */
-bool rb_js_stream_can_move(const struct rb_js_stream *stream);
-/** Queues its move to another shard's home, which may give up later. False: it cannot move. */
-bool rb_js_stream_move(struct rb_js_stream *stream, uint32_t home, enum rb_move_reason reason);
-/** Of streams that leave this home. */
-uint32_t rb_js_moves_under_way(const struct rb_js *js);

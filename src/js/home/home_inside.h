@@ -2,9 +2,11 @@
 #pragma once
 
 #include "js/home/home.h"
+#include "js/handover/handover.h"
 #include "js/leader/leader.h"
 #include "js/lifecycle/reclaim.h"
 #include "js/meta/assignment.h"
+#include "js/move/move.h"
 #include "js/remote/remote.h"
 #include "js/source/source.h"
 #include "js/states.h"
@@ -47,72 +49,6 @@ bool rb_js_stores_turn(struct rb_js *js);
 [[nodiscard]] enum rb_err rb_js_siblings_check(struct rb_js *js);
 /** Call when all homes have their incarnations. RB_ERR_FULL: call again. */
 [[nodiscard]] enum rb_err rb_js_siblings_record(struct rb_js *js);
-
-/* move.c */
-
-struct rb_js_moves {
-    struct rb_js_leaver *leavers;
-    uint32_t count, cap, next;
-    struct rb_list begun;
-    uint32_t moved_count;
-};
-/** Chooses the streams that move. Call when the catalog has those of all homes. */
-void rb_js_moves_begin(struct rb_js *js);
-/** True: all have ended. */
-bool rb_js_moves_turn(struct rb_js *js);
-void rb_js_move_renamed(struct rb_js *js, struct rb_disk_op *op);
-/** The other home has written the records that it got of `group`, into its `new_group`. */
-void rb_js_move_written(struct rb_js *js, uint64_t group, uint64_t new_group, enum rb_err err);
-/** True while the log or the disk uses their memory. */
-bool rb_js_moves_busy(const struct rb_js *js);
-void rb_js_moves_end(struct rb_js *js);
-
-/* arrive.c */
-
-/** Records of another home's log that are being written here. */
-struct rb_js_moved_records {
-    struct rb_list link;
-    struct rb_js_call *call;
-    struct rb_reader records; /* not written yet */
-    uint64_t group;
-};
-struct rb_js_settling {
-    enum {
-        RB_JS_SETTLING_LISTS,
-        RB_JS_SETTLING_SYNCS,
-        RB_JS_SETTLING_SYNCED,
-        RB_JS_SETTLING_LOOKS,
-        RB_JS_SETTLING_LOOKED,
-        RB_JS_SETTLING_ENDED
-    } step;
-    uint64_t *groups; /* that are marked */
-    uint32_t count, cap, next;
-    struct rb_disk_op op;
-    char directory[RB_JS_DIRECTORY_MAX], names[256];
-};
-/** Sends records of `group` to the home `to`; rb_js_move_written() follows. `new_group` 0: the first ones. */
-bool rb_js_arrive_send(struct rb_js *js, uint32_t to, uint64_t group, uint64_t new_group,
-                       struct rb_slice records);
-void rb_js_arrivals_turn(struct rb_js *js);
-/** True: no group is marked any more. rb_js_arrivals_end() prepares another call. */
-bool rb_js_arrivals_settle(struct rb_js *js);
-void rb_js_arrivals_end(struct rb_js *js);
-
-/* migrate.c */
-
-struct rb_js_migrations {
-    struct rb_list queued, begun; /* those of its own streams */
-    uint32_t count, begun_count;
-    struct rb_list here; /* those whose present step is this home's */
-    uint64_t due_ns;
-};
-void rb_js_migrations_init(struct rb_js *js);
-bool rb_js_migrations_turn(struct rb_js *js);
-uint64_t rb_js_migrations_due(const struct rb_js *js);
-/** Lets no stream of the server begin to move. True: none moves any more. */
-bool rb_js_migrations_close(struct rb_js *js);
-/** After a simulated power loss: ends those of all homes, and puts their streams back. */
-void rb_js_migrations_abandon(struct rb_js *js);
 
 /* recover_find.c */
 /**
@@ -245,9 +181,6 @@ struct rb_js_start {
     struct rb_wal_read ids_read; /* which ids were given out */
     struct rb_wal_record ids_record;
     bool ids_asked;
-    struct rb_js_moves moves;
-    struct rb_js_settling settling;
-    struct rb_list arrivals;
     struct rb_disk_op op;
     struct rb_wal_group_info *groups;
     uint32_t group_count, group_cap, next;
@@ -336,6 +269,8 @@ struct rb_js_home {
     struct rb_js_streams streams;
     struct rb_js_barriers barriers;
     struct rb_js_leaders leaders;
+    struct rb_js_successions successions;
+    struct rb_js_moving moving;
     struct rb_js_sourcing sourcing;
     struct rb_js_remotes remotes;
     struct rb_js_reclaim reclaim;
@@ -343,7 +278,6 @@ struct rb_js_home {
     /* Only this room sees the rest. */
     struct rb_js_shutdown shutdown;
     struct rb_js_erasure erasure;
-    struct rb_js_migrations migrations;
     struct rb_timer upkeep;
     bool worked;  /* in this turn, so far */
     bool damaged; /* replicas that damage concerns have yet to write their new identity */
@@ -353,10 +287,4 @@ struct rb_js_home {
 static inline struct rb_js_home *rb_js_home(const struct rb_js *js)
 {
     return RB_CONTAINER(js, struct rb_js_home, js);
-}
-
-/** Bounds a pass over streams, groups, consumers or timers; simulators make it short. */
-static inline struct rb_pass rb_js_pass(const struct rb_js *js)
-{
-    return rb_pass_of(js->env, js->core->chores.slice_steps);
 }

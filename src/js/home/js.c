@@ -9,7 +9,6 @@
 #include "js/consumer/consumer.h"
 #include "js/consumer/tombstones.h"
 #include "js/control/control.h"
-#include "js/home/copy.h"
 #include "js/home/home_inside.h"
 #include "js/js.h"
 #include "js/leader/brake.h"
@@ -17,6 +16,7 @@
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
+#include "js/move/copy.h"
 #include "js/replica/peers.h"
 #include "js/snapshot/snapshots.h"
 #include "js/source/source.h"
@@ -174,7 +174,7 @@ static void on_completion(struct rb_js *js, struct rb_disk_op *op)
         rb_js_peers_complete(js->peers, op);
     } else if (op->owner == js->snapshots) {
         rb_js_snapshots_written(js, op);
-    } else if (op->owner != &rb_js_home(js)->migrations) { /* their steps look at it */
+    } else if (op->owner != &js->moving->migrations) { /* their steps look at it */
         rb_assert(op->owner == js);
         rb_js_recover_disk(js, op);
     }
@@ -204,7 +204,13 @@ static void on_timer(struct rb_js *js, struct rb_timer *timer)
         rb_js_check_consumer(alarm->owner);
         break;
     case RB_JS_TIMER_STREAM:
-        rb_js_stream_timer(alarm->owner, timer);
+        rb_js_stream_timer(alarm->owner);
+        break;
+    case RB_JS_TIMER_HANDOVER:
+        rb_js_handover_timer(alarm->owner);
+        break;
+    case RB_JS_TIMER_SUCCESSION:
+        rb_js_succession_timer(timer);
         break;
     case RB_JS_TIMER_LEAD_LOG:
         rb_js_lead_log_flush(js);
@@ -453,8 +459,27 @@ static const struct rb_js_api_hooks hooks = {
     .snapshots_end = rb_js_snapshots_end,
     .server_name = rb_js_others_name,
     .rebuild_meta = rb_js_meta_rebuild,
+    .had_message_alone = rb_js_handover_is_sure,
     .take_diverted = rb_js_api_take_diverted,
     .is_answering = rb_js_api_is_answering,
+};
+
+static void hurry_start(struct rb_js *js)
+{
+    rb_js_home(js)->start.goes_on = true;
+}
+
+static bool log_is_whole(const struct rb_js *js)
+{
+    return rb_js_home(js)->start.damages == 0 && !rb_js_home_was_missing(js);
+}
+
+static const struct rb_js_move_host move_host = {
+    .recover = rb_js_recover_add,
+    .fail = rb_js_start_fail,
+    .hurry = hurry_start,
+    .log_is_whole = log_is_whole,
+    .open_account = rb_js_account_changed,
 };
 
 static void init_parts(struct rb_js_home *home)
@@ -464,6 +489,8 @@ static void init_parts(struct rb_js_home *home)
     js->streams = &home->streams;
     js->barriers = &home->barriers;
     js->leaders = &home->leaders;
+    js->successions = &home->successions;
+    js->moving = &home->moving;
     js->sourcing = &home->sourcing;
     js->remotes = &home->remotes;
     js->reclaim = &home->reclaim;
@@ -486,7 +513,7 @@ static void init_parts(struct rb_js_home *home)
     rb_js_staging_init(js);
     rb_js_remotes_init(js);
     rb_js_reclaim_init(js);
-    rb_js_migrations_init(js);
+    rb_js_moving_init(js, &move_host);
     rb_js_assigning_init(js->assigning, js->wall_ns);
     rb_timer_init(&js->lead_log_timer, RB_JS_TIMER_LEAD_LOG);
     rb_timer_init(&home->upkeep, RB_JS_TIMER_UPKEEP);

@@ -1,6 +1,6 @@
 /* recover.c - restores streams from the log and the stores when the server starts.
  *
- *   log open --> home states --> moves of the last start are settled (arrive.c) --> each group:
+ *   log open --> home states --> moves of the last start are settled (move/arrive.c) --> each group:
  *     its record is read --> stream created, store opened, checkpoint loaded
  *                        --> entries after the checkpoint are read and applied
  *   all homes are done --> streams move to other homes (move.c), and are recovered there
@@ -132,8 +132,6 @@ enum rb_err rb_js_recover_init(struct rb_js *js)
 {
     struct rb_js_start *const start = &rb_js_home(js)->start;
     rb_js_rounds_init(&start->rounds);
-    rb_list_init(&start->moves.begun);
-    rb_list_init(&start->arrivals);
     start->started_ns = js->now_ns;
     start->op.owner = js;
     return rb_disk_make_directory(js->disk, &start->op, "streams");
@@ -143,7 +141,7 @@ void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op)
 {
     struct rb_js_start *const start = &rb_js_home(js)->start;
     enum rb_err err = op->err;
-    if (op == &start->settling.op) {
+    if (op == &js->moving->settling.op) {
         return;
     }
     if (op->kind == RB_DISK_RENAME) {
@@ -340,9 +338,9 @@ static void finish(struct rb_js *js)
                    "JetStream: %u streams recovered in %llu ms, %llu commands applied", streams,
                    (unsigned long long)ms, (unsigned long long)start->done);
     }
-    if (start->moves.moved_count > 0) {
+    if (js->moving->moves.moved_count > 0) {
         rb_log_inf(js->text_log, "JetStream: %u streams have moved from %u/ to other shards",
-                   start->moves.moved_count, js->options.home);
+                   js->moving->moves.moved_count, js->options.home);
     }
     rb_free(js->budget, start->groups, start->group_cap * sizeof(*start->groups));
     start->groups = NULL;
@@ -529,8 +527,8 @@ bool rb_js_inspected(const struct rb_js *js)
 bool rb_js_recover_idle(const struct rb_js *js)
 {
     const struct rb_js_start *const start = &rb_js_home(js)->start;
-    bool busy = start->ids_read.in_flight || start->op.in_flight || start->settling.op.in_flight ||
-                rb_js_moves_busy(js);
+    bool busy = start->ids_read.in_flight || start->op.in_flight ||
+                js->moving->settling.op.in_flight || rb_js_moves_busy(js);
     RB_LIST_EACH (const struct rb_js_recovery, job, &start->rounds.running, link) {
         busy |= rb_js_job_busy(job);
     }

@@ -27,6 +27,7 @@ enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream)
         leader->owes_epoch = true;
     }
     stream->leader = leader;
+    stream->lead.reason = RB_JS_LEAD_FORCED;
     stream->state->effects.wants_stored = true;
     return RB_OK;
 }
@@ -35,7 +36,7 @@ void rb_js_leader_stop(struct rb_js_stream *stream)
 {
     rb_js_fast_drop(stream);
     if (stream->leader != NULL) {
-        rb_js_stream_unlisten(stream);
+        rb_js_brake_release(stream);
         rb_js_schedules_stop(stream);
         rb_js_batches_drop(stream);
         rb_js_uploads_drop(stream->leader);
@@ -78,13 +79,6 @@ void rb_js_leader_carry_out(struct rb_js_stream *stream, uint8_t effects)
         rb_js_schedules_arm_changed(stream);
     }
     if (leader == NULL) {
-        if ((effects & RB_JS_EFFECT_CONFIGURED) != 0) {
-            /* Another stream may get its former subjects. */
-            (void)rb_js_handover_listen(stream);
-            if (stream->gets.is_open) { /* without memory the others answer */
-                (void)stream->account->js->api.direct_open(stream);
-            }
-        }
         return;
     }
     if ((effects & RB_JS_EFFECT_STORED) != 0) {
@@ -141,6 +135,11 @@ void rb_js_leader_note_backup(struct rb_js_stream *stream, struct rb_slice gaps)
 struct rb_slice rb_js_leader_backup_gaps(const struct rb_js_stream *stream)
 {
     return stream->leader == NULL ? RB_S("") : stream->leader->backup_gaps;
+}
+
+bool rb_js_leader_holds_metadata(const struct rb_js_leader *leader)
+{
+    return rb_js_uploads_wait(leader) || rb_js_puts_wait(leader);
 }
 
 bool rb_js_leader_is_idle(const struct rb_js_stream *stream)

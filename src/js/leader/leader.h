@@ -1,4 +1,4 @@
-/* leader.h - what only the leader of a stream does: it takes messages and acks, proposes commands, answers publishers,
+/* leader.h - what only the leader of a stream does: it takes messages, proposes commands, answers publishers,
  * and keeps the timers of lifetimes and schedules.
  *
  *   a message on its subjects --ingest.c--> PUBLISH --group--> applied (state/state.h) --> PubAck
@@ -22,15 +22,12 @@ struct rb_js_leaders {
     struct rb_list braking; /* struct rb_js_brake.link: streams that hold clients back */
     struct rb_zones zones;  /* that schedules named */
     struct rb_log_limit republish_limit;
-    uint32_t giver_count; /* giver.c: successions before their transfer */
-    uint64_t giver_ns;    /* when the last one began that did not exceed their limit */
-    uint64_t stop_ns;     /* when the first one of a stop began; 0: none has */
 };
 void rb_js_leaders_init(struct rb_js_leaders *leaders, struct rb_budget *budget);
 
 /** Sets stream->leader. RB_ERR_MEMORY. */
 [[nodiscard]] enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream);
-/** Ends the subscriptions and timers, and drops open batches without an answer. */
+/** Ends the timers, and drops open batches without an answer. */
 void rb_js_leader_stop(struct rb_js_stream *stream);
 /** Stops and frees it. */
 void rb_js_leader_release(struct rb_js_stream *stream);
@@ -43,9 +40,6 @@ void rb_js_fast_deinit(struct rb_js_stream *stream);
 
 /* Only for a stream that leads */
 
-/** Subscribes to the subjects of the configuration, and to those of its consumers' acks. */
-[[nodiscard]] enum rb_err rb_js_stream_listen(struct rb_js_stream *stream);
-void rb_js_stream_unlisten(struct rb_js_stream *stream);
 /** Arms the timers, many of them in slices; called when the stream leads. */
 void rb_js_schedules_open(struct rb_js_stream *stream);
 /** A stream that is being restored expires no message, fires no schedule and republishes nothing. */
@@ -59,7 +53,8 @@ void rb_js_upload_resume(struct rb_js_upload *upload);
 
 /** Arms the timer for the next message that expires, or batch that ends. */
 void rb_js_stream_arm(struct rb_js_stream *stream);
-void rb_js_stream_timer(struct rb_js_stream *stream, struct rb_timer *timer);
+/** Handles RB_JS_TIMER_STREAM. */
+void rb_js_stream_timer(struct rb_js_stream *stream);
 /** Call when its timer fires, or its message is loaded. */
 void rb_js_schedule_timer(struct rb_js_schedule *schedule);
 /**
@@ -115,35 +110,6 @@ void rb_js_change_applied(struct rb_js_waiter *waiter, enum rb_err err, const vo
 bool rb_js_stream_is_restoring(const struct rb_js_stream *stream);
 /** The next configuration ends a restore, so no advisory tells of it. */
 void rb_js_stream_ends_restore(struct rb_js_stream *stream);
-
-/* handover.c */
-
-/** Call before the stream that takes the lead listens. RB_ERR_MEMORY. */
-[[nodiscard]] enum rb_err rb_js_handover_lead(struct rb_js_stream *stream);
-/* The three steps of a planned change, as struct rb_js_replica_hooks describes them. */
-[[nodiscard]] enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream);
-bool rb_js_handover_is_ready(const struct rb_js_stream *stream);
-void rb_js_handover_transfer(struct rb_js_stream *stream);
-/** Call while the stream that loses the lead, or closes, still listens. */
-void rb_js_handover_begin(struct rb_js_stream *stream);
-/** True if it has given the lead away, and has not heard that the next leader listens. */
-bool rb_js_handover_waits(const struct rb_js_stream *stream);
-void rb_js_handover_end(struct rb_js_stream *stream);
-/** True if the stream has just given its lead away, and stays a current replica: its reads and backups go on. */
-bool rb_js_handover_keeps_reads(const struct rb_js_stream *stream);
-
-/* succession.h */
-
-/** As rb_js_replica_move(), for a stream that leads. A move of the balancer is given up unless it needs no refusal. */
-[[nodiscard]] enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
-                                                 enum rb_js_lead_reason reason);
-/** Why the stream gives its lead away, if it does. */
-enum rb_js_lead_reason rb_js_stream_lead_reason(const struct rb_js_stream *stream);
-/** The hook prepare() of struct rb_js_replica_hooks. */
-bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir);
-/** Ends the replica's part as a giver and as an heir. */
-void rb_js_succession_end(struct rb_js_stream *stream);
-void rb_js_succession_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body);
 
 /* A move to another home (leader.c); the stream need not lead. */
 

@@ -2,15 +2,10 @@
 #pragma once
 
 #include "js/leader/brake.h"
-#include "js/leader/handover.h"
+#include "js/leader/intake.h"
 #include "js/leader/leader.h"
-#include "js/leader/succession.h"
 #include "js/state/publish.h"
 #include "js/state/state.h"
-
-/** The subjects of replies to flow control and of acks, each without and with a domain. */
-#define RB_JS_ACK_FORMS 4u
-#define RB_JS_ACK_SUBJECT_MAX (32 + RB_JS_NAME_MAX)
 
 /** A write that a leader has proposed as a plain message, and the letter that it had to follow. */
 struct rb_js_passed {
@@ -40,17 +35,11 @@ struct rb_js_puts {
 
 struct rb_js_leader {
     struct rb_js_stream *stream;
-    /* listen.c */
-    struct rb_importer *captures; /* one for each subject */
-    uint32_t capture_count;
-    struct rb_internal_sub acks[RB_JS_ACK_FORMS];
-    bool listening;
     struct rb_js_brake brake;
-    bool owes_epoch;               /* it has not proposed stream->lead.epoch */
-    bool restoring;                /* rb_js_leader_restoring() */
-    bool ends_restore;             /* the next configuration ends a restore: no advisory */
-    enum rb_js_lead_reason reason; /* of the move that is under way */
-    struct rb_slice backup_gaps;   /* rb_js_leader_note_backup(); allocated */
+    bool owes_epoch;             /* it has not proposed stream->lead.epoch */
+    bool restoring;              /* rb_js_leader_restoring() */
+    bool ends_restore;           /* the next configuration ends a restore: no advisory */
+    struct rb_slice backup_gaps; /* rb_js_leader_note_backup(); allocated */
     /* timer.c */
     struct rb_js_alarm alarm;
     bool expiring;
@@ -75,19 +64,7 @@ struct rb_js_leader {
     uint64_t unchecked_seq;  /* chunks up to this one may belong to a put that is not among them */
 };
 
-/* listen.c */
-/** Returns one of those subjects, and a subscription with its handler. */
-struct rb_slice rb_js_ack_form(const struct rb_js_stream *stream, uint32_t form,
-                               char out[RB_JS_ACK_SUBJECT_MAX],
-                               struct rb_internal_sub *ret_internal);
-
-/* acks.c: handlers of subscriptions; `ctx` is the stream */
-bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg *msg);
-bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg *msg);
-
 /* ingest.c */
-/** Takes a message on one of the stream's subjects. False: the stream takes none now. */
-bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg);
 /** Proposes a single message, whose publisher then gets the outcome. Errors as of rb_js_group_propose(). */
 [[nodiscard]] enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream,
                                                struct rb_command_publish *command,
@@ -117,8 +94,6 @@ void rb_js_uploads_init(struct rb_js_leader *leader);
                                                 const struct rb_msg *msg);
 /** Call when a proposed message has an outcome; NULL: the log has failed. */
 void rb_js_uploads_applied(struct rb_js_leader *leader, const struct rb_js_outcome *outcome);
-/** True while metadata waits. */
-bool rb_js_uploads_wait(const struct rb_js_leader *leader);
 /** True if it hashes no chunk at the moment. */
 bool rb_js_uploads_are_idle(const struct rb_js_leader *leader);
 /** Metadata that waits gets no answer. */
@@ -137,11 +112,6 @@ void rb_js_puback_send(struct rb_js_stream *stream, struct rb_slice reply, uint6
 void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
                          const struct rb_js_outcome *outcome, struct rb_slice batch,
                          uint64_t count);
-/** Answers a publisher with an error of the API. */
-void rb_js_stream_reject(struct rb_js_stream *stream, struct rb_slice reply, uint16_t code,
-                         const char *detail);
-/** Answers a publisher whose message could not be proposed. */
-void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enum rb_err err);
 
 /* republish.c */
 void rb_js_republish(struct rb_js_stream *stream, const struct rb_message *message,
@@ -161,11 +131,6 @@ void rb_js_schedules_arm_changed(struct rb_js_stream *stream);
 /** Takes a message with Nats-Batch-Id; `headers` are its headers. */
 void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command_publish *command,
                      struct rb_slice reply, const struct rb_js_headers *headers);
-/** The bytes that open batches have staged. */
-uint64_t rb_js_batches_bytes(const struct rb_js_stream *stream);
-/** Writes open batches for the heir, as far as they fit; the second function reads one of them. */
-void rb_js_batches_give(const struct rb_js_stream *stream, struct rb_out *out);
-void rb_js_batch_take(struct rb_js_stream *stream, struct rb_slice id, struct rb_reader *in);
 /** Drops every open batch without an answer. */
 void rb_js_batches_drop(struct rb_js_stream *stream);
 /**
@@ -196,6 +161,3 @@ void rb_js_fast_drop(struct rb_js_stream *stream);
  * UINT64_MAX: never.
  */
 uint64_t rb_js_fast_due(struct rb_js_stream *stream);
-/** As rb_js_batches_give() and rb_js_batch_take(), for batches whose messages are all applied. */
-void rb_js_fast_give(const struct rb_js_stream *stream, struct rb_out *out);
-void rb_js_fast_take(struct rb_js_stream *stream, struct rb_slice id, struct rb_reader *in);

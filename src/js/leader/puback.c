@@ -102,7 +102,7 @@ void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enu
         return;
     }
     if (err == RB_ERR_LEADER) {
-        if (rb_js_handover_is_sure(stream)) {
+        if (stream->account->js->api.had_message_alone(stream)) {
             rb_js_stream_reject(stream, reply, RB_JS_E_UNAVAILABLE, NULL);
         }
         return;

@@ -95,18 +95,11 @@ void rb_js_stream_arm(struct rb_js_stream *stream)
     }
 }
 
-void rb_js_stream_timer(struct rb_js_stream *stream, struct rb_timer *timer)
+void rb_js_stream_timer(struct rb_js_stream *stream)
 {
     struct rb_js_leader *const leader = stream->leader;
     struct rb_js *js = stream->account->js;
-    if (leader == NULL || timer != &leader->alarm.timer) {
-        if (stream->lead.handover != NULL && timer == &stream->lead.handover->alarm.timer) {
-            rb_js_handover_timer(stream);
-        } else {
-            RB_CONTAINER(timer, struct rb_js_party, alarm.timer)->step(stream);
-        }
-        return;
-    }
+    rb_assert(leader != nullptr);
     if (stream->phase != RB_JS_STREAM_SERVING || stream->store == NULL || js->closing) {
         return;
     }

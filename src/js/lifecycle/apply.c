@@ -28,6 +28,12 @@ static void carry_out(struct rb_js_stream *stream)
             rb_js_sources_wake(stream->account, stream->name);
         }
     }
+    if ((effects & RB_JS_EFFECT_CONFIGURED) != 0 && stream->leader == nullptr) {
+        (void)rb_js_handover_listen(stream); /* another stream may get its former subjects */
+        if (stream->gets.is_open) {          /* without memory the other replicas answer */
+            (void)stream->account->js->api.direct_open(stream);
+        }
+    }
     rb_js_leader_carry_out(stream, effects);
 }
 

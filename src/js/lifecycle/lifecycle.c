@@ -31,6 +31,9 @@ void rb_js_stream_withdraw(struct rb_js_stream *stream)
         stream->life->location->moving = false;
     }
     rb_js_tombstones_resign(stream->account, stream->name);
+    if (stream->leader != nullptr) {
+        rb_js_stream_unlisten(stream);
+    }
     rb_js_leader_stop(stream);
     rb_js_remote_stop(stream);
     rb_js_stream_stop_reads(stream);

@@ -55,8 +55,8 @@ struct rb_js_life {
     struct rb_js_store_owner store_owner;
     uint64_t store_id;                 /* of the directory of its store; 0: not opened yet */
     bool damaged;                      /* the store reported damage since it was opened */
-    bool moving_out;                   /* home/move.c has the stream */
-    struct rb_js_migration *migration; /* home/migrate.c; NULL: none is under way */
+    bool moving_out;                   /* move/move.c has the stream */
+    struct rb_js_migration *migration; /* move/migrate.c; NULL: none is under way */
     uint64_t stays_until_ns;           /* after one that was given up */
     bool imported;                     /* takeover/import.c fills it before it opens */
     /* role.c */

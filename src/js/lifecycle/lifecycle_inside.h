@@ -2,6 +2,7 @@
 #pragma once
 
 #include "js/consumer/consumer.h"
+#include "js/handover/handover.h"
 #include "js/leader/leader.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/source/source.h"

@@ -136,6 +136,9 @@ void rb_js_stream_stop_reads(struct rb_js_stream *stream)
 void rb_js_stream_stop_serving(struct rb_js_stream *stream)
 {
     rb_js_tombstones_resign(stream->account, stream->name);
+    if (stream->leader != nullptr) {
+        rb_js_stream_unlisten(stream);
+    }
     rb_js_leader_stop(stream);
     rb_js_remote_resign(stream);
     if (!rb_js_handover_keeps_reads(stream)) {

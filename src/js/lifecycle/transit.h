@@ -3,7 +3,7 @@
  *   rb_js_stream_pause() --> rb_js_stream_drain() --> rb_js_stream_leave() --> rb_js_stream_arrive() --> it resumes
  *
  * So pulls, batches, pins, sources and raft's state go on. The caller moves its subscriptions, its assignment, its log
- * and its directory (home/migrate.c). Whatever links a stream to its home needs a line in transit.c. */
+ * and its directory (move/migrate.c). Whatever links a stream to its home needs a line in transit.c. */
 #pragma once
 
 #include "js/stream/stream.h"

@@ -5,7 +5,7 @@
  *
  * 1. Facts are two seconds late. So the plan counts its own moves, and expects as many of each other giver.
  * 2. A move for load narrows the gap between two servers, and one for count opens none. So a steady load ends all
- *    moves. Against a pulsing one, a lead that has moved for its load rests (leader/heir.c).
+ *    moves. Against a pulsing one, a lead that has moved for its load rests (handover/heir.c).
  * 3. Only an uneven cluster has rounds. While no lead can move, they become rare.
  */
 #include <string.h>
@@ -13,7 +13,7 @@
 #include "base/duration.h"
 #include "base/number.h"
 #include "js/consumer/consumer.h"
-#include "js/leader/leader.h"
+#include "js/handover/handover.h"
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
 #include "proto/subject.h"

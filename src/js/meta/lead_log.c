@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 #include "base/duration.h"
-#include "js/leader/leader.h"
+#include "js/handover/handover.h"
 #include "js/meta/meta.h"
 #include "js/replica/replica.h"
 

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "js/home/home_inside.h"
-#include "js/home/migrate.h"
+#include "js/move/migrate.h"
 #include "js/meta/assignment.h"
 #include "js/meta/meta.h"
 #include "js/replica/replica.h"
@@ -80,7 +80,7 @@ const struct rb_js_stream *check_replica_in_transit(const struct world *w, uint3
     const struct node *node = &w->servers[server].node;
     for (uint32_t shard = 0; node->listens && shard < node->shard_count; shard++) {
         RB_LIST_EACH (struct rb_js_migration, m,
-                      &rb_js_home(home_of(w, server, shard))->migrations.begun, link) {
+                      &home_of(w, server, shard)->moving->migrations.begun, link) {
             if (m->work->transit.stream != NULL && rb_slice_equal(m->name, rb_slice_text(name))) {
                 return m->work->transit.stream;
             }

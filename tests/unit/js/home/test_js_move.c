@@ -281,7 +281,7 @@ TEST(a_request_is_served_before_the_streams_home_has_opened_its_accounts)
 
 static bool has_arrival(const struct js_rig *rig)
 {
-    return !rig->js->ready_to_serve && !rb_list_empty(&rb_js_home(rig->js)->start.arrivals);
+    return !rig->js->ready_to_serve && !rb_list_empty(&rig->js->moving->arrivals);
 }
 
 TEST(a_stream_whose_files_cannot_move_is_served_where_it_is)

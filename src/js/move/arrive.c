@@ -7,8 +7,8 @@
  *
  * A home settles before it recovers anything, since the last start may have ended during a move, and once more when
  * all homes have made their moves. */
-#include "js/home/copy.h"
-#include "js/home/home_inside.h"
+#include "js/move/copy.h"
+#include "js/move/move.h"
 
 /* ---- records of another log ---- */
 
@@ -40,15 +40,16 @@ static void on_records(struct rb_js *js, struct rb_js_call *call)
     }
     struct rb_js_moved_records *arrival = rb_alloc(js->budget, sizeof(*arrival));
     if (arrival == NULL) {
-        rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
+        js->moving->host->fail(js, "no memory for its streams", RB_ERR_MEMORY);
         return;
     }
-    call->kept = rb_js_home(js)->start.goes_on = true;
+    call->kept = true;
+    js->moving->host->hurry(js);
     *arrival = (struct rb_js_moved_records){ .call = call,
                                              .group = head_of(call).new_group,
                                              .records = rb_reader_over(call->body) };
     (void)rb_read_slice(&arrival->records, sizeof(struct move_head));
-    rb_list_append(&rb_js_home(js)->start.arrivals, &arrival->link);
+    rb_list_append(&js->moving->arrivals, &arrival->link);
 }
 
 bool rb_js_arrive_send(struct rb_js *js, uint32_t to, uint64_t group, uint64_t new_group,
@@ -76,8 +77,8 @@ static void free_arrival(struct rb_js *js, struct rb_js_moved_records *arrival)
 
 void rb_js_arrivals_turn(struct rb_js *js)
 {
-    RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &rb_js_home(js)->start.arrivals, link) {
-        enum rb_err err = rb_js_home(js)->start.damages > 0 || rb_js_home_was_missing(js)
+    RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &js->moving->arrivals, link) {
+        enum rb_err err = !js->moving->host->log_is_whole(js)
                               ? RB_ERR_CORRUPT
                               : rb_js_copy_write(js, &arrival->group, &arrival->records);
         if (err == RB_ERR_FULL || err == RB_ERR_BUSY) {
@@ -89,7 +90,7 @@ void rb_js_arrivals_turn(struct rb_js *js)
                                          .number = arrival->call->number,
                                          .body = rb_slice_of(&head, sizeof(head)) };
         if (!rb_js_call_send(js, &call)) {
-            rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
+            js->moving->host->fail(js, "no memory for its streams", RB_ERR_MEMORY);
         }
         free_arrival(js, arrival);
     }
@@ -99,7 +100,7 @@ void rb_js_arrivals_turn(struct rb_js *js)
 
 static enum rb_err list_marked(struct rb_js *js)
 {
-    struct rb_js_settling *own = &rb_js_home(js)->start.settling;
+    struct rb_js_settling *own = &js->moving->settling;
     struct rb_wal_group_info info;
     for (uint32_t at = 0; rb_wal_group_next(js->log, &at, &info);) {
         if (!rb_js_has_state(js->log, info.id, RB_JS_STATE_MOVING, 0)) {
@@ -123,12 +124,12 @@ static enum rb_err settle_group(struct rb_js *js, uint64_t group, enum rb_err fo
         return found;
     }
     enum rb_err err = rb_js_states_remove(js, group, RB_JS_STATE_MOVING, 0);
-    return err != RB_OK || rb_js_recover_add(js, group) ? err : RB_ERR_MEMORY;
+    return err != RB_OK || js->moving->host->recover(js, group) ? err : RB_ERR_MEMORY;
 }
 
 static enum rb_err step_settling(struct rb_js *js)
 {
-    struct rb_js_settling *own = &rb_js_home(js)->start.settling;
+    struct rb_js_settling *own = &js->moving->settling;
     enum rb_err err = RB_OK;
     switch (own->step) {
     case RB_JS_SETTLING_LISTS:
@@ -162,21 +163,21 @@ static enum rb_err step_settling(struct rb_js *js)
 
 bool rb_js_arrivals_settle(struct rb_js *js)
 {
-    const struct rb_js_settling *own = &rb_js_home(js)->start.settling;
+    const struct rb_js_settling *own = &js->moving->settling;
     enum rb_err err = RB_OK;
     while (err == RB_OK && !own->op.in_flight && own->step != RB_JS_SETTLING_ENDED) {
         err = step_settling(js);
     }
     if (err != RB_OK && err != RB_ERR_FULL) {
-        rb_js_start_fail(js, "a stream that moves between shards cannot be settled", err);
+        js->moving->host->fail(js, "a stream that moves between shards cannot be settled", err);
     }
     return err == RB_OK && own->step == RB_JS_SETTLING_ENDED;
 }
 
 void rb_js_arrivals_end(struct rb_js *js)
 {
-    struct rb_js_settling *own = &rb_js_home(js)->start.settling;
-    RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &rb_js_home(js)->start.arrivals, link) {
+    struct rb_js_settling *own = &js->moving->settling;
+    RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &js->moving->arrivals, link) {
         free_arrival(js, arrival);
     }
     rb_free(js->budget, own->groups, own->cap * sizeof(*own->groups));

@@ -1,5 +1,5 @@
 /* copy.c - see copy.h. */
-#include "js/home/copy.h"
+#include "js/move/copy.h"
 
 #include "js/group/saved.h"
 #include "js/lifecycle/lifecycle.h"

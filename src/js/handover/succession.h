@@ -20,10 +20,6 @@
 #include "js/group/saved.h"
 #include "js/stream/stream.h"
 
-/** The giver's state is a list of these, each with a name. It adds none from RB_JS_GIVEN_BYTES on. */
-enum rb_js_given { RB_JS_GIVEN_PULLS, RB_JS_GIVEN_FAST, RB_JS_GIVEN_BATCH };
-#define RB_JS_GIVEN_BYTES (4u << 20)
-
 enum rb_js_succession_kind {
     RB_JS_SUCCESSION_ASK, /* number: enum rb_js_lead_reason */
     RB_JS_SUCCESSION_STATE, /* numbers: the sealed index, 1 if it has all pulls, its length, the offset of this piece */

@@ -12,8 +12,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "js/home/copy.h"
-#include "js/home/home_inside.h"
+#include "js/move/copy.h"
+#include "js/move/move.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/lifecycle/transit.h"
 #include "js/stream/stream.h"
@@ -55,8 +55,8 @@ static bool can_move(const struct rb_js_stream *stream)
     uint64_t group = stream->group.options.id, applied = stream->group.applied;
     struct rb_wal_group_info info;
     if (stream->phase != RB_JS_STREAM_OPENING || stream->life->damaged ||
-        rb_js_home(js)->start.damages > 0 || rb_js_home_was_missing(js) ||
-        rb_msgstore_lacks(stream->store) || !rb_wal_group(js->log, group, &info)) {
+        !js->moving->host->log_is_whole(js) || rb_msgstore_lacks(stream->store) ||
+        !rb_wal_group(js->log, group, &info)) {
         return false;
     }
     return stream->group_origin.len == 0 || (info.base <= applied && applied <= info.last);
@@ -72,7 +72,7 @@ static int by_size(const void *a, const void *b)
 
 static bool list_streams(struct rb_js *js)
 {
-    struct rb_js_moves *moves = &rb_js_home(js)->start.moves;
+    struct rb_js_moves *moves = &js->moving->moves;
     struct rb_msgstore_state state;
     RB_JS_EACH_STREAM (stream, js) {
         if (stream->account->hidden || !can_move(stream)) {
@@ -105,7 +105,7 @@ static uint32_t wanted_home(const struct rb_js_stream *stream)
 /* Streams that have had many messages are likely to be busy. They are dealt out in turn, and this home keeps its share. */
 static void choose(struct rb_js *js)
 {
-    struct rb_js_moves *moves = &rb_js_home(js)->start.moves;
+    struct rb_js_moves *moves = &js->moving->moves;
     uint32_t shards = js->homes->options.shard_count;
     if (moves->count > 0) {
         qsort(moves->leavers, moves->count, sizeof(*moves->leavers), by_size);
@@ -140,7 +140,7 @@ static void save(struct rb_js *js, struct move *move)
     if (rb_msgstore_durable_index(stream->store) < stream->group.applied &&
         move->checkpoints++ < CHECKPOINTS_MAX) {
         rb_js_checkpoint(stream, true);
-        rb_js_home(js)->start.goes_on = true;
+        js->moving->host->hurry(js);
         return;
     }
     rb_js_copy_begin(&move->copy, stream, rb_msgstore_durable_index(stream->store));
@@ -160,8 +160,8 @@ static enum rb_err mark(struct rb_js *js, struct move *move)
     }
     enum rb_err err = rb_js_states_put(js, move->group, RB_JS_STATE_MOVING, 0, RB_S("m"));
     if (err != RB_OK && err != RB_ERR_FULL &&
-        !rb_js_recover_add(js, move->group)) { /* it is opened again */
-        rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
+        !js->moving->host->recover(js, move->group)) { /* it is opened again */
+        js->moving->host->fail(js, "no memory for its streams", RB_ERR_MEMORY);
     }
     move->step = err == RB_OK ? READS : CLOSES;
     return err;
@@ -176,10 +176,10 @@ static enum rb_err read_next(struct rb_js *js, struct move *move)
 
 void rb_js_move_written(struct rb_js *js, uint64_t group, uint64_t new_group, enum rb_err err)
 {
-    RB_LIST_EACH (struct move, move, &rb_js_home(js)->start.moves.begun, link) {
+    RB_LIST_EACH (struct move, move, &js->moving->moves.begun, link) {
         if (move->group == group) {
             move->waits = false;
-            rb_js_home(js)->start.goes_on = true;
+            js->moving->host->hurry(js);
             move->new_group = new_group;
             move->step = move->copy.all_read ? RENAMES : READS;
             if (err != RB_OK) {
@@ -214,7 +214,7 @@ void rb_js_move_renamed(struct rb_js *js, struct rb_disk_op *op)
 {
     struct move *move = RB_CONTAINER(op, struct move, op);
     move->step = ENDED;
-    rb_js_home(js)->start.moves.moved_count += op->err == RB_OK;
+    js->moving->moves.moved_count += op->err == RB_OK;
     if (op->err != RB_OK) {
         give_up(js, move, op->err);
     }
@@ -267,7 +267,7 @@ static bool begin_move(struct rb_js *js, struct rb_js_leaver *leaver)
     move->group = stream->group.options.id;
     rb_js_store_directory(rb_js_stream_files(stream), move->from_name);
     move->op.owner = js;
-    rb_list_append(&rb_js_home(js)->start.moves.begun, &move->link);
+    rb_list_append(&js->moving->moves.begun, &move->link);
     return true;
 }
 
@@ -281,18 +281,18 @@ void rb_js_moves_begin(struct rb_js *js)
     if (list_streams(js)) {
         choose(js);
     } else {
-        rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
+        js->moving->host->fail(js, "no memory for its streams", RB_ERR_MEMORY);
     }
 }
 
 bool rb_js_moves_turn(struct rb_js *js)
 {
-    struct rb_js_moves *moves = &rb_js_home(js)->start.moves;
+    struct rb_js_moves *moves = &js->moving->moves;
     for (size_t count = rb_list_count(&moves->begun);
          count < MOVES_MAX && moves->next < moves->count; moves->next++) {
         struct rb_js_leaver *leaver = &moves->leavers[moves->next];
         if (leaver->location != NULL && !begin_move(js, leaver)) {
-            rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
+            js->moving->host->fail(js, "no memory for its streams", RB_ERR_MEMORY);
             return false;
         }
         count += leaver->location != NULL;
@@ -307,7 +307,7 @@ bool rb_js_moves_turn(struct rb_js *js)
         }
         if (move->step == ENDED) {
             free_move(js, move);
-            rb_js_home(js)->start.goes_on = true;
+            js->moving->host->hurry(js);
         }
     }
     return rb_list_empty(&moves->begun) && moves->next == moves->count;
@@ -315,7 +315,7 @@ bool rb_js_moves_turn(struct rb_js *js)
 
 bool rb_js_moves_busy(const struct rb_js *js)
 {
-    RB_LIST_EACH (const struct move, move, &rb_js_home(js)->start.moves.begun, link) {
+    RB_LIST_EACH (const struct move, move, &js->moving->moves.begun, link) {
         if (is_busy(move)) {
             return true;
         }
@@ -325,7 +325,7 @@ bool rb_js_moves_busy(const struct rb_js *js)
 
 void rb_js_moves_end(struct rb_js *js)
 {
-    struct rb_js_moves *moves = &rb_js_home(js)->start.moves;
+    struct rb_js_moves *moves = &js->moving->moves;
     RB_LIST_EACH_SAFE (struct move, move, &moves->begun, link) {
         free_move(js, move);
     }

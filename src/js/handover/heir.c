@@ -11,7 +11,7 @@
 #include "core/conn/conn.h"
 #include "core/deliver/trace.h"
 #include "js/consumer/consumer.h"
-#include "js/leader/leader_inside.h"
+#include "js/handover/handover_inside.h"
 
 #define STAGE_NS (2 * RB_REFUSING_NS) /* by then no server diverts any more */
 #define REST_NS (1800 * RB_SECOND_NS)

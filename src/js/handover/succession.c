@@ -4,7 +4,7 @@
 
 #include "base/number.h"
 #include "core/conn/watermark.h"
-#include "js/leader/leader_inside.h"
+#include "js/handover/handover_inside.h"
 #include "js/replica/peers.h"
 #include "proto/subject.h"
 
@@ -47,7 +47,7 @@ bool rb_js_may_take_part(const struct rb_js_stream *stream)
 
 void rb_js_party_init(struct rb_js_party *party, struct rb_js_stream *stream, const char *prefix)
 {
-    rb_timer_init(&party->alarm.timer, RB_JS_TIMER_STREAM);
+    rb_timer_init(&party->alarm.timer, RB_JS_TIMER_SUCCESSION);
     party->alarm.owner = stream;
     (void)snprintf(party->queue, sizeof(party->queue), "%s%016" PRIx64 "%016" PRIx64, prefix,
                    party->id.term, party->id.nonce);
@@ -136,6 +136,12 @@ void rb_js_party_poll(struct rb_js_party *party)
     struct rb_js *const js = home_of(party);
     rb_wheel_arm(&js->wheel, &party->alarm.timer,
                  js->now_ns + 1 + (js->now_ns - party->since_ns) / 16);
+}
+
+void rb_js_succession_timer(struct rb_timer *timer)
+{
+    struct rb_js_party *const party = RB_CONTAINER(timer, struct rb_js_party, alarm.timer);
+    party->step(party->alarm.owner);
 }
 
 static void take_echo(struct rb_js *js, struct rb_js_call *call)

@@ -5,7 +5,7 @@
  * A forwarded ack has an empty header block. That keeps two former leaders from sending it back and forth.
  */
 #include "js/consumer/consumer.h"
-#include "js/leader/leader_inside.h"
+#include "js/handover/handover_inside.h"
 
 #define HELD_BYTES_MAX (4u << 20)
 #define ACK_BYTES_MAX 4096u

@@ -1,7 +1,14 @@
-/* handover.h - what a replica keeps around a change of its stream's leader; handover.c has the rules. */
+/* handover_inside.h - what a replica keeps around a change of its stream's leader; handover.c has the rules. */
 #pragma once
 
-#include "js/stream/stream.h"
+#include "js/handover/handover.h"
+#include "js/handover/succession.h"
+#include "js/leader/brake.h"
+#include "js/leader/intake.h"
+
+/** The subjects of replies to flow control and of acks, each without and with a domain. */
+#define RB_JS_ACK_FORMS 4u
+#define RB_JS_ACK_SUBJECT_MAX (32 + RB_JS_NAME_MAX)
 
 /*   takes the lead, but not as the first --> LEADS --all links catch up--> (none)
  *   LEADS or (none) --planned change--> WITHDRAWN --the transfer fails--> as before
@@ -31,16 +38,18 @@ struct rb_js_handover {
     size_t acks_offset; /* of the first that is not forwarded */
 };
 
-/**
- * Subscribes anew, for the stream's present subjects. Call it before the leader subscribes to them.
- * False: memory was refused, and the handover has ended.
- */
-bool rb_js_handover_listen(struct rb_js_stream *stream);
 /** The handler of a plain subscription to the stream's subjects; `ctx` is the stream. */
 bool rb_js_handover_take(struct rb_account *account, void *ctx, const struct rb_msg *msg);
-/** True if no other leader has the messages that this one could not propose. */
-bool rb_js_handover_is_sure(const struct rb_js_stream *stream);
-void rb_js_handover_timer(struct rb_js_stream *stream);
+
+/* listen.c */
+/** Returns one of those subjects, and a subscription with its handler. */
+struct rb_slice rb_js_ack_form(const struct rb_js_stream *stream, uint32_t form,
+                               char out[RB_JS_ACK_SUBJECT_MAX],
+                               struct rb_internal_sub *ret_internal);
+
+/* acks.c: handlers of subscriptions; `ctx` is the stream */
+bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 
 /* held_acks.c */
 

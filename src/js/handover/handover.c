@@ -1,4 +1,4 @@
-/* handover.c - who stores and who refuses a message while the lead of its stream moves (states: handover.h).
+/* handover.c - who stores and who refuses a message while the lead of its stream moves (states: handover_inside.h).
  *
  * A message goes to each server with a subscriber, so both leaders may get it, at different times.
  *
@@ -23,7 +23,7 @@
 #include "base/number.h"
 #include "core/conn/watermark.h"
 #include "js/consumer/consumer.h"
-#include "js/leader/leader_inside.h"
+#include "js/handover/handover_inside.h"
 #include "js/replica/replica.h"
 
 #define RIVAL_NS (5 * RB_SECOND_NS) /* so long a former leader may still refuse messages */
@@ -202,7 +202,7 @@ static struct rb_js_handover *need_handover(struct rb_js_stream *stream)
     struct rb_budget *const budget = stream->account->js->budget;
     struct rb_js_handover *handover = stream->lead.handover;
     if (handover == NULL && (handover = rb_alloc(budget, sizeof(*handover))) != NULL) {
-        rb_timer_init(&handover->alarm.timer, RB_JS_TIMER_STREAM);
+        rb_timer_init(&handover->alarm.timer, RB_JS_TIMER_HANDOVER);
         handover->alarm.owner = stream;
         rb_list_init(&handover->read.link);
         handover->read.done = take_confirmation;
@@ -221,7 +221,7 @@ static void set_stage(struct rb_js_stream *stream, enum rb_js_handover_stage sta
         atomic_store(&js->core->account_table->leaves, true);
     }
     if (stream->leader != NULL && stage == RB_JS_HANDOVER_LEADS) {
-        stream->leader->reason = RB_JS_LEAD_FORCED;
+        stream->lead.reason = RB_JS_LEAD_FORCED;
     }
     handover->stage = stage;
     handover->until_ns = until_ns;
@@ -265,7 +265,7 @@ enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream)
     }
     rb_js_stream_log_all(stream);
     struct rb_js_handover *const handover =
-        stream->leader != NULL && stream->leader->listening ? need_handover(stream) : NULL;
+        stream->lead.listener != nullptr ? need_handover(stream) : NULL;
     if (handover == NULL) {
         return RB_ERR_MISSING;
     }
@@ -297,7 +297,7 @@ void rb_js_handover_transfer(struct rb_js_stream *stream)
 void rb_js_handover_begin(struct rb_js_stream *stream)
 {
     const struct rb_js *const js = stream->account->js;
-    if (stream->leader == NULL || !stream->leader->listening || js->peers == NULL || js->closing) {
+    if (stream->lead.listener == nullptr || js->peers == NULL || js->closing) {
         return;
     }
     const bool alone = !stream->replicated || rb_js_replica_alone(&stream->group);

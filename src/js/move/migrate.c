@@ -1,9 +1,9 @@
 /* migrate.c - queues migrations, and takes each from step to step and from home to home (migrate.h). */
-#include "js/home/migrate.h"
+#include "js/move/migrate.h"
 
 #include "base/duration.h"
 #include "base/number.h"
-#include "js/home/home_inside.h"
+#include "js/move/move.h"
 #include "js/lifecycle/lifecycle.h"
 
 #define MIGRATIONS_MAX 16u /* that a home has begun */
@@ -11,9 +11,12 @@
 #define LOOK_NS UINT64_C(2000000) /* at a step that waits, although most waits end with an event */
 #define HURRIED_LOOK_NS UINT64_C(50000)
 
-void rb_js_migrations_init(struct rb_js *js)
+void rb_js_moving_init(struct rb_js *js, const struct rb_js_move_host *host)
 {
-    struct rb_js_migrations *const own = &rb_js_home(js)->migrations;
+    struct rb_js_migrations *const own = &js->moving->migrations;
+    js->moving->host = host;
+    rb_list_init(&js->moving->moves.begun);
+    rb_list_init(&js->moving->arrivals);
     rb_list_init(&own->queued);
     rb_list_init(&own->begun);
     rb_list_init(&own->here);
@@ -30,18 +33,18 @@ bool rb_js_stream_can_move(const struct rb_js_stream *stream)
 
 uint32_t rb_js_moves_under_way(const struct rb_js *js)
 {
-    return rb_js_home(js)->migrations.count;
+    return js->moving->migrations.count;
 }
 
 static void take_migration(struct rb_js *js, struct rb_js_call *call)
 {
-    rb_list_append(&rb_js_home(js)->migrations.here, &call->link);
+    rb_list_append(&js->moving->migrations.here, &call->link);
 }
 
 static void free_migration(struct rb_js_migration *m)
 {
     struct rb_js *const js = m->source_account->js;
-    struct rb_js_migrations *const own = &rb_js_home(js)->migrations;
+    struct rb_js_migrations *const own = &js->moving->migrations;
     if (m->work != NULL) {
         rb_js_hold_deinit(&m->work->at_source);
         rb_js_hold_deinit(&m->work->at_end);
@@ -64,7 +67,7 @@ static void free_migration(struct rb_js_migration *m)
 bool rb_js_stream_move(struct rb_js_stream *stream, uint32_t home, enum rb_move_reason reason)
 {
     struct rb_js *const js = stream->account->js;
-    struct rb_js_migrations *const own = &rb_js_home(js)->migrations;
+    struct rb_js_migrations *const own = &js->moving->migrations;
     const bool able = home != js->options.home && !rb_js_home_retires(js->homes, home) &&
                       rb_js_stream_can_move(stream);
     struct rb_js_migration *const m =
@@ -104,7 +107,7 @@ static void end_migration(struct rb_js *js, struct rb_js_migration *m)
 
 static void begin_migration(struct rb_js *js, struct rb_js_migration *m)
 {
-    struct rb_js_migrations *const own = &rb_js_home(js)->migrations;
+    struct rb_js_migrations *const own = &js->moving->migrations;
     if (js->homes->closes || (m->work = rb_alloc(js->budget, sizeof(*m->work))) == NULL) {
         end_migration(js, m);
         return;
@@ -135,7 +138,7 @@ static uint32_t home_at(const struct rb_js_migration *m, enum rb_js_migration_pl
 /* Takes steps until one waits, or is another home's. True: it has come further. */
 static bool run_steps(struct rb_js *js, struct rb_js_migration *m)
 {
-    struct rb_js_migrations *const own = &rb_js_home(js)->migrations;
+    struct rb_js_migrations *const own = &js->moving->migrations;
     for (const uint32_t first = m->step;;) {
         const struct rb_js_migration_step *const step = &rb_js_migration_steps[m->step];
         if (step->is_due != NULL ? !step->is_due(m) : m->err != RB_OK) {
@@ -173,7 +176,7 @@ static bool run_steps(struct rb_js *js, struct rb_js_migration *m)
 
 bool rb_js_migrations_turn(struct rb_js *js)
 {
-    struct rb_js_migrations *const own = &rb_js_home(js)->migrations;
+    struct rb_js_migrations *const own = &js->moving->migrations;
     if (own->due_ns == UINT64_MAX && rb_list_empty(&own->here)) {
         return false;
     }
@@ -199,7 +202,7 @@ bool rb_js_migrations_turn(struct rb_js *js)
 
 uint64_t rb_js_migrations_due(const struct rb_js *js)
 {
-    return rb_js_home(js)->migrations.due_ns;
+    return js->moving->migrations.due_ns;
 }
 
 bool rb_js_migrations_close(struct rb_js *js)
@@ -236,9 +239,9 @@ static void abandon_migration(struct rb_js_migration *m)
 
 void rb_js_migrations_abandon(struct rb_js *js)
 {
-    for (uint32_t i = 0; !rb_js_closed(js) && js->homes->migration_count > 0; i++) {
+    for (uint32_t i = 0; js->homes->migration_count > 0; i++) {
         if (js->homes->givers[i] != NULL) {
-            struct rb_js_migrations *const own = &rb_js_home(js->homes->givers[i])->migrations;
+            struct rb_js_migrations *const own = &js->homes->givers[i]->moving->migrations;
             RB_LIST_EACH_SAFE (struct rb_js_migration, m, &own->begun, link) {
                 abandon_migration(m);
             }

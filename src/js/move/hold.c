@@ -1,11 +1,11 @@
 /* hold.c - see hold.h. */
-#include "js/home/hold.h"
+#include "js/move/hold.h"
 
 #include <stdlib.h>
 
 #include "core/account/share.h"
 #include "core/deliver/trace.h"
-#include "js/home/home_inside.h"
+#include "js/move/move.h"
 
 #define GATE_BYTES (1u << 20)
 #define REPLAYED_MAX 8192u /* messages in a turn */

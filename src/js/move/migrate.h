@@ -10,8 +10,8 @@
 #pragma once
 
 #include "js/control/pause.h"
-#include "js/home/copy.h"
-#include "js/home/hold.h"
+#include "js/move/copy.h"
+#include "js/move/hold.h"
 #include "js/lifecycle/transit.h"
 #include "js/meta/rehome.h"
 #include "js/states.h"

@@ -1,7 +1,7 @@
 /* acks.c - hands acks and replies to flow control to the consumer that their subject names. */
 #include "js/consumer/consumer.h"
 #include "js/delivery/ack_owner.h"
-#include "js/leader/leader_inside.h"
+#include "js/handover/handover_inside.h"
 #include "proto/subject.h"
 
 #define TOKENS_MAX 13u

@@ -11,7 +11,7 @@
 #include "base/number.h"
 #include "core/conn/watermark.h"
 #include "js/consumer/consumer.h"
-#include "js/leader/leader_inside.h"
+#include "js/handover/handover_inside.h"
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
 
@@ -80,7 +80,7 @@ static bool ask_heir(struct rb_js_stream *stream)
 {
     stream->lead.giver->asked_ns = stream->account->js->now_ns;
     return tell_heir(
-        stream, (struct rb_js_succession_note){ RB_JS_SUCCESSION_ASK, { stream->leader->reason } });
+        stream, (struct rb_js_succession_note){ RB_JS_SUCCESSION_ASK, { stream->lead.reason } });
 }
 
 static void end_giver(struct rb_js_stream *stream, enum rb_js_prepared next)
@@ -101,10 +101,10 @@ static void end_giver(struct rb_js_stream *stream, enum rb_js_prepared next)
         rb_js_consumers_end_given(stream);
     }
     if (leads && next == RB_JS_PREPARED_STAY) {
-        stream->leader->reason = RB_JS_LEAD_FORCED;
+        stream->lead.reason = RB_JS_LEAD_FORCED;
     }
     if (stage < TRANSFERS) {
-        stream->account->js->leaders->giver_count--;
+        stream->account->js->successions->giver_count--;
         rb_js_replica_prepared(&stream->group, next);
     }
 }
@@ -119,7 +119,7 @@ void rb_js_giver_end(struct rb_js_stream *stream)
 static void give_up_asking(struct rb_js_stream *stream)
 {
     end_giver(stream,
-              is_optional(stream->leader->reason) ? RB_JS_PREPARED_STAY : RB_JS_PREPARED_WITHDRAW);
+              is_optional(stream->lead.reason) ? RB_JS_PREPARED_STAY : RB_JS_PREPARED_WITHDRAW);
 }
 
 /* The leader takes all messages again. */
@@ -163,7 +163,7 @@ static void step_asks(struct rb_js_stream *stream)
 {
     const struct rb_js_giver *const giver = stream->lead.giver;
     const struct rb_js *const js = stream->account->js;
-    const bool optional = is_optional(stream->leader->reason);
+    const bool optional = is_optional(stream->lead.reason);
     const uint64_t limit_ns = optional          ? BALANCING_ASK_NS
                               : js->close_begun ? CLOSING_ASK_NS
                                                 : ASK_NS;
@@ -186,7 +186,7 @@ static bool is_drained(struct rb_js_stream *stream)
     struct rb_js_giver *const giver = stream->lead.giver;
     const struct rb_js *const js = stream->account->js;
     if (giver->fenced_ns == 0 && rb_js_party_fence(&giver->party) &&
-        !rb_js_uploads_wait(stream->leader) && !rb_js_puts_wait(stream->leader)) {
+        !rb_js_leader_holds_metadata(stream->leader)) {
         giver->fenced_ns = js->now_ns;
         giver->index = rb_js_group_newest(&stream->group);
         return false; /* requests of this turn have yet to reach their barrier */
@@ -248,7 +248,7 @@ static void give_state(struct rb_js_stream *stream, bool drained)
 static void transfer_lead(struct rb_js_stream *stream)
 {
     stream->lead.giver->stage = TRANSFERS;
-    stream->account->js->leaders->giver_count--;
+    stream->account->js->successions->giver_count--;
     rb_wheel_disarm(&stream->account->js->wheel, &stream->lead.giver->party.alarm.timer);
     rb_js_replica_prepared(&stream->group, RB_JS_PREPARED_TRANSFER);
 }
@@ -331,13 +331,13 @@ void rb_js_giver_follow_subjects(struct rb_js_stream *stream)
 /* Thousands at once would each pause until all are done. While a silent server holds them up, waiting gains nothing. */
 bool rb_js_givers_are_many(const struct rb_js *js)
 {
-    return rb_js_leaves(js) && js->leaders->giver_count >= GIVERS_MAX &&
-           js->now_ns < js->leaders->giver_ns + STALL_NS;
+    return rb_js_leaves(js) && js->successions->giver_count >= GIVERS_MAX &&
+           js->now_ns < js->successions->giver_ns + STALL_NS;
 }
 
 static bool may_give(const struct rb_js_stream *stream)
 {
-    return stream->leader != NULL && stream->leader->listening && stream->lead.giver == NULL &&
+    return stream->lead.listener != nullptr && stream->lead.giver == NULL &&
            !stream->consumers.rests && rb_js_may_take_part(stream) &&
            rb_js_may_have_heirs(stream->account->js);
 }
@@ -350,8 +350,9 @@ bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir)
         js->shared->meta_lead.term = rb_js_group_status(&stream->group).term;
         js->shared->meta_lead.withdrawn_ns = js->now_ns;
     }
-    js->leaders->stop_ns = js->close_begun ? rb_or_default(js->leaders->stop_ns, js->now_ns) : 0;
-    const bool has_time = !js->close_begun || js->now_ns < js->leaders->stop_ns + STOP_NS;
+    js->successions->stop_ns =
+        js->close_begun ? rb_or_default(js->successions->stop_ns, js->now_ns) : 0;
+    const bool has_time = !js->close_begun || js->now_ns < js->successions->stop_ns + STOP_NS;
     struct rb_js_giver *const giver = has_time && may_give(stream) && !rb_js_givers_are_many(js)
                                           ? rb_alloc(js->budget, sizeof(*giver))
                                           : NULL;
@@ -360,8 +361,8 @@ bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir)
     }
     struct rb_reader origin = rb_reader_over(stream->group_origin);
     stream->lead.giver = giver;
-    if (js->leaders->giver_count++ < GIVERS_MAX) {
-        js->leaders->giver_ns = js->now_ns;
+    if (js->successions->giver_count++ < GIVERS_MAX) {
+        js->successions->giver_ns = js->now_ns;
     }
     giver->party = (struct rb_js_party){ .step = step_giver,
                                          .take = ignore_message,
@@ -380,8 +381,7 @@ bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir)
 enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
                                    enum rb_js_lead_reason reason)
 {
-    struct rb_js_leader *const leader = stream->leader;
-    if (leader == NULL) {
+    if (stream->leader == nullptr) {
         return RB_ERR_LEADER;
     }
     if (is_optional(reason) && !(may_give(stream) && rb_js_replica_is_fit(&stream->group, node) &&
@@ -389,19 +389,19 @@ enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
         return RB_ERR_BUSY;
     }
     if (stream->lead.giver != NULL && stream->lead.giver->stage == ASKS &&
-        is_optional(leader->reason)) {
+        is_optional(stream->lead.reason)) {
         rb_js_giver_end(stream); /* a person goes first */
     }
-    const enum rb_js_lead_reason former = leader->reason;
-    leader->reason = reason;
+    const enum rb_js_lead_reason former = stream->lead.reason;
+    stream->lead.reason = reason;
     const enum rb_err err = rb_js_replica_move(&stream->group, node);
-    leader->reason = err == RB_OK ? reason : former;
+    stream->lead.reason = err == RB_OK ? reason : former;
     return err;
 }
 
 enum rb_js_lead_reason rb_js_stream_lead_reason(const struct rb_js_stream *stream)
 {
     return rb_js_leaves(stream->account->js) ? RB_JS_LEAD_LEAVING
-           : stream->leader != NULL          ? stream->leader->reason
+           : stream->leader != NULL          ? stream->lead.reason
                                              : RB_JS_LEAD_FORCED;
 }

@@ -1,7 +1,13 @@
 /* listen.c - the subscriptions of a stream that leads: its subjects, and those of its consumers' acks. */
 #include <stdio.h>
 
-#include "js/leader/leader_inside.h"
+#include "js/handover/handover_inside.h"
+
+struct rb_js_listener {
+    struct rb_importer *captures; /* one for each subject */
+    uint32_t capture_count;
+    struct rb_internal_sub acks[RB_JS_ACK_FORMS];
+};
 
 struct rb_slice rb_js_ack_form(const struct rb_js_stream *stream, uint32_t form,
                                char out[RB_JS_ACK_SUBJECT_MAX],
@@ -38,13 +44,13 @@ static void unlisten_one(struct rb_js_stream *stream, struct rb_internal_sub *in
 static void replace_captures(struct rb_js_stream *stream, struct rb_importer *captures,
                              uint32_t count)
 {
-    struct rb_js_leader *const leader = stream->leader;
-    for (uint32_t i = 0; i < leader->capture_count; i++) {
-        unlisten_one(stream, &leader->captures[i].internal);
+    struct rb_js_listener *const listener = stream->lead.listener;
+    for (uint32_t i = 0; i < listener->capture_count; i++) {
+        unlisten_one(stream, &listener->captures[i].internal);
     }
-    rb_free(stream->budget, leader->captures, leader->capture_count * sizeof(*captures));
-    leader->captures = captures;
-    leader->capture_count = count;
+    rb_free(stream->budget, listener->captures, listener->capture_count * sizeof(*captures));
+    listener->captures = captures;
+    listener->capture_count = count;
 }
 
 /* The former subscriptions end last, or other shards and servers would answer "no responders" during an update. */
@@ -67,16 +73,26 @@ static enum rb_err listen_subjects(struct rb_js_stream *stream)
     return err;
 }
 
+static enum rb_err listen_acks(struct rb_js_stream *stream)
+{
+    enum rb_err err = RB_OK;
+    for (uint32_t form = 0; form < RB_JS_ACK_FORMS && err == RB_OK; form++) {
+        char text[RB_JS_ACK_SUBJECT_MAX];
+        struct rb_internal_sub *const internal = &stream->lead.listener->acks[form];
+        const struct rb_slice subject = rb_js_ack_form(stream, form, text, internal);
+        err = listen_one(stream, subject, internal);
+    }
+    return err;
+}
+
 enum rb_err rb_js_stream_listen(struct rb_js_stream *stream)
 {
-    struct rb_js_leader *const leader = stream->leader;
     enum rb_err err = RB_OK;
-    for (uint32_t form = 0; !leader->listening && form < RB_JS_ACK_FORMS && err == RB_OK; form++) {
-        char text[RB_JS_ACK_SUBJECT_MAX];
-        const struct rb_slice subject = rb_js_ack_form(stream, form, text, &leader->acks[form]);
-        err = listen_one(stream, subject, &leader->acks[form]);
+    rb_assert(stream->leader != nullptr);
+    if (stream->lead.listener == nullptr) {
+        stream->lead.listener = rb_alloc(stream->budget, sizeof(*stream->lead.listener));
+        err = stream->lead.listener == nullptr ? RB_ERR_MEMORY : listen_acks(stream);
     }
-    leader->listening = true;
     if (!rb_js_handover_listen(stream)) {
         return RB_ERR_MEMORY;
     }
@@ -85,13 +101,17 @@ enum rb_err rb_js_stream_listen(struct rb_js_stream *stream)
 
 void rb_js_stream_unlisten(struct rb_js_stream *stream)
 {
-    struct rb_js_leader *const leader = stream->leader;
-    replace_captures(stream, NULL, 0);
-    rb_js_brake_release(stream);
-    leader->listening = false;
-    for (uint32_t form = 0; form < RB_JS_ACK_FORMS; form++) {
-        unlisten_one(stream, &leader->acks[form]);
+    struct rb_js_listener *const listener = stream->lead.listener;
+    rb_assert(stream->leader != nullptr);
+    if (listener != nullptr) {
+        replace_captures(stream, nullptr, 0);
+        for (uint32_t form = 0; form < RB_JS_ACK_FORMS; form++) {
+            unlisten_one(stream, &listener->acks[form]);
+        }
+        rb_free(stream->budget, listener, sizeof(*listener));
+        stream->lead.listener = nullptr;
     }
+    rb_js_brake_release(stream);
     rb_js_heir_end(stream);
     if (stream->lead.handover == NULL ||
         stream->lead.handover->stage < RB_JS_HANDOVER_HANDED_OVER) {

@@ -3,8 +3,8 @@
 
 #include "base/duration.h"
 #include "js/api/api.h"
-#include "js/home/home_inside.h"
-#include "js/home/migrate.h"
+#include "js/move/move.h"
+#include "js/move/migrate.h"
 #include "js/lifecycle/lifecycle.h"
 #include "ringbus/budget.h"
 #include "ringbus/msgmove.h"
@@ -76,7 +76,7 @@ static enum rb_err use_disk(struct rb_js *js, struct rb_js_migration *m, bool re
     if (m->step_ns != 0) {
         return op->in_flight ? RB_ERR_BUSY : op->err;
     }
-    *op = (struct rb_disk_op){ .owner = &rb_js_home(js)->migrations };
+    *op = (struct rb_disk_op){ .owner = &js->moving->migrations };
     const enum rb_err err = renames
                                 ? rb_disk_rename(js->disk, op, m->work->from_name, m->work->to_name)
                                 : rb_disk_sync_directory(js->disk, op, "streams");
@@ -97,7 +97,7 @@ static enum rb_err admit_stream(struct rb_js *js, struct rb_js_migration *m)
     }
     m->target_account = account;
     rb_js_account_hold(account);
-    rb_js_account_changed(js, account->account);
+    js->moving->host->open_account(js, account->account);
     return account->enabled ? RB_OK : RB_ERR_DENIED;
 }
 
