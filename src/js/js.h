@@ -238,8 +238,7 @@ struct rb_js_api_hooks {
     void (*repair)(struct rb_js_stream *stream);
     /** A view of the stream's store is there, or has failed. */
     void (*viewed)(struct rb_js_stream *stream, enum rb_err err);
-    bool (*gets_snapshot)(const struct rb_js_stream *stream);
-    /** The stream ends. */
+    /** Ends the stream's transfers of snapshots. */
     void (*snapshots_end)(struct rb_js_stream *stream);
     /** The name of a server that has a replica of the stream; empty: not known. */
     struct rb_slice (*server_name)(const struct rb_js_stream *stream, uint64_t node);

@@ -41,3 +41,9 @@ bool rb_js_api_has_requests(const struct rb_js_stream *stream);
 bool rb_js_api_has_reads(const struct rb_js_stream *stream);
 /** True if a batched get waits for its client to read, which may take long. */
 bool rb_js_api_awaits_reader(const struct rb_js_stream *stream);
+
+/** Stops answering direct gets, if the stream does. */
+void rb_js_direct_stop(struct rb_js_stream *stream);
+
+/** The reads of a stream through the API, as a part of it. */
+extern const struct rb_js_stream_part rb_js_gets_part;

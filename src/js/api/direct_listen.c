@@ -372,3 +372,30 @@ bool rb_js_api_has_reads(const struct rb_js_stream *stream)
     return account->api != NULL && (rb_js_has_gets(account->api, stream) ||
                                     confirms(stream, false) || confirms(stream, true));
 }
+
+void rb_js_direct_stop(struct rb_js_stream *stream)
+{
+    if (stream->gets.is_open) {
+        stream->gets.is_open = false;
+        rb_js_direct_close(stream);
+    }
+}
+
+static void stop_gets(struct rb_js_stream *stream, enum rb_js_stop cause)
+{
+    if (cause == RB_JS_STOP_FOR_GOOD || !rb_js_handover_keeps_reads(stream)) {
+        rb_js_direct_stop(stream);
+    }
+}
+
+/* A follower that gets another store opens them again when it has caught up. */
+static void close_gets(struct rb_js_stream *stream, struct rb_slice line)
+{
+    stream->gets.is_open = false;
+    rb_js_direct_close(stream);
+}
+
+const struct rb_js_stream_part rb_js_gets_part = {
+    .stop = stop_gets,
+    .close = close_gets,
+};

@@ -114,7 +114,5 @@ static inline void rb_js_check_consumer(const struct rb_js_consumer *consumer)
 }
 #endif
 
-/** For a move: takes the stream's consumers out of their home, and moves their timers to `timers`. */
-void rb_js_consumers_leave(struct rb_js_stream *stream, struct rb_list *timers);
-/** Lets them run again after the stream's pause. */
-void rb_js_consumers_resume(struct rb_js_stream *stream);
+/** The consumers as a part of their stream. */
+extern const struct rb_js_stream_part rb_js_consumers_part;

@@ -94,7 +94,7 @@ void rb_js_consumer_shut(struct rb_js_consumer *consumer)
     consumer->opened = false;
 }
 
-void rb_js_consumers_leave(struct rb_js_stream *stream, struct rb_list *timers)
+static void consumers_leave(struct rb_js_stream *stream, struct rb_js_transit *transit)
 {
     RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         struct rb_js_consumer_leader *const leader = consumer->leader;
@@ -103,12 +103,16 @@ void rb_js_consumers_leave(struct rb_js_stream *stream, struct rb_list *timers)
         rb_js_consumer_move_windows(consumer, rb_window_leave);
         rb_msgstore_forget(&leader->wait);
         rb_list_remove(&consumer->link);
-        rb_wheel_park(&stream->account->js->wheel, &leader->alarm.timer, timers);
+        rb_wheel_park(&stream->account->js->wheel, &leader->alarm.timer, &transit->timers);
     }
 }
 
-void rb_js_consumers_resume(struct rb_js_stream *stream)
+/* The turn of the home passes over the consumers of a paused stream. */
+static void pause_consumers(struct rb_js_stream *stream, bool is_paused)
 {
+    if (is_paused) {
+        return;
+    }
     RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers.all, of_stream) {
         if (consumer->opened) {
             rb_js_consumer_move_windows(consumer, rb_window_arrive);
@@ -116,3 +120,20 @@ void rb_js_consumers_resume(struct rb_js_stream *stream)
         }
     }
 }
+
+/* The store has reported the removals, so they end with it. */
+static void close_consumers(struct rb_js_stream *stream, struct rb_slice line)
+{
+    struct rb_js_removals *const removals = &stream->consumers.removals;
+    rb_js_stream_close_consumers(stream, line);
+    removals->gone_count = 0;
+    removals->gone_all = removals->gone_whole = removals->purged = removals->wants_subjects = false;
+    removals->looked = nullptr;
+}
+
+const struct rb_js_stream_part rb_js_consumers_part = {
+    .close = close_consumers,
+    .pause = pause_consumers,
+    .leave = consumers_leave,
+    .free = rb_js_consumers_deinit,
+};

@@ -95,32 +95,35 @@ void rb_js_tombstone_remove(struct rb_js_account *account, struct rb_slice strea
     }
 }
 
-void rb_js_tombstones_resign(struct rb_js_account *account, struct rb_slice stream)
+/* Only the leader answers for the stream's deleted consumers. */
+static void stop_tombstones(struct rb_js_stream *stream, enum rb_js_stop cause)
 {
-    RB_LIST_EACH_SAFE (struct tombstone, tombstone, &account->tombstones, link) {
-        if (tombstone->consumer.len > 0 && rb_slice_equal(tombstone->stream, stream)) {
+    RB_LIST_EACH_SAFE (struct tombstone, tombstone, &stream->account->tombstones, link) {
+        if (tombstone->consumer.len > 0 && rb_slice_equal(tombstone->stream, stream->name)) {
             release_tombstone(tombstone);
         }
     }
 }
 
-void rb_js_tombstones_leave(struct rb_js_stream *stream, struct rb_list *taken,
-                            struct rb_list *timers)
+/* They move with their stream, which takes their subscriptions along. */
+static void tombstones_leave(struct rb_js_stream *stream, struct rb_js_transit *transit)
 {
     struct rb_js_account *const account = stream->account;
     RB_LIST_EACH_SAFE (struct tombstone, tombstone, &account->tombstones, link) {
         if (tombstone->subs[0].set == &stream->subs) {
-            rb_wheel_park(&account->js->wheel, &tombstone->timer, timers);
+            rb_wheel_park(&account->js->wheel, &tombstone->timer, &transit->timers);
             rb_list_remove(&tombstone->link);
-            rb_list_append(taken, &tombstone->link);
+            rb_list_append(&transit->tombstones, &tombstone->link);
             account->tombstone_count--;
             rb_budget_give(account->js->budget, tombstone_bytes(tombstone));
         }
     }
 }
 
-void rb_js_tombstones_arrive(struct rb_js_account *account, struct rb_list *taken)
+static void tombstones_arrive(struct rb_js_stream *stream, struct rb_js_transit *transit)
 {
+    struct rb_js_account *const account = stream->account;
+    struct rb_list *const taken = &transit->tombstones;
     RB_LIST_EACH (struct tombstone, tombstone, taken, link) {
         tombstone->account = account;
         account->tombstone_count++;
@@ -140,3 +143,9 @@ void rb_js_tombstone_timer(struct rb_timer *timer)
 {
     release_tombstone(RB_CONTAINER(timer, struct tombstone, timer));
 }
+
+const struct rb_js_stream_part rb_js_tombstones_part = {
+    .stop = stop_tombstones,
+    .leave = tombstones_leave,
+    .arrive = tombstones_arrive,
+};

@@ -7,7 +7,7 @@
  */
 #pragma once
 
-#include "js/js.h"
+#include "js/stream/stream.h"
 
 /** `consumer` empty: the stream was deleted. Does nothing without memory. */
 void rb_js_tombstone_add(struct rb_js_account *account, struct rb_slice stream,
@@ -15,12 +15,9 @@ void rb_js_tombstone_add(struct rb_js_account *account, struct rb_slice stream,
 /** Call when the name is in use again. */
 void rb_js_tombstone_remove(struct rb_js_account *account, struct rb_slice stream,
                             struct rb_slice consumer);
-/** Removes those of the stream's consumers; call when this server ceases to lead it. */
-void rb_js_tombstones_resign(struct rb_js_account *account, struct rb_slice stream);
-/** Those move with their stream, which takes their subscriptions along. */
-void rb_js_tombstones_leave(struct rb_js_stream *stream, struct rb_list *taken,
-                            struct rb_list *timers);
-void rb_js_tombstones_arrive(struct rb_js_account *account, struct rb_list *taken);
 void rb_js_tombstones_close(struct rb_js_account *account);
 /** Handles RB_JS_TIMER_TOMBSTONE. */
 void rb_js_tombstone_timer(struct rb_timer *timer);
+
+/** Those of a stream's consumers, as a part of the stream. */
+extern const struct rb_js_stream_part rb_js_tombstones_part;

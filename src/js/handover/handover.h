@@ -55,8 +55,9 @@ bool rb_js_handover_keeps_reads(const struct rb_js_stream *stream);
 enum rb_js_lead_reason rb_js_stream_lead_reason(const struct rb_js_stream *stream);
 /** The hook prepare() of struct rb_js_replica_hooks. */
 bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir);
-/** Ends the replica's part as a giver and as an heir. */
-void rb_js_succession_end(struct rb_js_stream *stream);
 void rb_js_succession_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body);
 /** Handles RB_JS_TIMER_SUCCESSION. */
 void rb_js_succession_timer(struct rb_timer *timer);
+
+/** This room as a part of a stream. */
+extern const struct rb_js_stream_part rb_js_handover_part;

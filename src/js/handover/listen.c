@@ -119,3 +119,26 @@ void rb_js_stream_unlisten(struct rb_js_stream *stream)
         rb_js_handover_end(stream);
     }
 }
+
+static void stop_handover(struct rb_js_stream *stream, enum rb_js_stop cause)
+{
+    if (stream->leader != nullptr) {
+        rb_js_stream_unlisten(stream);
+    }
+    if (cause == RB_JS_STOP_FOR_GOOD) {
+        rb_js_handover_end(stream);
+        rb_js_giver_end(stream);
+        rb_js_heir_end(stream);
+    }
+}
+
+static bool handover_may_move(const struct rb_js_stream *stream)
+{
+    return stream->lead.handover == nullptr && stream->lead.giver == nullptr &&
+           stream->lead.heir == nullptr;
+}
+
+const struct rb_js_stream_part rb_js_handover_part = {
+    .stop = stop_handover,
+    .may_move = handover_may_move,
+};

@@ -111,12 +111,6 @@ bool rb_js_party_join(struct rb_js_party *party)
     return joined;
 }
 
-void rb_js_succession_end(struct rb_js_stream *stream)
-{
-    rb_js_giver_end(stream);
-    rb_js_heir_end(stream);
-}
-
 /* ---------------------------------------------------------------- fences */
 
 static struct rb_js *home_of(const struct rb_js_party *party)

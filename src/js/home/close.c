@@ -78,7 +78,7 @@ static void unlisten(struct rb_js_stream *stream)
     if (rb_js_stream_leads(stream)) {
         rb_js_stream_unlisten(stream);
     }
-    rb_js_stream_stop_reads(stream);
+    rb_js_direct_stop(stream);
 }
 
 /* Ending subscriptions is what takes long. The rest happens at once, also for streams that were
@@ -102,7 +102,7 @@ static void end_listening(struct rb_js *js)
         rb_js_account_turn_off(account);
     }
     RB_JS_EACH_STREAM (stream, js) {
-        rb_js_stream_stop_serving(stream);
+        rb_js_stream_stop(stream, RB_JS_STOP_SERVING);
     }
 }
 
@@ -279,10 +279,7 @@ uint64_t rb_js_close_progress_ns(const struct rb_js *js)
 
 static void free_stream(struct rb_js_stream *stream)
 {
-    rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
-    if (stream->store != NULL) {
-        rb_js_stream_uncount(stream);
-    }
+    rb_js_stream_close_parts(stream, RB_S(""));
     stream->phase = RB_JS_STREAM_OFFLINE; /* callbacks start nothing new */
     rb_js_group_abandon(&stream->group);
     rb_js_change_abandon(stream);

@@ -38,6 +38,10 @@ struct rb_slice rb_js_others_name(const struct rb_js_stream *stream, uint64_t no
 /** Call when all streams are freed. */
 void rb_js_others_end(struct rb_js *js);
 
+/* parts.c */
+
+void rb_js_list_stream_parts(struct rb_js_streams *streams);
+
 /* stores.c */
 
 /** True: there were events. */

@@ -272,7 +272,7 @@ static bool turn_consumers(struct rb_js *js)
     for (struct rb_list *link; (link = rb_pass_next(&pass, &run, &js->ready)) != NULL;) {
         struct rb_js_consumer *consumer = RB_CONTAINER(link, struct rb_js_consumer, link);
         if (consumer->stream->paused) {
-            continue; /* until rb_js_consumers_resume() */
+            continue; /* until the pause ends */
         }
         /* Waits with a delivery while mail to other shards is full, or while a command that may
          * remove messages is unfinished. */
@@ -455,7 +455,6 @@ static const struct rb_js_api_hooks hooks = {
     .want_snapshot = rb_js_snapshots_want,
     .repair = rb_js_snapshots_damaged,
     .viewed = rb_js_snapshots_viewed,
-    .gets_snapshot = rb_js_snapshots_is_receiving,
     .snapshots_end = rb_js_snapshots_end,
     .server_name = rb_js_others_name,
     .rebuild_meta = rb_js_meta_rebuild,
@@ -508,6 +507,7 @@ static void init_parts(struct rb_js_home *home)
     js->notes.take[RB_JS_NOTE_SUCCESSION] = rb_js_succession_note;
     rb_js_states_init(js->states);
     rb_js_streams_init(js->streams);
+    rb_js_list_stream_parts(js->streams);
     rb_js_barriers_init(js->barriers);
     rb_js_leaders_init(js->leaders, js->budget);
     rb_js_staging_init(js);

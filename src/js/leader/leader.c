@@ -32,7 +32,8 @@ enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream)
     return RB_OK;
 }
 
-void rb_js_leader_stop(struct rb_js_stream *stream)
+/* Ends the timers, and drops open batches without an answer. */
+static void stop_leader(struct rb_js_stream *stream, enum rb_js_stop cause)
 {
     rb_js_fast_drop(stream);
     if (stream->leader != NULL) {
@@ -49,7 +50,7 @@ void rb_js_leader_release(struct rb_js_stream *stream)
 {
     struct rb_js_leader *const leader = stream->leader;
     struct rb_budget *const budget = stream->budget;
-    rb_js_leader_stop(stream);
+    stop_leader(stream, RB_JS_STOP_SERVING);
     if (leader != NULL) {
         rb_free(budget, leader->passed, RB_JS_PASSED_COUNT * sizeof(*leader->passed));
         rb_free(budget, leader->refusal, sizeof(*leader->refusal));
@@ -142,7 +143,7 @@ bool rb_js_leader_holds_metadata(const struct rb_js_leader *leader)
     return rb_js_uploads_wait(leader) || rb_js_puts_wait(leader);
 }
 
-bool rb_js_leader_is_idle(const struct rb_js_stream *stream)
+static bool leader_is_idle(struct rb_js_stream *stream)
 {
     const struct rb_js_leader *const leader = stream->leader;
     uint32_t at = 0;
@@ -156,8 +157,9 @@ bool rb_js_leader_is_idle(const struct rb_js_stream *stream)
            (leader->arming == NULL && rb_js_uploads_are_idle(leader) && !rb_js_puts_wait(leader));
 }
 
-void rb_js_leader_leave(struct rb_js_stream *stream, struct rb_list *timers)
+static void leader_leaves(struct rb_js_stream *stream, struct rb_js_transit *transit)
 {
+    struct rb_list *const timers = &transit->timers;
     struct rb_wheel *const wheel = &stream->account->js->wheel;
     uint32_t at = 0;
     for (struct rb_js_schedule *one;
@@ -169,3 +171,22 @@ void rb_js_leader_leave(struct rb_js_stream *stream, struct rb_list *timers)
         rb_wheel_park(wheel, &stream->leader->alarm.timer, timers);
     }
 }
+
+static bool leader_may_move(const struct rb_js_stream *stream)
+{
+    return stream->refill != RB_JS_REFILL_RUNS && !rb_js_stream_is_restoring(stream);
+}
+
+static void free_leader(struct rb_js_stream *stream)
+{
+    rb_js_leader_release(stream);
+    rb_js_fast_deinit(stream);
+}
+
+const struct rb_js_stream_part rb_js_leader_part = {
+    .stop = stop_leader,
+    .may_move = leader_may_move,
+    .is_idle = leader_is_idle,
+    .leave = leader_leaves,
+    .free = free_leader,
+};

@@ -27,16 +27,12 @@ void rb_js_leaders_init(struct rb_js_leaders *leaders, struct rb_budget *budget)
 
 /** Sets stream->leader. RB_ERR_MEMORY. */
 [[nodiscard]] enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream);
-/** Ends the timers, and drops open batches without an answer. */
-void rb_js_leader_stop(struct rb_js_stream *stream);
 /** Stops and frees it. */
 void rb_js_leader_release(struct rb_js_stream *stream);
 /** Takes these effects of a command (enum rb_js_effect). */
 void rb_js_leader_carry_out(struct rb_js_stream *stream, uint8_t effects);
 /** Makes stream->ack_head. False: memory refused. */
 bool rb_js_puback_prepare(struct rb_js_stream *stream);
-/** Call when no message of a batch waits for the log. */
-void rb_js_fast_deinit(struct rb_js_stream *stream);
 
 /* Only for a stream that leads */
 
@@ -111,12 +107,11 @@ bool rb_js_stream_is_restoring(const struct rb_js_stream *stream);
 /** The next configuration ends a restore, so no advisory tells of it. */
 void rb_js_stream_ends_restore(struct rb_js_stream *stream);
 
-/* A move to another home (leader.c); the stream need not lead. */
+/* leader.c; the stream need not lead. */
 
-/** False while the leader works in slices. */
-bool rb_js_leader_is_idle(const struct rb_js_stream *stream);
 /** What the last backup of this lead has left out, in words; empty: nothing. */
 void rb_js_leader_note_backup(struct rb_js_stream *stream, struct rb_slice gaps);
 struct rb_slice rb_js_leader_backup_gaps(const struct rb_js_stream *stream);
-/** Opens the stream's gate, and moves the timers of leader and schedules to `timers`. */
-void rb_js_leader_leave(struct rb_js_stream *stream, struct rb_list *timers);
+
+/** The leader as a part of its stream. */
+extern const struct rb_js_stream_part rb_js_leader_part;

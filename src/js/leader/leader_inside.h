@@ -161,3 +161,6 @@ void rb_js_fast_drop(struct rb_js_stream *stream);
  * UINT64_MAX: never.
  */
 uint64_t rb_js_fast_due(struct rb_js_stream *stream);
+
+/** Call when no message of a batch waits for the log. */
+void rb_js_fast_deinit(struct rb_js_stream *stream);

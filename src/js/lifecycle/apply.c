@@ -45,13 +45,21 @@ static bool do_slice(struct rb_js_stream *stream, struct rb_js_outcome *outcome,
     return done;
 }
 
+static void end_work(struct rb_js_stream *stream)
+{
+    struct rb_js_work *const work = &stream->work;
+    rb_js_state_end_work(stream);
+    rb_free(stream->budget, work->outcome, sizeof(*work->outcome));
+    work->outcome = NULL;
+}
+
 static bool run_apply(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_stream *stream = RB_CONTAINER(chore, struct rb_js_stream, work.chore);
     struct rb_js_work *work = &stream->work;
     if (!rb_js_group_suspended(&stream->group)) { /* the stream went offline, or is being deleted */
         work->step = NULL;
-        rb_js_work_deinit(stream);
+        end_work(stream);
         return false;
     }
     if (!do_slice(stream, work->outcome, steps)) {
@@ -62,17 +70,9 @@ static bool run_apply(struct rb_chore *chore, uint32_t steps)
         rb_js_group_resume(&stream->group, work->outcome);
         rb_js_checkpoint(stream, false);
     }
-    rb_js_work_deinit(stream);
+    end_work(stream);
     rb_js_check_stream(stream);
     return false;
-}
-
-void rb_js_work_deinit(struct rb_js_stream *stream)
-{
-    struct rb_js_work *const work = &stream->work;
-    rb_js_state_end_work(stream);
-    rb_free(stream->budget, work->outcome, sizeof(*work->outcome));
-    work->outcome = NULL;
 }
 
 /* Other streams apply commands meanwhile, so the outcome moves to the stream. False: memory
@@ -137,3 +137,19 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
     stream->group.yields = rb_js_growth_stalls(stream);
     rb_js_check_stream(stream);
 }
+
+static bool work_is_idle(struct rb_js_stream *stream)
+{
+    return !rb_chore_waits(&stream->work.chore);
+}
+
+static void free_work(struct rb_js_stream *stream)
+{
+    rb_chore_cancel(&stream->work.chore);
+    end_work(stream);
+}
+
+const struct rb_js_stream_part rb_js_work_part = {
+    .is_idle = work_is_idle,
+    .free = free_work,
+};

@@ -52,7 +52,8 @@ static void lend(struct rb_js_saving *saving)
     }
 }
 
-void rb_js_saving_written(struct rb_js_stream *stream)
+/* Frees a blob that the store does not need any more. */
+static void free_written(struct rb_js_stream *stream)
 {
     struct rb_js_saving *saving = &stream->life->saving;
     rb_out_deinit(&saving->outline);
@@ -321,7 +322,7 @@ void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_ev
     if (event->err == RB_OK && stream->phase != RB_JS_STREAM_DELETING) {
         rb_js_outline_write(stream);
     }
-    rb_js_saving_written(stream);
+    free_written(stream);
     if (stream->phase == RB_JS_STREAM_DELETING) {
         rb_js_stream_step(stream);
         return;
@@ -354,7 +355,7 @@ void rb_js_checkpoint_view_ready(struct rb_js_stream *stream, enum rb_err err)
     struct rb_js_life *const life = stream->life;
     struct rb_js *js = stream->account->js;
     life->checkpointing = false;
-    rb_js_saving_written(stream);
+    free_written(stream);
     if (stream->phase == RB_JS_STREAM_DELETING) {
         rb_js_stream_step(stream);
         return;
@@ -511,3 +512,22 @@ void rb_js_checkpoints_review(struct rb_js *js)
         give_back(js);
     }
 }
+
+static bool checkpoints_are_idle(struct rb_js_stream *stream)
+{
+    const struct rb_js_life *const life = stream->life;
+    return !rb_js_stream_saves(stream) && !life->prefix_write.in_flight &&
+           !rb_chore_waits(&life->saving.chore);
+}
+
+static void free_checkpoints(struct rb_js_stream *stream)
+{
+    rb_chore_cancel(&stream->life->saving.chore);
+    rb_js_saving_stop(stream);
+    free_written(stream);
+}
+
+const struct rb_js_stream_part rb_js_checkpoints_part = {
+    .is_idle = checkpoints_are_idle,
+    .free = free_checkpoints,
+};

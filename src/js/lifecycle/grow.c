@@ -356,3 +356,13 @@ void rb_js_stream_refound(struct rb_js_stream *stream, uint64_t number, struct r
     }
     begin_growth(stream, RECORD, number, change);
 }
+
+static bool grow_may_move(const struct rb_js_stream *stream)
+{
+    return stream->life->growth == nullptr && stream->life->spill == nullptr;
+}
+
+const struct rb_js_stream_part rb_js_grow_part = {
+    .may_move = grow_may_move,
+    .free = rb_js_grow_free,
+};

@@ -1,7 +1,6 @@
 /* lifecycle.c - a stream's memory and its store, from the beginning to the end; and the checks of its rules. */
 #include <string.h>
 
-#include "js/consumer/tombstones.h"
 #include "js/lifecycle/lifecycle_inside.h"
 #include "proto/mqtt_order.h"
 #include "ringbus/check.h"
@@ -22,31 +21,10 @@ struct stream_block {
 
 void rb_js_stream_withdraw(struct rb_js_stream *stream)
 {
-    struct rb_js *const js = stream->account->js;
-    if (rb_list_empty(&stream->link)) {
-        return;
+    if (!rb_list_empty(&stream->link)) {
+        rb_js_stream_stop(stream, RB_JS_STOP_FOR_GOOD);
+        rb_js_stream_unname(stream);
     }
-    if (stream->subs.divert != NULL) { /* its migration will not find it any more */
-        stream->subs.divert = NULL;
-        stream->life->location->moving = false;
-    }
-    rb_js_tombstones_resign(stream->account, stream->name);
-    if (stream->leader != nullptr) {
-        rb_js_stream_unlisten(stream);
-    }
-    rb_js_leader_stop(stream);
-    rb_js_remote_stop(stream);
-    rb_js_stream_stop_reads(stream);
-    rb_js_handover_end(stream);
-    rb_js_succession_end(stream);
-    if (js->closing) {
-        rb_js_sources_stop(stream); /* otherwise sources end in slices, when the stream is freed */
-    }
-    if (js->api.snapshots_end != NULL) {
-        js->api.snapshots_end(stream);
-    }
-    rb_js_reclaim_remove(js, &stream->life->waste);
-    rb_js_stream_unname(stream);
 }
 
 void rb_js_stream_free(struct rb_js_stream *stream)
@@ -57,27 +35,12 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     rb_list_remove(&stream->step_link);
     rb_list_remove(&life->close_link);
     rb_list_remove(&life->drop_link);
-    rb_chore_cancel(&stream->work.chore);
-    rb_js_work_deinit(stream);
-    rb_chore_cancel(&life->saving.chore);
-    rb_chore_cancel(&life->role_chore);
-    rb_js_saving_stop(stream);
-    rb_js_saving_written(stream);
+    rb_js_stream_free_parts(stream);
     rb_survey_forget(js->core->survey, stream);
-    rb_js_group_deinit(&stream->group);
     /* After a failed drop the log still has the stream, so no other home must get its name. */
     if (stream->phase != RB_JS_STREAM_DELETING || life->err == RB_OK) {
         rb_js_location_release(life->location);
     }
-    rb_js_leader_release(stream);
-    rb_js_fast_deinit(stream);
-    rb_js_sources_free(stream);
-    rb_js_grow_free(stream);
-    rb_js_staging_free(stream);
-    rb_js_state_deinit(stream);
-    rb_js_consumers_deinit(stream);
-    stream->usage.table_bytes = stream->usage.consumer_bytes = 0;
-    rb_js_growth_count(stream);
     rb_transform_destroy(stream->transform);
     rb_transform_destroy(stream->republish);
     rb_slice_free(stream->budget, &stream->ack_head);
@@ -257,11 +220,8 @@ enum rb_err rb_js_stream_open_store(struct rb_js_stream *stream)
 
 void rb_js_stream_close_store(struct rb_js_stream *stream, struct rb_slice line)
 {
-    rb_js_stream_close_consumers(stream, line);
-    rb_js_remote_stop(stream);
-    if (stream->store != NULL) {
-        rb_js_stream_uncount(stream);
-        rb_js_staging_free(stream); /* the store frees the staged records */
+    rb_js_stream_close_parts(stream, line);
+    if (stream->store != nullptr) {
         rb_msgstore_close(stream->store);
         stream->store = NULL;
         stream->life->step = RB_JS_LIFE_STORE_CLOSES;

@@ -227,10 +227,6 @@ void rb_js_stream_follow(struct rb_js_stream *stream);
 void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears);
 /** A follower ends the pulls that its new leader may have missed (consumer/listen.c). Call now and then. */
 void rb_js_stream_end_missed(struct rb_js_stream *stream, const struct rb_js_group_status *status);
-/** Stops answering direct gets. */
-void rb_js_stream_stop_reads(struct rb_js_stream *stream);
-/** That, and ends the leader's subscriptions, timers, batches and sources. The role stays. */
-void rb_js_stream_stop_serving(struct rb_js_stream *stream);
 
 /* For a home and a take-over */
 
@@ -287,3 +283,9 @@ void rb_js_stream_free(struct rb_js_stream *stream);
 bool rb_js_stream_raise(struct rb_js_stream *stream);
 /** The same for the home's streams. True: some lack it yet, so call again. */
 bool rb_js_streams_raise(struct rb_js *js);
+
+/* The parts of a stream that this room has (stream/parts.h) */
+extern const struct rb_js_stream_part rb_js_work_part, rb_js_checkpoints_part, rb_js_role_part,
+    rb_js_grow_part, rb_js_staging_part, rb_js_reclaim_part;
+extern const struct rb_js_stream_part rb_js_commands_part, rb_js_replica_part,
+    rb_js_store_part; /* body.c */

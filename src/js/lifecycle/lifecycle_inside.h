@@ -26,8 +26,6 @@ void rb_js_stream_write_config(struct rb_js_stream *stream, struct rb_arena *are
 
 /* apply.c */
 void rb_js_work_init(struct rb_js_work *work);
-/** Call when the stream is freed or the work is over. */
-void rb_js_work_deinit(struct rb_js_stream *stream);
 
 /* role.c */
 void rb_js_role_init(struct rb_js_stream *stream);
@@ -65,8 +63,6 @@ void rb_js_spill_end(struct rb_js_stream *stream);
 
 /* checkpoint.c */
 void rb_js_saving_init(struct rb_js_saving *saving);
-/** Frees a blob that the store does not need any more. */
-void rb_js_saving_written(struct rb_js_stream *stream);
 
 /* staging.c */
 /** Call when a large message comes while many wait: begins to stage, or goes on with it. */
@@ -75,7 +71,3 @@ void rb_js_staging_use(struct rb_js_stream *stream);
 void rb_js_staging_step(struct rb_js_stream *stream);
 /** True if publishes are to wait for it to begin. */
 bool rb_js_staging_holds(const struct rb_js_stream *stream);
-void rb_js_staging_free(struct rb_js_stream *stream);
-
-/** staging.c: enters the stream's staging into its home, or takes it out. */
-void rb_js_staging_link(struct rb_js_stream *stream, bool linked);

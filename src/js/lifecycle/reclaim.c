@@ -57,12 +57,6 @@ void rb_js_reclaim_add(struct rb_js *js, struct rb_js_waste *stream)
     js->reclaim->stream_count++;
 }
 
-void rb_js_reclaim_remove(struct rb_js *js, struct rb_js_waste *stream)
-{
-    rb_list_remove(&stream->link);
-    js->reclaim->stream_count--;
-}
-
 static uint64_t own_slack(const struct rb_js *js)
 {
     return SLACK_BYTES / rb_js_catalog_sharers(&js->homes->catalog);
@@ -337,3 +331,27 @@ void rb_js_reclaim_step(struct rb_js *js)
         rb_wheel_arm(&js->wheel, &reclaim->timer, js->now_ns + STEP_NS);
     }
 }
+
+static void reclaim_leaves(struct rb_js_stream *stream, struct rb_js_transit *transit)
+{
+    rb_list_remove(&stream->life->waste.link);
+    stream->account->js->reclaim->stream_count--;
+}
+
+static void reclaim_arrives(struct rb_js_stream *stream, struct rb_js_transit *transit)
+{
+    rb_js_reclaim_add(stream->account->js, &stream->life->waste);
+}
+
+static void stop_reclaim(struct rb_js_stream *stream, enum rb_js_stop cause)
+{
+    if (cause == RB_JS_STOP_FOR_GOOD) {
+        reclaim_leaves(stream, nullptr);
+    }
+}
+
+const struct rb_js_stream_part rb_js_reclaim_part = {
+    .stop = stop_reclaim,
+    .leave = reclaim_leaves,
+    .arrive = reclaim_arrives,
+};

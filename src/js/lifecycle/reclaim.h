@@ -36,6 +36,5 @@ void rb_js_reclaim_step(struct rb_js *js);
 /** Call when the disk has told its free space. */
 void rb_js_reclaim_notice(struct rb_js *js);
 void rb_js_reclaim_add(struct rb_js *js, struct rb_js_waste *stream);
-void rb_js_reclaim_remove(struct rb_js *js, struct rb_js_waste *stream);
 /** Tells the stream's store whether to pack its index. `hurries`: as in a busy home. */
 void rb_js_reclaim_choose_form(const struct rb_js_stream *stream, bool hurries);

@@ -8,19 +8,10 @@
 static struct rb_msgstore *change_store(struct rb_js_stream *stream, struct rb_msgstore *store,
                                         uint64_t store_id)
 {
-    struct rb_js_removals *const removals = &stream->consumers.removals;
     struct rb_msgstore *old = stream->store;
     rb_assert(stream->role == RB_JS_FOLLOWING && !rb_js_group_suspended(&stream->group) &&
               !stream->life->checkpointing);
-    stream->gets.is_open = false; /* they are opened when it has caught up */
-    stream->account->js->api.direct_close(stream);
-    rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
-    rb_js_remote_stop(stream);
-    rb_js_stream_uncount(stream);
-    rb_js_staging_free(stream);
-    removals->gone_count = 0;
-    removals->gone_all = removals->gone_whole = removals->purged = removals->wants_subjects = false;
-    removals->looked = NULL;
+    rb_js_stream_close_parts(stream, RB_S(""));
     stream->life->damaged = false;
     stream->store = store;
     stream->life->store_id = store_id;

@@ -12,7 +12,6 @@
  * commands of another leader find nothing of this one.
  */
 #include "js/consumer/consumer.h"
-#include "js/consumer/tombstones.h"
 #include "js/lifecycle/lifecycle_inside.h"
 #include "js/replica/replica.h"
 #include "js/stream/metadata.h"
@@ -125,28 +124,6 @@ bool rb_js_stream_subscribe(struct rb_js_stream *stream)
     return true;
 }
 
-void rb_js_stream_stop_reads(struct rb_js_stream *stream)
-{
-    if (stream->gets.is_open) {
-        stream->gets.is_open = false;
-        stream->account->js->api.direct_close(stream);
-    }
-}
-
-void rb_js_stream_stop_serving(struct rb_js_stream *stream)
-{
-    rb_js_tombstones_resign(stream->account, stream->name);
-    if (stream->leader != nullptr) {
-        rb_js_stream_unlisten(stream);
-    }
-    rb_js_leader_stop(stream);
-    rb_js_remote_resign(stream);
-    if (!rb_js_handover_keeps_reads(stream)) {
-        rb_js_stream_stop_reads(stream);
-    }
-    rb_js_sources_stop(stream);
-}
-
 static void lead(struct rb_js_stream *stream, uint32_t steps)
 {
     if (rb_js_remote_is_forgotten(stream)) {
@@ -234,7 +211,7 @@ void rb_js_stream_follow(struct rb_js_stream *stream)
     stream->lead.until_ns = stream->account->js->now_ns;
     stream->lead.last_index = rb_js_group_newest(&stream->group);
     rb_js_handover_begin(stream);
-    rb_js_stream_stop_serving(stream);
+    rb_js_stream_stop(stream, RB_JS_STOP_SERVING);
     rb_js_leader_release(stream);
     rb_chore_cancel(&stream->life->role_chore);
     end_walk(stream);
@@ -275,3 +252,24 @@ void rb_js_stream_restoring(struct rb_js_stream *stream, bool restoring)
         }
     }
 }
+
+static bool role_may_move(const struct rb_js_stream *stream)
+{
+    return !stream->unconfirmed;
+}
+
+static bool role_is_idle(struct rb_js_stream *stream)
+{
+    return !rb_chore_waits(&stream->life->role_chore);
+}
+
+static void free_role(struct rb_js_stream *stream)
+{
+    rb_chore_cancel(&stream->life->role_chore);
+}
+
+const struct rb_js_stream_part rb_js_role_part = {
+    .may_move = role_may_move,
+    .is_idle = role_is_idle,
+    .free = free_role,
+};

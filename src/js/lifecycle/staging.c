@@ -42,16 +42,11 @@ void rb_js_staging_init(struct rb_js *js)
     rb_list_init(&js->streams->staging.all);
 }
 
-void rb_js_staging_link(struct rb_js_stream *stream, bool linked)
+static void link_staging(struct rb_js_stream *stream)
 {
     struct rb_js *const js = stream->account->js;
-    struct rb_js_staging *const staging = stream->life->staging;
-    if (staging != NULL && linked) {
-        staging->stage.sent = &js->stats.staged;
-        rb_list_append(&js->streams->staging.all, &staging->link);
-    } else if (staging != NULL) {
-        rb_list_remove(&staging->link);
-    }
+    stream->life->staging->stage.sent = &js->stats.staged;
+    rb_list_append(&js->streams->staging.all, &stream->life->staging->link);
 }
 
 /* NULL: no memory. */
@@ -72,19 +67,8 @@ static struct rb_js_staging *staging_of(struct rb_js_stream *stream)
                                                .backlog_bytes = from->backlog_bytes };
     }
     life->staging = staging;
-    rb_js_staging_link(stream, true);
+    link_staging(stream);
     return staging;
-}
-
-void rb_js_staging_free(struct rb_js_stream *stream)
-{
-    struct rb_js_staging *staging = stream->life->staging;
-    if (staging != NULL) {
-        rb_list_remove(&staging->link);
-        rb_free(stream->budget, staging, sizeof(*staging));
-        stream->life->staging = NULL;
-        stream->group.stage = NULL;
-    }
 }
 
 static void want(struct rb_js_staging *staging, bool wanted)
@@ -93,6 +77,17 @@ static void want(struct rb_js_staging *staging, bool wanted)
         staging->wanted ? staging->wanted_ns : staging->stream->account->js->now_ns;
     staging->wanted = wanted;
     rb_msgstage_want(staging->stream->store, wanted);
+}
+
+static void free_staging(struct rb_js_stream *stream)
+{
+    struct rb_js_staging *staging = stream->life->staging;
+    if (staging != NULL) {
+        rb_list_remove(&staging->link);
+        rb_free(stream->budget, staging, sizeof(*staging));
+        stream->life->staging = NULL;
+        stream->group.stage = NULL;
+    }
 }
 
 void rb_js_staging_step(struct rb_js_stream *stream)
@@ -118,7 +113,7 @@ void rb_js_staging_step(struct rb_js_stream *stream)
     } else if (rb_msgstage_flagged(store)) {
         rb_js_checkpoint_if_able(stream);
     } else {
-        rb_js_staging_free(stream);
+        free_staging(stream);
     }
 }
 
@@ -191,3 +186,30 @@ void rb_js_stagings_timer(struct rb_js *js)
         }
     }
 }
+
+/* The store frees the staged records. */
+static void close_staging(struct rb_js_stream *stream, struct rb_slice line)
+{
+    free_staging(stream);
+}
+
+static void staging_leaves(struct rb_js_stream *stream, struct rb_js_transit *transit)
+{
+    if (stream->life->staging != nullptr) {
+        rb_list_remove(&stream->life->staging->link);
+    }
+}
+
+static void staging_arrives(struct rb_js_stream *stream, struct rb_js_transit *transit)
+{
+    if (stream->life->staging != nullptr) {
+        link_staging(stream);
+    }
+}
+
+const struct rb_js_stream_part rb_js_staging_part = {
+    .close = close_staging,
+    .leave = staging_leaves,
+    .arrive = staging_arrives,
+    .free = free_staging,
+};

@@ -188,7 +188,7 @@ void rb_js_stream_advise_deleted(struct rb_js_stream *stream)
 static void end_store(struct rb_js_stream *stream)
 {
     struct rb_js_life *const life = stream->life;
-    rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
+    rb_js_stream_close_parts(stream, RB_S(""));
     /* never opened: its files are removed like those of a forgotten stream */
     if (stream->store == NULL) {
         if (life->files_marked &&
@@ -198,8 +198,6 @@ static void end_store(struct rb_js_stream *stream)
         life->step = RB_JS_LIFE_STORE_GONE;
         return;
     }
-    rb_js_stream_uncount(stream);
-    rb_js_staging_free(stream); /* the store frees the staged records */
     if (life->err == RB_OK) {
         rb_msgstore_destroy(stream->store);
     } else { /* the log still has the stream, and the next start loads it */
@@ -316,7 +314,7 @@ void rb_js_stream_step(struct rb_js_stream *stream)
         return;
     }
     if (stream->phase == RB_JS_STREAM_OFFLINE) {
-        rb_js_stream_stop_serving(stream);
+        rb_js_stream_stop(stream, RB_JS_STOP_SERVING);
     } else if (stream->wants_staging && stream->store != NULL) {
         rb_js_staging_use(stream);
     }

@@ -3,30 +3,15 @@
  *   rb_js_stream_pause() --> rb_js_stream_drain() --> rb_js_stream_leave() --> rb_js_stream_arrive() --> it resumes
  *
  * So pulls, batches, pins, sources and raft's state go on. The caller moves its subscriptions, its assignment, its log
- * and its directory (move/migrate.c). Whatever links a stream to its home needs a line in transit.c. */
+ * and its directory (move/migrate.c). Each part unlinks itself from the home (stream/parts.h). */
 #pragma once
 
 #include "js/stream/stream.h"
-
-/** A stream between two homes. */
-struct rb_js_transit {
-    struct rb_js_stream *stream; /* NULL: there is none */
-    struct rb_list timers, tombstones;
-    uint64_t group;        /* in the log of the home that it arrives in */
-    uint64_t store_id;     /* of its directory there */
-    uint64_t memory_bytes; /* that it has taken out of the budget */
-    uint64_t owed_bytes;   /* that it has yet to write */
-    bool outdated;         /* rb_js_peers_is_outdated() of the home that it has left */
-};
 
 /** False while it is damaged, changes its leader or replicas, is copied, or has more parts than a turn can visit. */
 bool rb_js_stream_is_movable(const struct rb_js_stream *stream);
 /** True if it has too many consumers or other parts for that. */
 bool rb_js_stream_is_bulky(const struct rb_js_stream *stream);
-/** Stops its consumers and its compaction, or lets them and its replica go on. */
-void rb_js_stream_pause(struct rb_js_stream *stream, bool paused);
-/** Call while a paused stream gets no messages. True: nothing of it is under way. */
-bool rb_js_stream_drain(struct rb_js_stream *stream);
 /** Call in the turn that has drained it, when it has no subscriptions. */
 void rb_js_stream_leave(struct rb_js_stream *stream, struct rb_js_transit *transit);
 /** Makes room for one more stream in the tables of a home. False: memory refused. */

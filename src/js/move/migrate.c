@@ -251,3 +251,15 @@ void rb_js_migrations_abandon(struct rb_js *js)
         }
     }
 }
+
+static void stop_migration(struct rb_js_stream *stream, enum rb_js_stop cause)
+{
+    if (cause == RB_JS_STOP_FOR_GOOD && stream->subs.divert != nullptr) {
+        stream->subs.divert = nullptr; /* the migration will not find the stream any more */
+        stream->life->location->moving = false;
+    }
+}
+
+const struct rb_js_stream_part rb_js_migration_part = {
+    .stop = stop_migration,
+};

@@ -2,8 +2,8 @@
  * while it serves as the same memory (migrate.h). */
 #pragma once
 
-#include "js/js.h"
 #include "js/states.h"
+#include "js/stream/stream.h"
 
 /* move.c */
 
@@ -104,3 +104,6 @@ bool rb_js_stream_can_move(const struct rb_js_stream *stream);
 bool rb_js_stream_move(struct rb_js_stream *stream, uint32_t home, enum rb_move_reason reason);
 /** Of streams that leave this home. */
 uint32_t rb_js_moves_under_way(const struct rb_js *js);
+
+/** A move that is under way, as a part of its stream. */
+extern const struct rb_js_stream_part rb_js_migration_part;

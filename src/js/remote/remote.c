@@ -236,7 +236,8 @@ void rb_js_remote_review(struct rb_js_stream *stream)
     rb_js_remote_wake(stream);
 }
 
-void rb_js_remote_resign(struct rb_js_stream *stream)
+/* Ends what only a leader does. */
+static void resign_uploads(struct rb_js_stream *stream)
 {
     struct rb_js_uploader *const uploader = stream->remote->uploader;
     if (uploader == NULL) {
@@ -259,9 +260,10 @@ void rb_js_remote_resign(struct rb_js_stream *stream)
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_FOREIGN);
 }
 
-void rb_js_remote_stop(struct rb_js_stream *stream)
+/* Ends the reads, too, and takes the stream out of the lists of its home. */
+static void unlink_remote(struct rb_js_stream *stream)
 {
-    rb_js_remote_resign(stream);
+    resign_uploads(stream);
     rb_js_reads_stop(stream);
     rb_js_verify_stop(stream);
     stream->remote->verified_seq = 0;
@@ -317,7 +319,7 @@ static bool step_leader(struct rb_js_stream *stream, bool ticks)
 {
     struct rb_js_bucket_user *const remote = stream->remote;
     if (!rb_js_stream_leads(stream) || stream->paused || js_of(stream)->close_begun) {
-        rb_js_remote_resign(stream);
+        resign_uploads(stream);
         return false;
     }
     /* Commands of an uploader before it may wait. */
@@ -355,7 +357,7 @@ static bool step_stream(struct rb_js_stream *stream)
         return again;
     }
     if (!rb_js_offloads(&stream->local) && rb_js_objects_are_empty(objects_of(stream))) {
-        rb_js_remote_stop(stream);
+        unlink_remote(stream);
         return false;
     }
     if (js->settings->bucket == NULL) {
@@ -457,3 +459,40 @@ uint64_t rb_js_remotes_due(const struct rb_js *js)
     }
     return rb_list_empty(&remotes->ready) ? remotes->tick_ns : js->now_ns;
 }
+
+static void stop_remote(struct rb_js_stream *stream, enum rb_js_stop cause)
+{
+    if (cause == RB_JS_STOP_FOR_GOOD) {
+        unlink_remote(stream);
+    } else {
+        resign_uploads(stream);
+    }
+}
+
+static void close_remote(struct rb_js_stream *stream, struct rb_slice line)
+{
+    unlink_remote(stream);
+}
+
+static void pause_remote(struct rb_js_stream *stream, bool is_paused)
+{
+    resign_uploads(stream);
+}
+
+static void remote_leaves(struct rb_js_stream *stream, struct rb_js_transit *transit)
+{
+    unlink_remote(stream);
+}
+
+static void remote_arrives(struct rb_js_stream *stream, struct rb_js_transit *transit)
+{
+    rb_js_remote_review(stream);
+}
+
+const struct rb_js_stream_part rb_js_remote_part = {
+    .stop = stop_remote,
+    .close = close_remote,
+    .pause = pause_remote,
+    .leave = remote_leaves,
+    .arrive = remote_arrives,
+};

@@ -100,10 +100,6 @@ static inline void rb_js_remote_applied(struct rb_js_stream *stream, uint8_t typ
         rb_js_remote_review(stream);
     }
 }
-/** Ends what only a leader does. */
-void rb_js_remote_resign(struct rb_js_stream *stream);
-/** Ends its reads, too: the stream leaves the home. */
-void rb_js_remote_stop(struct rb_js_stream *stream);
 /** False: the messages that `stream` has in the bucket do not fit on this server, and `error` says so. */
 bool rb_js_remote_fits_back(const struct rb_js_stream *stream, struct rb_js_error *error);
 
@@ -138,3 +134,6 @@ void rb_js_garbage_find(struct rb_js *js);
 /** For a home that retires, once all have recovered. False: call again in the next turn. */
 bool rb_js_garbage_give_away(struct rb_js *js);
 void rb_js_garbage_was_read(struct rb_js *js, struct rb_wal_read *read);
+
+/** The use of the bucket as a part of a stream. */
+extern const struct rb_js_stream_part rb_js_remote_part;

@@ -186,3 +186,26 @@ void rb_js_snapshots_end(struct rb_js_stream *stream)
         }
     }
 }
+
+static void stop_snapshots(struct rb_js_stream *stream, enum rb_js_stop cause)
+{
+    if (cause == RB_JS_STOP_FOR_GOOD) {
+        rb_js_snapshots_end(stream);
+    }
+}
+
+static bool snapshots_may_move(const struct rb_js_stream *stream)
+{
+    return !rb_js_snapshots_is_receiving(stream);
+}
+
+static void snapshots_leave(struct rb_js_stream *stream, struct rb_js_transit *transit)
+{
+    rb_js_snapshots_end(stream);
+}
+
+const struct rb_js_stream_part rb_js_snapshots_part = {
+    .stop = stop_snapshots,
+    .may_move = snapshots_may_move,
+    .leave = snapshots_leave,
+};

@@ -58,3 +58,6 @@ void rb_js_snapshots_written(struct rb_js *js, struct rb_disk_op *op);
 /** Of the store that a snapshot is. */
 void rb_js_snapshots_opened(struct rb_js *js, struct rb_js_receiving *receiving,
                             const struct rb_msgstore_event *event);
+
+/** A stream's transfers of snapshots, as a part of it. */
+extern const struct rb_js_stream_part rb_js_snapshots_part;

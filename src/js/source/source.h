@@ -39,15 +39,11 @@ bool rb_js_source_key(const struct rb_js_source_config *config, struct rb_arena 
  * serve, and after each change.
  */
 [[nodiscard]] enum rb_err rb_js_sources_configure(struct rb_js_stream *stream);
-/** Stops pulling, because the stream is no longer served. */
-void rb_js_sources_stop(struct rb_js_stream *stream);
 /**
  * Frees the sources of a deleted stream in slices, and deletes their consumers at the origins.
  * True: there is more to do.
  */
 bool rb_js_sources_drop(struct rb_js_stream *stream, uint32_t steps);
-/** Frees all sources. Nothing may be in flight, or nothing in flight ever returns. */
-void rb_js_sources_free(struct rb_js_stream *stream);
 /** Starts pulling after a restore (rb_js_stream_restoring). */
 void rb_js_sources_resume(struct rb_js_stream *stream);
 /** Call when the stream `origin` begins to serve, or its promise to readers changes: its sources ask at once. */
@@ -69,8 +65,5 @@ bool rb_js_source_may_be_cut_off(const struct rb_js_stream *stream, uint32_t n);
 /** Writes the n-th source, or the mirror, as in stream info: {..}. */
 void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, uint32_t n);
 
-/** For a move: false while the stream makes its sources. */
-bool rb_js_sources_are_idle(const struct rb_js_stream *stream);
-/** Takes them out of their home, and moves their timers to `timers`. */
-void rb_js_sources_leave(struct rb_js_stream *stream, struct rb_list *timers);
-void rb_js_sources_arrive(struct rb_js_stream *stream);
+/** The sources or the mirror as a part of their stream. */
+extern const struct rb_js_stream_part rb_js_sources_part;

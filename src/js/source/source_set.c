@@ -302,8 +302,11 @@ enum rb_err rb_js_sources_configure(struct rb_js_stream *stream)
     return err;
 }
 
-void rb_js_sources_stop(struct rb_js_stream *stream)
+static void stop_sources(struct rb_js_stream *stream, enum rb_js_stop cause)
 {
+    if (cause == RB_JS_STOP_FOR_GOOD && !stream->account->js->closing) {
+        return; /* they end in slices, by rb_js_sources_drop() */
+    }
     stream->gets.has_caught_up = false;
     if (stream->sources == NULL) {
         return;
@@ -330,7 +333,8 @@ bool rb_js_sources_drop(struct rb_js_stream *stream, uint32_t steps)
     return !rb_list_empty(all);
 }
 
-void rb_js_sources_free(struct rb_js_stream *stream)
+/* Nothing may be in flight, or nothing in flight ever returns. */
+static void free_sources(struct rb_js_stream *stream)
 {
     if (stream->sources == NULL) {
         return;
@@ -470,13 +474,14 @@ void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, u
     rb_json_object_end(out);
 }
 
-bool rb_js_sources_are_idle(const struct rb_js_stream *stream)
+static bool sources_are_idle(struct rb_js_stream *stream)
 {
     return stream->sources == NULL || !rb_chore_waits(&stream->sources->making);
 }
 
-void rb_js_sources_leave(struct rb_js_stream *stream, struct rb_list *timers)
+static void sources_leave(struct rb_js_stream *stream, struct rb_js_transit *transit)
 {
+    struct rb_list *const timers = &transit->timers;
     struct rb_wheel *const wheel = &stream->account->js->wheel;
     if (stream->sources == NULL) {
         return;
@@ -489,7 +494,7 @@ void rb_js_sources_leave(struct rb_js_stream *stream, struct rb_list *timers)
     }
 }
 
-void rb_js_sources_arrive(struct rb_js_stream *stream)
+static void sources_arrive(struct rb_js_stream *stream, struct rb_js_transit *transit)
 {
     if (stream->sources != NULL) {
         RB_LIST_EACH (struct rb_js_source, source, &stream->sources->list, of_stream) {
@@ -497,3 +502,11 @@ void rb_js_sources_arrive(struct rb_js_stream *stream)
         }
     }
 }
+
+const struct rb_js_stream_part rb_js_sources_part = {
+    .stop = stop_sources,
+    .is_idle = sources_are_idle,
+    .leave = sources_leave,
+    .arrive = sources_arrive,
+    .free = free_sources,
+};

@@ -49,3 +49,13 @@ void rb_js_state_deinit(struct rb_js_stream *stream)
     rb_js_expiry_deinit(&state->expiry);
     rb_out_deinit(&state->effects.stored);
 }
+
+static bool state_is_idle(struct rb_js_stream *stream)
+{
+    return stream->state->tables == nullptr;
+}
+
+const struct rb_js_stream_part rb_js_state_part = {
+    .is_idle = state_is_idle,
+    .free = rb_js_state_deinit,
+};

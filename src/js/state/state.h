@@ -176,3 +176,6 @@ void rb_js_stream_put_record(struct rb_out *out, uint64_t created_ns, struct rb_
  * or no memory.
  */
 bool rb_js_stream_find_record(struct rb_slice blob, struct rb_out *out);
+
+/** The state as a part of its stream. */
+extern const struct rb_js_stream_part rb_js_state_part;

@@ -5,6 +5,7 @@
  *   lifecycle/lifecycle.h  creation, roles, checkpoints, replicas and deletion
  *
  * Calls go down: the life cycle calls sources, leader, state and consumers, in that order, and each of them this room.
+ * The steps in which all parts take part are in parts.h.
  * A part that needs the life cycle notes what it wants, and calls rb_js_stream_step_later().
  *
  *   OPENING --logged and store opened, or replayed--> SERVING
@@ -21,6 +22,7 @@
 #include "js/stream/direct_gets.h"
 #include "js/stream/lead.h"
 #include "js/stream/metadata.h"
+#include "js/stream/parts.h"
 #include "js/stream/work.h"
 #include "proto/transform.h"
 
@@ -46,6 +48,8 @@ struct rb_js_outcome {
 
 /** What the streams of a home share. */
 struct rb_js_streams {
+    const struct rb_js_stream_part *const *parts; /* parts.h */
+    size_t part_count;
     struct rb_list groups_ready; /* struct rb_js_group.link: to be sent or committed this turn */
     struct rb_list stepping;     /* streams being made or dropped that go on next turn */
     struct rb_list dropped;      /* deleted streams that are not freed yet */
@@ -352,3 +356,6 @@ void rb_js_stream_count_objects(struct rb_js_stream *stream, uint64_t bytes);
 void rb_js_stream_count_coming(struct rb_js_stream *stream, uint64_t bytes);
 /** Takes the stream's messages and bytes off the sums of account and server. */
 void rb_js_stream_uncount(struct rb_js_stream *stream);
+
+/** The stream's part in the sums of its account and its home. */
+extern const struct rb_js_stream_part rb_js_usage_part;

@@ -120,3 +120,38 @@ void rb_js_stream_uncount(struct rb_js_stream *stream)
     count_as(stream, 0, 0);
     rb_js_stream_count_objects(stream, 0);
 }
+
+static void close_usage(struct rb_js_stream *stream, struct rb_slice line)
+{
+    if (stream->store != nullptr) {
+        rb_js_stream_uncount(stream);
+    }
+}
+
+static void usage_leaves(struct rb_js_stream *stream, struct rb_js_transit *transit)
+{
+    struct rb_js *const js = stream->account->js;
+    rb_js_tally_flush(js);
+    stream->account->bytes -= (int64_t)stream->usage.bytes;
+    js->space.unsaved_bytes -= stream->usage.unsaved_bytes;
+    transit->owed_bytes += stream->usage.unsaved_bytes;
+}
+
+static void usage_arrives(struct rb_js_stream *stream, struct rb_js_transit *transit)
+{
+    stream->account->bytes += (int64_t)stream->usage.bytes;
+    stream->account->js->space.unsaved_bytes += stream->usage.unsaved_bytes;
+}
+
+static void free_usage(struct rb_js_stream *stream)
+{
+    stream->usage.table_bytes = stream->usage.consumer_bytes = 0;
+    rb_js_growth_count(stream);
+}
+
+const struct rb_js_stream_part rb_js_usage_part = {
+    .close = close_usage,
+    .leave = usage_leaves,
+    .arrive = usage_arrives,
+    .free = free_usage,
+};
