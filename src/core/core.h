@@ -11,7 +11,6 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/wheel.h"
-#include "base/zone.h"
 #include "base/work.h"
 #include "core/cut.h"
 #include "core/loads.h"
@@ -116,21 +115,6 @@ struct rb_account_update {
     uint32_t id;
 };
 
-/** Updates of single accounts, in slices (client/update.c). They use the reload's `settling`. */
-struct rb_updates {
-    struct rb_chore chore;
-    const struct rb_account_update *at, *end;
-    struct rb_account *account; /* that of `at`, once it has its new policy */
-    enum { RB_UPDATE_CONNS, RB_UPDATE_DELEGATED, RB_UPDATE_IMPORTS, RB_UPDATE_LEAFS } stage;
-    struct rb_list *conn_at;     /* the next one of `conns` */
-    const struct rb_list *conns; /* its own, or those of an account with users of its callout */
-    uint32_t account_at;         /* in core->accounts: the next one that may have such users */
-    bool ends_delegated;         /* they all end */
-    enum rb_err err;
-    void (*done)(void *ctx, enum rb_err err); /* NULL: none is under way */
-    void *ctx;
-};
-
 enum rb_pressure : uint8_t;
 
 /** The buffers of a shard's connections (conn/buffers.h). */
@@ -152,17 +136,6 @@ struct rb_buffers {
     struct rb_budget link_budget;
 };
 
-/** The feeders of a shard that receivers hold back by notices (conn/feeders.h). */
-struct rb_feeders {
-    struct rb_map held, links;
-    struct rb_list all;            /* of `held` */
-    struct rb_named_feeder *named; /* NULL: this shard has named none */
-    struct rb_timer timer;
-    uint64_t salt;     /* 0: not drawn yet */
-    uint32_t openings; /* of gates, when `all` was looked at */
-    bool watches;      /* all gates, for a window that has come from another shard */
-};
-
 struct rb_core {
     struct rb_core_options options;          /* a copy of the settings' */
     const struct rb_core_settings *settings; /* holds a count */
@@ -174,9 +147,12 @@ struct rb_core {
     struct rb_core_hooks hooks;
     struct rb_transport *transport;
     struct rb_work *work;
-    struct rb_auth_hook *auth_hook;  /* an embedding program's; NULL: none */
-    struct rb_ws_deflater *deflater; /* made on first use */
-    struct rb_s2_packer *packer;     /* likewise */
+    struct rb_auth_hook *auth_hook; /* an embedding program's; NULL: none */
+    /* What only one room uses is in its state.h. */
+    struct rb_account_room *account_room;
+    struct rb_conn_room *conn_room;
+    struct rb_deliver_room *deliver_room;
+    struct rb_client_room *client_room;
     struct rb_env *env;
     struct rb_log *log;
     struct rb_budget *budget;
@@ -192,102 +168,41 @@ struct rb_core {
         bool hub_names; /* JetStream names are a hub's */
         bool wakes;     /* this shard has made a change, for which all need a turn */
     } bindings;
-    struct { /* conn/watermark.h */
-        struct rb_list links;
-        struct rb_watermark_times {
-            uint64_t mail_ns, all_ns, diverting_ns;
-        } seen, sure;
-        uint64_t hurried_ns, wakes;
-        bool changed; /* `links` or their times, in this turn */
-    } watermark;
     struct rb_cut cut;
     struct rb_interest_user interest;
-    struct rb_withdrawal *withdrawals, *last_withdrawal; /* account/share.c */
-    uint32_t withdrawal_count;
-    struct rb_map account_names; /* of those that have a policy */
-    struct rb_chore sweep;       /* frees accounts that nothing uses */
-    struct rb_timer sweep_timer;
-    uint32_t sweep_at;
     /** [RB_LISTENERS_MAX] RB_LISTENER_TYPE(); 0: unused. Shared by the shards. */
     const _Atomic uint64_t *listener_types;
     /** Passes a request through a service import; given at the start (deliver/service.h). */
     bool (*take_request)(struct rb_account *account, void *import, const struct rb_msg *msg);
-    uint32_t import_depth, nested_imports; /* of the message under way (deliver/service.c) */
-    struct rb_attempt *attempt; /* the request that is being delivered (deliver/repeats.h) */
-    struct rb_list responses;   /* awaited answers to service imports (service.c) */
-    struct rb_map response_map;
-    struct rb_map batch_responses; /* those of fast batches, by the reply subject up to the id */
-    char reply_token[6];           /* this shard's part of "_R_.<6>.<6>" */
     /** Of other servers, whose answers are measured (latency_remote.c); NULL: there were none. */
     struct rb_far_requests *far_requests;
-    /** Traces that wait for other shards (trace.c); NULL: there were none. */
-    struct rb_traces *traces;
-    uint8_t *scratch,
-        *join; /* for decrypting and for joining output; NULL until a connection has TLS */
     _Atomic uint64_t *tls_rate; /* handshakes of this second, shared by the node's shards */
-    struct rb_map perms_map;    /* compiled permissions by their source (rights.c) */
     bool lame_duck;
     /** Leaf nodes or gateways may want a message, or a reply is mapped (deliver/way.h). */
     bool beyond_cluster;
-    uint64_t leaf_deliveries; /* numbers them */
-    struct rb_list replies;   /* account/replies.c */
-    struct rb_map reply_map;
-    uint8_t *found_reply;
-    uint32_t found_reply_cap;
-    struct rb_timer reply_timer;
     struct rb_wheel wheel;
     /** The owner of each kind sets its handler at the start. */
     void (*on_timer[RB_TIMER_KINDS])(struct rb_core *core, struct rb_timer *timer);
     struct rb_effects effects;
-    struct rb_chores chores;  /* long work, in slices */
-    struct rb_laps laps;      /* of this turn */
-    struct rb_list visits;    /* struct rb_visit (visit.h) */
-    struct rb_sub *kept_subs; /* removed during a visit */
-    struct rb_chore free_kept;
-    struct rb_visit tell_visit; /* sends a new INFO to each client */
-    struct rb_chore tell;
+    struct rb_chores chores; /* long work, in slices */
+    struct rb_laps laps;     /* of this turn */
+    struct rb_list visits;   /* struct rb_visit (visit.h) */
     struct rb_reload reload;
-    struct rb_updates updates;
-    uint32_t change_count;      /* of those two, that have begun */
-    struct rb_visit shed_visit; /* ends connections beyond the limit: orders.c */
-    struct rb_chore shed;
-    int64_t shed_limit;
-    uint64_t shed_skip;
-    struct rb_visit end_visit; /* ends all connections when the server stops: orders.c */
-    struct rb_chore end;
-    struct rb_chore shed_accounts; /* the same for accounts with a limit */
-    uint32_t shed_account_at;
-    struct rb_chore leave;     /* withdraws subscriptions of `leaving` */
-    struct rb_chore check;     /* asks new permissions about subscriptions of `checking` */
-    struct rb_map logins;      /* connections that await a verdict, by cid */
-    uint32_t login_job_count;  /* verdicts that other threads still have to return */
-    struct rb_list due_logins; /* struct rb_pending_login: those that can take their next step */
-    struct rb_chore login_chore;
-    uint32_t login_turn, turn_logins; /* a turn, and the JWTs that CONNECT had checked in it */
-    struct rb_zones zones;            /* of the hours in users' JWTs */
-    struct rb_list conns;             /* every connection */
-    struct rb_list stalled;           /* waiting for room towards other shards */
-    struct rb_list behind;            /* with many SUB or UNSUB, until interest_behind ends */
-    struct rb_list leaving;           /* ended, with subscriptions still to be withdrawn */
-    struct rb_list checking;          /* with unchecked subscriptions */
-    struct rb_list gated;             /* waiting for a gate to open */
-    struct rb_gates *gates;           /* of the node; NULL: clients are never held back */
-    struct rb_timer pace_timer;       /* armed while one of `gated` is only paced (stall.h) */
-    uint32_t openings;                /* of gates, when `gated` was looked at */
-    struct rb_feeders feeders;
+    uint32_t change_count;    /* of reloads and updates of accounts that have begun */
+    struct rb_chore check;    /* asks new permissions about subscriptions of `checking` */
+    uint32_t login_job_count; /* verdicts that other threads still have to return */
+    struct rb_list conns;     /* every connection */
+    struct rb_list stalled;   /* waiting for room towards other shards */
+    struct rb_list checking;  /* with unchecked subscriptions */
+    struct rb_gates *gates;   /* of the node; NULL: clients are never held back */
     struct rb_buffers buffers;
-    struct rb_list reserved; /* clients in the reserve, oldest first (conn/admit.h) */
-    uint32_t reserved_count, reserve_round;
-    uint64_t sub_bytes, tls_bytes; /* about what its connections take for subscriptions, and TLS */
     struct rb_buf *shared_blocks[RB_CORE_SHARED_BLOCKS];
     /** The RECEIVED that is being parsed, if its bytes may be kept (transport.h, rule 8). */
     const struct rb_event *keepable;
-    uint32_t large_count;           /* payloads that went on by reference; wraps around */
-    struct rb_match_hint mail_hint; /* where the last message of another shard was matched */
-    struct rb_sub *subs_done;       /* to be removed after the delivery under way */
-    _Atomic uint64_t *next_cid;     /* shared by the node's shards */
-    _Atomic int64_t *conn_count;    /* same */
-    uint32_t unclosed_count;        /* sockets and lookups of names that have not ended */
+    uint32_t large_count;        /* payloads that went on by reference; wraps around */
+    _Atomic uint64_t *next_cid;  /* shared by the node's shards */
+    _Atomic int64_t *conn_count; /* same */
+    uint32_t unclosed_count;     /* sockets and lookups of names that have not ended */
     bool exits; /* the process is about to end, so ended connections keep their subscriptions */
     const struct rb_descriptors *descriptors; /* the node's; may be NULL */
     struct rb_loads *loads;   /* the node's; NULL: work is dealt out in turn, and stays */
@@ -298,11 +213,10 @@ struct rb_core {
     uint32_t turn; /* number of this turn */
     /** Messages to clients in this turn: with many, a publisher waits for the next turn. */
     uint32_t delivered;
-    uint32_t publish_weight;  /* a message to a stream counts as so many of them */
-    uint32_t postponed_count; /* sends that the last turn left for later */
-    uint32_t shared_bytes;    /* bytes made for fan-outs in this turn: limits publishers, too */
-    uint32_t mail_from;       /* the shard whose mail is being taken; else this one */
-    bool mail_tight;          /* nearly all blocks to another shard are out: stop reading */
+    uint32_t publish_weight; /* a message to a stream counts as so many of them */
+    uint32_t shared_bytes;   /* bytes made for fan-outs in this turn: limits publishers, too */
+    uint32_t mail_from;      /* the shard whose mail is being taken; else this one */
+    bool mail_tight;         /* nearly all blocks to another shard are out: stop reading */
     /**
      * Another shard has interest records to take: clients that change more interest wait. 0: none;
      * else a number for each such time.
@@ -318,8 +232,6 @@ struct rb_core {
 };
 
 #define RB_TURN_DELIVERIES 65536 /* of `delivered`: a few ms */
-#define RB_CORE_SCRATCH (32 * 1024)
-#define RB_CORE_JOIN (16 * 1024)
 
 /**
  * True if a line about a client may be printed: some per second, so that clients cannot fill the

@@ -109,6 +109,7 @@ struct rig *consumer_rig_create(void)
     rig->env = (struct rb_env){ rig_now, rig_wall, rig_entropy, rig, { 0 } };
     rb_env_seed(&rig->env, 7);
     struct rb_js *js = &rig->js;
+    rig->core.conn_room = &rig->conn_room;
     js->env = rig->core.env = &rig->env;
     js->core = rig->core_account.core = &rig->core;
     js->budget = &rig->budget;

@@ -6,6 +6,7 @@
  */
 #pragma once
 
+#include "core/conn/state.h"
 #include "js/consumer/consumer.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/delivery/leader.h"
@@ -36,6 +37,7 @@ struct rig {
     struct rb_js_settings settings;
     struct rb_js_shared shared;
     struct rb_core core;
+    struct rb_conn_room conn_room;
     struct rb_account core_account;
     struct rb_js_account account;
     struct rb_js_ledger ledger;

@@ -182,7 +182,7 @@ void js_rig_init(struct js_rig *rig, uint64_t seed)
     core->next_cid = &rig->next_cid;
     core->conn_count = &rig->conn_count;
     core->account_table = &rig->table;
-    err = rb_core_init(core);
+    err = rb_core_init(core, &rig->rooms);
     rb_assert(err == RB_OK);
     rig->account = rb_account_get(core, 1);
     rb_assert(rig->account != NULL);

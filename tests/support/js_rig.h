@@ -4,7 +4,7 @@
 #pragma once
 
 #include "core/account/account.h"
-#include "core/core.h"
+#include "core/client/client.h"
 #include "js/js.h"
 #include "js/meta/meta.h"
 #include "js/replica/peers.h"
@@ -31,6 +31,7 @@ struct js_rig {
     struct rb_log log;
     struct rb_disk *disk;
     struct rb_core core;
+    struct rb_core_rooms rooms;
     struct rb_account_table table;
     _Atomic uint64_t next_cid;
     _Atomic int64_t conn_count;

@@ -16,6 +16,7 @@
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
 #include "core/account/share.h"
+#include "core/account/state.h"
 #include "jwt/account.h"
 #include "ringbus/budget.h"
 #include "ringbus/check.h"
@@ -111,8 +112,8 @@ struct rb_account *rb_account_get(struct rb_core *core, uint32_t id)
     /* Other shards may have its policy already, and interest or messages for other servers. */
     account->name = record->name;
     account->name_hash = hash_name(account->name);
-    if (!rb_timer_armed(&core->sweep_timer)) {
-        rb_wheel_arm(&core->wheel, &core->sweep_timer, core->now_ns + SWEEP_NS);
+    if (!rb_timer_armed(&core->account_room->sweep_timer)) {
+        rb_wheel_arm(&core->wheel, &core->account_room->sweep_timer, core->now_ns + SWEEP_NS);
     }
     return account;
 }
@@ -179,7 +180,7 @@ struct rb_slice rb_account_label(const struct rb_account *account)
 
 struct rb_account *rb_account_find(struct rb_core *core, struct rb_slice name)
 {
-    return rb_map_find(&core->account_names, rb_slice_hash(name), name);
+    return rb_map_find(&core->account_room->account_names, rb_slice_hash(name), name);
 }
 
 struct rb_account *rb_account_of_policy(struct rb_core *core, uint32_t index)
@@ -227,8 +228,9 @@ enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source,
         return RB_ERR_MEMORY;
     }
     if (account->policy == NULL) {
-        enum rb_err err = rb_map_insert(&core->account_names,
-                                        rb_map_hash_of(&core->account_names, account), account);
+        enum rb_err err =
+            rb_map_insert(&core->account_room->account_names,
+                          rb_map_hash_of(&core->account_room->account_names, account), account);
         if (err != RB_OK) {
             return err;
         }
@@ -239,8 +241,9 @@ enum rb_err rb_account_put(struct rb_core *core, const struct rb_policy *source,
 
 void rb_account_remove(struct rb_account *account)
 {
-    bool found = rb_map_remove(&account->core->account_names,
-                               rb_map_hash_of(&account->core->account_names, account), account);
+    bool found = rb_map_remove(&account->core->account_room->account_names,
+                               rb_map_hash_of(&account->core->account_room->account_names, account),
+                               account);
     rb_assert(found);
     set_policy(account, NULL, NULL);
 }
@@ -294,16 +297,16 @@ static bool try_free(struct rb_account *account)
 /* Looks at each part; again after a pause while an unlisted one is still in use. */
 static bool sweep_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, sweep);
-    for (; core->sweep_at < core->account_cap; core->sweep_at++) {
-        struct rb_account *account = core->accounts[core->sweep_at];
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_account_room, sweep)->core;
+    for (; core->account_room->sweep_at < core->account_cap; core->account_room->sweep_at++) {
+        struct rb_account *account = core->accounts[core->account_room->sweep_at];
         if (steps-- == 0 || core->mail_tight) {
             return true;
         }
         rb_steps_take(1);
         if (account != NULL && account->id != RB_ACCOUNT_NONE && account->policy == NULL &&
             !try_free(account)) {
-            rb_wheel_arm(&core->wheel, &core->sweep_timer, core->now_ns + SWEEP_NS);
+            rb_wheel_arm(&core->wheel, &core->account_room->sweep_timer, core->now_ns + SWEEP_NS);
         }
     }
     return false;
@@ -311,8 +314,8 @@ static bool sweep_some(struct rb_chore *chore, uint32_t steps)
 
 void rb_accounts_sweep(struct rb_core *core)
 {
-    core->sweep_at = 0;
-    rb_chores_add(&core->chores, &core->sweep);
+    core->account_room->sweep_at = 0;
+    rb_chores_add(&core->chores, &core->account_room->sweep);
 }
 
 static void fire_sweep(struct rb_core *core, struct rb_timer *timer)
@@ -324,9 +327,10 @@ void rb_accounts_init(struct rb_core *core)
 {
     rb_interest_user_init(&core->interest, &core->account_table->interest, core->budget,
                           core->options.shard_index);
-    rb_map_init(&core->account_names, core->budget, 0, RB_MAP_SLICE(struct rb_account, name));
-    rb_chore_init(&core->sweep, "freeing accounts", sweep_some);
-    rb_timer_init(&core->sweep_timer, RB_TIMER_ACCOUNTS);
+    rb_map_init(&core->account_room->account_names, core->budget, 0,
+                RB_MAP_SLICE(struct rb_account, name));
+    rb_chore_init(&core->account_room->sweep, "freeing accounts", sweep_some);
+    rb_timer_init(&core->account_room->sweep_timer, RB_TIMER_ACCOUNTS);
     core->on_timer[RB_TIMER_ACCOUNTS] = fire_sweep;
 }
 
@@ -359,7 +363,7 @@ void rb_accounts_deinit(struct rb_core *core)
         rb_free(core->budget, account, sizeof(*account));
     }
     rb_interest_user_deinit(&core->interest);
-    rb_map_deinit(&core->account_names);
+    rb_map_deinit(&core->account_room->account_names);
     rb_bindings_release(core->bindings.list);
     core->bindings.list = NULL;
     rb_free(core->budget, core->accounts, core->account_cap * sizeof(struct rb_account *));

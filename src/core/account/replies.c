@@ -7,6 +7,7 @@
 
 #include "base/steps.h"
 #include "core/account/account_inside.h"
+#include "core/account/state.h"
 
 #define LIFE_NS UINT64_C(2000000000)
 #define REPLIES_MAX (1u << 20)
@@ -46,7 +47,7 @@ static bool reply_equal(const void *item, struct rb_slice bytes)
 static struct reply *find_reply(const struct rb_account *account, struct rb_slice plain)
 {
     const struct reply_key key = { account->id, plain };
-    return rb_map_find(&account->core->reply_map, rb_slice_hash(plain),
+    return rb_map_find(&account->core->account_room->reply_map, rb_slice_hash(plain),
                        rb_slice_of(&key, sizeof(key)));
 }
 
@@ -69,15 +70,15 @@ static bool share_reply(struct rb_core *core, const struct reply *reply, uint32_
 static void free_reply(struct rb_core *core, struct reply *reply)
 {
     (void)share_reply(core, reply, 0);
-    (void)rb_map_remove(&core->reply_map, reply_hash(reply), reply);
+    (void)rb_map_remove(&core->account_room->reply_map, reply_hash(reply), reply);
     rb_list_remove(&reply->item);
     rb_free(core->budget, reply, sizeof(*reply) + reply->len);
 }
 
 static void expire(struct rb_core *core, struct rb_timer *timer)
 {
-    for (uint32_t i = 0; !rb_list_empty(&core->replies); i++) {
-        struct reply *reply = RB_CONTAINER(core->replies.next, struct reply, item);
+    for (uint32_t i = 0; !rb_list_empty(&core->account_room->replies); i++) {
+        struct reply *reply = RB_CONTAINER(core->account_room->replies.next, struct reply, item);
         if (reply->expires_ns > core->now_ns || i == EXPIRE_STEPS) {
             rb_wheel_arm(&core->wheel, timer,
                          reply->expires_ns > core->now_ns ? reply->expires_ns : core->now_ns + 1);
@@ -90,19 +91,20 @@ static void expire(struct rb_core *core, struct rb_timer *timer)
 
 void rb_replies_init(struct rb_core *core)
 {
-    rb_map_init(&core->reply_map, core->budget, REPLIES_MAX, RB_MAP_BY(reply_equal, reply_hash));
-    rb_list_init(&core->replies);
-    rb_timer_init(&core->reply_timer, RB_TIMER_REPLIES);
+    rb_map_init(&core->account_room->reply_map, core->budget, REPLIES_MAX,
+                RB_MAP_BY(reply_equal, reply_hash));
+    rb_list_init(&core->account_room->replies);
+    rb_timer_init(&core->account_room->reply_timer, RB_TIMER_REPLIES);
     core->on_timer[RB_TIMER_REPLIES] = expire;
 }
 
 void rb_replies_deinit(struct rb_core *core)
 {
-    while (!rb_list_empty(&core->replies)) {
-        free_reply(core, RB_CONTAINER(core->replies.next, struct reply, item));
+    while (!rb_list_empty(&core->account_room->replies)) {
+        free_reply(core, RB_CONTAINER(core->account_room->replies.next, struct reply, item));
     }
-    rb_map_deinit(&core->reply_map);
-    rb_free(core->budget, core->found_reply, core->found_reply_cap);
+    rb_map_deinit(&core->account_room->reply_map);
+    rb_free(core->budget, core->account_room->found_reply, core->account_room->found_reply_cap);
 }
 
 void rb_replies_add(const struct rb_account *account, struct rb_slice mapped)
@@ -116,9 +118,10 @@ void rb_replies_add(const struct rb_account *account, struct rb_slice mapped)
     }
     if (reply == NULL) {
         const size_t bytes = sizeof(*reply) + mapped.len;
-        if (!rb_account_admit_request(account, core->reply_map.count * bytes,
+        if (!rb_account_admit_request(account, core->account_room->reply_map.count * bytes,
                                       "requests from gateways")) {
-            free_reply(core, RB_CONTAINER(core->replies.next, struct reply, item)); /* the oldest */
+            free_reply(core, RB_CONTAINER(core->account_room->replies.next, struct reply,
+                                          item)); /* the oldest */
         }
         reply = rb_alloc(core->budget, bytes);
         if (reply == NULL) {
@@ -128,7 +131,7 @@ void rb_replies_add(const struct rb_account *account, struct rb_slice mapped)
         reply->len = (uint32_t)mapped.len;
         memcpy(reply->mapped, mapped.ptr, mapped.len);
         rb_list_init(&reply->item);
-        if (rb_map_insert(&core->reply_map, reply_hash(reply), reply) != RB_OK ||
+        if (rb_map_insert(&core->account_room->reply_map, reply_hash(reply), reply) != RB_OK ||
             !share_reply(core, reply, 1)) {
             free_reply(core, reply);
             return;
@@ -136,9 +139,9 @@ void rb_replies_add(const struct rb_account *account, struct rb_slice mapped)
     }
     reply->expires_ns = core->now_ns + LIFE_NS;
     rb_list_remove(&reply->item);
-    rb_list_append(&core->replies, &reply->item);
-    if (!rb_timer_armed(&core->reply_timer)) {
-        rb_wheel_arm(&core->wheel, &core->reply_timer, reply->expires_ns);
+    rb_list_append(&core->account_room->replies, &reply->item);
+    if (!rb_timer_armed(&core->account_room->reply_timer)) {
+        rb_wheel_arm(&core->wheel, &core->account_room->reply_timer, reply->expires_ns);
     }
 }
 
@@ -150,10 +153,11 @@ struct rb_slice rb_replies_find(const struct rb_account *account, struct rb_slic
     uint8_t prefix[RB_REPLY_PREFIX_LEN];
     if (!rb_interest_has_kind(table, RB_OF_REPLIES) ||
         !rb_interest_reply_prefix(&core->interest, table, plain, prefix, sizeof(prefix)) ||
-        !RB_GROW_TO(core->budget, core->found_reply, core->found_reply_cap, 128, (uint32_t)len)) {
+        !RB_GROW_TO(core->budget, core->account_room->found_reply,
+                    core->account_room->found_reply_cap, 128, (uint32_t)len)) {
         return RB_S("");
     }
-    memcpy(core->found_reply, prefix, sizeof(prefix));
-    memcpy(core->found_reply + sizeof(prefix), plain.ptr, plain.len);
-    return rb_slice_of(core->found_reply, len);
+    memcpy(core->account_room->found_reply, prefix, sizeof(prefix));
+    memcpy(core->account_room->found_reply + sizeof(prefix), plain.ptr, plain.len);
+    return rb_slice_of(core->account_room->found_reply, len);
 }

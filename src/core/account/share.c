@@ -4,6 +4,7 @@
 #include "core/account/account_inside.h"
 #include "core/account/leaf_interest.h"
 #include "core/account/replies.h"
+#include "core/account/state.h"
 #include "proto/subject.h"
 #include "ringbus/budget.h"
 
@@ -301,10 +302,11 @@ void rb_account_withdraw(struct rb_account *account, struct rb_slice subject, st
                          bool at_once)
 {
     struct rb_core *core = account->core;
-    struct rb_withdrawal *later =
-        at_once || core->withdrawal_count == WITHDRAWALS_MAX || !rb_core_shares_interest(core)
-            ? NULL
-            : rb_alloc(NULL, sizeof(*later) + subject.len + queue.len);
+    struct rb_withdrawal *later = at_once ||
+                                          core->account_room->withdrawal_count == WITHDRAWALS_MAX ||
+                                          !rb_core_shares_interest(core)
+                                      ? NULL
+                                      : rb_alloc(NULL, sizeof(*later) + subject.len + queue.len);
     if (later == NULL) {
         withdraw(account, subject, queue);
         return;
@@ -313,8 +315,10 @@ void rb_account_withdraw(struct rb_account *account, struct rb_slice subject, st
     struct rb_writer out = rb_writer_over(later->text, subject.len + queue.len);
     rb_write_slice(&out, subject);
     rb_write_slice(&out, queue);
-    *(core->withdrawal_count++ == 0 ? &core->withdrawals : &core->last_withdrawal->next) = later;
-    core->last_withdrawal = later;
+    *(core->account_room->withdrawal_count++ == 0 ? &core->account_room->withdrawals
+                                                  : &core->account_room->last_withdrawal->next) =
+        later;
+    core->account_room->last_withdrawal = later;
 }
 
 void rb_accounts_reach_beyond(struct rb_core *core)
@@ -332,14 +336,14 @@ void rb_accounts_begin_turn(struct rb_core *core)
 
 void rb_accounts_end_turn(struct rb_core *core)
 {
-    for (; core->withdrawal_count > 0; core->withdrawal_count--) {
-        struct rb_withdrawal *first = core->withdrawals;
+    for (; core->account_room->withdrawal_count > 0; core->account_room->withdrawal_count--) {
+        struct rb_withdrawal *first = core->account_room->withdrawals;
         const struct rb_slice subject = rb_slice_of(first->text, first->subject_len);
         const struct rb_slice queue = rb_slice_of(first->text + subject.len, first->queue_len);
         if (own_count(first->account, subject, queue) == 0) {
             withdraw(first->account, subject, queue);
         }
-        core->withdrawals = first->next;
+        core->account_room->withdrawals = first->next;
         rb_account_release(first->account);
         rb_free(NULL, first, sizeof(*first) + subject.len + queue.len);
     }

@@ -4,6 +4,7 @@
 
 #include "base/number.h"
 #include "base/steps.h"
+#include "core/client/state.h"
 #include "core/conn/admit.h"
 #include "core/conn/buffers.h"
 #include "core/conn/conn.h"
@@ -377,11 +378,11 @@ bool rb_conn_tell_info(struct rb_conn *conn, bool ldm)
 
 bool rb_conn_tell_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, tell);
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_client_room, tell)->core;
     for (uint32_t left = steps / TELL_STEPS + 1; left > 0; left--) {
-        struct rb_conn *conn = rb_visit_conn(core, &core->tell_visit);
+        struct rb_conn *conn = rb_visit_conn(core, &core->client_room->tell_visit);
         if (conn == NULL) {
-            rb_visit_end(core, &core->tell_visit);
+            rb_visit_end(core, &core->client_room->tell_visit);
             return false;
         }
         rb_steps_take(TELL_STEPS);
@@ -394,9 +395,11 @@ bool rb_conn_tell_some(struct rb_chore *chore, uint32_t steps)
 
 void rb_conn_tell_all(struct rb_core *core)
 {
-    rb_visit_end(core, &core->tell_visit); /* clients that were told before get the newer INFO */
-    rb_visit_begin(core, &core->tell_visit);
-    rb_chores_add(&core->chores, &core->tell);
+    rb_visit_end(
+        core,
+        &core->client_room->tell_visit); /* clients that were told before get the newer INFO */
+    rb_visit_begin(core, &core->client_room->tell_visit);
+    rb_chores_add(&core->chores, &core->client_room->tell);
 }
 
 /* Handles a send that missed the write deadline. */

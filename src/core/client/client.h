@@ -2,14 +2,26 @@
  * speaks the NATS client protocol. */
 #pragma once
 
+#include "core/account/state.h"
+#include "core/client/state.h"
 #include "core/conn/conn.h"
+#include "core/conn/state.h"
+#include "core/deliver/state.h"
+
+/** The states of a core's rooms. They lie beside the core, whose header may not include theirs. */
+struct rb_core_rooms {
+    struct rb_account_room account_room;
+    struct rb_conn_room conn_room;
+    struct rb_deliver_room deliver_room;
+    struct rb_client_room client_room;
+};
 
 /**
  * Initializes `core`, which is zeroed except for the shard index in options, settings, shards,
  * hooks, transport, work, env, log, budget, next_cid, conn_count, account_table, gates. Takes over
- * the count on `settings`.
+ * the count on `settings`. `rooms` is zeroed, and lives as long as `core`.
  */
-[[nodiscard]] enum rb_err rb_core_init(struct rb_core *core);
+[[nodiscard]] enum rb_err rb_core_init(struct rb_core *core, struct rb_core_rooms *rooms);
 /**
  * Begins to replace the settings; takes the count on the new ones. New connections use them at
  * once; accounts and old connections follow in slices, then `done` is called. RB_ERR_MEMORY: some

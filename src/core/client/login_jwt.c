@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "core/account/account.h"
+#include "core/client/state.h"
 #include "jwt/account.h"
 #include "jwt/user.h"
 
@@ -90,7 +91,7 @@ static void admit(struct rb_pending_login *login, struct rb_account *account)
                                         .signature = login->request.sig,
                                         .by_proxy = verdict->proxy.len > 0,
                                         .wall_ns = core->env->wall_ns(core->env->ctx),
-                                        .zones = &core->zones };
+                                        .zones = &core->client_room->zones };
     uint64_t lifetime_ns = 0;
     enum rb_jwt_admission admission = rb_jwt_admit(user, claims, &facts, &lifetime_ns, login->why);
     if (lifetime_ns != 0) { /* else a callout's user ends with its sentinel */

@@ -6,6 +6,7 @@
 #include "base/steps.h"
 #include "core/account/perms.h"
 #include "core/client/client_inside.h"
+#include "core/client/state.h"
 #include "core/conn/admit.h"
 #include "core/conn/buffers.h"
 #include "core/conn/codec.h"
@@ -24,8 +25,9 @@ struct rb_migrating_sub {
 /* False while the shard validates or ends clients: one that moves would escape that. */
 static bool is_settled(const struct rb_core *core)
 {
-    return core->reload.before == NULL && core->updates.done == NULL && !core->lame_duck &&
-           core->shed_visit.next == NULL && rb_budget_is_ample(core->budget);
+    return core->reload.before == NULL && core->client_room->updates.done == NULL &&
+           !core->lame_duck && core->client_room->shed_visit.next == NULL &&
+           rb_budget_is_ample(core->budget);
 }
 
 /* The conditions that no pause brings about. */
@@ -232,7 +234,7 @@ void rb_migrate_depart(struct rb_migration *migration)
         }
     }
     migration->state = *conn;
-    migration->owes_info = conn->core->tell_visit.next != NULL;
+    migration->owes_info = conn->core->client_room->tell_visit.next != NULL;
     conn->held_head = conn->held_tail = conn->parser.hold = NULL;
     conn->seg_head = conn->seg_tail = NULL;
     conn->pending_bytes = 0;

@@ -3,6 +3,7 @@
 
 #include "core/account/account.h"
 #include "core/client/client.h"
+#include "core/client/state.h"
 #include "core/conn/visit.h"
 
 #define ORDER_END_STEPS                                                                            \
@@ -34,18 +35,18 @@ static void end_excess(struct rb_conn *conn)
 
 static bool shed_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, shed);
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_client_room, shed)->core;
     for (uint32_t taken = 0; taken < steps;) {
-        struct rb_conn *conn = rb_visit_conn(core, &core->shed_visit);
+        struct rb_conn *conn = rb_visit_conn(core, &core->client_room->shed_visit);
         if (conn == NULL) {
-            rb_visit_end(core, &core->shed_visit);
+            rb_visit_end(core, &core->client_room->shed_visit);
             return false;
         }
         bool counts = rb_conn_open(conn) && conn->counted;
         taken++;
-        if (counts && core->shed_skip > 0) {
-            core->shed_skip--;
-        } else if (counts && take_excess(core, core->shed_limit)) {
+        if (counts && core->client_room->shed_skip > 0) {
+            core->client_room->shed_skip--;
+        } else if (counts && take_excess(core, core->client_room->shed_limit)) {
             end_excess(conn);
             taken += ORDER_END_STEPS;
         }
@@ -60,14 +61,15 @@ void rb_order_shed(struct rb_core *core, int64_t limit, uint64_t count)
     for (struct rb_list *link = core->conns.next; link != &core->conns; link = link->next) {
         open += rb_conn_open(conn_at(link)) && conn_at(link)->counted;
     }
-    core->shed_limit = limit < 0 ? 0 : limit;
-    core->shed_skip = open > count ? open - count : 0;
-    rb_visit_end(core, &core->shed_visit); /* of a reload just before */
-    rb_visit_begin(core, &core->shed_visit);
-    if (core->shed.run == NULL) {
-        rb_chore_init(&core->shed, "ending connections above max_connections", shed_some);
+    core->client_room->shed_limit = limit < 0 ? 0 : limit;
+    core->client_room->shed_skip = open > count ? open - count : 0;
+    rb_visit_end(core, &core->client_room->shed_visit); /* of a reload just before */
+    rb_visit_begin(core, &core->client_room->shed_visit);
+    if (core->client_room->shed.run == NULL) {
+        rb_chore_init(&core->client_room->shed, "ending connections above max_connections",
+                      shed_some);
     }
-    rb_chores_add(&core->chores, &core->shed);
+    rb_chores_add(&core->chores, &core->client_room->shed);
 }
 
 /* Takes one connection off the account's count, unless it is within its limit. */
@@ -98,16 +100,16 @@ static struct rb_conn *newest_of(const struct rb_account *account)
 
 static bool shed_account_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, shed_accounts);
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_client_room, shed_accounts)->core;
     for (uint32_t taken = 0; taken < steps; taken++) {
-        if (core->shed_account_at >= core->account_cap) {
+        if (core->client_room->shed_account_at >= core->account_cap) {
             return false;
         }
-        struct rb_account *account = core->accounts[core->shed_account_at];
+        struct rb_account *account = core->accounts[core->client_room->shed_account_at];
         struct rb_conn *conn =
             account == NULL || rb_account_excess(account) <= 0 ? NULL : newest_of(account);
         if (conn == NULL || !take_account_excess(account)) {
-            core->shed_account_at++;
+            core->client_room->shed_account_at++;
             continue;
         }
         conn->account_counted = false;
@@ -121,12 +123,12 @@ static bool shed_account_some(struct rb_chore *chore, uint32_t steps)
 
 void rb_order_shed_accounts(struct rb_core *core)
 {
-    core->shed_account_at = 0;
-    if (core->shed_accounts.run == NULL) {
-        rb_chore_init(&core->shed_accounts, "ending connections above an account's limit",
-                      shed_account_some);
+    core->client_room->shed_account_at = 0;
+    if (core->client_room->shed_accounts.run == NULL) {
+        rb_chore_init(&core->client_room->shed_accounts,
+                      "ending connections above an account's limit", shed_account_some);
     }
-    rb_chores_add(&core->chores, &core->shed_accounts);
+    rb_chores_add(&core->chores, &core->client_room->shed_accounts);
 }
 
 void rb_order_lame_duck(struct rb_core *core)
@@ -161,11 +163,11 @@ bool rb_order_end_one(struct rb_core *core)
 
 static bool end_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, end);
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_client_room, end)->core;
     for (uint32_t taken = 0; taken < steps; taken += ORDER_END_STEPS) {
-        struct rb_conn *conn = rb_visit_conn(core, &core->end_visit);
+        struct rb_conn *conn = rb_visit_conn(core, &core->client_room->end_visit);
         if (conn == NULL) {
-            rb_visit_end(core, &core->end_visit);
+            rb_visit_end(core, &core->client_room->end_visit);
             return false;
         }
         if (conn->end_reason == RB_CLOSE_NONE) {
@@ -177,9 +179,9 @@ static bool end_some(struct rb_chore *chore, uint32_t steps)
 
 void rb_order_end_all(struct rb_core *core)
 {
-    rb_visit_begin(core, &core->end_visit);
-    rb_chore_init(&core->end, "ending all connections", end_some);
-    rb_chores_add(&core->chores, &core->end);
+    rb_visit_begin(core, &core->client_room->end_visit);
+    rb_chore_init(&core->client_room->end, "ending all connections", end_some);
+    rb_chores_add(&core->chores, &core->client_room->end);
 }
 
 static struct rb_conn *find_conn(struct rb_core *core, uint64_t cid)

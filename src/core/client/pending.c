@@ -7,6 +7,7 @@
 #include "core/account/account.h"
 #include "core/client/client.h"
 #include "core/client/identity.h"
+#include "core/client/state.h"
 #include "jwt/callout.h"
 #include "jwt/user.h"
 
@@ -143,9 +144,9 @@ static void run(struct rb_pending_login *login)
 
 static bool run_due(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, login_chore);
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_client_room, login_chore)->core;
     for (uint32_t i = 0; i <= steps / LOGIN_STEPS && !core->mail_tight; i++) {
-        struct rb_list *link = rb_list_pop(&core->due_logins);
+        struct rb_list *link = rb_list_pop(&core->client_room->due_logins);
         if (link == NULL) {
             break;
         }
@@ -154,7 +155,7 @@ static bool run_due(struct rb_chore *chore, uint32_t steps)
             run(login);
         }
     }
-    return !rb_list_empty(&core->due_logins);
+    return !rb_list_empty(&core->client_room->due_logins);
 }
 
 void rb_login_resume(struct rb_pending_login *login, enum rb_login_state state)
@@ -163,8 +164,8 @@ void rb_login_resume(struct rb_pending_login *login, enum rb_login_state state)
     login->state = state;
     rb_wheel_disarm(&core->wheel, &login->timer);
     rb_list_remove(&login->link);
-    rb_list_append(&core->due_logins, &login->link);
-    rb_chores_add(&core->chores, &core->login_chore);
+    rb_list_append(&core->client_room->due_logins, &login->link);
+    rb_chores_add(&core->chores, &core->client_room->login_chore);
 }
 
 /* Events */
@@ -172,9 +173,11 @@ void rb_login_resume(struct rb_pending_login *login, enum rb_login_state state)
 /* Counts a CONNECT of this turn. False: the chore takes its first steps (invariant 2). */
 static bool may_run_at_once(struct rb_core *core)
 {
-    core->turn_logins = core->login_turn == core->turn ? core->turn_logins + 1 : 1;
-    core->login_turn = core->turn;
-    return core->turn_logins <= LOGINS_AT_ONCE && rb_list_empty(&core->due_logins);
+    core->client_room->turn_logins =
+        core->client_room->login_turn == core->turn ? core->client_room->turn_logins + 1 : 1;
+    core->client_room->login_turn = core->turn;
+    return core->client_room->turn_logins <= LOGINS_AT_ONCE &&
+           rb_list_empty(&core->client_room->due_logins);
 }
 
 bool rb_login_begin(struct rb_conn *conn, const struct rb_auth_context *context,
@@ -261,8 +264,8 @@ static void fire(struct rb_core *core, struct rb_timer *timer)
 
 void rb_logins_init(struct rb_core *core)
 {
-    rb_list_init(&core->due_logins);
-    rb_chore_init(&core->login_chore, "checking the JWTs of logins", run_due);
-    rb_zones_init(&core->zones, core->budget);
+    rb_list_init(&core->client_room->due_logins);
+    rb_chore_init(&core->client_room->login_chore, "checking the JWTs of logins", run_due);
+    rb_zones_init(&core->client_room->zones, core->budget);
     core->on_timer[RB_TIMER_LOGIN] = fire;
 }

@@ -31,7 +31,7 @@ enum rb_login_state {
 };
 
 struct rb_pending_login {
-    struct rb_list link;    /* of core->due_logins */
+    struct rb_list link;    /* of core->client_room->due_logins */
     struct rb_arena *arena; /* this struct lies in it as well, and all its texts */
     struct rb_conn *conn;
     enum rb_login_state state;

@@ -13,6 +13,7 @@
 
 #include "core/account/perms.h"
 #include "core/client/identity.h"
+#include "core/client/state.h"
 #include "jwt/account.h"
 #include "jwt/user.h"
 
@@ -27,26 +28,29 @@ struct cached_perms {
 
 void rb_perms_cache_drop(struct rb_core *core)
 {
-    if (!rb_map_is_ready(&core->perms_map)) {
+    if (!rb_map_is_ready(&core->client_room->perms_map)) {
         return;
     }
     uint32_t at = 0;
-    for (struct cached_perms *cached; (cached = rb_map_next(&core->perms_map, &at)) != NULL;) {
+    for (struct cached_perms *cached;
+         (cached = rb_map_next(&core->client_room->perms_map, &at)) != NULL;) {
         rb_perms_release(cached->perms);
         rb_free(core->budget, cached, sizeof(*cached));
     }
-    rb_map_deinit(&core->perms_map);
-    core->perms_map = (struct rb_map){ 0 };
+    rb_map_deinit(&core->client_room->perms_map);
+    core->client_room->perms_map = (struct rb_map){ 0 };
 }
 
 static enum rb_err find_shared(struct rb_core *core, const struct rb_permissions *source,
                                struct rb_perms **ret_perms)
 {
-    if (!rb_map_is_ready(&core->perms_map)) {
-        rb_map_init(&core->perms_map, core->budget, 0, RB_MAP_BYTES(struct cached_perms, source));
+    if (!rb_map_is_ready(&core->client_room->perms_map)) {
+        rb_map_init(&core->client_room->perms_map, core->budget, 0,
+                    RB_MAP_BYTES(struct cached_perms, source));
     }
     struct rb_slice key = rb_slice_of(&source, sizeof(source));
-    struct cached_perms *cached = rb_map_find(&core->perms_map, rb_slice_hash(key), key);
+    struct cached_perms *cached =
+        rb_map_find(&core->client_room->perms_map, rb_slice_hash(key), key);
     if (cached == NULL) {
         cached = rb_alloc(core->budget, sizeof(*cached));
         if (cached == NULL) {
@@ -55,7 +59,8 @@ static enum rb_err find_shared(struct rb_core *core, const struct rb_permissions
         cached->source = source;
         enum rb_err err = rb_perms_create(core->budget, source, &cached->perms);
         if (err == RB_OK) {
-            err = rb_map_insert(&core->perms_map, rb_map_hash_of(&core->perms_map, cached), cached);
+            err = rb_map_insert(&core->client_room->perms_map,
+                                rb_map_hash_of(&core->client_room->perms_map, cached), cached);
             if (err != RB_OK) {
                 rb_perms_release(cached->perms);
             }

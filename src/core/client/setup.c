@@ -1,5 +1,7 @@
 /* setup.c - a shard's core: start, new settings, end; and the limits that all its connections
  * share. */
+#include "core/client/state.h"
+#include "core/conn/state.h"
 #include "core/core.h"
 
 #include "base/steps.h"
@@ -13,6 +15,7 @@
 #include "core/client/pending.h"
 #include "core/client/settle.h"
 #include "core/deliver/service.h"
+#include "core/deliver/state.h"
 #include "core/deliver/trace.h"
 #include "core/conn/visit.h"
 #include "proto/s2.h"
@@ -97,8 +100,13 @@ static void say_skipped(struct rb_core *core, struct rb_timer *timer)
     rb_core_say_skipped(core);
 }
 
-enum rb_err rb_core_init(struct rb_core *core)
+enum rb_err rb_core_init(struct rb_core *core, struct rb_core_rooms *rooms)
 {
+    core->account_room = &rooms->account_room;
+    core->conn_room = &rooms->conn_room;
+    core->deliver_room = &rooms->deliver_room;
+    core->client_room = &rooms->client_room;
+    rooms->account_room.core = rooms->conn_room.core = rooms->client_room.core = core;
     rb_bufpool_init(&core->bufs, core->budget);
     rb_pool_init(&core->conn_pool, core->budget, sizeof(struct rb_conn), 32);
     rb_pool_init(&core->sub_pool, core->budget, sizeof(struct rb_sub), 128);
@@ -111,10 +119,10 @@ enum rb_err rb_core_init(struct rb_core *core)
     rb_conns_init(core);
     rb_logins_init(core);
     rb_updates_init(core);
-    rb_chore_init(&core->tell, "telling clients of a change", rb_conn_tell_some);
+    rb_chore_init(&core->client_room->tell, "telling clients of a change", rb_conn_tell_some);
     rb_chore_init(&core->check, "checking subscriptions after a reload", rb_conn_check_some);
     rb_list_init(&core->checking);
-    rb_list_init(&core->responses);
+    rb_list_init(&core->deliver_room->responses);
     core->take_request = rb_service_take_request;
     core->turn = 1; /* no connection has this value in full_turn */
     core->now_ns = rb_env_now(core->env);
@@ -145,7 +153,7 @@ void rb_core_apply_begin(struct rb_core *core, const struct rb_core_settings *se
                          void (*done)(void *ctx, enum rb_err err), void *ctx)
 {
     struct rb_reload *turn = &core->reload;
-    rb_assert(turn->before == NULL && core->updates.done == NULL);
+    rb_assert(turn->before == NULL && core->client_room->updates.done == NULL);
     turn->before = core->settings;
     turn->done = done;
     turn->ctx = ctx;
@@ -182,14 +190,14 @@ void rb_core_deinit(struct rb_core *core)
     rb_accounts_deinit(core);
     rb_free(core->budget, core->reload.settling, sizeof(struct rb_settling));
     rb_perms_cache_drop(core);
-    rb_ws_deflater_destroy(core->deflater);
-    rb_s2_packer_destroy(core->packer);
+    rb_ws_deflater_destroy(core->conn_room->deflater);
+    rb_s2_packer_destroy(core->conn_room->packer);
     rb_visits_deinit(core);
     rb_feeders_deinit(core);
-    rb_map_deinit(&core->logins);
-    rb_zones_deinit(&core->zones);
-    rb_free(core->budget, core->scratch, RB_CORE_SCRATCH);
-    rb_free(core->budget, core->join, RB_CORE_JOIN);
+    rb_map_deinit(&core->conn_room->logins);
+    rb_zones_deinit(&core->client_room->zones);
+    rb_free(core->budget, core->conn_room->scratch, RB_CORE_SCRATCH);
+    rb_free(core->budget, core->conn_room->join, RB_CORE_JOIN);
     rb_core_settings_release(core->settings);
     rb_pool_deinit(&core->conn_pool);
     rb_pool_deinit(&core->sub_pool);

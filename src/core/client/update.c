@@ -14,6 +14,7 @@
 #include "core/client/orders.h"
 #include "core/client/pending.h"
 #include "core/client/settle.h"
+#include "core/client/state.h"
 #include "jwt/account.h"
 #include "jwt/user.h"
 
@@ -72,7 +73,7 @@ static void validate(struct rb_conn *conn)
 
 static void validate_delegated(struct rb_conn *conn)
 {
-    const struct rb_updates *updates = &conn->core->updates;
+    const struct rb_updates *updates = &conn->core->client_room->updates;
     const struct rb_jwt_user *user = conn->claims;
     if (user != NULL && user->sentinel != NULL &&
         rb_slice_equal(rb_jwt_signed_for(&user->sentinel->jwt), updates->account->name) &&
@@ -121,7 +122,7 @@ static bool visit_conns(struct rb_updates *updates, void (*visit)(struct rb_conn
 /* A callout may have placed its users in any account. True: it has had all. */
 static bool visit_delegated(struct rb_core *core, uint32_t *steps)
 {
-    struct rb_updates *updates = &core->updates;
+    struct rb_updates *updates = &core->client_room->updates;
     while (visit_conns(updates, validate_delegated, steps)) {
         if (updates->account_at >= core->account_cap || *steps == 0) {
             return updates->account_at >= core->account_cap;
@@ -139,7 +140,7 @@ static bool visit_delegated(struct rb_core *core, uint32_t *steps)
 
 void rb_updates_forget(const struct rb_conn *conn)
 {
-    struct rb_updates *updates = &conn->core->updates;
+    struct rb_updates *updates = &conn->core->client_room->updates;
     if (updates->conn_at == &conn->account_link) {
         updates->conn_at = conn->account_link.next;
     }
@@ -150,7 +151,7 @@ void rb_updates_forget(const struct rb_conn *conn)
 /* False: nothing else is to be done for the account. */
 static bool begin_account(struct rb_core *core)
 {
-    struct rb_updates *updates = &core->updates;
+    struct rb_updates *updates = &core->client_room->updates;
     const struct rb_account_update *update = updates->at;
     struct rb_account *account = rb_account_get(core, update->id);
     const struct rb_jwt_account *before = account == NULL ? NULL : rb_account_claims(account);
@@ -178,7 +179,7 @@ static bool begin_account(struct rb_core *core)
 /* True: the account is done. */
 static bool update_account(struct rb_core *core, uint32_t *steps)
 {
-    struct rb_updates *updates = &core->updates;
+    struct rb_updates *updates = &core->client_room->updates;
     struct rb_account *account = updates->account;
     struct rb_settling *settling = core->reload.settling;
     if (updates->stage == RB_UPDATE_CONNS) {
@@ -209,7 +210,7 @@ static bool update_account(struct rb_core *core, uint32_t *steps)
 
 static void end_account(struct rb_core *core)
 {
-    struct rb_updates *updates = &core->updates;
+    struct rb_updates *updates = &core->client_room->updates;
     if (rb_account_excess(updates->account) > 0) {
         rb_order_shed_accounts(core);
     }
@@ -224,7 +225,7 @@ static void end_account(struct rb_core *core)
 /* True: there is more to do. */
 static bool update_some(struct rb_core *core, uint32_t steps)
 {
-    struct rb_updates *updates = &core->updates;
+    struct rb_updates *updates = &core->client_room->updates;
     for (; updates->at != updates->end; updates->at++) {
         if (steps == 0) {
             return true;
@@ -246,33 +247,33 @@ static bool update_some(struct rb_core *core, uint32_t steps)
 
 static bool run_updates(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, updates.chore);
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_client_room, updates.chore)->core;
     /* Changes are told to other shards, which needs room in their mail. */
     return core->mail_tight || update_some(core, steps);
 }
 
 void rb_updates_init(struct rb_core *core)
 {
-    rb_chore_init(&core->updates.chore, "applying the JWTs of accounts", run_updates);
+    rb_chore_init(&core->client_room->updates.chore, "applying the JWTs of accounts", run_updates);
 }
 
 void rb_core_update_accounts(struct rb_core *core, const struct rb_account_update *updates,
                              uint32_t count, void (*done)(void *ctx, enum rb_err err), void *ctx)
 {
-    rb_assert(core->reload.before == NULL && core->updates.done == NULL);
+    rb_assert(core->reload.before == NULL && core->client_room->updates.done == NULL);
     core->change_count++;
-    core->updates.at = updates;
-    core->updates.end = updates + count;
-    core->updates.err = RB_OK;
-    core->updates.done = done;
-    core->updates.ctx = ctx;
-    rb_chores_add(&core->chores, &core->updates.chore);
+    core->client_room->updates.at = updates;
+    core->client_room->updates.end = updates + count;
+    core->client_room->updates.err = RB_OK;
+    core->client_room->updates.done = done;
+    core->client_room->updates.ctx = ctx;
+    rb_chores_add(&core->chores, &core->client_room->updates.chore);
 }
 
 void rb_updates_finish(struct rb_core *core)
 {
-    if (core->updates.done != NULL) {
-        rb_chore_cancel(&core->updates.chore);
+    if (core->client_room->updates.done != NULL) {
+        rb_chore_cancel(&core->client_room->updates.chore);
         while (update_some(core, UINT32_MAX)) {
         }
     }

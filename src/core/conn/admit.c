@@ -3,6 +3,7 @@
 
 #include "base/number.h"
 #include "core/conn/sockets.h"
+#include "core/conn/state.h"
 
 /* Of the pool. The parts that JetStream leaves free (js/space.c) lie between this and RB_BUDGET_AMPLE_PARTS. */
 #define LATE_PARTS 32u
@@ -23,7 +24,7 @@ static uint64_t equal_budget(const struct rb_core *core)
 static bool clients_take_much(const struct rb_core *core)
 {
     return rb_counter_get(&core->stats.conns) * (sizeof(struct rb_conn) + RB_SOCKET_IDLE_BYTES) +
-               core->sub_bytes + core->tls_bytes >
+               core->conn_room->sub_bytes + core->conn_room->tls_bytes >
            equal_budget(core) / MUCH_PARTS;
 }
 
@@ -36,19 +37,19 @@ static bool clients_may_grow(const struct rb_core *core)
 
 void rb_admit_leave(struct rb_conn *conn)
 {
-    conn->core->reserved_count -= rb_admit_is_reserved(conn);
+    conn->core->conn_room->reserved_count -= rb_admit_is_reserved(conn);
     rb_list_remove(&conn->reserved_link);
 }
 
 static void close_older_reserved(struct rb_core *core)
 {
     const uint64_t wall_ns = core->env->wall_ns(core->env->ctx);
-    for (uint32_t left = core->reserved_count / 2; left > 0; left--) {
+    for (uint32_t left = core->conn_room->reserved_count / 2; left > 0; left--) {
         struct rb_conn *const conn =
-            RB_CONTAINER(rb_list_pop(&core->reserved), struct rb_conn, reserved_link);
+            RB_CONTAINER(rb_list_pop(&core->conn_room->reserved), struct rb_conn, reserved_link);
         const bool stays = conn->in_msgs > 0 && (wall_ns - conn->start_wall_ns < RESERVED_NS ||
                                                  rb_account_is_system(conn->account));
-        rb_list_append(&core->reserved, &conn->reserved_link);
+        rb_list_append(&core->conn_room->reserved, &conn->reserved_link);
         if (!stays && rb_conn_open(conn)) {
             rb_admit_leave(conn);
             if (conn->connected) {
@@ -65,24 +66,25 @@ static bool find_reserved_place(struct rb_core *core)
     const uint64_t places =
         rb_min(rb_max(equal_budget(core) / BUDGET_BYTES_PER_PLACE, PLACES_MIN), PLACES_MAX);
     struct rb_budget_pool *const pool = core->budget->pool;
-    if (core->reserved_count < places) {
+    if (core->conn_room->reserved_count < places) {
         return true;
     }
     close_older_reserved(core);
     if (pool == NULL) {
         return false;
     }
-    const bool first = core->reserve_round == pool->reserve_round;
-    core->reserve_round = pool->reserve_round += first;
-    return !first && core->reserved_count < places;
+    const bool first = core->conn_room->reserve_round == pool->reserve_round;
+    core->conn_room->reserve_round = pool->reserve_round += first;
+    return !first && core->conn_room->reserved_count < places;
 }
 
 bool rb_admit_client(struct rb_conn *conn)
 {
     struct rb_core *const core = conn->core;
     if (clients_may_grow(core)) {
-        if (core->reserved_count > 0) { /* there is room for that one, too */
-            rb_admit_leave(RB_CONTAINER(core->reserved.next, struct rb_conn, reserved_link));
+        if (core->conn_room->reserved_count > 0) { /* there is room for that one, too */
+            rb_admit_leave(
+                RB_CONTAINER(core->conn_room->reserved.next, struct rb_conn, reserved_link));
         }
         return true;
     }
@@ -90,8 +92,8 @@ bool rb_admit_client(struct rb_conn *conn)
         rb_conn_report_memory(conn, RB_GROWTH_CONNECTIONS, "is refused");
         return false;
     }
-    rb_list_append(&core->reserved, &conn->reserved_link);
-    core->reserved_count++;
+    rb_list_append(&core->conn_room->reserved, &conn->reserved_link);
+    core->conn_room->reserved_count++;
     return true;
 }
 

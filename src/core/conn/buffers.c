@@ -6,6 +6,7 @@
 #include "core/conn/codec.h"
 #include "core/conn/sockets.h"
 #include "core/conn/stall.h"
+#include "core/conn/state.h"
 
 #define MILLISECOND_NS UINT64_C(1000000)
 #define REST_NS (1000 * MILLISECOND_NS)
@@ -136,8 +137,8 @@ bool rb_buffers_hold_input(struct rb_conn *conn)
         waits_for_shard(conn)) {
         return false;
     }
-    if (!rb_timer_armed(&core->pace_timer)) {
-        rb_wheel_arm(&core->wheel, &core->pace_timer,
+    if (!rb_timer_armed(&core->conn_room->pace_timer)) {
+        rb_wheel_arm(&core->wheel, &core->conn_room->pace_timer,
                      core->now_ns + by_pressure[RB_PRESSURE_CLOSES].pause_ns);
     }
     return true;

@@ -31,7 +31,7 @@ void rb_buffers_watch(struct rb_conn *conn);
 void rb_buffers_forget(struct rb_conn *conn);
 /** Also tells the other shards what this one holds. */
 enum rb_pressure rb_buffers_pressure(struct rb_core *core);
-/** True if the connection must not add to its unfinished message; core->gated is then tried again. */
+/** True if the connection must not add to its unfinished message; core->conn_room->gated is then tried again. */
 bool rb_buffers_hold_input(struct rb_conn *conn);
 /** Schedules the next pass. Call at the end of a turn in which rb_buffers_are_watched(). */
 void rb_buffers_end_turn(struct rb_core *core);

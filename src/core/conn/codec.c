@@ -17,6 +17,7 @@
 
 #include "core/conn/buffers.h"
 #include "core/conn/codec_inside.h"
+#include "core/conn/state.h"
 #include "proto/http.h"
 #include "proto/proxy.h"
 #include "ringbus/check.h"
@@ -220,13 +221,13 @@ void rb_codec_open(struct rb_conn *conn, bool send_info)
 
 bool rb_codec_need_scratch(struct rb_core *core)
 {
-    if (core->scratch == NULL) {
-        core->scratch = rb_alloc(core->budget, RB_CORE_SCRATCH);
+    if (core->conn_room->scratch == NULL) {
+        core->conn_room->scratch = rb_alloc(core->budget, RB_CORE_SCRATCH);
     }
-    if (core->join == NULL) {
-        core->join = rb_alloc(core->budget, RB_CORE_JOIN);
+    if (core->conn_room->join == NULL) {
+        core->conn_room->join = rb_alloc(core->budget, RB_CORE_JOIN);
     }
-    return core->scratch != NULL && core->join != NULL;
+    return core->conn_room->scratch != NULL && core->conn_room->join != NULL;
 }
 
 /* Chooses the next step after PROXY header and INFO. */
@@ -415,7 +416,7 @@ static void take_peer_bytes(struct rb_conn *conn, struct rb_slice bytes)
 {
     struct rb_codec *codec = conn->codec;
     if (codec->secure) {
-        decrypt(conn, codec->tls, bytes, conn->core->scratch, take_plain);
+        decrypt(conn, codec->tls, bytes, conn->core->conn_room->scratch, take_plain);
     } else if (rb_conn_open(conn)) {
         take_plain(conn, bytes);
     }
@@ -542,7 +543,7 @@ void rb_codec_count(struct rb_conn *conn, bool counts)
     rb_conn_count_bytes(conn, counts,
                         sizeof(*codec) + codec->tls_bytes + cookies->jwt.len + cookies->user.len +
                             cookies->pass.len + cookies->token.len);
-    conn->core->tls_bytes += counts ? codec->tls_bytes : -(uint64_t)codec->tls_bytes;
+    conn->core->conn_room->tls_bytes += counts ? codec->tls_bytes : -(uint64_t)codec->tls_bytes;
     codec->reader.options.pool = rb_buffers_pool(conn);
 }
 

@@ -10,6 +10,7 @@
 #include "base/number.h"
 #include "core/conn/buffers.h"
 #include "core/conn/segs.h"
+#include "core/conn/state.h"
 #include "ringbus/check.h"
 
 #define WIRE_BLOCK 32768
@@ -209,12 +210,12 @@ static bool encrypt_output(struct rb_conn *conn, uint64_t bytes)
             seg = conn->seg_head;
             len = seg->len < bytes ? seg->len : (uint32_t)bytes;
             len = len < RECORD_BYTES - joined ? len : (uint32_t)(RECORD_BYTES - joined);
-            memcpy(conn->core->join + joined, seg->buf->data + seg->offset, len);
+            memcpy(conn->core->conn_room->join + joined, seg->buf->data + seg->offset, len);
             joined += len;
             bytes -= len;
             take_head(conn, len);
         }
-        struct rb_slice piece = rb_slice_of(conn->core->join, joined);
+        struct rb_slice piece = rb_slice_of(conn->core->conn_room->join, joined);
         if (!rb_codec_put_plain(conn, piece)) {
             return false;
         }
@@ -240,7 +241,7 @@ static bool put_chunk(struct rb_conn *conn, const struct rb_slice *slices, uint3
         rb_s2_write_head(&out);
     }
     size_t len = rb_writer_len(&out);
-    len += rb_s2_pack(conn->core->packer, s2->level, slices, count, buf->data + len);
+    len += rb_s2_pack(conn->core->conn_room->packer, s2->level, slices, count, buf->data + len);
     bool put = rb_codec_put_plain(conn, rb_slice_of(buf->data, len));
     rb_buf_release(buf);
     return put;
@@ -325,11 +326,12 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
     struct rb_core *core = conn->core;
     struct front front;
     find_front(conn, bytes, &front);
-    if (core->deflater == NULL && rb_ws_deflater_create(&core->deflater) != RB_OK) {
+    if (core->conn_room->deflater == NULL &&
+        rb_ws_deflater_create(&core->conn_room->deflater) != RB_OK) {
         return false;
     }
     struct rb_buf *packed =
-        rb_ws_deflate(core->deflater, rb_buffers_pool(conn), front.slices, front.count);
+        rb_ws_deflate(core->conn_room->deflater, rb_buffers_pool(conn), front.slices, front.count);
     if (packed == NULL) {
         return false;
     }

@@ -8,6 +8,7 @@
 #include "core/conn/codec_inside.h"
 
 #include "core/conn/buffers.h"
+#include "core/conn/state.h"
 #include "core/gates.h"
 #include "ringbus/check.h"
 
@@ -17,7 +18,8 @@
 bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level)
 {
     struct rb_core *core = conn->core;
-    if ((core->packer == NULL && rb_s2_packer_create(core->budget, &core->packer) != RB_OK) ||
+    if ((core->conn_room->packer == NULL &&
+         rb_s2_packer_create(core->budget, &core->conn_room->packer) != RB_OK) ||
         !rb_codec_settle(conn)) {
         return false;
     }

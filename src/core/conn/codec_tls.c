@@ -4,6 +4,7 @@
 
 #include "core/conn/admit.h"
 #include "core/conn/codec_inside.h"
+#include "core/conn/state.h"
 #include "tls/trust.h"
 #include "ringbus/check.h"
 
@@ -41,7 +42,7 @@ static bool create_tls(struct rb_conn *conn, struct rb_tls_context *context)
         return false;
     }
     conn->codec->tls_bytes += bytes;
-    conn->core->tls_bytes += bytes;
+    conn->core->conn_room->tls_bytes += bytes;
     if (rb_tls_create(context, &conn->codec->tls) != RB_OK) {
         return false;
     }
@@ -55,7 +56,7 @@ static bool create_tls(struct rb_conn *conn, struct rb_tls_context *context)
 void rb_codec_uncount_tls(struct rb_conn *conn, uint32_t bytes)
 {
     conn->codec->tls_bytes -= bytes;
-    conn->core->tls_bytes -= bytes;
+    conn->core->conn_room->tls_bytes -= bytes;
     rb_budget_give(conn->core->budget, bytes);
 }
 

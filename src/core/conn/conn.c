@@ -21,6 +21,7 @@
 #include "core/conn/refusals.h"
 #include "core/conn/sockets.h"
 #include "core/conn/stall.h"
+#include "core/conn/state.h"
 #include "core/conn/throttle.h"
 #include "core/conn/visit.h"
 #include "ringbus/check.h"
@@ -199,9 +200,9 @@ static void step_end(struct rb_conn *conn)
     }
     if (conn->subs.count > 0) {
         rb_list_remove(&conn->stalled_link);
-        rb_list_append(&conn->core->leaving, &conn->stalled_link);
+        rb_list_append(&conn->core->conn_room->leaving, &conn->stalled_link);
         if (conn->core->interest_behind == 0) {
-            rb_chores_add(&conn->core->chores, &conn->core->leave);
+            rb_chores_add(&conn->core->chores, &conn->core->conn_room->leave);
         }
         return;
     }
@@ -214,26 +215,26 @@ static void step_end(struct rb_conn *conn)
  * the monitor see that their subscriptions are still there. */
 static bool leave_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, leave);
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_conn_room, leave)->core;
     if (core->exits) {
         return false;
     }
-    while (steps > 0 && !rb_list_empty(&core->leaving)) {
+    while (steps > 0 && !rb_list_empty(&core->conn_room->leaving)) {
         if (core->mail_tight || core->interest_behind != 0) {
             rb_core_hold_interest(core); /* interest_behind restarts the chore at its end */
             return false;
         }
-        struct rb_list *link = rb_list_pop(&core->leaving);
+        struct rb_list *link = rb_list_pop(&core->conn_room->leaving);
         struct rb_conn *conn = RB_CONTAINER(link, struct rb_conn, stalled_link);
         uint32_t part = steps < LEAVE_STEPS ? steps : LEAVE_STEPS;
         steps -= part;
         if (rb_conn_drop_subs(conn, part)) {
             rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
         } else {
-            rb_list_append(&core->leaving, link);
+            rb_list_append(&core->conn_room->leaving, link);
         }
     }
-    return !rb_list_empty(&core->leaving);
+    return !rb_list_empty(&core->conn_room->leaving);
 }
 
 /* Events */
@@ -330,22 +331,23 @@ static void fire_write(struct rb_core *core, struct rb_timer *timer)
 
 static void end_pause(struct rb_core *core, struct rb_timer *timer)
 {
-    rb_list_splice(&core->stalled, &core->gated);
+    rb_list_splice(&core->stalled, &core->conn_room->gated);
 }
 
 void rb_conns_init(struct rb_core *core)
 {
     rb_list_init(&core->conns);
     rb_list_init(&core->stalled);
-    rb_list_init(&core->watermark.links);
-    rb_list_init(&core->behind);
-    rb_list_init(&core->gated);
-    rb_list_init(&core->leaving);
-    rb_list_init(&core->reserved);
+    rb_list_init(&core->conn_room->watermark.links);
+    rb_list_init(&core->conn_room->behind);
+    rb_list_init(&core->conn_room->gated);
+    rb_list_init(&core->conn_room->leaving);
+    rb_list_init(&core->conn_room->reserved);
     rb_buffers_init(core);
     rb_feeders_init(core);
-    rb_chore_init(&core->leave, "withdrawing subscriptions of clients that left", leave_some);
-    rb_timer_init(&core->pace_timer, RB_TIMER_PACE);
+    rb_chore_init(&core->conn_room->leave, "withdrawing subscriptions of clients that left",
+                  leave_some);
+    rb_timer_init(&core->conn_room->pace_timer, RB_TIMER_PACE);
     core->on_timer[RB_TIMER_CONN] = fire_main;
     core->on_timer[RB_TIMER_WRITE] = fire_write;
     core->on_timer[RB_TIMER_PACE] = end_pause;
@@ -382,8 +384,8 @@ void rb_conn_effects(struct rb_core *core)
     uint64_t turn_bytes = 0;
     uint32_t end_count = 0;
     uint32_t send_bytes =
-        core->postponed_count >= CROWD_COUNT ? SEND_CROWDED_BYTES : RB_CONN_SEND_BYTES;
-    core->postponed_count = 0;
+        core->conn_room->postponed_count >= CROWD_COUNT ? SEND_CROWDED_BYTES : RB_CONN_SEND_BYTES;
+    core->conn_room->postponed_count = 0;
     struct rb_effects now; /* requests made meanwhile wait for the next turn */
     rb_effects_init(&now);
     for (struct rb_list *link; (link = rb_list_pop(&core->effects.wanted)) != NULL;) {
@@ -401,7 +403,7 @@ void rb_conn_effects(struct rb_core *core)
             discard_output(conn);
         } else if (!conn->sending && sends_later(conn, send_bytes, &turn_bytes)) {
             rb_effects_want(&core->effects, effect, bits);
-            core->postponed_count++;
+            core->conn_room->postponed_count++;
         } else {
             rb_conn_flush(conn, send_bytes);
         }

@@ -208,7 +208,7 @@ struct rb_conn {
     bool up;              /* bound to its account, announced by conn_up */
     bool info_sent;       /* the INFO after the first PONG */
     bool async_info;      /* protocol >= 1 */
-    bool awaits_verdict;  /* it is in core->logins */
+    bool awaits_verdict;  /* it is in core->conn_room->logins */
     bool paused;          /* its kind takes no input until rb_conn_unpause() */
     bool sending;         /* one send is in flight */
     bool credit;          /* the transport may receive */

@@ -2,6 +2,7 @@
 #include "core/conn/feeders.h"
 
 #include "core/conn/conn.h"
+#include "core/conn/state.h"
 #include "core/gates.h"
 
 #define NAMED_COUNT 256u /* a power of two */
@@ -14,7 +15,7 @@ struct feeder_key {
 /* Invariant 2. */
 struct held_feeder {
     struct feeder_key key;
-    struct rb_list item;         /* of core->feeders.all */
+    struct rb_list item;         /* of core->conn_room->feeders.all */
     struct rb_list windows;      /* that wait for it */
     struct rb_feeder_link *link; /* NULL: it is a window */
     struct rb_gate pace, stop;   /* copies */
@@ -41,16 +42,16 @@ static bool link_equal(const void *item, struct rb_slice key)
 static struct held_feeder *find_held(const struct rb_core *core, struct feeder_key key)
 {
     const struct rb_slice bytes = rb_slice_of(&key, sizeof(key));
-    return rb_map_find(&core->feeders.held, rb_slice_hash(bytes), bytes);
+    return rb_map_find(&core->conn_room->feeders.held, rb_slice_hash(bytes), bytes);
 }
 
 /* Invariant 1. */
 static uint32_t salted_id(struct rb_core *core, uint64_t first, uint64_t second)
 {
-    if (core->feeders.salt == 0) {
-        core->feeders.salt = rb_env_random(core->env);
+    if (core->conn_room->feeders.salt == 0) {
+        core->conn_room->feeders.salt = rb_env_random(core->env);
     }
-    const uint64_t words[] = { core->feeders.salt, first, second };
+    const uint64_t words[] = { core->conn_room->feeders.salt, first, second };
     return 1 + (uint32_t)(rb_slice_hash(rb_slice_of(words, sizeof(words))) % RB_FEEDER_ID);
 }
 
@@ -109,7 +110,7 @@ static bool hold_connection(struct rb_core *core, struct rb_gate *gate, enum rb_
 static bool hold_by_notice(struct rb_core *core, struct rb_gate *gate, enum rb_hold hold,
                            const struct rb_origin *origin)
 {
-    struct rb_feeders *const feeders = &core->feeders;
+    struct rb_feeders *const feeders = &core->conn_room->feeders;
     if (feeders->named == NULL &&
         (feeders->named = rb_alloc(core->budget, NAMED_COUNT * sizeof(*feeders->named))) == NULL) {
         return false;
@@ -171,7 +172,8 @@ static void tell_peer(const struct held_feeder *held)
 
 static void forget_held(struct rb_core *core, struct held_feeder *held)
 {
-    (void)rb_map_remove(&core->feeders.held, rb_map_hash_of(&core->feeders.held, held), held);
+    (void)rb_map_remove(&core->conn_room->feeders.held,
+                        rb_map_hash_of(&core->conn_room->feeders.held, held), held);
     rb_list_remove(&held->item);
     if (held->link != NULL) {
         held->link->held_count--;
@@ -201,7 +203,7 @@ static void follow_gates(struct rb_core *core, struct held_feeder *held)
 /* NULL: its link has ended or has too many, or memory is refused. */
 static struct held_feeder *add_held(struct rb_core *core, struct feeder_key key)
 {
-    struct rb_feeders *const feeders = &core->feeders;
+    struct rb_feeders *const feeders = &core->conn_room->feeders;
     struct rb_feeder_link *const link = rb_map_find(&feeders->links, rb_map_hash_number(key.cid),
                                                     rb_slice_of(&key.cid, sizeof(key.cid)));
     if (key.cid != 0 && (link == NULL || link->held_count == RB_HOLDS_OF_LINK_MAX)) {
@@ -242,7 +244,7 @@ void rb_feeders_notice(struct rb_core *core, const struct rb_feeder_notice *noti
 
 void rb_feeders_review(struct rb_core *core)
 {
-    struct rb_feeders *const feeders = &core->feeders;
+    struct rb_feeders *const feeders = &core->conn_room->feeders;
     if (feeders->held.count == 0) {
         if (feeders->watches) {
             feeders->watches = false;
@@ -262,7 +264,7 @@ void rb_feeders_review(struct rb_core *core)
 /* Invariant 4. */
 static void repeat_holds(struct rb_core *core, struct rb_timer *timer)
 {
-    RB_LIST_EACH (const struct held_feeder, held, &core->feeders.all, item) {
+    RB_LIST_EACH (const struct held_feeder, held, &core->conn_room->feeders.all, item) {
         if (held->link != NULL) {
             tell_peer(held);
             rb_wheel_arm(&core->wheel, timer, core->now_ns + RB_HOLD_REPEAT_NS);
@@ -273,7 +275,7 @@ static void repeat_holds(struct rb_core *core, struct rb_timer *timer)
 void rb_feeders_add_link(struct rb_feeder_link *link, struct rb_conn *conn)
 {
     link->conn = conn;
-    if (rb_map_insert(&conn->core->feeders.links, link_hash(link), link) != RB_OK) {
+    if (rb_map_insert(&conn->core->conn_room->feeders.links, link_hash(link), link) != RB_OK) {
         link->conn = NULL;
     }
 }
@@ -284,12 +286,12 @@ void rb_feeders_remove_link(struct rb_feeder_link *link)
         return;
     }
     struct rb_core *const core = link->conn->core;
-    RB_LIST_EACH_SAFE (struct held_feeder, held, &core->feeders.all, item) {
+    RB_LIST_EACH_SAFE (struct held_feeder, held, &core->conn_room->feeders.all, item) {
         if (held->link == link) {
             forget_held(core, held);
         }
     }
-    (void)rb_map_remove(&core->feeders.links, link_hash(link), link);
+    (void)rb_map_remove(&core->conn_room->feeders.links, link_hash(link), link);
     link->conn = NULL;
 }
 
@@ -328,7 +330,7 @@ void rb_window_arrive(struct rb_core *core, struct rb_window *window)
                                              .since_ns = core->now_ns,
                                              .id = window->feeder & RB_FEEDER_ID };
     window->ticket = 0;
-    core->feeders.watches = true;
+    core->conn_room->feeders.watches = true;
     rb_gates_watch(core->gates, core->options.shard_index, true);
     rb_feeders_notice(core, &notice);
 }
@@ -347,7 +349,7 @@ bool rb_window_wait(struct rb_core *core, struct rb_window *window)
 
 void rb_feeders_init(struct rb_core *core)
 {
-    struct rb_feeders *const feeders = &core->feeders;
+    struct rb_feeders *const feeders = &core->conn_room->feeders;
     rb_map_init(&feeders->held, core->budget, 0, RB_MAP_BYTES(struct held_feeder, key));
     rb_map_init(&feeders->links, core->budget, 0, RB_MAP_BY(link_equal, link_hash));
     rb_list_init(&feeders->all);
@@ -357,7 +359,7 @@ void rb_feeders_init(struct rb_core *core)
 
 void rb_feeders_deinit(struct rb_core *core)
 {
-    struct rb_feeders *const feeders = &core->feeders;
+    struct rb_feeders *const feeders = &core->conn_room->feeders;
     RB_LIST_EACH_SAFE (struct held_feeder, held, &feeders->all, item) {
         forget_held(core, held);
     }

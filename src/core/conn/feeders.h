@@ -18,6 +18,7 @@
 #pragma once
 
 #include "base/duration.h"
+#include "core/conn/state.h"
 #include "core/core.h"
 #include "proto/route.h"
 
@@ -96,7 +97,7 @@ bool rb_window_wait(struct rb_core *core, struct rb_window *window);
 /** True if the consumer must wait for the receiver. The core calls `opened` when it may go on. */
 static inline bool rb_window_is_full(struct rb_core *core, struct rb_window *window)
 {
-    return core->feeders.held.count > 0 && rb_window_wait(core, window);
+    return core->conn_room->feeders.held.count > 0 && rb_window_wait(core, window);
 }
 /** True if rb_window_is_full() has found it full, and it has not opened since. */
 static inline bool rb_window_waits(const struct rb_window *window)

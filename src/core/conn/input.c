@@ -9,6 +9,7 @@
  */
 #include "core/conn/conn.h"
 
+#include "core/conn/state.h"
 #include "core/gates.h"
 #include "core/conn/buffers.h"
 #include "core/conn/codec.h"
@@ -70,7 +71,7 @@ void rb_conn_stall(struct rb_conn *conn)
         rb_buffers_watch(conn); /* its socket fills */
         rb_transport_credit(core->transport, conn->id, false);
         if (!conn->awaits_verdict && !conn->paused) {
-            rb_list_append(rb_conn_is_behind(conn) ? &core->behind : &core->stalled,
+            rb_list_append(rb_conn_is_behind(conn) ? &core->conn_room->behind : &core->stalled,
                            &conn->stalled_link);
         }
     }
@@ -242,8 +243,8 @@ void rb_conn_resume(struct rb_core *core)
             rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
         } else if (!resume_conn(conn)) {
             if (!conn->awaits_verdict && !conn->paused && !rb_throttle_waits(conn)) {
-                rb_list_append(rb_conn_is_behind(conn) ? &core->behind
-                               : is_gated(conn, 0)     ? &core->gated
+                rb_list_append(rb_conn_is_behind(conn) ? &core->conn_room->behind
+                               : is_gated(conn, 0)     ? &core->conn_room->gated
                                                        : &core->stalled,
                                link);
             } else if (rb_conn_open(conn) && reads_ahead(conn)) {
@@ -261,9 +262,9 @@ void rb_conn_resume(struct rb_core *core)
 
 void rb_conn_interest_taken(struct rb_core *core)
 {
-    rb_list_splice(&core->stalled, &core->behind);
-    if (!rb_list_empty(&core->leaving)) {
-        rb_chores_add(&core->chores, &core->leave);
+    rb_list_splice(&core->stalled, &core->conn_room->behind);
+    if (!rb_list_empty(&core->conn_room->leaving)) {
+        rb_chores_add(&core->chores, &core->conn_room->leave);
     }
     if (!rb_list_empty(&core->checking)) {
         rb_chores_add(&core->chores, &core->check);
@@ -273,12 +274,12 @@ void rb_conn_interest_taken(struct rb_core *core)
 void rb_conn_look_at_gates(struct rb_core *core)
 {
     rb_feeders_review(core);
-    if (rb_list_empty(&core->gated)) {
+    if (rb_list_empty(&core->conn_room->gated)) {
         return;
     }
     uint32_t openings = rb_gates_openings(core->gates); /* read before the gates are checked */
-    if (openings != core->openings) {
-        core->openings = openings;
-        rb_list_splice(&core->stalled, &core->gated);
+    if (openings != core->conn_room->openings) {
+        core->conn_room->openings = openings;
+        rb_list_splice(&core->stalled, &core->conn_room->gated);
     }
 }

@@ -3,6 +3,7 @@
 
 #include "base/number.h"
 #include "core/conn/buffers.h"
+#include "core/conn/state.h"
 #include "core/gates.h"
 #include "proto/subject.h"
 
@@ -233,8 +234,8 @@ bool rb_stall_paces(struct rb_conn *publisher, size_t bytes)
         return false;
     }
     if (*free_ns >= core->now_ns + FLOOR_NS) {
-        if (!rb_timer_armed(&core->pace_timer)) {
-            rb_wheel_arm(&core->wheel, &core->pace_timer, core->now_ns + FLOOR_NS / 2);
+        if (!rb_timer_armed(&core->conn_room->pace_timer)) {
+            rb_wheel_arm(&core->wheel, &core->conn_room->pace_timer, core->now_ns + FLOOR_NS / 2);
         }
         return true;
     }

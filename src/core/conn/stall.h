@@ -39,7 +39,7 @@ bool rb_stall_spares(const struct rb_conn *receiver);
 /** Opens the gates of a receiver that has caught up, stands still, or ends. */
 void rb_stall_review(struct rb_conn *receiver);
 /**
- * True if the publisher is paced and has used up the floor; core->gated is then tried again after a
+ * True if the publisher is paced and has used up the floor; core->conn_room->gated is then tried again after a
  * pause. Else counts `bytes` more.
  */
 bool rb_stall_paces(struct rb_conn *publisher, size_t bytes);

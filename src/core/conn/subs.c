@@ -2,6 +2,7 @@
 #include "base/steps.h"
 #include "core/conn/admit.h"
 #include "core/conn/conn.h"
+#include "core/conn/state.h"
 #include "core/conn/visit.h"
 #include "core/conn/wire_log.h"
 #include "ringbus/check.h"
@@ -34,7 +35,7 @@ static uint64_t bytes_of_sub(const struct rb_sub *sub)
 
 static void count_sub(const struct rb_conn *conn, const struct rb_sub *sub)
 {
-    conn->core->sub_bytes += bytes_of_sub(sub);
+    conn->core->conn_room->sub_bytes += bytes_of_sub(sub);
     rb_counter_add(&conn->core->stats.subs, 1);
     atomic_fetch_add_explicit(&conn->account->record->subs, 1, memory_order_relaxed);
 }
@@ -107,10 +108,10 @@ void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub)
     conn->unchecked -= rb_conn_unchecked(conn, sub);
     bool found = rb_map_remove(&conn->subs, rb_map_hash_of(&conn->subs, sub), sub);
     rb_assert(found);
-    core->sub_bytes -= bytes_of_sub(sub);
+    core->conn_room->sub_bytes -= bytes_of_sub(sub);
     rb_account_unsubscribe(conn->account, sub);
     rb_counter_sub(&core->stats.subs, 1);
-    rb_assert_slow((core->sub_bytes == 0) == (rb_counter_get(&core->stats.subs) == 0));
+    rb_assert_slow((core->conn_room->sub_bytes == 0) == (rb_counter_get(&core->stats.subs) == 0));
     atomic_fetch_sub_explicit(&conn->account->record->subs, 1, memory_order_relaxed);
     rb_conn_free_sub(core, sub);
 }

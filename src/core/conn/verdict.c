@@ -7,10 +7,11 @@
  * 2. A verdict that rests on a policy is refused when a reload has replaced that policy meanwhile.
  */
 #include "core/conn/conn.h"
+#include "core/conn/state.h"
 
 void rb_conn_init_logins(struct rb_core *core)
 {
-    rb_map_init(&core->logins, core->budget, 0, RB_MAP_BYTES(struct rb_conn, cid));
+    rb_map_init(&core->conn_room->logins, core->budget, 0, RB_MAP_BYTES(struct rb_conn, cid));
 }
 
 static void finish_job(struct rb_job *job)
@@ -46,8 +47,8 @@ void rb_conn_await_verdict(struct rb_conn *conn, struct rb_auth_wait *wait)
     conn->core->login_job_count += wait != NULL;
     conn->auth_wait = wait;
     conn->awaits_verdict = true;
-    if (rb_map_insert(&conn->core->logins, rb_map_hash_of(&conn->core->logins, conn), conn) !=
-        RB_OK) {
+    if (rb_map_insert(&conn->core->conn_room->logins,
+                      rb_map_hash_of(&conn->core->conn_room->logins, conn), conn) != RB_OK) {
         rb_conn_cancel_login(conn);
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     }
@@ -60,7 +61,8 @@ void rb_conn_cancel_login(struct rb_conn *conn)
         rb_auth_cancel(conn->auth_wait);
     }
     if (conn->awaits_verdict) {
-        (void)rb_map_remove(&conn->core->logins, rb_map_hash_of(&conn->core->logins, conn), conn);
+        (void)rb_map_remove(&conn->core->conn_room->logins,
+                            rb_map_hash_of(&conn->core->conn_room->logins, conn), conn);
     }
     conn->auth_wait = NULL;
     conn->awaits_verdict = false;
@@ -68,7 +70,8 @@ void rb_conn_cancel_login(struct rb_conn *conn)
 
 struct rb_conn *rb_conn_awaiting(const struct rb_core *core, uint64_t cid)
 {
-    return rb_map_find(&core->logins, rb_map_hash_number(cid), rb_slice_of(&cid, sizeof(cid)));
+    return rb_map_find(&core->conn_room->logins, rb_map_hash_number(cid),
+                       rb_slice_of(&cid, sizeof(cid)));
 }
 
 bool rb_conn_answer_login(struct rb_core *core, uint64_t cid, const struct rb_verdict *verdict)

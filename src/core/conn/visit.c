@@ -1,31 +1,34 @@
 /* visit.c - see visit.h. */
 #include "core/conn/visit.h"
 
+#include "core/conn/state.h"
+
 #include <stdlib.h>
 
 #include "ringbus/check.h"
 
 static bool free_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_core *core = RB_CONTAINER(chore, struct rb_core, free_kept);
-    for (; steps > 0 && core->kept_subs != NULL && rb_list_empty(&core->visits); steps--) {
-        struct rb_sub *sub = core->kept_subs;
-        core->kept_subs = sub->next_done;
+    struct rb_core *core = RB_CONTAINER(chore, struct rb_conn_room, free_kept)->core;
+    for (; steps > 0 && core->conn_room->kept_subs != NULL && rb_list_empty(&core->visits);
+         steps--) {
+        struct rb_sub *sub = core->conn_room->kept_subs;
+        core->conn_room->kept_subs = sub->next_done;
         rb_conn_free_sub(core, sub);
     }
-    return core->kept_subs != NULL && rb_list_empty(&core->visits);
+    return core->conn_room->kept_subs != NULL && rb_list_empty(&core->visits);
 }
 
 void rb_visits_init(struct rb_core *core)
 {
     rb_list_init(&core->visits);
-    rb_chore_init(&core->free_kept, "freeing subscriptions", free_some);
+    rb_chore_init(&core->conn_room->free_kept, "freeing subscriptions", free_some);
 }
 
 void rb_visits_deinit(struct rb_core *core)
 {
     rb_list_init(&core->visits); /* the owners of the visits are gone */
-    (void)free_some(&core->free_kept, UINT32_MAX);
+    (void)free_some(&core->conn_room->free_kept, UINT32_MAX);
 }
 
 void rb_visit_begin(struct rb_core *core, struct rb_visit *visit)
@@ -48,8 +51,8 @@ void rb_visit_end(struct rb_core *core, struct rb_visit *visit)
     if (visit->next != NULL) {
         visit->next = NULL;
         rb_list_remove(&visit->link);
-        if (core->kept_subs != NULL) {
-            rb_chores_add(&core->chores, &core->free_kept);
+        if (core->conn_room->kept_subs != NULL) {
+            rb_chores_add(&core->chores, &core->conn_room->free_kept);
         }
     }
 }
@@ -106,7 +109,7 @@ bool rb_visits_keep(struct rb_core *core, struct rb_sub *sub)
         return false;
     }
     sub->conn = NULL;
-    sub->next_done = core->kept_subs;
-    core->kept_subs = sub;
+    sub->next_done = core->conn_room->kept_subs;
+    core->conn_room->kept_subs = sub;
     return true;
 }

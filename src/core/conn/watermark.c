@@ -6,6 +6,7 @@
 
 #include "base/number.h"
 #include "core/account/records.h"
+#include "core/conn/state.h"
 
 #define MS_NS UINT64_C(1000000)
 #define LAG_DIGITS 13 /* their ns fit into 64 bits */
@@ -18,8 +19,8 @@ void rb_watermark_add(struct rb_core *core, struct rb_watermark *mark,
     if (mark->core == NULL) {
         mark->core = core;
         mark->ping = ping;
-        rb_list_append(&core->watermark.links, &mark->link);
-        core->watermark.changed = true;
+        rb_list_append(&core->conn_room->watermark.links, &mark->link);
+        core->conn_room->watermark.changed = true;
     }
 }
 
@@ -27,7 +28,7 @@ void rb_watermark_remove(struct rb_watermark *mark)
 {
     if (mark->core != NULL) {
         rb_list_remove(&mark->link);
-        mark->core->watermark.changed = true;
+        mark->core->conn_room->watermark.changed = true;
         mark->core = NULL;
     }
 }
@@ -51,7 +52,7 @@ void rb_watermark_ponged(struct rb_watermark *mark, struct rb_slice lag_ms)
     const uint64_t lag_ns = rb_slice_decimal(lag_ms, LAG_DIGITS, &ms) ? ms * MS_NS : 0;
     if (mark->timed_ns > mark->time_ns + lag_ns) {
         mark->time_ns = mark->timed_ns - lag_ns;
-        mark->core->watermark.changed = true;
+        mark->core->conn_room->watermark.changed = true;
     }
 }
 
@@ -77,9 +78,10 @@ static struct rb_watermark_times look(struct rb_core *core)
         links_ns = older(links_ns, &core->account_table->watermarks[shard].links_ns);
         diverting_ns = older(diverting_ns, &core->account_table->watermarks[shard].diverting_ns);
     }
-    core->watermark.seen = (struct rb_watermark_times){ mail_ns, rb_min(mail_ns, links_ns),
-                                                        rb_min(mail_ns, diverting_ns) };
-    return core->watermark.sure;
+    core->conn_room->watermark.seen =
+        (struct rb_watermark_times){ mail_ns, rb_min(mail_ns, links_ns),
+                                     rb_min(mail_ns, diverting_ns) };
+    return core->conn_room->watermark.sure;
 }
 
 uint64_t rb_watermark_read(struct rb_core *core)
@@ -103,7 +105,7 @@ void rb_watermark_hurry(struct rb_core *core, uint64_t time_ns)
         if (older(time_ns, &part->links_ns) < time_ns &&
             atomic_load(&part->hurried_ns) + RB_SECOND_NS / 2 <= core->now_ns) {
             atomic_store(&part->hurried_ns, core->now_ns);
-            core->watermark.wakes |= UINT64_C(1) << shard;
+            core->conn_room->watermark.wakes |= UINT64_C(1) << shard;
         }
     }
 }
@@ -115,7 +117,7 @@ bool rb_watermark_chase(struct rb_core *core, uint64_t time_ns)
         if (older(time_ns, &part->diverting_ns) < time_ns &&
             atomic_load(&part->wanted_ns) < time_ns) {
             atomic_store(&part->wanted_ns, time_ns);
-            core->watermark.wakes |= UINT64_C(1) << shard;
+            core->conn_room->watermark.wakes |= UINT64_C(1) << shard;
         }
     }
     return look(core).diverting_ns >= time_ns;
@@ -141,14 +143,14 @@ void rb_watermark_took_mail(struct rb_core *core)
 {
     struct rb_shard_watermark *const part = own_part(core);
     const uint64_t hurried_ns = atomic_load(&part->hurried_ns);
-    const bool hurried = hurried_ns != core->watermark.hurried_ns;
-    core->watermark.sure = core->watermark.seen;
+    const bool hurried = hurried_ns != core->conn_room->watermark.hurried_ns;
+    core->conn_room->watermark.sure = core->conn_room->watermark.seen;
     if (!hurried && atomic_load(&part->wanted_ns) == 0) {
         return;
     }
     const uint64_t wanted_ns = atomic_exchange(&part->wanted_ns, 0);
-    core->watermark.hurried_ns = hurried_ns;
-    RB_LIST_EACH (struct rb_watermark, mark, &core->watermark.links, link) {
+    core->conn_room->watermark.hurried_ns = hurried_ns;
+    RB_LIST_EACH (struct rb_watermark, mark, &core->conn_room->watermark.links, link) {
         /* A route's first PING says that its list of interest is complete. */
         if (mark->pings > 0 && mark->pongs == mark->pings &&
             (hurried || (mark->diverts && mark->time_ns < wanted_ns))) {
@@ -159,12 +161,12 @@ void rb_watermark_took_mail(struct rb_core *core)
 
 uint64_t rb_watermark_end_turn(struct rb_core *core)
 {
-    const uint64_t wakes = core->watermark.wakes;
-    core->watermark.wakes = 0;
-    if (core->watermark.changed) {
+    const uint64_t wakes = core->conn_room->watermark.wakes;
+    core->conn_room->watermark.wakes = 0;
+    if (core->conn_room->watermark.changed) {
         uint64_t oldest_ns = UINT64_MAX, diverting_ns = UINT64_MAX;
         bool has_others = false;
-        RB_LIST_EACH (const struct rb_watermark, mark, &core->watermark.links, link) {
+        RB_LIST_EACH (const struct rb_watermark, mark, &core->conn_room->watermark.links, link) {
             oldest_ns = rb_min(oldest_ns, mark->time_ns);
             diverting_ns = mark->diverts ? rb_min(diverting_ns, mark->time_ns) : diverting_ns;
             has_others |= !mark->diverts;
@@ -172,7 +174,7 @@ uint64_t rb_watermark_end_turn(struct rb_core *core)
         atomic_store(&own_part(core)->diverting_ns, diverting_ns == 0 ? 1 : diverting_ns);
         atomic_store(&own_part(core)->has_other_links, has_others);
         atomic_store(&own_part(core)->links_ns, oldest_ns == 0 ? 1 : oldest_ns);
-        core->watermark.changed = false;
+        core->conn_room->watermark.changed = false;
     }
     atomic_store_explicit(&own_part(core)->turn_ns, 0, memory_order_release);
     return wakes;

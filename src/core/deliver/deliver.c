@@ -27,6 +27,7 @@
 #include "core/deliver/latency_remote.h"
 #include "core/account/perms.h"
 #include "core/deliver/service.h"
+#include "core/deliver/state.h"
 #include "ringbus/check.h"
 
 /* Ends the delivery: removes subscriptions that reached their maximum, and runs the server's own
@@ -35,9 +36,9 @@ static inline bool end_delivery(struct rb_delivery *d)
 {
     struct rb_core *core = d->core;
     rb_delivery_end_message(d);
-    while (core->subs_done != NULL) {
-        struct rb_sub *sub = core->subs_done;
-        core->subs_done = sub->next_done;
+    while (core->deliver_room->subs_done != NULL) {
+        struct rb_sub *sub = core->deliver_room->subs_done;
+        core->deliver_room->subs_done = sub->next_done;
         rb_conn_unsubscribe(sub->conn, sub);
     }
     return d->internal_count > 0 && rb_delivery_run_internals(d);
@@ -101,8 +102,8 @@ static inline void count_delivery(struct rb_delivery *d, struct rb_conn *conn, s
     sub->delivered++;
     if (sub->max != 0 && sub->delivered >= sub->max && (sub->flags & RB_SUB_DONE) == 0) {
         sub->flags |= RB_SUB_DONE;
-        sub->next_done = core->subs_done;
-        core->subs_done = sub;
+        sub->next_done = core->deliver_room->subs_done;
+        core->deliver_room->subs_done = sub;
     }
 }
 
@@ -618,7 +619,7 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
                     bool traced)
 {
     const struct rb_match *match =
-        rb_account_match(account, msg->subject, &account->core->mail_hint);
+        rb_account_match(account, msg->subject, &account->core->deliver_room->mail_hint);
     struct rb_delivery d;
     begin_delivery(&d, account, msg, match);
     d.way = way;

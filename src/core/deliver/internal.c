@@ -4,6 +4,7 @@
 
 #include "core/conn/conn.h"
 #include "core/deliver/answer.h"
+#include "core/deliver/state.h"
 #include "core/deliver/trace.h"
 #include "ringbus/check.h"
 
@@ -56,8 +57,8 @@ bool rb_delivery_run_internals(struct rb_delivery *d)
     bool taken = false;
     core->cut.in_mail = false; /* this shard matches what they publish */
     core->internal_calls = &calls;
-    if (core->import_depth == 0) {
-        core->nested_imports = 0;
+    if (core->deliver_room->import_depth == 0) {
+        core->deliver_room->nested_imports = 0;
     }
     for (uint32_t i = 0; i < d->internal_count; i++) {
         struct rb_sub *sub = d->internals[i];

@@ -12,6 +12,7 @@
 #include "core/account/leaf_interest.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver_inside.h"
+#include "core/deliver/state.h"
 
 #define WINDOW 32 /* entries that may get the message */
 
@@ -298,7 +299,7 @@ static bool serve(struct rb_delivery *d, uint64_t shards, struct rb_served *serv
     struct pass pass; /* `copy` stays unset */
     pass.d = d;
     pass.msg = rb_delivery_outward(d, &pass.copy);
-    pass.stamp = ++d->core->leaf_deliveries;
+    pass.stamp = ++d->core->deliver_room->leaf_deliveries;
     pass.shards = shards;
     pass.peers = d->peers;
     pass.to_peers = to_peers;

@@ -1,6 +1,7 @@
 /* repeats.c - see repeats.h. */
 #include "core/deliver/repeats.h"
 
+#include "core/deliver/state.h"
 #include "core/deliver/trace.h"
 
 #define HEADER_BYTES 64u
@@ -24,7 +25,7 @@ bool rb_repeats_mark(struct rb_attempt *attempt)
 /* A link carries the requests of many publishers, and none of them may displace those of another. */
 bool rb_repeats_refuse(struct rb_core *core, const struct rb_msg *msg)
 {
-    struct rb_attempt *const attempt = core->attempt;
+    struct rb_attempt *const attempt = core->deliver_room->attempt;
     if (attempt == NULL || attempt->conn->cid != msg->origin.cid) {
         return true;
     }

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "core/conn/refusals.h"
+#include "core/deliver/state.h"
 
 #define RB_OVERTAKEN_STREAM RB_S("none (overtaken)")
 
@@ -32,7 +33,7 @@ struct rb_attempt {
     if (attempt->conn->refusals != NULL && !rb_repeats_mark(attempt)) {
         return false;
     }
-    attempt->conn->core->attempt = attempt;
+    attempt->conn->core->deliver_room->attempt = attempt;
     return true;
 }
 
@@ -43,7 +44,7 @@ struct rb_attempt {
 static inline bool rb_repeats_end(struct rb_attempt *attempt, bool unheard)
 {
     struct rb_conn *const conn = attempt->conn;
-    conn->core->attempt = NULL;
+    conn->core->deliver_room->attempt = NULL;
     if (unheard) {
         unheard = rb_refusals_add(conn, attempt->account, attempt->msg);
     } else if (conn->refusals != NULL && !attempt->refused) {

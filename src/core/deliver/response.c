@@ -7,6 +7,7 @@
 #include "core/account/replies.h"
 #include "core/deliver/answer.h"
 #include "core/deliver/deliver.h"
+#include "core/deliver/state.h"
 #include "core/deliver/trace_inside.h"
 #include "json/doc.h"
 #include "proto/header.h"
@@ -44,7 +45,7 @@ static uint64_t batch_hash(const void *item)
 struct rb_response *rb_response_find(struct rb_core *core, const char token[TOKEN_LEN])
 {
     const struct rb_slice key = rb_slice_of(token, TOKEN_LEN);
-    return rb_map_find(&core->response_map, rb_slice_hash(key), key);
+    return rb_map_find(&core->deliver_room->response_map, rb_slice_hash(key), key);
 }
 
 /* Returns the last `count` tokens, each with the dot before it; empty: there are no others. */
@@ -88,10 +89,11 @@ bool rb_service_measured(struct rb_slice subject)
 void rb_response_free(struct rb_core *core, struct rb_response *response)
 {
     bool found =
-        rb_map_remove(&core->response_map, rb_map_hash_of(&core->response_map, response), response);
+        rb_map_remove(&core->deliver_room->response_map,
+                      rb_map_hash_of(&core->deliver_room->response_map, response), response);
     rb_assert(found);
     if (response->of_batch) {
-        (void)rb_map_remove(&core->batch_responses, batch_hash(response), response);
+        (void)rb_map_remove(&core->deliver_room->batch_responses, batch_hash(response), response);
     }
     if (response->gone != NULL) {
         rb_account_unlisten(response->exporter, response->gone);
@@ -164,9 +166,9 @@ static void measure_answer(struct rb_response *response, const struct rb_msg *ms
 /* True if `subject` is one of those where this shard awaits answers. */
 static bool is_awaited_here(const struct rb_core *core, struct rb_slice subject)
 {
-    return subject.len >= REPLY_LEN && rb_map_is_ready(&core->response_map) &&
+    return subject.len >= REPLY_LEN && rb_map_is_ready(&core->deliver_room->response_map) &&
            rb_slice_starts(subject, RB_S("_R_.")) &&
-           memcmp(subject.ptr + PREFIX_LEN, core->reply_token, TOKEN_LEN) == 0;
+           memcmp(subject.ptr + PREFIX_LEN, core->deliver_room->reply_token, TOKEN_LEN) == 0;
 }
 
 static struct rb_response *response_of(struct rb_core *core, struct rb_slice subject)
@@ -180,7 +182,8 @@ static struct rb_slice subject_of(const struct rb_response *response,
                                   char out[RB_SERVICE_REPLY_MAX])
 {
     (void)snprintf(out, RB_SERVICE_REPLY_MAX, "_R_.%.*s.%.*s", TOKEN_LEN,
-                   response->requestor->core->reply_token, TOKEN_LEN, response->token);
+                   response->requestor->core->deliver_room->reply_token, TOKEN_LEN,
+                   response->token);
     return rb_slice_text(out);
 }
 
@@ -350,11 +353,11 @@ bool rb_service_take_far(struct rb_account *account, void *ctx, const struct rb_
 
 void rb_services_deinit(struct rb_core *core)
 {
-    for (struct rb_list *link; (link = rb_list_pop(&core->responses)) != NULL;) {
+    for (struct rb_list *link; (link = rb_list_pop(&core->deliver_room->responses)) != NULL;) {
         rb_response_free(core, RB_CONTAINER(link, struct rb_response, link));
     }
-    rb_map_deinit(&core->response_map);
-    rb_map_deinit(&core->batch_responses);
+    rb_map_deinit(&core->deliver_room->response_map);
+    rb_map_deinit(&core->deliver_room->batch_responses);
 }
 
 /* Makes this shard's subscription for answers, once per exporting account. */
@@ -364,11 +367,12 @@ static bool listen_for_responses(struct rb_account *exporter)
     if (exporter->responses != NULL) {
         return true;
     }
-    if (!rb_map_is_ready(&core->response_map)) {
-        rb_map_init(&core->response_map, core->budget, RESPONSES_MAX,
+    if (!rb_map_is_ready(&core->deliver_room->response_map)) {
+        rb_map_init(&core->deliver_room->response_map, core->budget, RESPONSES_MAX,
                     RB_MAP_BYTES(struct rb_response, token));
-        rb_map_init(&core->batch_responses, core->budget, 0, RB_MAP_BY(batch_equal, batch_hash));
-        rb_response_token(core->env, core->reply_token);
+        rb_map_init(&core->deliver_room->batch_responses, core->budget, 0,
+                    RB_MAP_BY(batch_equal, batch_hash));
+        rb_response_token(core->env, core->deliver_room->reply_token);
     }
     struct rb_internal_sub *internal = rb_alloc(core->budget, sizeof(*internal));
     if (internal == NULL) {
@@ -378,7 +382,8 @@ static bool listen_for_responses(struct rb_account *exporter)
     internal->traces = true;
     internal->ctx = core;
     char subject[PREFIX_LEN + TOKEN_LEN + 3];
-    (void)snprintf(subject, sizeof(subject), "_R_.%.*s.>", TOKEN_LEN, core->reply_token);
+    (void)snprintf(subject, sizeof(subject), "_R_.%.*s.>", TOKEN_LEN,
+                   core->deliver_room->reply_token);
     if (rb_account_listen(exporter, rb_slice_text(subject), internal) != RB_OK) {
         rb_free(core->budget, internal, sizeof(*internal));
         return false;
@@ -418,7 +423,8 @@ struct rb_response *rb_response_await(struct rb_account *requestor, struct rb_ac
     do {
         rb_response_token(core->env, response->token);
     } while (rb_response_find(core, response->token) != NULL);
-    if (rb_map_insert(&core->response_map, rb_map_hash_of(&core->response_map, response),
+    if (rb_map_insert(&core->deliver_room->response_map,
+                      rb_map_hash_of(&core->deliver_room->response_map, response),
                       response) != RB_OK) {
         rb_free(core->budget, response, bytes);
         return NULL;
@@ -428,7 +434,7 @@ struct rb_response *rb_response_await(struct rb_account *requestor, struct rb_ac
     response->exporter = rb_account_hold(exporter);
     rb_timer_init(&response->timer, RB_TIMER_RESPONSE);
     rb_list_init(&response->of_conn);
-    rb_list_append(&core->responses, &response->link);
+    rb_list_append(&core->deliver_room->responses, &response->link);
     prolong(core, response);
     return response;
 }
@@ -471,10 +477,11 @@ struct rb_response *rb_response_await_for(struct rb_account *requestor, struct r
         return response;
     }
     reply.len -= last_tokens(reply, BATCH_FIELDS).len;
-    response = rb_map_find(&core->batch_responses, rb_slice_hash(reply), reply);
+    response = rb_map_find(&core->deliver_room->batch_responses, rb_slice_hash(reply), reply);
     if (response == NULL || response->requestor != requestor || response->exporter != exporter) {
         if (response != NULL) {
-            (void)rb_map_remove(&core->batch_responses, batch_hash(response), response);
+            (void)rb_map_remove(&core->deliver_room->batch_responses, batch_hash(response),
+                                response);
         }
         response = rb_response_await(requestor, exporter, service, reply, subject);
         if (response == NULL) {
@@ -484,7 +491,7 @@ struct rb_response *rb_response_await_for(struct rb_account *requestor, struct r
         response->type = RB_RESPONSE_STREAM;
         response->threshold_ns = BATCH_NS;
         /* Without memory the next message gets a wait of its own. */
-        (void)rb_map_insert(&core->batch_responses, batch_hash(response), response);
+        (void)rb_map_insert(&core->deliver_room->batch_responses, batch_hash(response), response);
     }
     prolong(core, response);
     return response;

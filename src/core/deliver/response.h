@@ -23,7 +23,7 @@
 #define RB_RESPONSE_FIELDS_MAX 256
 
 struct rb_response {
-    struct rb_list link;    /* core->responses */
+    struct rb_list link;    /* core->deliver_room->responses */
     struct rb_list of_conn; /* in `awaited` of the connection that has asked, if one has */
     struct rb_timer timer;
     struct rb_account *requestor, *exporter;

@@ -19,6 +19,7 @@
 #include "core/deliver/letter_guard.h"
 #include "core/deliver/request_info.h"
 #include "core/deliver/response.h"
+#include "core/deliver/state.h"
 #include "core/deliver/trace_inside.h"
 #include "proto/node_hash.h"
 #include "proto/reserved.h"
@@ -124,10 +125,10 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
             rb_list_append(&msg->from->awaited, &response->of_conn);
         }
         bool far = latency != NULL && (core->cluster.live | core->gateways.live) != 0;
-        int len =
-            snprintf(reply, sizeof(reply), "_R_.%.*s.%.*s%s%s%s%.*s", TOKEN_LEN, core->reply_token,
-                     TOKEN_LEN, response->token, far ? "." : "", far ? core->cluster.node_hash : "",
-                     latency != NULL ? ".T" : "", RB_S_ARG(fields));
+        int len = snprintf(reply, sizeof(reply), "_R_.%.*s.%.*s%s%s%s%.*s", TOKEN_LEN,
+                           core->deliver_room->reply_token, TOKEN_LEN, response->token,
+                           far ? "." : "", far ? core->cluster.node_hash : "",
+                           latency != NULL ? ".T" : "", RB_S_ARG(fields));
         request.reply = rb_slice_of(reply, (size_t)len);
     } else if (latency != NULL) {
         rb_latency_failed(core, latency, 400, "Bad Request");
@@ -221,7 +222,7 @@ static bool send_traced_request(struct rb_account *account, struct rb_service_im
     rb_response_token(core->env, first);
     rb_response_token(core->env, second);
     if (way != NULL) {
-        memcpy(first, core->reply_token, TOKEN_LEN);
+        memcpy(first, core->deliver_room->reply_token, TOKEN_LEN);
         memcpy(second, way->token, TOKEN_LEN);
     }
     int len =
@@ -287,8 +288,9 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
     struct rb_service_import *service = ctx;
     struct rb_core *core = account->core;
     if (service->round != account->import_round || msg->import_count >= IMPORTS_MAX ||
-        core->import_depth >= IMPORTS_MAX ||
-        (core->import_depth > 0 && core->nested_imports++ >= NESTED_MAX) ||
+        core->deliver_room->import_depth >= IMPORTS_MAX ||
+        (core->deliver_room->import_depth > 0 &&
+         core->deliver_room->nested_imports++ >= NESTED_MAX) ||
         msg->reply.len > RB_RESPONSE_SUBJECT_MAX) {
         return false;
     }
@@ -318,11 +320,11 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
     }
     struct rb_passage passage = { exporter->passage, service->exported };
     exporter->passage = &passage;
-    core->import_depth++;
+    core->deliver_room->import_depth++;
     bool delivered = msg->trace == NULL
                          ? rb_service_request(account, service, exporter, &request)
                          : send_traced_request(account, service, exporter, &request, msg->subject);
-    core->import_depth--;
+    core->deliver_room->import_depth--;
     exporter->passage = passage.outer;
     if (marked != NULL) {
         rb_buf_release(marked);

@@ -18,6 +18,7 @@
  * 5. A message that cannot be traced further (no slot, no memory, too deep) is still delivered,
  *    unless it was only to be traced.
  */
+#include "core/deliver/state.h"
 #include "core/deliver/trace_inside.h"
 
 #include <stdio.h>
@@ -215,7 +216,7 @@ void rb_trace_free_trace(struct rb_trace *trace)
     }
     struct rb_core *core = trace->core;
     if (trace->home && trace->tag.id != 0) {
-        core->traces->slots[trace->tag.id % SLOTS] = NULL;
+        core->deliver_room->traces->slots[trace->tag.id % SLOTS] = NULL;
         rb_wheel_disarm(&core->wheel, &trace->timer);
     }
     rb_out_deinit(&trace->request);

@@ -1,5 +1,6 @@
 /* trace_remote.c - sends traced messages to other shards and servers, and takes their reports
  * (trace.c). */
+#include "core/deliver/state.h"
 #include "core/deliver/trace_inside.h"
 
 #include <stdio.h>
@@ -54,13 +55,13 @@ bool rb_trace_leave(const struct rb_msg *msg, const struct rb_peer_about *about,
 static bool take_slot(struct rb_trace *trace)
 {
     struct rb_core *core = trace->core;
-    if (core->traces == NULL) {
-        core->traces = rb_alloc(core->budget, sizeof(*core->traces));
-        if (core->traces == NULL) {
+    if (core->deliver_room->traces == NULL) {
+        core->deliver_room->traces = rb_alloc(core->budget, sizeof(*core->deliver_room->traces));
+        if (core->deliver_room->traces == NULL) {
             return false;
         }
     }
-    struct rb_traces *traces = core->traces;
+    struct rb_traces *traces = core->deliver_room->traces;
     for (uint32_t i = 0; i < SLOTS; i++) {
         if (traces->slots[i] == NULL) {
             traces->generation = traces->generation % (UINT32_MAX / SLOTS - 1) + 1;
@@ -125,7 +126,9 @@ struct rb_trace *rb_trace_join(struct rb_core *core, const struct rb_forward *fo
 void rb_trace_reported(struct rb_core *core, const struct rb_trace_tag *tag,
                        struct rb_trace_report report, struct rb_slice events)
 {
-    struct rb_trace *trace = core->traces == NULL ? NULL : core->traces->slots[tag->id % SLOTS];
+    struct rb_trace *trace = core->deliver_room->traces == NULL
+                                 ? NULL
+                                 : core->deliver_room->traces->slots[tag->id % SLOTS];
     if (trace == NULL || trace->tag.id != tag->id) {
         return; /* the document was published without this report (invariant 3) */
     }
@@ -151,14 +154,14 @@ void rb_trace_timer(struct rb_core *core, struct rb_timer *timer)
 
 void rb_traces_deinit(struct rb_core *core)
 {
-    if (core->traces == NULL) {
+    if (core->deliver_room->traces == NULL) {
         return;
     }
     for (uint32_t i = 0; i < SLOTS; i++) {
-        if (core->traces->slots[i] != NULL) {
-            rb_trace_free_trace(core->traces->slots[i]);
+        if (core->deliver_room->traces->slots[i] != NULL) {
+            rb_trace_free_trace(core->deliver_room->traces->slots[i]);
         }
     }
-    rb_free(core->budget, core->traces, sizeof(*core->traces));
-    core->traces = NULL;
+    rb_free(core->budget, core->deliver_room->traces, sizeof(*core->deliver_room->traces));
+    core->deliver_room->traces = NULL;
 }

@@ -43,6 +43,7 @@ struct rb_inspection {
     struct rb_env env;
     struct rb_budget budget;
     struct rb_core core;
+    struct rb_core_rooms rooms;
     struct rb_account_table accounts;
     _Atomic uint64_t next_cid;
     _Atomic int64_t conn_count;
@@ -171,7 +172,7 @@ static bool init_core(struct rb_inspection *in)
     core->settings = make_settings();
     return (core->settings != NULL &&
             rb_account_table_add_all(&in->accounts, core->settings->policy) == RB_OK &&
-            rb_core_init(core) == RB_OK) ||
+            rb_core_init(core, &in->rooms) == RB_OK) ||
            fail_inspection(in, "%s", rb_err_text(RB_ERR_MEMORY));
 }
 

@@ -540,7 +540,7 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
     core->hooks.conn_ended = conn_ended;
     core->hooks.account_settled = account_settled;
     core->hooks.interest = interest;
-    err = rb_core_init(core);
+    err = rb_core_init(core, &shard->rooms);
     rb_conn_moves_init(shard);
     rb_shard_trim_init(shard);
     rb_shard_balance_init(shard);

@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 
+#include "core/client/client.h"
 #include "server/shard/closed.h"
 #include "server/shard/shard.h"
 
@@ -42,6 +43,7 @@ struct rb_shard_balance {
 
 struct rb_shard {
     struct rb_core core;
+    struct rb_core_rooms rooms;
     struct rb_shard_options options;
     uint32_t index, count;
     uint32_t listeners[RB_LISTENERS_MAX];

@@ -7,6 +7,7 @@
 #include "acct.h"
 #include "base/list.h"
 #include "core/client/client.h"
+#include "core/deliver/state.h"
 #include "server/node/settings.h"
 
 #define SESSIONS_MAX 120
@@ -555,7 +556,8 @@ static void check_responses(struct sim_world *w)
     sim_pass_time(w, 125000 * MS);
     for (uint32_t i = 0; i < w->plan.shard_count && !w->seed.failed; i++) {
         struct rb_core *core = rb_shard_core(w->node.shards[i]);
-        if (!rb_list_empty(&core->responses) || core->response_map.count != 0) {
+        if (!rb_list_empty(&core->deliver_room->responses) ||
+            core->deliver_room->response_map.count != 0) {
             sim_fail(w, "shard %u: answers are awaited after their time", i);
         }
     }

@@ -774,7 +774,8 @@ static bool is_refused_aloud(struct rb_conn *link, const struct rb_account *acco
 /* A link's publishers cannot disturb each other, and "no responders" needs a record of the request. */
 TEST_WITH(refusals_of_a_link_last, NULL, NULL)
 {
-    static struct rb_core core;
+    static struct rb_deliver_room room;
+    static struct rb_core core = { .deliver_room = &room };
     static struct rb_budget budget = { .limit_bytes = 1 };
     static const struct rb_account own = { .id = 1 }, other = { .id = 2 };
     struct rb_conn link = { .core = &core };

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "core/conn/conn.h"
+#include "core/deliver/state.h"
 #include "core/deliver/trace.h"
 #include "test.h"
 
@@ -15,6 +16,7 @@ struct fixture {
     struct rb_env env;
     struct rb_log log;
     struct rb_core core;
+    struct rb_deliver_room deliver_room;
     struct rb_account account, other, *accounts[2];
     struct rb_conn conn;
     bool refuse_mail;
@@ -73,6 +75,7 @@ static int setup(void **state)
     struct rb_core *core = &f->core;
     f->env = (struct rb_env){ .wall_ns = some_time };
     f->log = (struct rb_log){ .fd = -1 };
+    core->deliver_room = &f->deliver_room;
     core->env = &f->env;
     core->log = &f->log;
     core->budget = &f->budget;

@@ -4,12 +4,14 @@
 #include <stdlib.h>
 
 #include "core/account/records.h"
+#include "core/conn/state.h"
 #include "test.h"
 
 #define S RB_SECOND_NS
 
 static struct rb_account_table table;
 static struct rb_core reader, other;
+static struct rb_conn_room rooms[2];
 static struct rb_watermark mark;
 
 static int setup(void **state)
@@ -17,8 +19,11 @@ static int setup(void **state)
     memset(&table, 0, sizeof(table));
     reader = other = (struct rb_core){ .account_table = &table, .options.shard_count = 64 };
     other.options.shard_index = 63;
-    rb_list_init(&reader.watermark.links);
-    rb_list_init(&other.watermark.links);
+    memset(rooms, 0, sizeof(rooms));
+    reader.conn_room = &rooms[0];
+    other.conn_room = &rooms[1];
+    rb_list_init(&reader.conn_room->watermark.links);
+    rb_list_init(&other.conn_room->watermark.links);
     mark = (struct rb_watermark){ 0 };
     return 0;
 }

@@ -465,8 +465,6 @@ TEST(acks_are_sampled)
 /* A consumer of a stream with several replicas and `count` messages; nothing is committed from here on. */
 static struct rb_js_consumer *replicated(struct rig *rig, uint32_t count)
 {
-    static struct rb_core core; /* whose mail has room */
-    rig->js.core = &core;
     rig->replicated = true;
     rig_publish_many(rig, "s.a", count);
     struct rb_js_consumer *consumer = rig_consumer(
