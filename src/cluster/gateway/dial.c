@@ -120,7 +120,7 @@ static void lost(struct rb_dialer *dialer, const struct rb_link *link)
     } else {
         rb_dialer_fail(dialer, link->state == RB_LINK_CONNECTING
                                    ? "refused or unreachable"
-                                   : rb_close_reason_text(link->conn.end_reason));
+                                   : rb_close_reason_text(link->conn.client.end_reason));
     }
 }
 
@@ -192,12 +192,12 @@ void rb_gateway_slot_forget(struct rb_gateway_slot *slot)
 static void notice_arrival(struct rb_gateway_slot *slot)
 {
     struct rb_conn *conn = &slot->outbound->link.conn;
-    if (conn->cid == slot->about.superseded_cid) {
+    if (conn->client.cid == slot->about.superseded_cid) {
         rb_conn_log(conn, RB_LOG_INF, "Server \"%s\" has started anew",
                     slot->outbound->link.peer_name);
         rb_conn_want_end(conn, RB_CLOSE_STALE, true);
-    } else if (rb_conn_open(conn) && slot->outbound->about.settled && conn->pings_out == 0) {
-        conn->pings_out++;
+    } else if (rb_conn_open(conn) && slot->outbound->about.settled && conn->client.pings_out == 0) {
+        conn->client.pings_out++;
         rb_gateway_ping(slot->outbound); /* a host that has rebooted answers with a reset */
     }
 }

@@ -6,7 +6,7 @@ static void check_gateway(const struct rb_link *link)
 {
     const struct rb_gateway *gateway = rb_gateway_of(link);
     bool established = gateway->state == RB_GATEWAY_ESTABLISHED && link->state != RB_LINK_ENDED;
-    rb_assert(gateway->outbound ? link->conn.in_msgs == 0 : link->conn.out_msgs == 0);
+    rb_assert(gateway->outbound ? link->conn.client.in_msgs == 0 : link->conn.out_msgs == 0);
     rb_assert(gateway->outbound ||
               (gateway->sub_count == 0 && gateway->state != RB_GATEWAY_LOGGING_IN));
     rb_assert((rb_gateway_slot(gateway)->outbound == gateway) ==
@@ -24,7 +24,8 @@ struct rb_gateway *rb_gateway_init(struct rb_gateways *gateways, struct rb_link 
 {
     struct rb_gateway *gateway = rb_gateway_of(link);
     struct rb_list *next = &gateways->all;
-    while (next->prev != &gateways->all && rb_link_in(next->prev)->conn.cid > link->conn.cid) {
+    while (next->prev != &gateways->all &&
+           rb_link_in(next->prev)->conn.client.cid > link->conn.client.cid) {
         next = next->prev; /* logins do not end in the order in which they began */
     }
     rb_list_append(next, &link->conn.link_all);
@@ -35,7 +36,7 @@ struct rb_gateway *rb_gateway_init(struct rb_gateways *gateways, struct rb_link 
 
 void rb_gateway_ping(struct rb_gateway *gateway)
 {
-    gateway->link.conn.ping_sent_ns = gateway->link.conn.core->now_ns;
+    gateway->link.conn.client.ping_sent_ns = gateway->link.conn.core->now_ns;
     rb_link_write(&gateway->link, RB_WIRE_PING);
     (void)rb_watermark_pinged(&gateway->mark);
 }
@@ -50,7 +51,8 @@ void rb_gateway_publish(const struct rb_gateway *gateway)
 static void share_counters(struct rb_gateway *gateway)
 {
     const struct rb_conn *conn = &gateway->link.conn;
-    uint64_t msgs = conn->in_msgs + conn->out_msgs, bytes = conn->in_bytes + conn->out_bytes;
+    uint64_t msgs = conn->client.in_msgs + conn->out_msgs,
+             bytes = conn->client.in_bytes + conn->out_bytes;
     if (msgs != gateway->counted_msgs) {
         rb_gateway_table_count(gateway->gateways->table, gateway->ref.number, gateway->outbound,
                                msgs - gateway->counted_msgs, bytes - gateway->counted_bytes);
@@ -93,7 +95,7 @@ static void take_pong(struct rb_gateway *gateway)
     rb_link_pong(&gateway->link);
     rb_watermark_ponged(&gateway->mark, RB_S(""));
     if (gateway->outbound) {
-        gateway->about.rtt_ns = gateway->link.conn.rtt_ns;
+        gateway->about.rtt_ns = gateway->link.conn.client.rtt_ns;
         gateway->about.settled |=
             gateway->mark.pongs > 1; /* its first list of interest came before */
         rb_gateway_publish(gateway);
@@ -162,7 +164,8 @@ static void fire_timer(struct rb_link *link)
         rb_link_time_out(link);
         return;
     }
-    if (rb_link_ping(link, options->ping_max, conn->last_in_ns > conn->ping_sent_ns)) {
+    if (rb_link_ping(link, options->ping_max,
+                     conn->client.last_in_ns > conn->client.ping_sent_ns)) {
         (void)rb_watermark_pinged(&gateway->mark);
         rb_link_arm(link, options->ping_interval_ns);
     } else {

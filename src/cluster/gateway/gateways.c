@@ -227,7 +227,8 @@ void rb_gateways_changed(struct rb_gateways *gateways)
     for (struct rb_gateway *gateway = NULL;
          (gateway = rb_gateway_next(gateways, gateway)) != NULL;) {
         /* Messages leave by the outbound connection, which a discovered cluster has got for its login. */
-        if (!rb_link_revalidate(&gateway->link) && gateway->link.conn.end_reason == RB_CLOSE_AUTH &&
+        if (!rb_link_revalidate(&gateway->link) &&
+            gateway->link.conn.client.end_reason == RB_CLOSE_AUTH &&
             gateway->state == RB_GATEWAY_ESTABLISHED &&
             rb_gateways_configured(gateways, gateway->link.peer_cluster) ==
                 rb_gateways_options(gateways)->remote_count) {
@@ -278,7 +279,7 @@ bool rb_gateways_report(const struct rb_gateways *gateways, uint64_t after,
     for (struct rb_gateway *gateway = NULL;
          (gateway = rb_gateway_next(gateways, gateway)) != NULL;) {
         const struct rb_link *link = &gateway->link;
-        if (gateway->state == RB_GATEWAY_ESTABLISHED && link->conn.cid > after) {
+        if (gateway->state == RB_GATEWAY_ESTABLISHED && link->conn.client.cid > after) {
             *ret_report = (struct rb_gateway_report){
                 .conn = &link->conn,
                 .name = rb_slice_text(link->peer_cluster),

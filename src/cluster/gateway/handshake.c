@@ -131,7 +131,7 @@ static bool identify(struct rb_gateway *gateway, const struct rb_info *info)
     copy_line(link->peer_id, info->server_id);
     copy_line(link->peer_name, info->server_name);
     copy_line(name, info->gateway);
-    link->conn.headers = info->headers && link->conn.core->options.headers;
+    link->conn.client.headers = info->headers && link->conn.core->options.headers;
     if (info->gateway.len == 0) {
         rb_link_fail(link, RB_CLOSE_WRONG_PORT,
                      "Attempt to connect to gateway \"%s\" using wrong port", link->peer_cluster);
@@ -165,7 +165,7 @@ static void log_in(struct rb_gateway *gateway, const struct rb_info *info)
     const struct rb_gateway_options *options = rb_gateways_options(gateway->gateways);
     struct rb_route_connect connect = { .gateway = rb_slice_text(options->name) };
     gateway->state = RB_GATEWAY_LOGGING_IN;
-    gateway->about = (struct rb_gateway_outbound){ .cid = link->conn.cid,
+    gateway->about = (struct rb_gateway_outbound){ .cid = link->conn.client.cid,
                                                    .rtt_ns = UINT32_MAX,
                                                    .ringbus = info->ringbus_version.len > 0,
                                                    .takes_origin = info->ringbus_version.len > 0 &&

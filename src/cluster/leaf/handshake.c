@@ -76,13 +76,14 @@ static void send_info(struct rb_leaf *leaf, struct rb_info info, size_t extra_by
     info.jetstream = own->jetstream;
     info.api_lvl = own->api_lvl;
     info.auth_required = true;
-    info.client_id = conn->cid;
-    info.nonce = rb_slice_text(leaf->state == RB_LEAF_AWAITS_CONNECT ? conn->nonce : "");
+    info.client_id = conn->client.cid;
+    info.nonce = rb_slice_text(leaf->state == RB_LEAF_AWAITS_CONNECT ? conn->client.nonce : "");
     info.cluster = rb_leafs_cluster(leaf->leafs, cluster);
     info.domain = rb_leaf_shown_domain(core);
     /* A WebSocket that deflates needs no second compression. */
-    info.compression =
-        rb_codec_is_deflated(conn->codec) ? RB_S("") : rb_link_compression_offered(&leaf->link);
+    info.compression = rb_codec_is_deflated(conn->client.codec)
+                           ? RB_S("")
+                           : rb_link_compression_offered(&leaf->link);
     info.extension = core->settings->extension;
     rb_leaf_describe_binding(leaf, &info);
     info.info_on_connect = true;
@@ -183,7 +184,7 @@ static struct rb_slice origin_for(const struct rb_leaf *leaf, struct rb_slice re
     if (link->peer_id[0] == '\0') {
         (void)snprintf(text, RB_LINK_TEXT_MAX, "_%.*s/%llu",
                        RB_S_ARG(link->conn.core->options.info.server_id),
-                       (unsigned long long)link->conn.cid);
+                       (unsigned long long)link->conn.client.cid);
     } else {
         (void)snprintf(text, RB_LINK_TEXT_MAX, "_%.*s/%s", ID_MAX, link->peer_id, hash);
     }
@@ -287,9 +288,9 @@ static bool join(struct rb_leaf *leaf, struct rb_account *account, struct rb_sli
     }
     rb_list_remove(&conn->link_all);
     conn->leaf = &leaf->end;
-    conn->connected = true;
+    conn->client.connected = true;
     rb_conn_take_limits(conn);
-    link->parser.max_payload = conn->max_payload + RB_LEAF_HEADERS_ROOM;
+    link->parser.max_payload = conn->client.max_payload + RB_LEAF_HEADERS_ROOM;
     link->parser.max_line = conn->core->options.max_control_line * RB_ROUTE_LINE_FACTOR;
     link->parser.require_connect = false;
     return true;
@@ -305,7 +306,7 @@ static void start(struct rb_leaf *leaf)
     drop_doc(leaf);
     rb_holds_begin(&leaf->link.holds, core, leaf->link.protocol);
     leaf->end.takes_marks = rb_protocol_has(leaf->link.protocol, RB_FEATURE_MARKS);
-    conn->quiet = false;
+    conn->client.quiet = false;
     rb_conn_make_label(conn);
     rb_conn_log(conn, RB_LOG_INF, "Leafnode connection created for account: %.*s - Remote: %s",
                 RB_S_ARG(conn->account->name), leaf->link.peer_name);
@@ -316,7 +317,7 @@ static void start(struct rb_leaf *leaf)
     }
     rb_leaf_probe(leaf);
     rb_link_arm(&leaf->link, first_ns < interval_ns ? first_ns : interval_ns);
-    conn->up = true;
+    conn->client.up = true;
     if (core->hooks.conn_up != NULL) {
         core->hooks.conn_up(core->hooks.ctx, conn);
     }
@@ -338,7 +339,7 @@ static void send_connect(struct rb_leaf *leaf)
     struct rb_leaf_connect connect = {
         .login = { .name = own->server_name,
                    .version = own->version,
-                   .headers = leaf->link.conn.headers },
+                   .headers = leaf->link.conn.client.headers },
         .server_id = own->server_id,
         .cluster = rb_leafs_cluster(leaf->leafs, cluster),
         .domain = own->domain,
@@ -411,11 +412,12 @@ static void take_first_info(struct rb_leaf *leaf, struct rb_slice *input)
     if (!identify(leaf, info->server_id, info->server_name, info->cluster)) {
         return;
     }
-    link->conn.headers = info->headers && link->conn.core->options.headers;
-    leaf->end.traces = link->conn.headers && info->proto >= RB_LEAF_PROTO;
+    link->conn.client.headers = info->headers && link->conn.core->options.headers;
+    leaf->end.traces = link->conn.client.headers && info->proto >= RB_LEAF_PROTO;
     bool wants_tls =
         info->tls_required || rb_remote_options(leaf)->tls || rb_remote_url(leaf, false)->tls;
-    if (wants_tls && link->conn.type == RB_TYPE_LEAFNODE && !rb_codec_is_tls(link->conn.codec)) {
+    if (wants_tls && link->conn.client.type == RB_TYPE_LEAFNODE &&
+        !rb_codec_is_tls(link->conn.client.codec)) {
         set_state(leaf, RB_LEAF_SECURES);
         rb_link_start_tls(link);
     } else {
@@ -553,8 +555,8 @@ static void join_accepted(struct rb_leaf *leaf, struct rb_account *account)
     if (!identify(leaf, connect->server_id, connect->login.name, connect->cluster)) {
         return;
     }
-    conn->headers = connect->login.headers && conn->core->options.headers;
-    leaf->end.traces = conn->headers && connect->proto >= RB_LEAF_PROTO;
+    conn->client.headers = connect->login.headers && conn->core->options.headers;
+    leaf->end.traces = conn->client.headers && connect->proto >= RB_LEAF_PROTO;
     leaf->end.spoke = connect->is_hub;
     leaf->end.isolated = connect->isolate || options->isolate;
     if (version_number(connect->login.version) <

@@ -26,9 +26,9 @@ static void check_leaf(const struct rb_link *link)
     const struct rb_leaf *leaf = rb_leaf_of(&link->conn);
     const struct rb_conn *conn = &link->conn;
     bool up = leaf->state == RB_LEAF_UP;
-    rb_assert(up ||
-              (conn->subs.count == 0 && conn->in_msgs + conn->out_msgs == 0)); /* invariant 1 */
-    rb_assert(up || (leaf->audience == NULL && !conn->up));
+    rb_assert(up || (conn->subs.count == 0 &&
+                     conn->client.in_msgs + conn->out_msgs == 0)); /* invariant 1 */
+    rb_assert(up || (leaf->audience == NULL && !conn->client.up));
     rb_assert(up == (conn->leaf != NULL));
     rb_assert(leaf->replay == NULL || leaf->audience != NULL);
     rb_assert(link->state != RB_LINK_ENDED || leaf->audience == NULL);
@@ -125,7 +125,7 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
         break;
     case RB_ROUTE_PONG:
         rb_watermark_ponged(&leaf->mark, op->text);
-        if (link->conn.pings_out > 0) {
+        if (link->conn.client.pings_out > 0) {
             rb_link_pong(link);
         }
         break;
@@ -154,7 +154,7 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
         rb_conn_count_changes(&link->conn, 0); /* invariant 3 */
     }
     for (struct rb_slice before = input; rb_link_read(link, &input, &op); before = input) {
-        if (link->conn.throttle != NULL && op.kind == RB_ROUTE_MSG && !link->dialled &&
+        if (link->conn.client.throttle != NULL && op.kind == RB_ROUTE_MSG && !link->dialled &&
             !throttle_admits(link, &op)) {
             if (link->conn.timer.due_ns > link->conn.core->now_ns + HELD_PING_NS) {
                 rb_link_arm(link, HELD_PING_NS); /* invariant 4 */
@@ -186,14 +186,15 @@ static void fire_timer(struct rb_link *link)
         rb_conn_want_end(conn, RB_CLOSE_STALE, true);
     } else if (leaf->state != RB_LEAF_UP) {
         rb_leaf_refuse(leaf, RB_CLOSE_AUTH_TIMEOUT, "Authentication Timeout");
-    } else if (conn->expires_ns != 0 && now_ns >= conn->expires_ns) {
+    } else if (conn->client.expires_ns != 0 && now_ns >= conn->client.expires_ns) {
         rb_leaf_refuse(leaf, RB_CLOSE_AUTH_EXPIRED, "User Authentication Expired");
-    } else if (!rb_link_ping(link, options->ping_max, conn->last_in_ns > conn->ping_sent_ns)) {
+    } else if (!rb_link_ping(link, options->ping_max,
+                             conn->client.last_in_ns > conn->client.ping_sent_ns)) {
         rb_counter_add(&conn->core->stats.stale_leafs, 1);
     } else {
         (void)rb_watermark_pinged(&leaf->mark);
-        bool expires = conn->expires_ns != 0 && conn->expires_ns - now_ns < wait_ns;
-        rb_link_arm(link, expires ? conn->expires_ns - now_ns : wait_ns);
+        bool expires = conn->client.expires_ns != 0 && conn->client.expires_ns - now_ns < wait_ns;
+        rb_link_arm(link, expires ? conn->client.expires_ns - now_ns : wait_ns);
     }
 }
 
@@ -205,7 +206,8 @@ static void finish_send(struct rb_link *link)
 static void miss_deadline(struct rb_link *link)
 {
     const struct rb_conn *const conn = &link->conn;
-    if (link->dialled && conn->core->now_ns - conn->last_in_ns < rb_conn_write_deadline(conn)) {
+    if (link->dialled &&
+        conn->core->now_ns - conn->client.last_in_ns < rb_conn_write_deadline(conn)) {
         link->stuck_send_ns = 0; /* invariant 4 */
     }
     rb_counter_add(&link->conn.core->stats.slow_leafs, 1);
@@ -225,10 +227,10 @@ static void end_leaf(struct rb_link *link)
     if (leaf->state == RB_LEAF_UP) {
         rb_leaf_leave(leaf);
     }
-    if (conn->up && hooks->conn_down != NULL) {
+    if (conn->client.up && hooks->conn_down != NULL) {
         hooks->conn_down(hooks->ctx, conn);
     }
-    if ((conn->up || link->port->kind != NULL) && hooks->conn_ended != NULL) {
+    if ((conn->client.up || link->port->kind != NULL) && hooks->conn_ended != NULL) {
         hooks->conn_ended(hooks->ctx, conn);
     }
 }

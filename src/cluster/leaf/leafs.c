@@ -182,7 +182,7 @@ enum rb_err rb_leafs_create(struct rb_core *core, struct rb_leaf_table *table,
     leafs->members = members;
     rb_list_init(&leafs->port.anonymous);
     rb_list_init(&leafs->remotes);
-    rb_map_init(&leafs->conns, core->budget, 0, RB_MAP_BYTES(struct rb_conn, cid));
+    rb_map_init(&leafs->conns, core->budget, 0, RB_MAP_BYTES(struct rb_conn, client.cid));
     rb_chore_init(&leafs->review, "applying a change to leaf nodes", review_some);
     core->leafs = (struct rb_core_leafs){ .accept = accept_link,
                                           .adopt = rb_leafs_options(leafs)->listens ? adopt : NULL,
@@ -295,8 +295,9 @@ struct rb_leaf_report rb_leaf_report_of(const struct rb_conn *conn)
                                     .server_id = rb_slice_text(link->peer_id),
                                     .cluster = rb_slice_text(link->peer_cluster),
                                     .domain = leaf->domain,
-                                    .version =
-                                        conn->about == NULL ? RB_S("") : conn->about->version,
+                                    .version = conn->client.about == NULL
+                                                   ? RB_S("")
+                                                   : conn->client.about->version,
                                     .remote_account = leaf->remote_account,
                                     .compression = rb_link_compression_used(link),
                                     .dialled = link->port->kind == NULL,

@@ -98,14 +98,14 @@ void rb_leaf_revalidate(struct rb_leaf *leaf)
         return;
     }
     enum rb_close_reason reason = rb_conn_why_refused(conn, leaf->policy, policy, &user);
-    const bool moved = conn->identity_kind == RB_IDENTITY_NONE &&
+    const bool moved = conn->client.identity_kind == RB_IDENTITY_NONE &&
                        !rb_is_text(rb_leafs_options(leaf->leafs)->account, conn->account->name);
     if (moved || reason == RB_CLOSE_AUTH || reason == RB_CLOSE_CLIENT) {
         rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "credentials changed");
     } else if (reason != RB_CLOSE_NONE) {
         rb_conn_want_end(conn, reason, false);
     } else {
-        conn->user = user;
+        conn->client.user = user;
         rb_policy_release(leaf->policy);
         leaf->policy = rb_policy_hold(policy);
         rb_leaf_renew_rights(leaf);
@@ -117,8 +117,8 @@ void rb_leaf_renew_rights(struct rb_leaf *leaf)
     struct rb_conn *conn = &leaf->link.conn;
     struct rb_perms *perms;
     rb_conn_take_limits(conn);
-    leaf->link.parser.max_payload = conn->max_payload + RB_LEAF_HEADERS_ROOM;
-    if (leaf->policy != NULL && rb_conn_perms_differ(conn, conn->user, &perms)) {
+    leaf->link.parser.max_payload = conn->client.max_payload + RB_LEAF_HEADERS_ROOM;
+    if (leaf->policy != NULL && rb_conn_perms_differ(conn, conn->client.user, &perms)) {
         rb_perms_release(perms);
         rb_conn_log(conn, RB_LOG_INF,
                     "Permissions changed: the leaf node gets them when it connects again");

@@ -96,7 +96,8 @@ static bool check_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
     if (permit != RB_LEAF_PERMITTED || rb_queue_is_handover(op->queue) || !fits(leaf, op)) {
         return false;
     }
-    if (conn->no_subs || (conn->max_subs > 0 && conn->subs.count >= conn->max_subs)) {
+    if (conn->client.no_subs ||
+        (conn->client.max_subs > 0 && conn->subs.count >= conn->client.max_subs)) {
         rb_conn_send_err(conn, "maximum subscriptions exceeded");
         return false;
     }
@@ -267,7 +268,7 @@ static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way 
 static bool exceeds_payload(const struct rb_conn *conn, const struct rb_msg *msg)
 {
     size_t bytes = msg->payload.len;
-    if (bytes > conn->max_payload && bytes <= rb_conn_granted_payload(conn)) {
+    if (bytes > conn->client.max_payload && bytes <= rb_conn_granted_payload(conn)) {
         struct rb_slice rest = rb_slice_of(msg->payload.ptr, msg->header_len), line;
         while (rest.len > 0 && rb_slice_next_part(&rest, '\n', &line)) {
             if (rb_slice_starts(line, RB_S("Nats-")) || rb_slice_starts(line, RB_S("Ringbus-")) ||
@@ -276,7 +277,7 @@ static bool exceeds_payload(const struct rb_conn *conn, const struct rb_msg *msg
             }
         }
     }
-    return bytes > conn->max_payload;
+    return bytes > conn->client.max_payload;
 }
 
 /* True if the message names a stream for dead letters that the other side may not send any to. */

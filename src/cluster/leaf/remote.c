@@ -161,7 +161,7 @@ static void dialled(struct rb_dialer *dialer)
 {
     const struct remote *remote = remote_of(dialer->port);
     rb_leaf_of(&dialer->link->conn)->leafs = remote->leafs;
-    dialer->link->conn.quiet = remote->round.failed_count > 0;
+    dialer->link->conn.client.quiet = remote->round.failed_count > 0;
 }
 
 /* Invariant 3. */
@@ -208,7 +208,7 @@ static void lost(struct rb_dialer *dialer, const struct rb_link *link)
 {
     struct remote *remote = remote_of(dialer->port);
     const struct rb_leaf *leaf = rb_leaf_of(&link->conn);
-    enum rb_close_reason reason = link->conn.end_reason;
+    enum rb_close_reason reason = link->conn.client.end_reason;
     const char *why = link->why[0] != '\0' ? link->why : rb_close_reason_text(reason);
     uint64_t pause_ns = rb_leafs_options(remote->leafs)->reconnect_ns;
     if (reason == RB_CLOSE_TLS && strcmp(dialer->tls_host, dialer->endpoint.host) != 0) {

@@ -48,7 +48,7 @@ static bool has_url(const struct rb_link_options *options, const struct rb_tls_p
 bool rb_link_is_certified(const struct rb_link *link)
 {
     const struct rb_link_options current = rb_link_options(link), *options = &current;
-    const struct rb_tls_peer *peer = rb_codec_peer(link->conn.codec);
+    const struct rb_tls_peer *peer = rb_codec_peer(link->conn.client.codec);
     if (peer == NULL || peer->cert_count == 0) {
         return false;
     }
@@ -90,10 +90,11 @@ static bool takes_renewal(struct rb_link *link, const struct rb_tls_context *tls
         return false;
     }
     const bool is_user =
-        (conn->type & RB_TYPE_LEAF) != 0 && conn->identity_kind != RB_IDENTITY_NONE;
-    const bool fits = link->dialled || (is_user ? has_same_names(former, rb_codec_peer(conn->codec))
-                                                : !(options.tls_map || options.tls_known_urls) ||
-                                                      rb_link_is_certified(link));
+        (conn->client.type & RB_TYPE_LEAF) != 0 && conn->client.identity_kind != RB_IDENTITY_NONE;
+    const bool fits =
+        link->dialled ||
+        (is_user ? has_same_names(former, rb_codec_peer(conn->client.codec))
+                 : !(options.tls_map || options.tls_known_urls) || rb_link_is_certified(link));
     rb_tls_peer_free(former);
     return fits;
 }
@@ -102,14 +103,15 @@ bool rb_link_check_certificate(struct rb_link *link)
 {
     struct rb_conn *conn = &link->conn;
     const struct rb_link_options options = rb_link_options(link);
-    struct rb_tls_context *tls = link->dialled                       ? options.tls_dial
-                                 : conn->type == RB_TYPE_LEAFNODE_WS ? conn->core->settings->ws_tls
-                                                                     : options.tls_accept;
+    struct rb_tls_context *tls = link->dialled ? options.tls_dial
+                                 : conn->client.type == RB_TYPE_LEAFNODE_WS
+                                     ? conn->core->settings->ws_tls
+                                     : options.tls_accept;
     /* A leaf node has a context for each remote, in case that one asks for TLS. */
-    const bool plain_remote =
-        link->dialled && (conn->type & RB_TYPE_LEAF) != 0 && !rb_codec_is_tls(conn->codec);
+    const bool plain_remote = link->dialled && (conn->client.type & RB_TYPE_LEAF) != 0 &&
+                              !rb_codec_is_tls(conn->client.codec);
     const bool pinned = rb_conn_is_pinned(conn, tls);
-    if (plain_remote || (pinned && rb_tls_trusts(tls, rb_codec_peer(conn->codec), true)) ||
+    if (plain_remote || (pinned && rb_tls_trusts(tls, rb_codec_peer(conn->client.codec), true)) ||
         takes_renewal(link, tls)) {
         rb_codec_show_renewal(conn, tls);
         return true;
@@ -121,7 +123,7 @@ bool rb_link_check_certificate(struct rb_link *link)
 
 struct rb_slice rb_link_certified_name(const struct rb_link *link)
 {
-    const struct rb_tls_peer *peer = rb_codec_peer(link->conn.codec);
+    const struct rb_tls_peer *peer = rb_codec_peer(link->conn.client.codec);
     for (uint32_t i = 0; peer != NULL && i < peer->dns_count; i++) {
         struct rb_slice name = peer->dns_names[i];
         if (name.len > 0 && name.len < RB_LINK_TEXT_MAX && name.ptr[0] != '*') {

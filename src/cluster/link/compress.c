@@ -60,7 +60,7 @@ static enum rb_s2_level level_of(const struct rb_link *link, enum rb_compression
     }
     uint32_t level = RB_S2_UNCOMPRESSED;
     while (level < RB_S2_BEST &&
-           link->conn.rtt_ns > rb_link_options(link).rtt_thresholds_ns[level]) {
+           link->conn.client.rtt_ns > rb_link_options(link).rtt_thresholds_ns[level]) {
         level++;
     }
     return (enum rb_s2_level)level;
@@ -85,16 +85,16 @@ bool rb_link_negotiate(struct rb_link *link, struct rb_slice mode, struct rb_sli
 {
     struct rb_conn *conn = &link->conn;
     enum rb_compression theirs;
-    if (rb_codec_is_compressed(conn->codec)) {
+    if (rb_codec_is_compressed(conn->client.codec)) {
         return true;
     }
-    if (rb_codec_is_deflated(conn->codec)) {
+    if (rb_codec_is_deflated(conn->client.codec)) {
         link->compression = RB_COMPRESSION_OFF;
         return true;
     }
     if (!read_mode(mode, &theirs)) {
         rb_link_fail(link, RB_CLOSE_PROTOCOL, "unsupported %s compression mode \"%.*s\"",
-                     conn->type == RB_TYPE_ROUTE ? "route" : "leafnode",
+                     conn->client.type == RB_TYPE_ROUTE ? "route" : "leafnode",
                      (int)(mode.len < 64 ? mode.len : 64), (const char *)mode.ptr);
         return false;
     }
@@ -102,7 +102,7 @@ bool rb_link_negotiate(struct rb_link *link, struct rb_slice mode, struct rb_sli
     if (!is_s2(link->compression)) {
         return true;
     }
-    conn->rtt_ns = conn->core->now_ns - link->secured_ns;
+    conn->client.rtt_ns = conn->core->now_ns - link->secured_ns;
     if (link->dialer != NULL) {
         link->port->send_info(link);
     }
@@ -110,7 +110,7 @@ bool rb_link_negotiate(struct rb_link *link, struct rb_slice mode, struct rb_sli
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return false;
     }
-    if (link->dialer == NULL && (conn->type & RB_TYPE_LEAF) != 0) {
+    if (link->dialer == NULL && (conn->client.type & RB_TYPE_LEAF) != 0) {
         rb_codec_limit_blocks(conn);
     }
     if (link->dialer == NULL) {
@@ -125,7 +125,7 @@ bool rb_link_recompress(struct rb_link *link)
 {
     enum rb_compression mode = rb_link_options(link).compression;
     if (mode == link->compression || link->compression == RB_COMPRESSION_NOT_SUPPORTED ||
-        rb_codec_is_deflated(link->conn.codec)) {
+        rb_codec_is_deflated(link->conn.client.codec)) {
         return true;
     }
     if (!is_s2(mode) || !is_s2(link->compression)) {
@@ -138,9 +138,10 @@ bool rb_link_recompress(struct rb_link *link)
 
 void rb_link_pong(struct rb_link *link)
 {
-    link->conn.pings_out = 0;
-    link->conn.rtt_ns = link->conn.core->now_ns - link->conn.ping_sent_ns;
-    if (link->compression == RB_COMPRESSION_AUTO && rb_codec_is_compressed(link->conn.codec)) {
+    link->conn.client.pings_out = 0;
+    link->conn.client.rtt_ns = link->conn.core->now_ns - link->conn.client.ping_sent_ns;
+    if (link->compression == RB_COMPRESSION_AUTO &&
+        rb_codec_is_compressed(link->conn.client.codec)) {
         rb_codec_set_level(&link->conn, level_of(link, RB_COMPRESSION_AUTO));
     }
 }

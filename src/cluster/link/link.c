@@ -98,7 +98,7 @@ void rb_link_fail_parse(struct rb_link *link)
 void rb_link_log_end(struct rb_link *link, bool unused)
 {
     /* Such a peer has seen in INFO that it needs no link, or has only tried the port. */
-    enum rb_close_reason reason = link->conn.end_reason;
+    enum rb_close_reason reason = link->conn.client.end_reason;
     bool plain = unused && (reason == RB_CLOSE_CLIENT || reason == RB_CLOSE_READ);
     rb_conn_log(&link->conn, plain ? RB_LOG_DBG : RB_LOG_INF, "%s connection closed: %s%s%s",
                 link->port->label, rb_close_reason_text(reason),
@@ -118,16 +118,17 @@ bool rb_link_ping(struct rb_link *link, uint32_t ping_max, bool heard)
 {
     struct rb_conn *conn = &link->conn;
     /* The last PING or its PONG may wait behind messages, or in input that is not read. A send of the PING's turn has begun after it. */
-    bool busy = heard || !conn->credit ||
-                (rb_conn_pending(conn) > BUSY_BYTES && conn->send_started_ns >= conn->ping_sent_ns);
-    conn->pings_out = busy ? 0 : conn->pings_out;
-    if (conn->pings_out + 1u > ping_max) {
+    bool busy =
+        heard || !conn->credit ||
+        (rb_conn_pending(conn) > BUSY_BYTES && conn->send_started_ns >= conn->client.ping_sent_ns);
+    conn->client.pings_out = busy ? 0 : conn->client.pings_out;
+    if (conn->client.pings_out + 1u > ping_max) {
         rb_conn_log(conn, RB_LOG_INF, "Stale Client Connection - Closing");
         rb_link_refuse(link, RB_CLOSE_STALE, "Stale Connection");
         return false;
     }
-    conn->pings_out++;
-    conn->ping_sent_ns = conn->core->now_ns;
+    conn->client.pings_out++;
+    conn->client.ping_sent_ns = conn->core->now_ns;
     rb_link_write(link, RB_WIRE_PING);
     return true;
 }
@@ -179,7 +180,7 @@ static void on_connected(struct rb_conn *conn, const struct rb_addr *local)
 {
     struct rb_link *link = link_of(conn);
     if (rb_conn_open(conn)) {
-        link->is_local = memcmp(local->ip, conn->peer.ip, sizeof(local->ip)) == 0;
+        link->is_local = memcmp(local->ip, conn->client.peer.ip, sizeof(local->ip)) == 0;
         step(link, link->kind->connected);
         rb_link_begin_dialled(link);
     }
@@ -189,7 +190,7 @@ static struct rb_slice on_input(struct rb_conn *conn, struct rb_slice input)
 {
     struct rb_link *link = link_of(conn);
     rb_link_check(link);
-    conn->last_in_ns = conn->active_ns = conn->core->now_ns;
+    conn->client.last_in_ns = conn->client.active_ns = conn->core->now_ns;
     if (link->state < RB_LINK_LOGIN) {
         rb_link_opening_input(link, input);
         input.len = 0;
@@ -317,8 +318,8 @@ static struct rb_link *make_link(struct rb_link_port *port, struct rb_conn_id id
     }
     port->use_count++;
     rb_conn_init(&link->conn, core, &conn_kind, id, peer);
-    link->conn.type = port->type;
-    link->conn.vital = dialer != NULL || (port->type & RB_TYPE_LEAF) == 0;
+    link->conn.client.type = port->type;
+    link->conn.client.vital = dialer != NULL || (port->type & RB_TYPE_LEAF) == 0;
     link->conn.account = rb_account_get(core, core->settings->policy->accounts[0].id);
     link->port = port;
     link->kind = dialer != NULL       ? dialer->kind->link
@@ -347,20 +348,20 @@ struct rb_link *rb_link_acquire(struct rb_link_port *port, struct rb_conn_id id,
     } else if (dialer == NULL) {
         rb_link_begin_accepted(link);
     } else if (rb_link_options(link).ws_path != NULL) {
-        link->conn.type = RB_TYPE_LEAFNODE_WS;
+        link->conn.client.type = RB_TYPE_LEAFNODE_WS;
     }
     return link;
 }
 
 void rb_link_adopt(struct rb_link_port *port, struct rb_conn *conn)
 {
-    struct rb_link *link = make_link(port, conn->id, &conn->peer, NULL);
+    struct rb_link *link = make_link(port, conn->id, &conn->client.peer, NULL);
     if (link == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;
     }
-    link->conn.type = RB_TYPE_LEAFNODE_WS;
-    link->conn.proxied = conn->proxied;
+    link->conn.client.type = RB_TYPE_LEAFNODE_WS;
+    link->conn.client.proxied = conn->client.proxied;
     rb_codec_move(conn, &link->conn);
     rb_client_forget(conn);
     rb_link_open(link);

@@ -89,7 +89,7 @@ void rb_link_send_connect(struct rb_link *link, struct rb_route_connect *connect
     const struct rb_link_options options = rb_link_options(link);
     /* Until all shards have a new login, one may dial a server that another is about to shut out. */
     if (link->dialled_login != rb_link_login_hash(&options)) {
-        link->outdated = link->conn.quiet = true;
+        link->outdated = link->conn.client.quiet = true;
         rb_conn_want_end(&link->conn, RB_CLOSE_ROUTE_REMOVED, true);
         return;
     }

@@ -22,13 +22,13 @@ __attribute__((always_inline)) static inline bool write_msg(struct rb_conn *conn
     for (uint32_t i = 0; i < line->queue_count; i++) {
         bytes += line->queues[i].len + 1;
     }
-    if (!conn->headers && header_len > 0) {
+    if (!conn->client.headers && header_len > 0) {
         payload = rb_slice_of(payload.ptr + header_len, payload.len - header_len);
         header_len = 0;
     }
     /* A block of another shard is counted beyond the budget, so only a copy keeps a vital link within its reserve. */
     bool large = payload.len >= RB_REFERENCE_BYTES && msg->buf != NULL &&
-                 !(conn->vital && rb_budget_is_short(conn->core->budget, SPENT_PARTS));
+                 !(conn->client.vital && rb_budget_is_short(conn->core->budget, SPENT_PARTS));
     bytes += large ? 0 : payload.len + 2;
     uint8_t *out = rb_conn_reserve(conn, (uint32_t)bytes);
     if (out == NULL) {
@@ -40,7 +40,7 @@ __attribute__((always_inline)) static inline bool write_msg(struct rb_conn *conn
                                              (uint32_t)payload.len)
                      : rb_route_put_msg(out, line->account, msg->subject, reply, line->queues,
                                         line->queue_count, header_len, (uint32_t)payload.len);
-    if ((conn->type & RB_TYPE_LEAF) != 0 && header_len == 0) {
+    if ((conn->client.type & RB_TYPE_LEAF) != 0 && header_len == 0) {
         out[0] = 'L'; /* LMSG in place of RMSG */
     }
     if (!large) {
@@ -122,7 +122,7 @@ void rb_link_send_interest(struct rb_link *link, const struct rb_link_line *line
         return;
     }
     size_t len =
-        line->origin.len > 0 || (conn->type & RB_TYPE_LEAF) != 0
+        line->origin.len > 0 || (conn->client.type & RB_TYPE_LEAF) != 0
             ? rb_route_put_leaf_interest(out, line->origin, line->account, subject, queue, weight)
             : rb_route_put_interest(out, line->account, subject, queue, weight);
     rb_assert_slow(len <= bytes);

@@ -54,9 +54,9 @@ static inline struct rb_link_traffic rb_link_traffic_of(const struct rb_conn *co
                                                         struct rb_account *account)
 {
     struct rb_core_stats *stats = &conn->core->stats;
-    return conn->type == RB_TYPE_ROUTE
+    return conn->client.type == RB_TYPE_ROUTE
                ? (struct rb_link_traffic){ &stats->routes, &account->routes }
-           : conn->type == RB_TYPE_GATEWAY
+           : conn->client.type == RB_TYPE_GATEWAY
                ? (struct rb_link_traffic){ &stats->gateways, &account->gateways }
                : (struct rb_link_traffic){ &stats->leafs, &account->leafs };
 }
@@ -73,17 +73,17 @@ static inline void rb_link_read_msg(struct rb_link *link, struct rb_account *acc
         .payload = op->payload,
         .header_len = op->header_len,
         .buf = op->buf,
-        .origin = { .kind = conn->type == RB_TYPE_ROUTE     ? RB_ORIGIN_ROUTE
-                            : conn->type == RB_TYPE_GATEWAY ? RB_ORIGIN_GATEWAY
-                                                            : RB_ORIGIN_LEAF,
-                    .cid = conn->cid,
+        .origin = { .kind = conn->client.type == RB_TYPE_ROUTE     ? RB_ORIGIN_ROUTE
+                            : conn->client.type == RB_TYPE_GATEWAY ? RB_ORIGIN_GATEWAY
+                                                                   : RB_ORIGIN_LEAF,
+                    .cid = conn->client.cid,
                     .feeder = link->holds.peer_tag,
                     .shard = (uint8_t)conn->core->options.shard_index },
         .published_ns = conn->core->now_ns,
     };
     rb_marks_apply(&link->marks, link->protocol, ret_msg);
-    conn->in_msgs++;
-    conn->in_bytes += op->payload.len;
+    conn->client.in_msgs++;
+    conn->client.in_bytes += op->payload.len;
     rb_link_count(&traffic.shard->in_msgs, &traffic.shard->in_bytes, op->payload.len);
     rb_link_count(&traffic.account->in_msgs, &traffic.account->in_bytes, op->payload.len);
     rb_link_count(&account->in_msgs, &account->in_bytes, op->payload.len);

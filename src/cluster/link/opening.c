@@ -162,7 +162,7 @@ void rb_link_secured(struct rb_link *link)
 void rb_link_start_tls(struct rb_link *link)
 {
     struct rb_tls_context *context = rb_link_options(link).tls_dial;
-    rb_assert(link->state == RB_LINK_OPEN && !rb_codec_is_tls(link->conn.codec));
+    rb_assert(link->state == RB_LINK_OPEN && !rb_codec_is_tls(link->conn.client.codec));
     link->state = RB_LINK_SECURING;
     if (context == NULL) {
         give_up(link, RB_CLOSE_TLS, "the server requires TLS, which the remote does not have");
@@ -258,15 +258,16 @@ void rb_link_opening_end(struct rb_link *link)
     struct rb_conn *conn = &link->conn;
     rb_free(conn->core->budget, link->exchange, sizeof(*link->exchange));
     link->exchange = NULL;
-    if (link->why[0] != '\0' || (conn->type & RB_TYPE_LEAF) == 0) {
+    if (link->why[0] != '\0' || (conn->client.type & RB_TYPE_LEAF) == 0) {
         return;
     }
-    const char *error = rb_codec_tls_error(conn->codec);
-    bool lost = conn->end_reason == RB_CLOSE_CLIENT || conn->end_reason == RB_CLOSE_READ;
+    const char *error = rb_codec_tls_error(conn->client.codec);
+    bool lost =
+        conn->client.end_reason == RB_CLOSE_CLIENT || conn->client.end_reason == RB_CLOSE_READ;
     (void)snprintf(link->why, sizeof(link->why), "%s: %s", step_name(link),
-                   error != NULL                       ? error
-                   : conn->end_reason == RB_CLOSE_TLS  ? "timed out"
-                   : !lost                             ? rb_close_reason_text(conn->end_reason)
+                   error != NULL                             ? error
+                   : conn->client.end_reason == RB_CLOSE_TLS ? "timed out"
+                   : !lost ? rb_close_reason_text(conn->client.end_reason)
                    : link->state == RB_LINK_CONNECTING ? "refused or unreachable"
                                                        : "the other side closed the connection");
 }

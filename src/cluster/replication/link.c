@@ -99,7 +99,7 @@ static void write_empty(struct rb_replication_link *self, enum rb_frame_kind kin
 
 static void fail_frame(struct rb_link *link, const char *why)
 {
-    link->conn.quiet = false;
+    link->conn.client.quiet = false;
     rb_counter_add(&link->conn.core->stats.broken_frames, 1);
     rb_conn_log(&link->conn, RB_LOG_ERR, "Broken frame from server \"%s\": %s", link->peer_name,
                 why);
@@ -163,12 +163,12 @@ void rb_replication_link_timer(struct rb_link *link)
         arm(rb_replication_link_of(link));
         return;
     }
-    if (conn->pings_out + 1u > conn->core->settings->cluster->ping_max) {
+    if (conn->client.pings_out + 1u > conn->core->settings->cluster->ping_max) {
         rb_conn_want_end(conn, RB_CLOSE_STALE, true);
         return;
     }
-    conn->pings_out++;
-    conn->ping_sent_ns = conn->core->now_ns;
+    conn->client.pings_out++;
+    conn->client.ping_sent_ns = conn->core->now_ns;
     write_empty(rb_replication_link_of(link), RB_FRAME_PING);
     arm_ping(rb_replication_link_of(link));
 }
@@ -176,11 +176,11 @@ void rb_replication_link_timer(struct rb_link *link)
 void rb_replication_link_end(struct rb_link *link)
 {
     if (link->kind == &rb_replication_inbound) {
-        const bool was_idle = link->conn.end_reason == RB_CLOSE_CLIENT &&
+        const bool was_idle = link->conn.client.end_reason == RB_CLOSE_CLIENT &&
                               rb_replication_link_of(link)->source.home != 0;
         rb_conn_log(&link->conn, was_idle ? RB_LOG_DBG : RB_LOG_INF,
                     "Connection for frames closed: %s - Remote: %s",
-                    rb_close_reason_text(link->conn.end_reason), link->peer_name);
+                    rb_close_reason_text(link->conn.client.end_reason), link->peer_name);
     }
     rb_frame_reader_deinit(&rb_replication_link_of(link)->reader);
 }
@@ -209,7 +209,7 @@ static const struct rb_replication_peer *find_peer(const struct rb_replicator *h
 {
     for (uint32_t i = 0; i < RB_MEMBERS_MAX; i++) {
         if (home->peers[i] != NULL && !home->peers[i]->behind_leaf &&
-            home->peers[i]->port->type == link->conn.type &&
+            home->peers[i]->port->type == link->conn.client.type &&
             strcmp(home->peers[i]->id, link->peer_id) == 0) {
             return home->peers[i];
         }
@@ -231,7 +231,7 @@ void rb_replicator_admit(struct rb_replicator *home, struct rb_link *link)
                hello->home >= peer->homes) {
         refuse(link, RB_LOG_ERR, "malformed login for frames");
     } else if (!rb_replicator_admits(home, hello->home)) {
-        link->conn.quiet = true;
+        link->conn.client.quiet = true;
         refuse(link, RB_LOG_DBG, "too few file descriptors");
     } else {
         struct rb_frame_source source = { peer->ref, hello->home, hello->lane, hello->serial };

@@ -87,7 +87,7 @@ static void read_info(struct rb_link *link, struct rb_slice json)
         struct rb_route_connect connect = {
             .cluster = rb_slice_text(name.text),
             .cluster_dynamic = name.dynamic,
-            .gateway = rb_slice_text(link->conn.type == RB_TYPE_GATEWAY ? name.text : ""),
+            .gateway = rb_slice_text(link->conn.client.type == RB_TYPE_GATEWAY ? name.text : ""),
             .hello = { .version = RB_FRAME_VERSION,
                        .home = home->core->options.shard_index,
                        .lane = sender->channel,
@@ -194,7 +194,7 @@ static void dialled(struct rb_dialer *dialer)
 {
     const struct rb_sender *sender = sender_of(dialer);
     /* The log has the details once. */
-    dialer->link->conn.quiet =
+    dialer->link->conn.client.quiet =
         dialer->attempts != LOG_FROM - 1 || dialer->misdirected > 0 || has_tunnel(sender);
     rb_replication_link_init(dialer->link, sender->home,
                              (struct rb_frame_source){ .channel = sender->channel });
@@ -241,7 +241,7 @@ static void lost(struct rb_dialer *dialer, const struct rb_link *link)
     if (link->state == RB_LINK_CONNECTING) {
         rb_dialer_fail(dialer, "no connection");
     } else if (self->state != RB_REPLICATION_READY) {
-        rb_dialer_fail(dialer, rb_close_reason_text(link->conn.end_reason));
+        rb_dialer_fail(dialer, rb_close_reason_text(link->conn.client.end_reason));
     } else {
         bool lasted = link->conn.core->now_ns - self->ready_ns >= LASTED_NS;
         dialer->attempts = lasted ? 1 : dialer->attempts + 1;

@@ -327,7 +327,7 @@ bool rb_replicator_report(const struct rb_replicator *home, uint32_t *at,
         if (ready != NULL) {
             ret_report->connected = true;
             ret_report->pending_bytes = rb_conn_pending(&ready->link.conn);
-            ret_report->rtt_ns = ready->link.conn.rtt_ns;
+            ret_report->rtt_ns = ready->link.conn.client.rtt_ns;
         } else if (peer->tunnelled && peer->senders[channel] != NULL) {
             ret_report->connected = rb_tunnel_reaches(home, peer->address);
             ret_report->pending_bytes = peer->senders[channel]->outflow.queued_bytes;

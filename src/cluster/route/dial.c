@@ -85,8 +85,9 @@ static void dialled(struct rb_dialer *dialer)
         route->link.parser.dedicated = true;
     }
     self->is_self = false;
-    route->link.conn.quiet = dialer->attempts > 0 || dialer->misdirected > 0 || self->searching ||
-                             (self->renews > 0 && self->renews < RENEW_ATTEMPTS);
+    route->link.conn.client.quiet = dialer->attempts > 0 || dialer->misdirected > 0 ||
+                                    self->searching ||
+                                    (self->renews > 0 && self->renews < RENEW_ATTEMPTS);
 }
 
 static void set_why(const struct rb_route_dialer *self, const char *why)
@@ -141,7 +142,7 @@ static void lost(struct rb_dialer *dialer, const struct rb_link *link)
 {
     struct rb_route_dialer *self = rb_route_dialer_of(dialer);
     struct rb_members *members = self->routes->members;
-    enum rb_close_reason reason = link->conn.end_reason;
+    enum rb_close_reason reason = link->conn.client.end_reason;
     bool duplicate = reason == RB_CLOSE_DUPLICATE_ROUTE;
     const char *why = link->why[0] != '\0'                ? link->why
                       : link->state == RB_LINK_CONNECTING ? "no connection: refused or unreachable"
@@ -211,7 +212,7 @@ void rb_dial_confirmed(const struct rb_route *route)
                                        .anonymous = self->anonymous,
                                        .by_address = self->by_address,
                                        .first_shard = route->routes->core->options.shard_index };
-        dial.endpoint.addr = route->link.conn.peer;
+        dial.endpoint.addr = route->link.conn.client.peer;
         rb_members_set_dial(route->members, route->id.ref, &dial);
     }
     rb_discover_update(self);

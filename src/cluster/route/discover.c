@@ -97,7 +97,7 @@ void rb_discover_refresh(const struct rb_route_dialer *self)
 /* True if the dialled address is the one that this server listens on, without a relay between. */
 static bool is_listener(const struct rb_route *route)
 {
-    const struct rb_addr *dialled = &route->link.conn.peer;
+    const struct rb_addr *dialled = &route->link.conn.client.peer;
     const struct rb_addr own = rb_members_listener(route->members);
     static const uint8_t any[sizeof(own.ip)];
     if (memcmp(dialled->ip, any, sizeof(any)) == 0) { /* the kernel takes it for this machine */

@@ -113,10 +113,10 @@ static struct rb_member_replication replication_of(const struct rb_route *route,
     struct rb_slice name = rb_link_certified_name(link);
     if (link->dialer != NULL) {
         *to = link->dialer->endpoint;
-        to->addr = link->conn.peer;
+        to->addr = link->conn.client.peer;
         name = rb_slice_text(link->dialer->tls_host);
     } else if (!rb_endpoint_parse(info->ip, to)) {
-        to->addr = link->conn.peer;
+        to->addr = link->conn.client.peer;
         to->port = to->addr.port = info->port;
         (void)rb_addr_format_ip(&to->addr, to->host);
     } else if (!rb_host_is_number(to->host)) {
@@ -180,7 +180,7 @@ static void start(struct rb_route *route, const struct rb_info *info)
     set_handshake_state(route, RB_HANDSHAKE_REGISTERED);
     rb_watermark_add(link->conn.core, &route->mark, send_ping);
     link->parser.unsub_no_origin = !info->leaf_origin_unsub && !info->leaf_no_cluster;
-    link->conn.headers = info->headers;
+    link->conn.client.headers = info->headers;
     route->peer.traces = info->headers && info->proto >= PROTO_TRACES;
     route->peer.ringbus = info->ringbus_version.len > 0;
     link->protocol = info->protocol;
@@ -219,13 +219,13 @@ static void join(struct rb_route *route, const struct rb_info *info, uint32_t po
         return;
     }
     char ip[RB_ADDR_TEXT_MAX], url[RB_ENDPOINT_TEXT_MAX];
-    struct rb_slice from = rb_slice_text(rb_addr_format_ip(&conn->peer, ip));
+    struct rb_slice from = rb_slice_text(rb_addr_format_ip(&conn->client.peer, ip));
     struct rb_slice address = info->ip.len > 0 ? info->ip : rb_endpoint_url(from, info->port, url);
     struct rb_join join = {
         .server_id = rb_slice_text(route->link.peer_id),
         .server_name = rb_slice_text(route->link.peer_name),
         .address = address,
-        .from = conn->peer,
+        .from = conn->client.peer,
         .info = rb_route_format_gossip(route, info, address, buf),
         .slot = slot_for(route, info),
         .shard = conn->core->options.shard_index,
@@ -316,9 +316,9 @@ void rb_route_identify(struct rb_route *route, const struct rb_info *info, struc
     link->peer_cluster_dynamic = info->cluster_dynamic;
     if (dialer != NULL && dialer->origin == RB_DIAL_POOL &&
         strcmp(dialer->server_id, link->peer_id) != 0) {
-        link->misdirected = link->conn.quiet = true;
+        link->misdirected = link->conn.client.quiet = true;
         (void)snprintf(link->why, sizeof(link->why), "another server answers at its address");
-        rb_discovery_share(route->members, &link->conn.peer);
+        rb_discovery_share(route->members, &link->conn.client.peer);
         rb_conn_want_end(&link->conn, RB_CLOSE_ROUTE_REMOVED, false);
         return;
     }
@@ -345,8 +345,8 @@ void rb_route_advance(struct rb_route *route, enum rb_handshake_state state)
     struct rb_conn *conn = &route->link.conn;
     if (route->handshake == RB_HANDSHAKE_REGISTERED) {
         set_handshake_state(route, RB_HANDSHAKE_CONFIRMED);
-        if (conn->quiet) { /* after failed attempts */
-            conn->quiet = false;
+        if (conn->client.quiet) { /* after failed attempts */
+            conn->client.quiet = false;
             rb_conn_log(conn, RB_LOG_INF, "Route connection created");
         }
         if (route->link.dialer != NULL) {

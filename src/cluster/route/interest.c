@@ -127,7 +127,7 @@ static bool replay_some(struct rb_link *link, uint32_t steps)
                       rb_replay_accounts(link, carries, replay_one, steps);
     route->revises &= more;
     if (!more && route->mark.pings == 0 && rb_conn_open(&link->conn)) {
-        link->conn.pings_out = 1; /* the peer takes the first PING as the end of the list */
+        link->conn.client.pings_out = 1; /* the peer takes the first PING as the end of the list */
         (void)rb_route_ping(route);
     }
     rb_link_check(link);

@@ -43,7 +43,7 @@ uint64_t rb_routes_cid(const struct rb_routes *routes, uint32_t peer,
                        const struct rb_account *account)
 {
     const struct rb_route *route = routes->table[peer][message_slot(routes, peer, account)];
-    return route == NULL ? 0 : route->link.conn.cid;
+    return route == NULL ? 0 : route->link.conn.client.cid;
 }
 
 /* Writing */

@@ -49,7 +49,7 @@ static void check_route(const struct rb_link *link)
     } else { /* invariant 1 */
         rb_assert(route->retire == RB_RETIRE_SERVING && route->mark.pings == 0 &&
                   route->probe == 0);
-        rb_assert(link->conn.in_msgs == 0 && link->conn.out_msgs == 0);
+        rb_assert(link->conn.client.in_msgs == 0 && link->conn.out_msgs == 0);
     }
     if (!rb_route_is_registered(route) || link->state == RB_LINK_ENDED) {
         rb_assert(!rb_replay_runs(&route->link.replay) && route->move == RB_MOVE_SETTLED);
@@ -61,7 +61,8 @@ struct rb_route *rb_route_init(struct rb_routes *routes, struct rb_link *link)
 {
     struct rb_route *route = rb_route_of(link);
     struct rb_list *next = &routes->all;
-    while (next->prev != &routes->all && rb_link_in(next->prev)->conn.cid > link->conn.cid) {
+    while (next->prev != &routes->all &&
+           rb_link_in(next->prev)->conn.client.cid > link->conn.client.cid) {
         next = next->prev; /* logins do not end in the order in which they began */
     }
     rb_list_append(next, &link->conn.link_all);
@@ -72,7 +73,7 @@ struct rb_route *rb_route_init(struct rb_routes *routes, struct rb_link *link)
 
 uint32_t rb_route_ping(struct rb_route *route)
 {
-    route->link.conn.ping_sent_ns = route->link.conn.core->now_ns;
+    route->link.conn.client.ping_sent_ns = route->link.conn.core->now_ns;
     rb_link_write(&route->link, RB_WIRE_PING);
     return rb_watermark_pinged(&route->mark);
 }
@@ -88,9 +89,9 @@ static void share_stats(const struct rb_route *route)
 {
     const struct rb_conn *conn = &route->link.conn;
     if (rb_route_serves(route)) {
-        struct rb_route_stats stats = { .cid = conn->cid,
-                                        .in_msgs = conn->in_msgs,
-                                        .in_bytes = conn->in_bytes,
+        struct rb_route_stats stats = { .cid = conn->client.cid,
+                                        .in_msgs = conn->client.in_msgs,
+                                        .in_bytes = conn->client.in_bytes,
                                         .out_msgs = conn->out_msgs,
                                         .out_bytes = conn->out_bytes,
                                         .pending_bytes = rb_conn_pending(conn),
@@ -179,8 +180,8 @@ static void tick(struct rb_route *route)
         rb_members_give_up(route->members, route->id.ref);
     }
     if (route->ticks++ > 0) { /* the first tick comes early, and only looks for missing routes */
-        bool heard = route->pinged_in_msgs != route->link.conn.in_msgs;
-        route->pinged_in_msgs = route->link.conn.in_msgs;
+        bool heard = route->pinged_in_msgs != route->link.conn.client.in_msgs;
+        route->pinged_in_msgs = route->link.conn.client.in_msgs;
         if (!rb_link_ping(&route->link, options->ping_max, heard)) {
             rb_counter_add(&conn->core->stats.stale_routes, 1);
             return;

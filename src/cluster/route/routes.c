@@ -185,7 +185,7 @@ bool rb_routes_report(const struct rb_routes *routes, uint64_t after,
 {
     for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
         const struct rb_link *link = &route->link;
-        if (rb_route_serves(route) && link->conn.cid > after) {
+        if (rb_route_serves(route) && link->conn.client.cid > after) {
             *ret_report = (struct rb_route_report){
                 .conn = &link->conn,
                 .peer_id = rb_slice_text(link->peer_id),

@@ -23,12 +23,12 @@ void rb_conn_make_label(struct rb_conn *conn)
                                          [RB_IDENTITY_CUSTOM] = "user:",
                                          [RB_IDENTITY_JWT] = "jwt:" };
     struct rb_core *core = conn->core;
-    const struct rb_conn_about *about = conn->about;
+    const struct rb_conn_about *about = conn->client.about;
     char plain[LABEL_MAX], text[10 * LABEL_MAX];
     size_t len = 0;
-    if (conn->label != NULL) {
-        rb_free(core->budget, conn->label, strlen(conn->label) + 1);
-        conn->label = NULL;
+    if (conn->client.label != NULL) {
+        rb_free(core->budget, conn->client.label, strlen(conn->client.label) + 1);
+        conn->client.label = NULL;
     }
     if (about != NULL && about->name.len + about->lang.len + about->version.len > 0) {
         struct rb_slice version = about->version, lang = about->lang, name = about->name;
@@ -40,12 +40,12 @@ void rb_conn_make_label(struct rb_conn *conn)
     } else if (about != NULL && about->mqtt_id.len > 0) {
         len = put_quoted(text, 4 * LABEL_MAX, about->mqtt_id);
     }
-    if (conn->identity_kind != RB_IDENTITY_NONE) {
-        bool named =
-            conn->claims != NULL && !rb_slice_equal(conn->identity, conn->claims->jwt.subject);
+    if (conn->client.identity_kind != RB_IDENTITY_NONE) {
+        bool named = conn->client.claims != NULL &&
+                     !rb_slice_equal(conn->client.identity, conn->client.claims->jwt.subject);
         int count = snprintf(plain, sizeof(plain), "%.*s/%s%.*s", RB_S_ARG(conn->account->name),
-                             kinds[named ? RB_IDENTITY_USER : conn->identity_kind],
-                             RB_S_ARG(conn->identity));
+                             kinds[named ? RB_IDENTITY_USER : conn->client.identity_kind],
+                             RB_S_ARG(conn->client.identity));
         size_t plain_len = (size_t)count < sizeof(plain) ? (size_t)count : sizeof(plain) - 1;
         if (len > 0) {
             memcpy(text + len, " - ", 3);
@@ -57,7 +57,7 @@ void rb_conn_make_label(struct rb_conn *conn)
     if (label != NULL) {
         memcpy(label, text, len);
         label[len] = '\0';
-        conn->label = label;
+        conn->client.label = label;
     }
 }
 
@@ -68,9 +68,9 @@ void rb_conn_keep_about(struct rb_conn *conn, const struct rb_connect *connect)
     bool token = connect->auth_token.len > 0;
     size_t bytes = sizeof(struct rb_conn_about) + connect->name.len + connect->lang.len +
                    connect->version.len + connect->mqtt_id.len + offered.len;
-    if (conn->about != NULL) {
-        rb_free(core->budget, conn->about, conn->about->bytes);
-        conn->about = NULL;
+    if (conn->client.about != NULL) {
+        rb_free(core->budget, conn->client.about, conn->client.about->bytes);
+        conn->client.about = NULL;
     }
     struct rb_conn_about *about =
         bytes == sizeof(*about) && !token ? NULL : rb_alloc(core->budget, bytes);
@@ -89,5 +89,5 @@ void rb_conn_keep_about(struct rb_conn *conn, const struct rb_connect *connect)
     about->offered_nkey = connect->nkey.len > 0;
     about->offered_token = token;
     about->bytes = (uint32_t)bytes;
-    conn->about = about;
+    conn->client.about = about;
 }

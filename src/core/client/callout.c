@@ -80,7 +80,7 @@ static bool find_case(struct rb_pending_login *login, struct rb_callout_case *re
 /* False: memory refused. */
 static bool describe_tls(struct rb_pending_login *login, struct rb_callout_facts *facts)
 {
-    const struct rb_codec *codec = login->conn->codec;
+    const struct rb_codec *codec = login->conn->client.codec;
     const struct rb_tls_peer *peer = rb_codec_peer(codec);
     facts->tls_version = rb_codec_tls_version(codec);
     facts->tls_cipher = rb_codec_tls_cipher(codec);
@@ -113,7 +113,7 @@ static struct rb_slice make_request(struct rb_pending_login *login,
         .mqtt_id = rb_conn_mqtt_id(login->conn),
         .login = &login->request,
         .sentinel = sentinel == NULL ? NULL : &sentinel->jwt,
-        .protocol = login->conn->protocol,
+        .protocol = login->conn->client.protocol,
         .expires_s = (int64_t)(end_wall_ns / RB_SECOND_NS),
     };
     struct rb_nkey key;

@@ -24,33 +24,33 @@ void rb_conn_send_info(struct rb_conn *conn, bool connect_info)
     enum { INFO_BYTES_MAX = 32768 };
     struct rb_core *core = conn->core;
     char ip[RB_ADDR_TEXT_MAX];
-    bool websocket = conn->type == RB_TYPE_WEBSOCKET;
+    bool websocket = conn->client.type == RB_TYPE_WEBSOCKET;
     struct rb_info info = websocket ? core->options.ws_info : core->options.info;
     info.proto = 1;
-    info.client_id = conn->cid;
+    info.client_id = conn->client.cid;
     info.ldm = core->lame_duck;
-    bool known =
-        !core->options.proxy_protocol || conn->connected || rb_codec_tls_first(conn->codec);
-    if (conn->peer.family != 0 && known) {
-        info.client_ip = rb_slice_text(rb_addr_format_ip(&conn->peer, ip));
+    bool known = !core->options.proxy_protocol || conn->client.connected ||
+                 rb_codec_tls_first(conn->client.codec);
+    if (conn->client.peer.family != 0 && known) {
+        info.client_ip = rb_slice_text(rb_addr_format_ip(&conn->client.peer, ip));
     }
-    if (conn->nonce[0] != '\0' && !conn->info_sent) {
-        info.nonce = rb_slice_of(conn->nonce, RB_NONCE_LEN);
+    if (conn->client.nonce[0] != '\0' && !conn->client.info_sent) {
+        info.nonce = rb_slice_of(conn->client.nonce, RB_NONCE_LEN);
     }
-    if (conn->type == RB_TYPE_IN_PROCESS && info.tls_required) {
+    if (conn->client.type == RB_TYPE_IN_PROCESS && info.tls_required) {
         info.tls_required = false;
         info.tls_available = true;
     }
-    if (!connect_info && !websocket && rb_codec_tls_first(conn->codec)) {
+    if (!connect_info && !websocket && rb_codec_tls_first(conn->client.codec)) {
         /* A TLS connection has no choice left, also where TLS is optional. */
         info.tls_required = true;
     }
     if (connect_info) {
         info.connect_info = true;
-        info.auth_required = rb_policy_auth_required(core->settings->policy, conn->type);
+        info.auth_required = rb_policy_auth_required(core->settings->policy, conn->client.type);
         info.remote_account = conn->account->name;
         info.acc_is_sys = rb_account_is_system(conn->account);
-        info.max_payload = conn->max_payload;
+        info.max_payload = conn->client.max_payload;
     }
     struct rb_buf *buf = rb_buf_acquire(&core->bufs, INFO_BYTES_MAX);
     if (buf == NULL) {
@@ -86,26 +86,26 @@ void rb_conn_make_nonce(struct rb_conn *conn)
     uint8_t bytes[RB_NONCE_LEN];
     conn->core->env->entropy(conn->core->env->ctx, bytes, sizeof(bytes));
     for (int i = 0; i < RB_NONCE_LEN; i++) {
-        conn->nonce[i] = digits[bytes[i] & 63];
+        conn->client.nonce[i] = digits[bytes[i] & 63];
     }
 }
 
 static void init_client(struct rb_core *core, struct rb_conn *conn, const struct rb_event *event)
 {
     rb_conn_init(conn, core, &rb_client_kind, event->conn, &event->peer);
-    conn->type = (uint16_t)rb_core_listener_type(core, event->listener);
-    conn->verbose = conn->pedantic = conn->echo = true;
+    conn->client.type = (uint16_t)rb_core_listener_type(core, event->listener);
+    conn->client.verbose = conn->client.pedantic = conn->client.echo = true;
     conn->round = core->reload.round;
     conn->account = rb_account_get(core, core->settings->policy->accounts[0].id);
-    conn->max_payload = core->options.max_payload;
-    conn->max_subs = core->options.max_subs;
+    conn->client.max_payload = core->options.max_payload;
+    conn->client.max_subs = core->options.max_subs;
     rb_list_append(&core->conns, &conn->link_all);
-    rb_parser_init(&conn->parser, &core->bufs);
-    conn->parser.max_control_line = core->options.max_control_line;
-    conn->parser.max_connect_line = core->options.max_connect_line;
-    conn->parser.max_payload = core->options.max_payload;
-    if (conn->parser.max_payload > RB_UNKNOWN_PAYLOAD_MAX) {
-        conn->parser.max_payload = RB_UNKNOWN_PAYLOAD_MAX;
+    rb_parser_init(&conn->client.parser, &core->bufs);
+    conn->client.parser.max_control_line = core->options.max_control_line;
+    conn->client.parser.max_connect_line = core->options.max_connect_line;
+    conn->client.parser.max_payload = core->options.max_payload;
+    if (conn->client.parser.max_payload > RB_UNKNOWN_PAYLOAD_MAX) {
+        conn->client.parser.max_payload = RB_UNKNOWN_PAYLOAD_MAX;
     }
     if (rb_policy_nonce_required(core->settings->policy)) {
         rb_conn_make_nonce(conn);
@@ -114,7 +114,7 @@ static void init_client(struct rb_core *core, struct rb_conn *conn, const struct
 
 static void refuse_excess(struct rb_conn *conn)
 {
-    if ((conn->type & RB_TYPE_ANY_MQTT) == 0) {
+    if ((conn->client.type & RB_TYPE_ANY_MQTT) == 0) {
         rb_conn_send_info(conn, false);
     }
     rb_conn_end_with_err(conn, "maximum connections exceeded", RB_CLOSE_MAX_CONNS);
@@ -124,15 +124,16 @@ static void refuse_excess(struct rb_conn *conn)
 static bool may_be_operator(const struct rb_conn *conn)
 {
     const struct rb_core *const core = conn->core;
-    return conn->type == RB_TYPE_STANDARD &&
-           rb_policy_auth_required(core->settings->policy, conn->type) &&
+    return conn->client.type == RB_TYPE_STANDARD &&
+           rb_policy_auth_required(core->settings->policy, conn->client.type) &&
            rb_descriptors_spare(core->descriptors, RB_FD_CLIENTS);
 }
 
 void rb_client_report_no_room(const struct rb_conn *conn)
 {
     char addr[RB_ADDR_TEXT_MAX], user[2 * RB_ADDR_TEXT_MAX];
-    (void)snprintf(user, sizeof(user), "client %s is refused", rb_addr_format(&conn->peer, addr));
+    (void)snprintf(user, sizeof(user), "client %s is refused",
+                   rb_addr_format(&conn->client.peer, addr));
     rb_descriptors_refuse(conn->core->descriptors, user);
 }
 
@@ -148,19 +149,19 @@ void rb_client_accept(struct rb_core *core, const struct rb_event *event)
     rb_counter_add(&core->stats.conns, 1);
     rb_counter_add(&core->stats.conns_total, 1);
     rb_conn_log(conn, RB_LOG_DBG, "%s connection created",
-                conn->type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client");
+                conn->client.type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client");
     int64_t open = atomic_fetch_add_explicit(core->conn_count, 1, memory_order_relaxed) + 1;
     conn->counted = true;
-    conn->system_only = event->err == RB_ERR_LIMIT;
-    const bool no_room = conn->system_only && !may_be_operator(conn);
+    conn->client.system_only = event->err == RB_ERR_LIMIT;
+    const bool no_room = conn->client.system_only && !may_be_operator(conn);
     if (no_room) {
         rb_client_report_no_room(conn);
     }
-    conn->excess =
+    conn->client.excess =
         no_room || (core->options.max_connections != 0 && open > core->options.max_connections);
-    conn->excess = conn->excess || !rb_admit_client(conn);
+    conn->client.excess = conn->client.excess || !rb_admit_client(conn);
     /* A WebSocket client is told after the upgrade, unless others need its descriptor. */
-    if (conn->excess && conn->type != RB_TYPE_WEBSOCKET) {
+    if (conn->client.excess && conn->client.type != RB_TYPE_WEBSOCKET) {
         refuse_excess(conn);
     } else if (no_room) {
         rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, true);
@@ -177,21 +178,21 @@ static void greet_client(struct rb_conn *conn)
 static void open_client(struct rb_conn *conn, bool send_info)
 {
     struct rb_core *core = conn->core;
-    bool websocket = conn->type == RB_TYPE_WEBSOCKET;
-    if (conn->excess) {
+    bool websocket = conn->client.type == RB_TYPE_WEBSOCKET;
+    if (conn->client.excess) {
         refuse_excess(conn);
         return;
     }
-    if ((conn->type & RB_TYPE_ANY_MQTT) != 0) {
+    if ((conn->client.type & RB_TYPE_ANY_MQTT) != 0) {
         core->mqtt.open(core->mqtt.ctx, conn);
         return;
     }
     if (send_info) {
         rb_conn_send_info(conn, false);
     }
-    bool auth = rb_policy_auth_required(core->settings->policy, conn->type);
-    conn->parser.require_connect =
-        auth && rb_auth_anonymous(core->settings->policy, conn->type) == NULL;
+    bool auth = rb_policy_auth_required(core->settings->policy, conn->client.type);
+    conn->client.parser.require_connect =
+        auth && rb_auth_anonymous(core->settings->policy, conn->client.type) == NULL;
     uint64_t wait_ns = rb_client_ping_interval(conn);
     if (auth) {
         wait_ns = websocket && core->options.ws_auth_timeout_ns > 0
@@ -206,7 +207,7 @@ static void open_client(struct rb_conn *conn, bool send_info)
 /* Traces a message above the size limit, if its headers came with its size and ask for a trace. */
 static void trace_oversize(struct rb_conn *conn, struct rb_slice input)
 {
-    const struct rb_op *op = &conn->parser.pending;
+    const struct rb_op *op = &conn->client.parser.pending;
     struct rb_trace *trace;
     struct rb_slice header =
         rb_slice_of(input.ptr, input.len < op->header_len ? input.len : (size_t)op->header_len);
@@ -222,11 +223,11 @@ static void fail_parse(struct rb_conn *conn, struct rb_slice input)
 {
     struct rb_core *core = conn->core;
     enum rb_close_reason reason = RB_CLOSE_PROTOCOL;
-    if (conn->parser.fail == RB_FAIL_AUTH) {
+    if (conn->client.parser.fail == RB_FAIL_AUTH) {
         rb_conn_refuse_login(conn);
         return;
     }
-    switch (conn->parser.fail) {
+    switch (conn->client.parser.fail) {
     case RB_FAIL_PROTOCOL:
         rb_conn_send_err(conn, "Unknown Protocol Operation");
         break;
@@ -235,7 +236,7 @@ static void fail_parse(struct rb_conn *conn, struct rb_slice input)
         reason = RB_CLOSE_MAX_CONTROL_LINE;
         break;
     case RB_FAIL_PAYLOAD:
-        rb_wire_log_op(conn, &conn->parser.pending);
+        rb_wire_log_op(conn, &conn->client.parser.pending);
         trace_oversize(conn, input);
         rb_conn_send_err(conn, "Maximum Payload Violation");
         reason = RB_CLOSE_MAX_PAYLOAD;
@@ -252,7 +253,7 @@ static void fail_parse(struct rb_conn *conn, struct rb_slice input)
         break;
     }
     if (rb_core_may_log(core, &core->err_limit)) {
-        rb_conn_log(conn, RB_LOG_ERR, "Client parser ERROR, %s", conn->parser.fail_text);
+        rb_conn_log(conn, RB_LOG_ERR, "Client parser ERROR, %s", conn->client.parser.fail_text);
     }
     rb_conn_want_end(conn, reason, false);
 }
@@ -260,10 +261,10 @@ static void fail_parse(struct rb_conn *conn, struct rb_slice input)
 /* A client that begins without CONNECT logs in as if it had sent an empty one; its input waits for the callout. */
 static void imply_connect(struct rb_conn *conn, uint8_t first)
 {
-    conn->spoke = true;
+    conn->client.spoke = true;
     if (first != 'C' && first != 'c' &&
-        rb_auth_calls_out_anonymous(conn->core->settings->policy, conn->type)) {
-        conn->implies_connect = true;
+        rb_auth_calls_out_anonymous(conn->core->settings->policy, conn->client.type)) {
+        conn->client.implies_connect = true;
         rb_conn_connect(conn, RB_S("{}"));
     }
 }
@@ -272,11 +273,11 @@ static void imply_connect(struct rb_conn *conn, uint8_t first)
 static struct rb_slice parse_client(struct rb_conn *conn, struct rb_slice input)
 {
     struct rb_op op;
-    if (conn->parser.require_connect && !conn->spoke && input.len > 0) {
+    if (conn->client.parser.require_connect && !conn->client.spoke && input.len > 0) {
         imply_connect(conn, input.ptr[0]);
     }
     while (rb_conn_open(conn) && !rb_conn_must_wait(conn)) {
-        switch (rb_parse_next(&conn->parser, &input, &op)) {
+        switch (rb_parse_next(&conn->client.parser, &input, &op)) {
         case RB_PARSE_OP:
             rb_conn_op(conn, &op, &input);
             break;
@@ -295,7 +296,7 @@ static struct rb_slice parse_client(struct rb_conn *conn, struct rb_slice input)
 
 static struct rb_unfinished client_unfinished(const struct rb_conn *conn)
 {
-    const struct rb_parser *const parser = &conn->parser;
+    const struct rb_parser *const parser = &conn->client.parser;
     const struct rb_buf *const hold = parser->hold;
     const size_t total = parser->pending.total_len;
     return hold == NULL ? (struct rb_unfinished){ 0 }
@@ -307,7 +308,7 @@ static struct rb_unfinished client_unfinished(const struct rb_conn *conn)
 uint64_t rb_client_ping_interval(const struct rb_conn *conn)
 {
     const struct rb_core_options *options = &conn->core->options;
-    return conn->type == RB_TYPE_WEBSOCKET && options->ws_ping_interval_ns > 0
+    return conn->client.type == RB_TYPE_WEBSOCKET && options->ws_ping_interval_ns > 0
                ? options->ws_ping_interval_ns
                : options->ping_interval_ns;
 }
@@ -318,45 +319,45 @@ static bool ping_needed(const struct rb_conn *conn)
     if (!conn->credit || rb_throttle_was_held(conn, rb_client_ping_interval(conn))) {
         return false; /* the client may have sent something, which is not read at the moment */
     }
-    if (core->now_ns - conn->last_in_ns >= rb_client_ping_interval(conn)) {
+    if (core->now_ns - conn->client.last_in_ns >= rb_client_ping_interval(conn)) {
         return true;
     }
     /* The clock begins with the machine, so "never" can be less than RTT_FRESH_NS ago. */
-    return conn->rtt_ns == 0 || conn->ping_sent_ns == 0 ||
-           core->now_ns - conn->ping_sent_ns > RTT_FRESH_NS;
+    return conn->client.rtt_ns == 0 || conn->client.ping_sent_ns == 0 ||
+           core->now_ns - conn->client.ping_sent_ns > RTT_FRESH_NS;
 }
 
 void rb_client_arm(struct rb_conn *conn, uint64_t after_ns)
 {
     uint64_t due_ns = conn->core->now_ns + after_ns;
-    bool expires = conn->expires_ns != 0 && conn->expires_ns < due_ns;
-    rb_wheel_arm(&conn->core->wheel, &conn->timer, expires ? conn->expires_ns : due_ns);
+    bool expires = conn->client.expires_ns != 0 && conn->client.expires_ns < due_ns;
+    rb_wheel_arm(&conn->core->wheel, &conn->timer, expires ? conn->client.expires_ns : due_ns);
 }
 
 static void fire_client(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
-    if (!conn->connected && rb_list_empty(&conn->account_link)) {
+    if (!conn->client.connected && rb_list_empty(&conn->account_link)) {
         rb_conn_send_err(conn, "Authentication Timeout");
         rb_conn_log(conn, RB_LOG_DBG, "Authentication Timeout");
         rb_conn_want_end(conn, RB_CLOSE_AUTH_TIMEOUT, false);
         return;
     }
-    if (conn->expires_ns != 0 && core->now_ns >= conn->expires_ns) {
+    if (conn->client.expires_ns != 0 && core->now_ns >= conn->client.expires_ns) {
         rb_conn_send_err(conn, "User Authentication Expired");
         rb_conn_want_end(conn, RB_CLOSE_AUTH_EXPIRED, false);
         return;
     }
     if (ping_needed(conn)) {
-        if ((uint32_t)conn->pings_out + 1 > core->options.ping_max) {
+        if ((uint32_t)conn->client.pings_out + 1 > core->options.ping_max) {
             rb_counter_add(&core->stats.stale_conns, 1);
             rb_conn_log(conn, RB_LOG_DBG, "Stale Client Connection - Closing");
             rb_conn_send_err(conn, "Stale Connection");
             rb_conn_want_end(conn, RB_CLOSE_STALE, false);
             return;
         }
-        conn->pings_out++;
-        conn->ping_sent_ns = core->now_ns;
+        conn->client.pings_out++;
+        conn->client.ping_sent_ns = core->now_ns;
         rb_conn_write(conn, RB_WIRE_PING);
         rb_conn_written(conn);
         rb_wire_log_sent(conn, &RB_S("PING"), 1);
@@ -366,7 +367,7 @@ static void fire_client(struct rb_conn *conn)
 
 bool rb_conn_tell_info(struct rb_conn *conn, bool ldm)
 {
-    if (!rb_conn_open(conn) || !conn->async_info || !conn->info_sent) {
+    if (!rb_conn_open(conn) || !conn->client.async_info || !conn->client.info_sent) {
         return false;
     }
     bool was = conn->core->lame_duck;
@@ -387,8 +388,8 @@ bool rb_conn_tell_some(struct rb_chore *chore, uint32_t steps)
         }
         rb_steps_take(TELL_STEPS);
         /* Once only: clients call the application each time. */
-        conn->told_ldm |=
-            rb_conn_tell_info(conn, core->lame_duck && !conn->told_ldm) && core->lame_duck;
+        conn->client.told_ldm |=
+            rb_conn_tell_info(conn, core->lame_duck && !conn->client.told_ldm) && core->lame_duck;
     }
     return true;
 }
@@ -406,7 +407,7 @@ void rb_conn_tell_all(struct rb_core *core)
 static void stuck_client(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
-    if (conn->end_reason == RB_CLOSE_NONE) {
+    if (conn->client.end_reason == RB_CLOSE_NONE) {
         rb_counter_add(&core->stats.slow_consumers, 1);
         rb_counter_add(&conn->account->slow_consumers, 1);
         rb_conn_log(conn, RB_LOG_INF,
@@ -422,7 +423,7 @@ static void stuck_client(struct rb_conn *conn)
 static uint64_t client_pending_max(const struct rb_conn *conn)
 {
     uint64_t max = conn->core->options.max_pending;
-    bool unknown = conn->state == RB_CONN_HELLO && !conn->connected;
+    bool unknown = conn->client.state == RB_CONN_HELLO && !conn->client.connected;
     return unknown && max > RB_UNKNOWN_PENDING_MAX ? RB_UNKNOWN_PENDING_MAX : max;
 }
 
@@ -430,13 +431,13 @@ static void end_client(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
     rb_conn_log(conn, RB_LOG_DBG, "%s connection closed: %s",
-                conn->type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client",
-                rb_close_reason_text(conn->end_reason));
-    rb_parser_deinit(&conn->parser);
+                conn->client.type == RB_TYPE_WEBSOCKET ? "Websocket" : "Client",
+                rb_close_reason_text(conn->client.end_reason));
+    rb_parser_deinit(&conn->client.parser);
     rb_list_remove(&conn->checking_link);
     rb_admit_leave(conn);
     rb_admit_uncount_in_account(conn);
-    if (conn->up && core->hooks.conn_down != NULL) {
+    if (conn->client.up && core->hooks.conn_down != NULL) {
         core->hooks.conn_down(core->hooks.ctx, conn);
     }
     if (core->hooks.conn_ended != NULL) {
@@ -467,11 +468,12 @@ static void release_client(struct rb_conn *conn)
 void rb_client_forget(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
-    rb_assert(conn->counted && !conn->up && conn->codec == NULL && conn->seg_head == NULL);
+    rb_assert(conn->counted && !conn->client.up && conn->client.codec == NULL &&
+              conn->seg_head == NULL);
     rb_wheel_disarm(&core->wheel, &conn->timer);
     rb_wheel_disarm(&core->wheel, &conn->write_timer);
     rb_effect_cancel(&conn->effect);
-    rb_parser_deinit(&conn->parser);
+    rb_parser_deinit(&conn->client.parser);
     rb_map_deinit(&conn->subs);
     rb_list_remove(&conn->checking_link);
     atomic_fetch_sub_explicit(core->conn_count, 1, memory_order_relaxed);

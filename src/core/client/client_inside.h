@@ -62,7 +62,7 @@ void rb_client_report_no_room(const struct rb_conn *conn);
 void rb_conn_send_ok(struct rb_conn *conn);
 static inline void rb_conn_ok_if_verbose(struct rb_conn *conn)
 {
-    if (conn->verbose) {
+    if (conn->client.verbose) {
         rb_conn_send_ok(conn);
     }
 }

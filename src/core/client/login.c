@@ -86,18 +86,19 @@ uint32_t rb_conn_granted_payload(const struct rb_conn *conn)
 {
     const struct rb_policy_account *const policy = conn->account->policy;
     const uint32_t bytes = smaller(UINT32_MAX, policy == NULL ? -1 : policy->limits.payload);
-    return conn->claims == NULL ? bytes : smaller(bytes, conn->claims->rules.payload);
+    return conn->client.claims == NULL ? bytes : smaller(bytes, conn->client.claims->rules.payload);
 }
 
 static struct rb_throttle_rates granted_rates(const struct rb_conn *conn)
 {
     const struct rb_policy_account *const policy = conn->account->policy;
     const struct rb_rates none = { 0 };
-    return (struct rb_throttle_rates){ .user = conn->claims != NULL ? conn->claims->rates
-                                               : conn->custom != NULL
-                                                   ? rb_auth_custom_rates(conn->custom)
-                                               : conn->user != NULL ? conn->user->rates
-                                                                    : none,
+    return (struct rb_throttle_rates){ .user =
+                                           conn->client.claims != NULL ? conn->client.claims->rates
+                                           : conn->client.custom != NULL
+                                               ? rb_auth_custom_rates(conn->client.custom)
+                                           : conn->client.user != NULL ? conn->client.user->rates
+                                                                       : none,
                                        .account = policy == NULL ? none : policy->limits.rates };
 }
 
@@ -105,7 +106,8 @@ void rb_conn_take_limits(struct rb_conn *conn)
 {
     const struct rb_core_options *options = &conn->core->options;
     const struct rb_policy_account *policy = conn->account->policy;
-    const struct rb_jwt_rules *user = conn->claims == NULL ? NULL : &conn->claims->rules;
+    const struct rb_jwt_rules *user =
+        conn->client.claims == NULL ? NULL : &conn->client.claims->rules;
     uint32_t subs = options->max_subs == 0 ? UINT32_MAX : options->max_subs;
     if (policy != NULL) {
         subs = smaller(subs, policy->limits.subscriptions);
@@ -113,13 +115,13 @@ void rb_conn_take_limits(struct rb_conn *conn)
     if (user != NULL) {
         subs = smaller(subs, user->subscriptions);
     }
-    conn->max_payload = smaller(options->max_payload, rb_conn_granted_payload(conn));
-    conn->max_subs = subs == UINT32_MAX ? 0 : subs;
-    conn->no_subs = subs == 0;
-    conn->parser.max_control_line = options->max_control_line;
-    conn->parser.max_connect_line = options->max_connect_line;
-    if (conn->connected) {
-        conn->parser.max_payload = conn->max_payload;
+    conn->client.max_payload = smaller(options->max_payload, rb_conn_granted_payload(conn));
+    conn->client.max_subs = subs == UINT32_MAX ? 0 : subs;
+    conn->client.no_subs = subs == 0;
+    conn->client.parser.max_control_line = options->max_control_line;
+    conn->client.parser.max_connect_line = options->max_connect_line;
+    if (conn->client.connected) {
+        conn->client.parser.max_payload = conn->client.max_payload;
     }
     const struct rb_throttle_rates rates = granted_rates(conn);
     rb_throttle_set(conn, &rates);
@@ -127,18 +129,18 @@ void rb_conn_take_limits(struct rb_conn *conn)
 
 bool rb_conn_lacks_subs(const struct rb_conn *conn)
 {
-    return conn->no_subs && conn->claims != NULL && !conn->claims->delegated;
+    return conn->client.no_subs && conn->client.claims != NULL && !conn->client.claims->delegated;
 }
 
 static void drop_rights(struct rb_conn *conn)
 {
     rb_perms_release(conn->perms);
     conn->perms = NULL;
-    rb_auth_custom_release(conn->custom);
-    conn->custom = NULL;
-    rb_jwt_user_release(conn->claims);
-    conn->claims = NULL;
-    conn->user = NULL;
+    rb_auth_custom_release(conn->client.custom);
+    conn->client.custom = NULL;
+    rb_jwt_user_release(conn->client.claims);
+    conn->client.claims = NULL;
+    conn->client.user = NULL;
 }
 
 void rb_conn_unbind(struct rb_conn *conn)
@@ -148,16 +150,16 @@ void rb_conn_unbind(struct rb_conn *conn)
     rb_throttle_drop(conn);
     leave_account(conn);
     drop_rights(conn);
-    rb_slice_free(core->budget, &conn->identity);
-    rb_slice_free(core->budget, &conn->proxy_key);
+    rb_slice_free(core->budget, &conn->client.identity);
+    rb_slice_free(core->budget, &conn->client.proxy_key);
     rb_conn_drop_responses(conn);
-    if (conn->label != NULL) {
-        rb_free(core->budget, conn->label, strlen(conn->label) + 1);
-        conn->label = NULL;
+    if (conn->client.label != NULL) {
+        rb_free(core->budget, conn->client.label, strlen(conn->client.label) + 1);
+        conn->client.label = NULL;
     }
-    if (conn->about != NULL) {
-        rb_free(core->budget, conn->about, conn->about->bytes);
-        conn->about = NULL;
+    if (conn->client.about != NULL) {
+        rb_free(core->budget, conn->client.about, conn->client.about->bytes);
+        conn->client.about = NULL;
     }
 }
 
@@ -167,8 +169,8 @@ bool rb_conn_set_identity(struct rb_conn *conn, struct rb_account *account,
     struct rb_core *core = conn->core;
     struct rb_perms *perms = NULL;
     enum rb_err err = rb_conn_make_perms(account, verdict, &perms);
-    if (err != RB_OK || !rb_slice_set(core->budget, &conn->identity, verdict->name) ||
-        !rb_slice_set(core->budget, &conn->proxy_key, verdict->proxy)) {
+    if (err != RB_OK || !rb_slice_set(core->budget, &conn->client.identity, verdict->name) ||
+        !rb_slice_set(core->budget, &conn->client.proxy_key, verdict->proxy)) {
         rb_perms_release(perms);
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return false;
@@ -176,15 +178,15 @@ bool rb_conn_set_identity(struct rb_conn *conn, struct rb_account *account,
     drop_rights(conn);
     rb_conn_drop_responses(conn);
     conn->perms = perms;
-    conn->custom = verdict->custom == NULL ? NULL : rb_auth_custom_hold(verdict->custom);
-    conn->claims = verdict->claims;
-    if (conn->claims != NULL) {
-        conn->claims->ref_count++;
+    conn->client.custom = verdict->custom == NULL ? NULL : rb_auth_custom_hold(verdict->custom);
+    conn->client.claims = verdict->claims;
+    if (conn->client.claims != NULL) {
+        conn->client.claims->ref_count++;
     }
-    conn->expires_ns = verdict->lifetime_ns == 0 ? 0 : core->now_ns + verdict->lifetime_ns;
-    conn->user = verdict->user;
+    conn->client.expires_ns = verdict->lifetime_ns == 0 ? 0 : core->now_ns + verdict->lifetime_ns;
+    conn->client.user = verdict->user;
     conn->round = conn->core->reload.round;
-    conn->identity_kind = (uint8_t)verdict->identity;
+    conn->client.identity_kind = (uint8_t)verdict->identity;
     return true;
 }
 
@@ -206,7 +208,7 @@ static bool bind_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
         rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "its account is missing");
         return false;
     }
-    if (conn->system_only && !rb_account_is_system(account)) {
+    if (conn->client.system_only && !rb_account_is_system(account)) {
         rb_client_report_no_room(conn);
         rb_conn_end_with_err(conn, "maximum connections exceeded", RB_CLOSE_MAX_CONNS);
         return false;
@@ -227,7 +229,7 @@ static bool bind_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
         rb_conn_end_with_err(conn, "maximum subscriptions exceeded", RB_CLOSE_MAX_SUBS);
         return false;
     }
-    conn->parser.require_connect = false;
+    conn->client.parser.require_connect = false;
     return true;
 }
 
@@ -249,8 +251,8 @@ bool rb_conn_bind_nobody(struct rb_conn *conn)
 static void announce(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
-    if (!conn->up) {
-        conn->up = true;
+    if (!conn->client.up) {
+        conn->client.up = true;
         if (core->hooks.conn_up != NULL) {
             core->hooks.conn_up(core->hooks.ctx, conn);
         }
@@ -260,7 +262,8 @@ static void announce(struct rb_conn *conn)
 bool rb_conn_bind_anonymous(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
-    const struct rb_policy_user *user = rb_auth_anonymous(core->settings->policy, conn->type);
+    const struct rb_policy_user *user =
+        rb_auth_anonymous(core->settings->policy, conn->client.type);
     if (user == NULL) {
         return false;
     }
@@ -298,7 +301,7 @@ static enum rb_close_reason reason_of(enum rb_refusal refusal)
 /* Logs a refused login with the name offered, never with the secret. */
 static void log_refused(struct rb_conn *conn)
 {
-    const struct rb_conn_about *about = conn->about;
+    const struct rb_conn_about *about = conn->client.about;
     if (about == NULL || (about->offered.len == 0 && !about->offered_token)) {
         rb_conn_log(conn, RB_LOG_ERR, "authentication error");
     } else if (about->offered.len == 0) {
@@ -339,29 +342,29 @@ static void finish_connect(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
     rb_conn_make_label(conn);
-    if (conn->protocol != 0 && conn->protocol != 1) {
+    if (conn->client.protocol != 0 && conn->client.protocol != 1) {
         refuse_login(conn, "invalid client protocol", RB_CLOSE_BAD_VERSION,
                      "invalid client protocol");
         return;
     }
-    if (conn->no_responders && !conn->headers) {
+    if (conn->client.no_responders && !conn->client.headers) {
         refuse_login(conn, "no responders requires headers support", RB_CLOSE_NO_RESPONDERS,
                      "no responders requires headers support");
         return;
     }
-    conn->async_info = conn->protocol == 1;
-    conn->parser.headers = conn->headers;
-    conn->parser.require_connect = false;
-    conn->connected = true;
+    conn->client.async_info = conn->client.protocol == 1;
+    conn->client.parser.headers = conn->client.headers;
+    conn->client.parser.require_connect = false;
+    conn->client.connected = true;
     rb_conn_take_limits(conn);
-    conn->state = RB_CONN_READY;
+    conn->client.state = RB_CONN_READY;
     announce(conn);
     const uint64_t first_ns = FIRST_PING_NS + rb_env_below(core->env, FIRST_PING_NS / 5);
     rb_client_arm(conn, rb_min(first_ns, rb_client_ping_interval(conn)));
-    if (!conn->implies_connect) {
+    if (!conn->client.implies_connect) {
         rb_conn_ok_if_verbose(conn);
     }
-    conn->implies_connect = false;
+    conn->client.implies_connect = false;
 }
 
 void rb_client_take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
@@ -407,8 +410,8 @@ static void keep_offer(struct rb_conn *conn, const struct rb_auth_request *reque
                            : request->user.len > 0  ? request->user
                            : request->token.len > 0 ? RB_S("[REDACTED]")
                                                     : RB_S("");
-    if (name.len > 0 && !conn->connected) {
-        (void)rb_slice_set(core->budget, &conn->identity, name);
+    if (name.len > 0 && !conn->client.connected) {
+        (void)rb_slice_set(core->budget, &conn->client.identity, name);
     }
 }
 
@@ -418,8 +421,8 @@ void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy,
     struct rb_core *core = conn->core;
     struct rb_auth_cert cert;
     struct rb_auth_request request = {
-        .type = conn->type,
-        .tls_map = rb_policy_maps_certs(policy, conn->type),
+        .type = conn->client.type,
+        .tls_map = rb_policy_maps_certs(policy, conn->client.type),
         .user = connect->user,
         .pass = connect->pass,
         .token = connect->auth_token,
@@ -430,14 +433,14 @@ void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy,
         .name = connect->name,
         .lang = connect->lang,
         .version = connect->version,
-        .nonce = rb_slice_text(conn->nonce),
-        .peer = conn->peer,
-        .cid = conn->cid,
+        .nonce = rb_slice_text(conn->client.nonce),
+        .peer = conn->client.peer,
+        .cid = conn->client.cid,
         .timeout_ns = conn->timer.due_ns > core->now_ns ? conn->timer.due_ns - core->now_ns : 0,
     };
-    if (conn->codec != NULL) {
-        const struct rb_codec_cookies *cookies = rb_codec_cookies(conn->codec);
-        const struct rb_tls_peer *peer = rb_codec_peer(conn->codec);
+    if (conn->client.codec != NULL) {
+        const struct rb_codec_cookies *cookies = rb_codec_cookies(conn->client.codec);
+        const struct rb_tls_peer *peer = rb_codec_peer(conn->client.codec);
         request.user = first_of(request.user, cookies->user);
         request.pass = first_of(request.pass, cookies->pass);
         request.token = first_of(request.token, cookies->token);
@@ -458,7 +461,7 @@ void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy,
     }
     struct rb_verdict verdict = rb_auth_begin(&context, &request, &wait);
     if (verdict.kind != RB_VERDICT_LATER) {
-        conn->kind->verdict(conn, &verdict);
+        conn->client.kind->verdict(conn, &verdict);
         rb_auth_custom_release(verdict.custom);
         return;
     }
@@ -473,17 +476,17 @@ void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy,
  * CONNECT into the one before; a token does not count beside a user, nor a user beside an nkey. */
 static bool keeps_identity(const struct rb_conn *conn, const struct rb_connect *connect)
 {
-    if (!conn->connected || connect->nkey.len + connect->sig.len > 0 ||
-        (connect->jwt.len > 0 && conn->identity_kind == RB_IDENTITY_JWT) ||
-        (connect->auth_token.len > 0 && conn->identity_kind != RB_IDENTITY_USER &&
-         conn->identity_kind != RB_IDENTITY_NKEY)) {
+    if (!conn->client.connected || connect->nkey.len + connect->sig.len > 0 ||
+        (connect->jwt.len > 0 && conn->client.identity_kind == RB_IDENTITY_JWT) ||
+        (connect->auth_token.len > 0 && conn->client.identity_kind != RB_IDENTITY_USER &&
+         conn->client.identity_kind != RB_IDENTITY_NKEY)) {
         return false;
     }
-    if (conn->identity_kind == RB_IDENTITY_NKEY) {
+    if (conn->client.identity_kind == RB_IDENTITY_NKEY) {
         return true;
     }
     return connect->pass.len == 0 &&
-           (connect->user.len == 0 || rb_slice_equal(connect->user, conn->identity));
+           (connect->user.len == 0 || rb_slice_equal(connect->user, conn->client.identity));
 }
 
 /* Estimates the round trip as the time from INFO to CONNECT, until a PING measures it; also for a
@@ -491,9 +494,10 @@ static bool keeps_identity(const struct rb_conn *conn, const struct rb_connect *
 static void estimate_rtt(struct rb_conn *conn)
 {
     const struct rb_env *env = conn->core->env;
-    if (conn->rtt_ns == 0) {
+    if (conn->client.rtt_ns == 0) {
         uint64_t wall_ns = env->wall_ns(env->ctx);
-        conn->rtt_ns = wall_ns > conn->start_wall_ns ? wall_ns - conn->start_wall_ns : 1;
+        conn->client.rtt_ns =
+            wall_ns > conn->client.start_wall_ns ? wall_ns - conn->client.start_wall_ns : 1;
     }
 }
 
@@ -501,12 +505,12 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
 {
     struct rb_connect connect;
     rb_connect_defaults(&connect);
-    connect.verbose = conn->verbose;
-    connect.pedantic = conn->pedantic;
-    connect.echo = conn->echo;
-    connect.headers = conn->headers;
-    connect.no_responders = conn->no_responders;
-    connect.protocol = conn->protocol;
+    connect.verbose = conn->client.verbose;
+    connect.pedantic = conn->client.pedantic;
+    connect.echo = conn->client.echo;
+    connect.headers = conn->client.headers;
+    connect.no_responders = conn->client.no_responders;
+    connect.protocol = conn->client.protocol;
     struct rb_arena *const doc = rb_connect_parse(json, &connect);
     if (doc == NULL) {
         rb_conn_log(conn, RB_LOG_ERR, "CONNECT is not a valid document%s",
@@ -514,15 +518,16 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
         rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
         return;
     }
-    conn->verbose = connect.verbose;
-    conn->pedantic = connect.pedantic;
-    conn->echo = connect.echo;
-    conn->headers = connect.headers && conn->core->options.headers;
-    conn->no_responders = connect.no_responders;
-    conn->protocol = connect.protocol == 0 || connect.protocol == 1 ? (int8_t)connect.protocol : -1;
+    conn->client.verbose = connect.verbose;
+    conn->client.pedantic = connect.pedantic;
+    conn->client.echo = connect.echo;
+    conn->client.headers = connect.headers && conn->core->options.headers;
+    conn->client.no_responders = connect.no_responders;
+    conn->client.protocol =
+        connect.protocol == 0 || connect.protocol == 1 ? (int8_t)connect.protocol : -1;
     estimate_rtt(conn);
-    if (!conn->connected || connect.name.len + connect.lang.len + connect.version.len > 0 ||
-        conn->about == NULL) {
+    if (!conn->client.connected || connect.name.len + connect.lang.len + connect.version.len > 0 ||
+        conn->client.about == NULL) {
         rb_conn_keep_about(conn, &connect);
     }
     if (connect.has_account) {
@@ -539,7 +544,8 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
  * that may not be the next one. */
 static bool starts_anew(const struct rb_conn *conn)
 {
-    return conn->connected || rb_policy_auth_required(conn->core->settings->policy, conn->type);
+    return conn->client.connected ||
+           rb_policy_auth_required(conn->core->settings->policy, conn->client.type);
 }
 
 void rb_conn_connect(struct rb_conn *conn, struct rb_slice json)

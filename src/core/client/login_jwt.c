@@ -125,7 +125,8 @@ static bool bootstraps(const struct rb_account *account, const struct rb_jwt_use
 static void ask_resolver(struct rb_pending_login *login)
 {
     struct rb_core *core = login->conn->core;
-    bool asks = core->hooks.want_account(core->hooks.ctx, login->verdict.account, login->conn->cid);
+    bool asks =
+        core->hooks.want_account(core->hooks.ctx, login->verdict.account, login->conn->client.cid);
     (void)rb_jwt_refuse(login->why, "the resolver does not answer");
     login->asked = true;
     if (asks) {

@@ -33,11 +33,11 @@ static bool is_settled(const struct rb_core *core)
 /* The conditions that no pause brings about. */
 static bool may_leave(const struct rb_conn *conn)
 {
-    return conn->kind == &rb_client_kind && conn->state == RB_CONN_READY && rb_conn_open(conn) &&
-           !conn->done && !conn->failed && !conn->awaits_verdict && conn->pending == NULL &&
-           conn->again == NULL && conn->unchecked == 0 && conn->subs.count <= RB_MIGRATE_SUBS_MAX &&
-           !rb_admit_is_reserved(conn) && rb_account_excess(conn->account) <= 0 &&
-           is_settled(conn->core);
+    return conn->client.kind == &rb_client_kind && conn->client.state == RB_CONN_READY &&
+           rb_conn_open(conn) && !conn->done && !conn->failed && !conn->awaits_verdict &&
+           conn->pending == NULL && conn->again == NULL && conn->unchecked == 0 &&
+           conn->subs.count <= RB_MIGRATE_SUBS_MAX && !rb_admit_is_reserved(conn) &&
+           rb_account_excess(conn->account) <= 0 && is_settled(conn->core);
 }
 
 bool rb_migrate_is_possible(const struct rb_conn *conn)
@@ -51,26 +51,13 @@ bool rb_migrate_is_possible(const struct rb_conn *conn)
 
 /* What original and twin have in common */
 
-/* Invariant 2: `conn` forgets what the other one owns. */
-static void disown(struct rb_conn *conn)
-{
-    conn->codec = NULL;
-    conn->label = NULL;
-    conn->about = NULL;
-    conn->identity = conn->proxy_key = (struct rb_slice){ NULL, 0 };
-    conn->custom = NULL;
-    conn->claims = NULL;
-    conn->refusals = NULL;
-    conn->throttle = NULL;
-}
-
 /* Makes the shard count what changes its owner, or stop counting it. */
 static void count_belongings(struct rb_conn *conn, bool counts)
 {
     rb_conn_count_bytes(conn, counts,
-                        conn->identity.len + conn->proxy_key.len +
-                            (conn->label == NULL ? 0 : strlen(conn->label) + 1) +
-                            (conn->about == NULL ? 0 : conn->about->bytes));
+                        conn->client.identity.len + conn->client.proxy_key.len +
+                            (conn->client.label == NULL ? 0 : strlen(conn->client.label) + 1) +
+                            (conn->client.about == NULL ? 0 : conn->client.about->bytes));
     rb_codec_count(conn, counts);
     rb_refusals_count(conn, counts);
     rb_throttle_count(conn, counts);
@@ -82,9 +69,13 @@ static void count_belongings(struct rb_conn *conn, bool counts)
 /* The one that is not the client any more takes no message, and leaves no line in the log. */
 static void retire(struct rb_conn *conn)
 {
-    disown(conn);
-    conn->state = RB_CONN_CLOSING;
-    conn->end_reason = RB_CLOSE_SHUTDOWN;
+    /* The other one owns all that `client` points to. */
+    conn->client = (struct rb_conn_client){ .kind = conn->client.kind,
+                                            .cid = conn->client.cid,
+                                            .type = conn->client.type,
+                                            .peer = conn->client.peer,
+                                            .state = RB_CONN_CLOSING,
+                                            .end_reason = RB_CLOSE_SHUTDOWN };
     conn->counted = conn->account_counted = false;
     rb_stall_review(conn);
     rb_wheel_disarm(&conn->core->wheel, &conn->timer);
@@ -134,7 +125,7 @@ void rb_migrate_pause(struct rb_migration *migration, struct rb_conn *conn)
     rb_conn_stall(conn);
     rb_list_remove(&conn->stalled_link);
     /* Releases the block of a finished operation, to which receivers may refer. */
-    (void)rb_parse_next(&conn->parser, &(struct rb_slice){ NULL, 0 }, &(struct rb_op){ 0 });
+    (void)rb_parse_next(&conn->client.parser, &(struct rb_slice){ NULL, 0 }, &(struct rb_op){ 0 });
 }
 
 /* Two shards cannot count towards one maximum. The inbox of a single request is worth waiting for.
@@ -146,7 +137,7 @@ static enum rb_err check_movable_subs(const struct rb_conn *conn)
         if (sub->max != 0) {
             return sub->max == 1 ? RB_ERR_BUSY : RB_ERR_LIMIT;
         }
-        if (!conn->echo && rb_sublist_queue(&sub->ref).len > 0) {
+        if (!conn->client.echo && rb_sublist_queue(&sub->ref).len > 0) {
             return RB_ERR_LIMIT;
         }
     }
@@ -185,12 +176,13 @@ enum rb_err rb_migrate_offer(struct rb_migration *migration)
     }
     /* An answer that passes through this shard could be overtaken by a later one. */
     if (!rb_list_empty(&conn->awaited) ||
-        (conn->codec != NULL && rb_codec_wire(conn->codec) != NULL)) {
+        (conn->client.codec != NULL && rb_codec_wire(conn->client.codec) != NULL)) {
         return RB_ERR_BUSY;
     }
     enum rb_err err = rb_transport_offer(conn->core->transport, conn->id, &migration->stream);
     if (err == RB_OK) {
-        err = rb_codec_input_bytes(conn->codec) > 0 ? RB_ERR_CANCELED : check_movable_subs(conn);
+        err = rb_codec_input_bytes(conn->client.codec) > 0 ? RB_ERR_CANCELED
+                                                           : check_movable_subs(conn);
     }
     if (err == RB_OK) {
         err = list_subs(migration);
@@ -225,8 +217,8 @@ void rb_migrate_depart(struct rb_migration *migration)
     for (struct rb_buf *buf = conn->held_head; buf != NULL; buf = buf->next) {
         rb_buf_export(buf);
     }
-    if (conn->parser.hold != NULL) {
-        rb_buf_export(conn->parser.hold);
+    if (conn->client.parser.hold != NULL) {
+        rb_buf_export(conn->client.parser.hold);
     }
     for (const struct rb_seg *seg = conn->seg_head; seg != NULL; seg = seg->next) {
         if (seg->buf->ref_count == 1) { /* the target copies the others */
@@ -235,7 +227,7 @@ void rb_migrate_depart(struct rb_migration *migration)
     }
     migration->state = *conn;
     migration->owes_info = conn->core->client_room->tell_visit.next != NULL;
-    conn->held_head = conn->held_tail = conn->parser.hold = NULL;
+    conn->held_head = conn->held_tail = conn->client.parser.hold = NULL;
     conn->seg_head = conn->seg_tail = NULL;
     conn->pending_bytes = 0;
     conn->responses = NULL;
@@ -262,25 +254,18 @@ bool rb_migrate_clear(struct rb_migration *migration, uint32_t *steps)
 
 /* The target */
 
-/* Clears what the original keeps until it departs. */
-static void init_twin(struct rb_conn *twin, struct rb_account *account, struct rb_conn_id id)
+/* The original keeps its input and output until it departs. */
+static void init_twin(struct rb_conn *twin, const struct rb_conn_client *client,
+                      struct rb_account *account, struct rb_conn_id id)
 {
     struct rb_core *const core = account->core;
-    twin->move.state = RB_CONN_TWIN;
-    twin->account = account;
-    twin->round = core->reload.round;
-    twin->counted = twin->account_counted = false;
-    twin->perms = NULL;
-    twin->responses = NULL;
-    twin->seg_head = twin->seg_tail = NULL;
-    twin->held_head = twin->held_tail = twin->parser.hold = NULL;
-    twin->parser.pool = &core->bufs;
-    twin->pending_bytes = twin->out_msgs = twin->out_bytes = twin->behind = 0;
-    twin->full_turn = twin->sub_at = twin->bulk = 0;
-    twin->stall = (struct rb_stall){ .free_ns = twin->stall.free_ns };
-    twin->buffers =
-        (struct rb_conn_buffers){ .window_limit_bytes = twin->buffers.window_limit_bytes,
-                                  .limits_unsent = twin->buffers.limits_unsent };
+    *twin = (struct rb_conn){ .client = *client,
+                              .account = account,
+                              .paused = true,
+                              .round = core->reload.round,
+                              .move.state = RB_CONN_TWIN };
+    twin->client.parser.pool = &core->bufs;
+    twin->client.parser.hold = nullptr;
     rb_conn_attach(twin, core, id);
     rb_transport_set_user(core->transport, id, twin);
     rb_list_append(&core->conns, &twin->link_all);
@@ -293,7 +278,7 @@ static bool make_twin(struct rb_migration *migration, struct rb_core *core)
 {
     struct rb_account *const account = rb_account_get(core, migration->account);
     if (account == NULL || account->policy == NULL || !is_settled(core) ||
-        (migration->state.codec != NULL && !rb_codec_need_scratch(core))) {
+        (migration->state.client.codec != NULL && !rb_codec_need_scratch(core))) {
         return false;
     }
     struct rb_conn *const twin = rb_pool_acquire(&core->conn_pool);
@@ -305,8 +290,7 @@ static bool make_twin(struct rb_migration *migration, struct rb_core *core)
         rb_pool_release(&core->conn_pool, twin);
         return false;
     }
-    *twin = migration->state;
-    init_twin(twin, account, id);
+    init_twin(twin, &migration->state.client, account, id);
     migration->twin = twin;
     return rb_conn_copy_perms(twin, migration->state.perms);
 }
@@ -338,7 +322,7 @@ bool rb_migrate_prepare(struct rb_migration *migration, struct rb_core *core, ui
         migration->refused = !copy_sub(twin, &migration->subs[twin->subs.count]);
     }
     if (migration->refused && twin != NULL) {
-        if (twin->state != RB_CONN_CLOSING) {
+        if (twin->client.state != RB_CONN_CLOSING) {
             retire(twin);
         }
         if (!free_retired(twin, steps)) {
@@ -379,12 +363,12 @@ static void take_input(struct rb_conn *twin, const struct rb_conn *state)
 {
     twin->held_head = state->held_head;
     twin->held_tail = state->held_tail;
-    twin->parser.hold = state->parser.hold;
+    twin->client.parser.hold = state->client.parser.hold;
     for (struct rb_buf *buf = twin->held_head; buf != NULL; buf = buf->next) {
         rb_buf_adopt(&twin->core->bufs, buf);
     }
-    if (twin->parser.hold != NULL) {
-        rb_buf_adopt(&twin->core->bufs, twin->parser.hold);
+    if (twin->client.parser.hold != NULL) {
+        rb_buf_adopt(&twin->core->bufs, twin->client.parser.hold);
     }
 }
 
@@ -401,14 +385,15 @@ uint64_t rb_migrate_arrive(struct rb_migration *migration)
     twin->out_msgs += state->out_msgs;
     twin->out_bytes += state->out_bytes;
     twin->stall.count += state->stall.count;
-    twin->active_ns = rb_max(twin->active_ns, state->active_ns);
+    twin->client.active_ns = rb_max(twin->client.active_ns, state->client.active_ns);
     for (uint32_t i = 0; i < migration->sub_count; i++) {
         migration->subs[i].twin->delivered += migration->subs[i].original->delivered;
         migration->subs[i].twin->flags &= (uint8_t)~RB_SUB_SELECTS;
     }
-    if (state->end_reason != RB_CLOSE_NONE) { /* its -ERR is the last thing that the client gets */
+    if (state->client.end_reason !=
+        RB_CLOSE_NONE) { /* its -ERR is the last thing that the client gets */
         rb_conn_drop_output(twin);
-        rb_conn_want_end(twin, state->end_reason, state->drop_output);
+        rb_conn_want_end(twin, state->client.end_reason, state->drop_output);
     } else {
         rb_wheel_arm(&twin->core->wheel, &twin->timer, state->timer.due_ns);
     }

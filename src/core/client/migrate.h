@@ -6,7 +6,7 @@
  *
  * 1. From the pause on the client's input is held and its output waits. So does its end, which takes
  *    place on the shard that has the client afterwards.
- * 2. The twin begins as a copy of the original, and borrows its identity and codec. Nobody changes
+ * 2. The twin begins with a copy of the original's `client`, and so borrows its identity and codec. Nobody changes
  *    those, or the set of subscriptions: the caller lets neither shard apply settings meanwhile.
  * 3. One shard at a time uses a struct rb_migration.
  */

@@ -94,9 +94,9 @@ static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
                           .buf = op->buf,
                           .from = conn,
                           .origin = { .kind = RB_ORIGIN_CLIENT,
-                                      .cid = conn->cid,
+                                      .cid = conn->client.cid,
                                       .shard = (uint8_t)core->options.shard_index,
-                                      .no_echo = !conn->echo },
+                                      .no_echo = !conn->client.echo },
                           .published_ns = core->now_ns,
                           .trace = trace };
     uint8_t sender[RB_SENDER_MAX];
@@ -125,7 +125,7 @@ static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
         (fans_out && core->shared_bytes >= TURN_SHARED_BYTES)) {
         conn->full_turn = core->turn;
     }
-    if (op->reply.len > 0 && rb_repeats_end(&attempt, !delivered && conn->no_responders)) {
+    if (op->reply.len > 0 && rb_repeats_end(&attempt, !delivered && conn->client.no_responders)) {
         rb_client_no_responders(conn, op->reply, subject);
     }
 }
@@ -135,8 +135,8 @@ static inline __attribute__((always_inline)) void count_publish(struct rb_conn *
 {
     struct rb_core *core = conn->core;
     struct rb_account *account = conn->account;
-    conn->in_msgs++;
-    conn->in_bytes += op->total_len;
+    conn->client.in_msgs++;
+    conn->client.in_bytes += op->total_len;
     rb_counter_add(&core->stats.in_msgs, 1);
     rb_counter_add(&core->stats.in_bytes, op->total_len);
     rb_counter_add(&account->in_msgs, 1);
@@ -242,7 +242,7 @@ static void do_publish(struct rb_conn *conn, const struct rb_op *op)
             rb_wire_log_payload(conn, false, op->payload, op->header_len);
         }
     }
-    if (conn->pedantic && !rb_subject_valid_literal(op->subject)) {
+    if (conn->client.pedantic && !rb_subject_valid_literal(op->subject)) {
         rb_conn_send_err(conn, "Invalid Publish Subject");
     }
     if (op->header_len >= RB_TRACE_HEADER_MIN &&
@@ -267,11 +267,11 @@ enum rb_subscribed rb_client_subscribe(struct rb_conn *conn, const struct rb_op 
         rb_conn_violation(conn, "Subscription to", op->subject, RB_S(""), ", too many tokens");
         return RB_SUBSCRIBE_DENIED;
     }
-    uint32_t max = conn->max_subs;
-    if (!conn->connected && (max == 0 || max > RB_UNKNOWN_SUBS_MAX)) {
+    uint32_t max = conn->client.max_subs;
+    if (!conn->client.connected && (max == 0 || max > RB_UNKNOWN_SUBS_MAX)) {
         max = RB_UNKNOWN_SUBS_MAX;
     }
-    if ((max > 0 && conn->subs.count >= max) || conn->no_subs) {
+    if ((max > 0 && conn->subs.count >= max) || conn->client.no_subs) {
         rb_conn_send_err(conn, "maximum subscriptions exceeded");
         return RB_SUBSCRIBE_FULL;
     }
@@ -327,10 +327,10 @@ static void do_ping(struct rb_conn *conn, const struct rb_op *op)
     rb_conn_write(conn, RB_WIRE_PONG);
     rb_conn_written(conn);
     rb_wire_log_sent(conn, &RB_S("PONG"), 1);
-    bool known = conn->connected || conn->identity_kind != RB_IDENTITY_NONE;
-    if (known && !conn->info_sent) {
-        conn->info_sent = true; /* only a client's first PING can lead to it */
-        if (conn->async_info) {
+    bool known = conn->client.connected || conn->client.identity_kind != RB_IDENTITY_NONE;
+    if (known && !conn->client.info_sent) {
+        conn->client.info_sent = true; /* only a client's first PING can lead to it */
+        if (conn->client.async_info) {
             rb_conn_send_info(conn, true);
         }
     }
@@ -339,10 +339,10 @@ static void do_ping(struct rb_conn *conn, const struct rb_op *op)
 static void do_pong(struct rb_conn *conn, const struct rb_op *op)
 {
     rb_wire_log_op(conn, op);
-    if (conn->pings_out > 0) {
-        conn->rtt_ns = conn->core->now_ns - conn->ping_sent_ns + 1;
+    if (conn->client.pings_out > 0) {
+        conn->client.rtt_ns = conn->core->now_ns - conn->client.ping_sent_ns + 1;
     }
-    conn->pings_out = 0;
+    conn->client.pings_out = 0;
 }
 
 /* Checks that INFO is a document; from a client it has no effect. */
@@ -407,22 +407,23 @@ __attribute__((noinline)) static void do_other(struct rb_conn *conn, struct rb_o
 __attribute__((noinline)) static void hold_publish(struct rb_conn *conn, const struct rb_op *op,
                                                    struct rb_slice *input)
 {
-    rb_parser_put_back(&conn->parser, op, input);
+    rb_parser_put_back(&conn->client.parser, op, input);
     conn->full_turn = conn->core->turn; /* ends the loop of the parser */
 }
 
 void rb_conn_op(struct rb_conn *conn, struct rb_op *op, struct rb_slice *input)
 {
     if (op->kind != RB_OP_PONG) {
-        conn->last_in_ns = conn->core->now_ns;
-        conn->active_ns = op->kind == RB_OP_PING ? conn->active_ns : conn->last_in_ns;
+        conn->client.last_in_ns = conn->core->now_ns;
+        conn->client.active_ns =
+            op->kind == RB_OP_PING ? conn->client.active_ns : conn->client.last_in_ns;
     }
     if (rb_list_empty(&conn->account_link) && op->kind != RB_OP_CONNECT && !may_speak(conn)) {
         return;
     }
     if (op->kind != RB_OP_PUB) {
         do_other(conn, op);
-    } else if (conn->throttle == NULL ||
+    } else if (conn->client.throttle == NULL ||
                rb_throttle_admits(conn, op->subject, op->payload, op->header_len)) {
         do_publish(conn, op);
     } else {

@@ -170,7 +170,7 @@ static bool end_some(struct rb_chore *chore, uint32_t steps)
             rb_visit_end(core, &core->client_room->end_visit);
             return false;
         }
-        if (conn->end_reason == RB_CLOSE_NONE) {
+        if (conn->client.end_reason == RB_CLOSE_NONE) {
             rb_conn_want_end(conn, RB_CLOSE_SHUTDOWN, false);
         }
     }
@@ -187,7 +187,7 @@ void rb_order_end_all(struct rb_core *core)
 static struct rb_conn *find_conn(struct rb_core *core, uint64_t cid)
 {
     for (struct rb_list *link = core->conns.next; link != &core->conns; link = link->next) {
-        if (conn_at(link)->cid == cid && rb_conn_open(conn_at(link))) {
+        if (conn_at(link)->client.cid == cid && rb_conn_open(conn_at(link))) {
             return conn_at(link);
         }
     }

@@ -92,9 +92,9 @@ static void finish_pending(struct rb_pending_login *login)
     }
     conn->pending = NULL;
     if (conn->awaits_verdict) {
-        (void)rb_conn_answer_login(core, conn->cid, &login->verdict);
+        (void)rb_conn_answer_login(core, conn->client.cid, &login->verdict);
     } else {
-        conn->kind->verdict(conn, &login->verdict);
+        conn->client.kind->verdict(conn, &login->verdict);
     }
     destroy(login);
 }

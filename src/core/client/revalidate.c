@@ -26,7 +26,7 @@ static enum standing find_again(const struct rb_conn *conn, const struct rb_poli
                                 const struct rb_policy *policy,
                                 const struct rb_policy_user **ret_user)
 {
-    const struct rb_policy_user *was = conn->user;
+    const struct rb_policy_user *was = conn->client.user;
     const struct rb_policy_user *now = was->nkey.len > 0
                                            ? rb_policy_user_by_nkey(policy, was->nkey)
                                            : rb_policy_user_by_name(policy, was->name);
@@ -57,16 +57,16 @@ static enum standing single_user(const struct rb_policy *policy, const struct rb
 static enum standing stand(const struct rb_conn *conn, const struct rb_policy *before,
                            const struct rb_policy *policy, const struct rb_policy_user **ret_user)
 {
-    const struct rb_policy_login *was = rb_policy_login_of(before, conn->type);
-    const struct rb_policy_login *now = rb_policy_login_of(policy, conn->type);
-    bool required = rb_policy_auth_required(policy, conn->type);
+    const struct rb_policy_login *was = rb_policy_login_of(before, conn->client.type);
+    const struct rb_policy_login *now = rb_policy_login_of(policy, conn->client.type);
+    bool required = rb_policy_auth_required(policy, conn->client.type);
     *ret_user = NULL;
-    switch (conn->identity_kind) {
+    switch (conn->client.identity_kind) {
     case RB_IDENTITY_NONE: /* the client's credentials were not kept: it has to log in again */
         return required ? CHANGED : STANDS;
     case RB_IDENTITY_USER:
     case RB_IDENTITY_NKEY:
-        if (conn->user != NULL) {
+        if (conn->client.user != NULL) {
             return find_again(conn, before, policy, ret_user);
         }
         return single_user(policy, was, now, ret_user);
@@ -77,8 +77,9 @@ static enum standing stand(const struct rb_conn *conn, const struct rb_policy *b
                    ? STANDS
                    : CHANGED;
     case RB_IDENTITY_JWT:
-        return rb_login_is_pinned(policy, conn->claims) &&
-                       (!conn->claims->delegated || before->callout_terms == policy->callout_terms)
+        return rb_login_is_pinned(policy, conn->client.claims) &&
+                       (!conn->client.claims->delegated ||
+                        before->callout_terms == policy->callout_terms)
                    ? STANDS
                    : CHANGED;
     default:
@@ -90,15 +91,17 @@ static enum standing stand(const struct rb_conn *conn, const struct rb_policy *b
 static bool may_come_so(const struct rb_conn *conn, const struct rb_policy *before,
                         const struct rb_policy *policy, const struct rb_policy_user *user)
 {
-    if ((user->types & conn->type) == 0 || (user->proxy_required && conn->proxy_key.len == 0)) {
+    if ((user->types & conn->client.type) == 0 ||
+        (user->proxy_required && conn->client.proxy_key.len == 0)) {
         return false;
     }
-    if (user->nkey.len > 0 || (conn->user != NULL && rb_policy_maps_certs(before, conn->type))) {
+    if (user->nkey.len > 0 ||
+        (conn->client.user != NULL && rb_policy_maps_certs(before, conn->client.type))) {
         return true;
     }
-    return !rb_policy_maps_certs(policy, conn->type) &&
+    return !rb_policy_maps_certs(policy, conn->client.type) &&
            (user->pass.len > 0 || !rb_policy_user_mappable(policy, user) ||
-            user == rb_auth_anonymous(policy, conn->type));
+            user == rb_auth_anonymous(policy, conn->client.type));
 }
 
 static void remove_forbidden(struct rb_conn *conn, struct rb_sub *sub)
@@ -181,7 +184,7 @@ bool rb_conn_is_pinned(const struct rb_conn *conn, const struct rb_tls_context *
         return true;
     }
     const struct rb_tls_peer *peer =
-        rb_codec_is_tls(conn->codec) ? rb_codec_peer(conn->codec) : NULL;
+        rb_codec_is_tls(conn->client.codec) ? rb_codec_peer(conn->client.codec) : NULL;
     return peer != NULL && peer->cert_count > 0 &&
            rb_tls_context_pins(tls, peer->certs[0].spki_sha256);
 }
@@ -189,14 +192,16 @@ bool rb_conn_is_pinned(const struct rb_conn *conn, const struct rb_tls_context *
 bool rb_client_is_certified(const struct rb_conn *conn)
 {
     const struct rb_core_settings *settings = conn->core->settings;
-    const bool needs_tls = conn->type == RB_TYPE_STANDARD && conn->core->options.info.tls_required;
-    const struct rb_tls_context *tls = (conn->type & (RB_TYPE_WEBSOCKET | RB_TYPE_MQTT_WS)) != 0
-                                           ? settings->ws_tls
-                                       : conn->type == RB_TYPE_MQTT ? settings->mqtt_tls
-                                                                    : settings->tls;
+    const bool needs_tls =
+        conn->client.type == RB_TYPE_STANDARD && conn->core->options.info.tls_required;
+    const struct rb_tls_context *tls =
+        (conn->client.type & (RB_TYPE_WEBSOCKET | RB_TYPE_MQTT_WS)) != 0 ? settings->ws_tls
+        : conn->client.type == RB_TYPE_MQTT                              ? settings->mqtt_tls
+                                                                         : settings->tls;
     /* As in nats-server, a client without a certificate outlasts a new `verify`. */
-    return (!needs_tls && !rb_codec_is_tls(conn->codec)) ||
-           (rb_conn_is_pinned(conn, tls) && rb_tls_trusts(tls, rb_codec_peer(conn->codec), false));
+    return (!needs_tls && !rb_codec_is_tls(conn->client.codec)) ||
+           (rb_conn_is_pinned(conn, tls) &&
+            rb_tls_trusts(tls, rb_codec_peer(conn->client.codec), false));
 }
 
 enum rb_close_reason rb_conn_why_refused(const struct rb_conn *conn, const struct rb_policy *before,
@@ -207,7 +212,7 @@ enum rb_close_reason rb_conn_why_refused(const struct rb_conn *conn, const struc
     if (conn->account->policy == NULL) {
         return RB_CLOSE_MISSING_ACCOUNT;
     }
-    if (!proxy_trusted(policy, conn->proxy_key)) {
+    if (!proxy_trusted(policy, conn->client.proxy_key)) {
         return RB_CLOSE_PROXY_NOT_TRUSTED;
     }
     switch (stand(conn, before, policy, ret_user)) {
@@ -238,7 +243,7 @@ void rb_client_revalidate(struct rb_conn *conn)
                      ? rb_conn_why_refused(conn, before, core->settings->policy, &user)
                      : RB_CLOSE_TLS;
     }
-    conn->user = reason == RB_CLOSE_NONE ? user : NULL; /* the old user is in `before` */
+    conn->client.user = reason == RB_CLOSE_NONE ? user : NULL; /* the old user is in `before` */
     if (reason == RB_CLOSE_AUTH) {
         rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "credentials changed");
     } else if (reason != RB_CLOSE_NONE) {
@@ -253,12 +258,13 @@ void rb_client_renew(struct rb_conn *conn)
 {
     struct rb_perms *perms;
     rb_conn_take_limits(conn);
-    if ((conn->subs.count > conn->max_subs && (conn->max_subs > 0 || conn->no_subs)) ||
+    if ((conn->subs.count > conn->client.max_subs &&
+         (conn->client.max_subs > 0 || conn->client.no_subs)) ||
         rb_conn_lacks_subs(conn)) {
         rb_conn_end_with_err(conn, "maximum subscriptions exceeded", RB_CLOSE_MAX_SUBS);
         return;
     }
-    if (!rb_conn_perms_differ(conn, conn->user, &perms)) {
+    if (!rb_conn_perms_differ(conn, conn->client.user, &perms)) {
         return;
     }
     rb_perms_release(conn->perms);

@@ -159,19 +159,21 @@ static struct rb_verdict verdict_of_conn(const struct rb_conn *conn,
                                          const struct rb_policy_user *user)
 {
     return (struct rb_verdict){ .user = user,
-                                .name = conn->identity,
-                                .claims = conn->claims,
-                                .permissions = conn->claims != NULL ? conn->claims->permissions
-                                               : user != NULL       ? user->permissions
-                                                                    : NULL };
+                                .name = conn->client.identity,
+                                .claims = conn->client.claims,
+                                .permissions = conn->client.claims != NULL
+                                                   ? conn->client.claims->permissions
+                                               : user != NULL ? user->permissions
+                                                              : NULL };
 }
 
 bool rb_conn_copy_perms(struct rb_conn *conn, const struct rb_perms *model)
 {
     const struct rb_permissions *const source = rb_perms_source(model);
     const struct rb_verdict verdict =
-        conn->custom == NULL ? verdict_of_conn(conn, conn->user)
-                             : (struct rb_verdict){ .custom = conn->custom, .permissions = source };
+        conn->client.custom == NULL
+            ? verdict_of_conn(conn, conn->client.user)
+            : (struct rb_verdict){ .custom = conn->client.custom, .permissions = source };
     return rb_conn_make_perms(conn->account, &verdict, &conn->perms) == RB_OK &&
            rb_permissions_equal(source, rb_perms_source(conn->perms));
 }
@@ -181,8 +183,9 @@ bool rb_conn_perms_differ(struct rb_conn *conn, const struct rb_policy_user *use
 {
     const struct rb_permissions *own = rb_perms_source(conn->perms);
     const struct rb_verdict verdict = verdict_of_conn(conn, user);
-    if (conn->custom != NULL || (guard_of(conn->account, &verdict) == 0 &&
-                                 rb_permissions_equal(own, source_of(conn->account, &verdict)))) {
+    if (conn->client.custom != NULL ||
+        (guard_of(conn->account, &verdict) == 0 &&
+         rb_permissions_equal(own, source_of(conn->account, &verdict)))) {
         return false;
     }
     if (rb_conn_make_perms(conn->account, &verdict, ret_perms) != RB_OK) {

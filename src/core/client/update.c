@@ -28,10 +28,10 @@ static enum rb_jwt_standing standing_of(const struct rb_conn *conn)
 {
     const struct rb_jwt_account *claims = rb_account_claims(conn->account);
     int64_t now_s = rb_login_now_s(conn->core);
-    if (conn->claims != NULL) {
-        return rb_jwt_standing(conn->claims, claims, now_s);
+    if (conn->client.claims != NULL) {
+        return rb_jwt_standing(conn->client.claims, claims, now_s);
     }
-    bool accepted = conn->identity_kind != RB_IDENTITY_NONE;
+    bool accepted = conn->client.identity_kind != RB_IDENTITY_NONE;
     return accepted && claims != NULL && rb_jwt_has_expired(&claims->jwt, now_s)
                ? RB_JWT_ACCOUNT_EXPIRED
                : RB_JWT_STANDS;
@@ -61,8 +61,8 @@ static void validate(struct rb_conn *conn)
     case RB_JWT_STANDS:
         if (conn->account->policy == NULL) {
             rb_conn_want_end(conn, RB_CLOSE_MISSING_ACCOUNT, false);
-        } else if (conn->claims != NULL &&
-                   rb_callout_takes(rb_account_claims(conn->account), conn->claims)) {
+        } else if (conn->client.claims != NULL &&
+                   rb_callout_takes(rb_account_claims(conn->account), conn->client.claims)) {
             rb_conn_refuse_connect(conn, RB_REFUSAL_CREDENTIALS, "auth callout changed");
         } else if (conn->leaf == NULL) {
             rb_client_renew(conn);
@@ -74,7 +74,7 @@ static void validate(struct rb_conn *conn)
 static void validate_delegated(struct rb_conn *conn)
 {
     const struct rb_updates *updates = &conn->core->client_room->updates;
-    const struct rb_jwt_user *user = conn->claims;
+    const struct rb_jwt_user *user = conn->client.claims;
     if (user != NULL && user->sentinel != NULL &&
         rb_slice_equal(rb_jwt_signed_for(&user->sentinel->jwt), updates->account->name) &&
         (updates->ends_delegated || !rb_callout_upholds(updates->account, user))) {

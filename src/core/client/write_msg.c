@@ -193,7 +193,7 @@ bool rb_client_write_msg(struct rb_delivery *d, struct rb_sub *sub)
     }
     struct rb_slice head = lines->head, tail = lines->tail, payload = msg->payload;
     uint32_t skip = 0;
-    if (lines->hmsg && !conn->headers) {
+    if (lines->hmsg && !conn->client.headers) {
         head = rb_slice_of(head.ptr + 1, head.len - 1); /* "HMSG " without its H */
         tail = lines->plain_tail;
         skip = msg->header_len;

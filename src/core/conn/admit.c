@@ -47,15 +47,16 @@ static void close_older_reserved(struct rb_core *core)
     for (uint32_t left = core->conn_room->reserved_count / 2; left > 0; left--) {
         struct rb_conn *const conn =
             RB_CONTAINER(rb_list_pop(&core->conn_room->reserved), struct rb_conn, reserved_link);
-        const bool stays = conn->in_msgs > 0 && (wall_ns - conn->start_wall_ns < RESERVED_NS ||
-                                                 rb_account_is_system(conn->account));
+        const bool stays =
+            conn->client.in_msgs > 0 && (wall_ns - conn->client.start_wall_ns < RESERVED_NS ||
+                                         rb_account_is_system(conn->account));
         rb_list_append(&core->conn_room->reserved, &conn->reserved_link);
         if (!stays && rb_conn_open(conn)) {
             rb_admit_leave(conn);
-            if (conn->connected) {
+            if (conn->client.connected) {
                 rb_conn_send_err(conn, "maximum connections exceeded");
             }
-            rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, !conn->connected);
+            rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, !conn->client.connected);
         }
     }
 }
@@ -102,11 +103,11 @@ bool rb_admit_handshake(struct rb_conn *conn)
     if (rb_admit_is_reserved(conn) || clients_may_grow(conn->core)) {
         return true;
     }
-    if ((conn->type & RB_TYPE_LEAF) != 0) {
+    if ((conn->client.type & RB_TYPE_LEAF) != 0) {
         rb_conn_report_memory(conn, RB_GROWTH_CONNECTIONS, "is a leaf node, and is refused");
         return false;
     }
-    return (conn->type & RB_TYPE_LINK) != 0 || rb_admit_client(conn);
+    return (conn->client.type & RB_TYPE_LINK) != 0 || rb_admit_client(conn);
 }
 
 bool rb_admit_subscription(const struct rb_conn *conn)

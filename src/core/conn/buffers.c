@@ -106,8 +106,9 @@ void rb_buffers_forget(struct rb_conn *conn)
 
 static struct rb_unfinished unfinished_of(const struct rb_conn *conn)
 {
-    return conn->kind->unfinished == NULL || !rb_conn_open(conn) ? (struct rb_unfinished){ 0 }
-                                                                 : conn->kind->unfinished(conn);
+    return conn->client.kind->unfinished == NULL || !rb_conn_open(conn)
+               ? (struct rb_unfinished){ 0 }
+               : conn->client.kind->unfinished(conn);
 }
 
 /* What the client has sent and the shard has not parsed, as memory. */
@@ -171,9 +172,9 @@ static struct backlog output_backlog(const struct rb_conn *conn)
 static struct backlog input_backlog(struct rb_conn *conn)
 {
     struct rb_conn_buffers *const own = &conn->buffers;
-    const uint64_t bytes = unfinished_of(conn).bytes + rb_codec_input_bytes(conn->codec) +
+    const uint64_t bytes = unfinished_of(conn).bytes + rb_codec_input_bytes(conn->client.codec) +
                            rb_min(queued_input(conn), RB_SOCKET_WINDOW_MIN);
-    if (own->input_ns <= conn->last_in_ns) {
+    if (own->input_ns <= conn->client.last_in_ns) {
         own->input_ns = conn->core->now_ns;
     }
     const uint64_t still_ns = conn->core->now_ns - own->input_ns;
@@ -215,13 +216,14 @@ static void visit_watched(struct rb_conn *conn)
 {
     struct rb_core *const core = conn->core;
     struct rb_buffers *const buffers = &core->buffers;
-    const bool in_kernel = rb_sockets_measure(conn, core->now_ns - conn->last_in_ns >= REST_NS);
+    const bool in_kernel =
+        rb_sockets_measure(conn, core->now_ns - conn->client.last_in_ns >= REST_NS);
     const struct backlog output = output_backlog(conn), input = input_backlog(conn);
     const uint64_t input_weight = weigh_input(conn, input);
     const bool receives = weight_of(output) >= input_weight;
     const struct backlog worse = receives ? output : input;
     const uint64_t weight = rb_max(weight_of(output), input_weight) /
-                            ((conn->type & RB_TYPE_LINK) != 0 ? EXCUSED_PARTS : 1);
+                            ((conn->client.type & RB_TYPE_LINK) != 0 ? EXCUSED_PARTS : 1);
     if (!in_kernel && output.bytes + input.bytes == 0 && conn->credit) {
         unwatch(conn);
     }

@@ -39,7 +39,7 @@ void rb_buffers_end_turn(struct rb_core *core);
 /** The pool for the connection's input and output. */
 static inline struct rb_bufpool *rb_buffers_pool(const struct rb_conn *conn)
 {
-    return conn->vital ? &conn->core->buffers.link_bufs : &conn->core->bufs;
+    return conn->client.vital ? &conn->core->buffers.link_bufs : &conn->core->bufs;
 }
 
 static inline bool rb_buffers_are_watched(const struct rb_core *core)

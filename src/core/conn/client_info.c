@@ -23,38 +23,38 @@ size_t rb_conn_client_info(const struct rb_conn *conn, bool detailed, uint8_t *o
 {
     struct rb_out w = rb_out_over(out, cap);
     const struct rb_core *core = conn->core;
-    const struct rb_conn_about *about = conn->about;
+    const struct rb_conn_about *about = conn->client.about;
     char ip[RB_ADDR_TEXT_MAX];
     rb_json_object(&w);
     if (detailed) {
-        rb_json_set_time(&w, "start", conn->start_wall_ns);
-        if (conn->peer.family != 0) {
-            rb_json_set_text(&w, "host", rb_addr_format_ip(&conn->peer, ip));
+        rb_json_set_time(&w, "start", conn->client.start_wall_ns);
+        if (conn->client.peer.family != 0) {
+            rb_json_set_text(&w, "host", rb_addr_format_ip(&conn->client.peer, ip));
         }
-        rb_json_set_uint(&w, "id", conn->cid);
+        rb_json_set_uint(&w, "id", conn->client.cid);
     }
     rb_json_set_string(&w, "acc", conn->account->name);
     if (detailed) {
         rb_json_opt_string(&w, "user",
-                           conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
-                                                                    : conn->identity);
+                           conn->client.identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
+                                                                           : conn->client.identity);
         if (about != NULL) {
             rb_json_opt_string(&w, "name", about->name);
             rb_json_opt_string(&w, "lang", about->lang);
             rb_json_opt_string(&w, "ver", about->version);
         }
     }
-    rb_json_opt_uint(&w, "rtt", conn->rtt_ns);
+    rb_json_opt_uint(&w, "rtt", conn->client.rtt_ns);
     if (detailed) {
         rb_json_set_string(&w, "server", core->options.info.server_name);
         rb_json_opt_string(&w, "cluster", core->options.info.cluster);
-        if (conn->claims != NULL) {
-            write_claims(&w, conn->claims, cap);
+        if (conn->client.claims != NULL) {
+            write_claims(&w, conn->client.claims, cap);
         }
-        bool leaf = (conn->type & RB_TYPE_LEAF) != 0;
+        bool leaf = (conn->client.type & RB_TYPE_LEAF) != 0;
         rb_json_set_string(&w, "kind", leaf ? RB_S("Leafnode") : RB_S("Client"));
         rb_json_opt_string(&w, "client_type",
-                           leaf ? RB_S("") : rb_slice_text(rb_client_type_name(conn->type)));
+                           leaf ? RB_S("") : rb_slice_text(rb_client_type_name(conn->client.type)));
     }
     rb_json_object_end(&w);
     return w.failed ? 0 : w.len;

@@ -37,36 +37,36 @@ void rb_codec_arm(struct rb_conn *conn, uint64_t after_ns)
 
 bool rb_codec_websocket(const struct rb_conn *conn)
 {
-    return conn->type == RB_TYPE_WEBSOCKET;
+    return conn->client.type == RB_TYPE_WEBSOCKET;
 }
 
 struct rb_tls_context *rb_codec_context_of(const struct rb_conn *conn)
 {
     const struct rb_core_settings *settings = conn->core->settings;
-    return rb_codec_websocket(conn)     ? settings->ws_tls
-           : conn->type == RB_TYPE_MQTT ? settings->mqtt_tls
-                                        : settings->tls;
+    return rb_codec_websocket(conn)            ? settings->ws_tls
+           : conn->client.type == RB_TYPE_MQTT ? settings->mqtt_tls
+                                               : settings->tls;
 }
 
 uint64_t rb_codec_tls_timeout(const struct rb_conn *conn)
 {
     const struct rb_core_options *options = &conn->core->options;
-    return rb_codec_websocket(conn)     ? options->ws_tls_timeout_ns
-           : conn->type == RB_TYPE_MQTT ? conn->core->settings->mqtt_tls_timeout_ns
-                                        : options->tls_timeout_ns;
+    return rb_codec_websocket(conn)            ? options->ws_tls_timeout_ns
+           : conn->client.type == RB_TYPE_MQTT ? conn->core->settings->mqtt_tls_timeout_ns
+                                               : options->tls_timeout_ns;
 }
 
 static bool tls_optional(const struct rb_conn *conn)
 {
     return !rb_codec_websocket(conn) &&
-           (conn->core->options.allow_non_tls || conn->type == RB_TYPE_IN_PROCESS);
+           (conn->core->options.allow_non_tls || conn->client.type == RB_TYPE_IN_PROCESS);
 }
 
 /* Bytes kept until the codec is open */
 
 void rb_codec_set_kept(struct rb_conn *conn, struct rb_buf *buf)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     conn->core->large_bytes -= codec->large_bytes;
     codec->large_bytes = buf != NULL && buf->cap > KEPT_SMALL ? buf->cap : 0;
     conn->core->large_bytes += codec->large_bytes;
@@ -84,7 +84,7 @@ static uint32_t kept_max(const struct rb_codec *codec)
  * again and again. */
 static bool grow_kept(struct rb_conn *conn, size_t bytes)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     size_t len = codec->in == NULL ? 0 : codec->in->len;
     size_t cap = len + bytes > 2 * len ? len + bytes : 2 * len;
     if (cap > KEPT_SMALL && conn->core->large_bytes + cap > RB_UNKNOWN_LARGE_MAX) {
@@ -105,7 +105,7 @@ static bool grow_kept(struct rb_conn *conn, size_t bytes)
 
 void rb_codec_keep_input(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     size_t len = codec->in == NULL ? 0 : codec->in->len;
     if (bytes.len == 0) {
         return;
@@ -139,7 +139,7 @@ struct rb_slice rb_codec_kept(const struct rb_codec *codec)
 
 void rb_codec_drop_front(struct rb_conn *conn, size_t bytes)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (codec->in == NULL) {
         return;
     }
@@ -155,7 +155,7 @@ void rb_codec_drop_front(struct rb_conn *conn, size_t bytes)
 
 static void pass_kept(struct rb_conn *conn, take_bytes take)
 {
-    struct rb_buf *rest = conn->codec->in;
+    struct rb_buf *rest = conn->client.codec->in;
     rb_codec_set_kept(conn, NULL);
     if (rest != NULL) {
         take(conn, rb_slice_of(rest->data, rest->len));
@@ -170,7 +170,7 @@ void rb_codec_receive_kept(struct rb_conn *conn)
 
 void rb_codec_tunnel(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     rb_assert(codec->secure && codec->tunnel == NULL);
     codec->tunnel = codec->tls;
     codec->tls = NULL;
@@ -182,7 +182,7 @@ void rb_codec_tunnel(struct rb_conn *conn)
 
 bool rb_codec_settle(struct rb_conn *conn)
 {
-    if (conn->codec != NULL) {
+    if (conn->client.codec != NULL) {
         rb_codec_encode_all(conn);
         return true;
     }
@@ -196,15 +196,16 @@ bool rb_codec_settle(struct rb_conn *conn)
     codec->wire_bytes = conn->pending_bytes;
     conn->seg_head = conn->seg_tail = NULL;
     conn->pending_bytes = 0;
-    conn->codec = codec;
+    conn->client.codec = codec;
     return true;
 }
 
 void rb_codec_move(struct rb_conn *from, struct rb_conn *to)
 {
-    rb_assert(to->codec == NULL && from->seg_head == NULL && !rb_codec_busy(from->codec));
-    to->codec = from->codec;
-    from->codec = NULL;
+    rb_assert(to->client.codec == NULL && from->seg_head == NULL &&
+              !rb_codec_busy(from->client.codec));
+    to->client.codec = from->client.codec;
+    from->client.codec = NULL;
     to->sending = from->sending;
     from->sending = false;
     to->send_bytes = from->send_bytes;
@@ -214,8 +215,8 @@ void rb_codec_move(struct rb_conn *from, struct rb_conn *to)
 
 void rb_codec_open(struct rb_conn *conn, bool send_info)
 {
-    conn->codec->state = RB_LINK_OPEN;
-    conn->kind->open(conn, send_info);
+    conn->client.codec->state = RB_LINK_OPEN;
+    conn->client.kind->open(conn, send_info);
     rb_codec_receive_kept(conn);
 }
 
@@ -233,7 +234,7 @@ bool rb_codec_need_scratch(struct rb_core *core)
 /* Chooses the next step after PROXY header and INFO. */
 static void choose(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (rb_codec_context_of(conn) == NULL) {
         codec->state = RB_LINK_OPEN;
         rb_codec_open(conn, false);
@@ -247,8 +248,8 @@ static void choose(struct rb_conn *conn)
 
 static void after_info(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
-    if (conn->core->options.proxy_protocol && conn->type == RB_TYPE_STANDARD &&
+    struct rb_codec *codec = conn->client.codec;
+    if (conn->core->options.proxy_protocol && conn->client.type == RB_TYPE_STANDARD &&
         !codec->proxy_done) {
         codec->state = RB_LINK_PROXY;
         rb_codec_arm(conn, PROXY_TIMEOUT_NS);
@@ -259,7 +260,7 @@ static void after_info(struct rb_conn *conn)
 
 static void step_proxy(struct rb_conn *conn, bool timed_out)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     struct rb_slice in = rb_codec_kept(codec);
     struct rb_addr addr;
     const char *why = "";
@@ -284,8 +285,8 @@ static void step_proxy(struct rb_conn *conn, bool timed_out)
         codec->skip_bytes = len > in.len ? (uint32_t)(len - in.len) : 0;
         rb_codec_drop_front(conn, len > in.len ? in.len : len);
         if (has_addr) {
-            conn->peer = addr;
-            conn->proxied = true;
+            conn->client.peer = addr;
+            conn->client.proxied = true;
         }
         if (codec->skip_bytes > 0) {
             codec->state = RB_LINK_SKIP;
@@ -301,7 +302,7 @@ static void step_proxy(struct rb_conn *conn, bool timed_out)
 
 static void step_sniff(struct rb_conn *conn, bool timed_out)
 {
-    struct rb_slice in = rb_codec_kept(conn->codec);
+    struct rb_slice in = rb_codec_kept(conn->client.codec);
     if (in.len == 0 && !timed_out) {
         return;
     }
@@ -315,7 +316,7 @@ static void step_sniff(struct rb_conn *conn, bool timed_out)
 /* Skips the rest of a PROXY header: extensions that the server does not use. */
 static void skip(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     size_t len =
         rb_codec_kept(codec).len < codec->skip_bytes ? rb_codec_kept(codec).len : codec->skip_bytes;
     rb_codec_drop_front(conn, len);
@@ -329,7 +330,7 @@ static void skip(struct rb_conn *conn)
 /* Takes all steps that the bytes in `in` allow. */
 static void advance(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (!rb_conn_open(conn)) {
         return;
     }
@@ -357,7 +358,7 @@ static void advance(struct rb_conn *conn)
 
 void rb_codec_pass_on(struct rb_conn *conn, struct rb_slice bytes)
 {
-    if (conn->codec->ws) {
+    if (conn->client.codec->ws) {
         /* every layer lends its buffer to this call only, which may unmask it in place */
         rb_codec_unframe(conn, (uint8_t *)(uintptr_t)bytes.ptr, bytes.len);
     } else {
@@ -367,7 +368,7 @@ void rb_codec_pass_on(struct rb_conn *conn, struct rb_slice bytes)
 
 static void take_plain(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (codec->state != RB_LINK_OPEN) {
         rb_codec_keep_input(conn, bytes);
         advance(conn);
@@ -382,7 +383,7 @@ static void take_plain(struct rb_conn *conn, struct rb_slice bytes)
 static void decrypt(struct rb_conn *conn, struct rb_tls *tls, struct rb_slice in, uint8_t *out,
                     take_bytes take)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     rb_tls_sink sink = tls == codec->tunnel ? rb_codec_tunnel_sink : rb_codec_sink;
     while (rb_conn_open(conn)) {
         size_t len = 0;
@@ -414,7 +415,7 @@ static void decrypt(struct rb_conn *conn, struct rb_tls *tls, struct rb_slice in
 /* Takes bytes as the peer has sent them. */
 static void take_peer_bytes(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (codec->secure) {
         decrypt(conn, codec->tls, bytes, conn->core->conn_room->scratch, take_plain);
     } else if (rb_conn_open(conn)) {
@@ -424,7 +425,7 @@ static void take_peer_bytes(struct rb_conn *conn, struct rb_slice bytes)
 
 void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes)
 {
-    if (conn->codec->tunnel == NULL) {
+    if (conn->client.codec->tunnel == NULL) {
         take_peer_bytes(conn, bytes);
         return;
     }
@@ -433,7 +434,7 @@ void rb_codec_receive(struct rb_conn *conn, struct rb_slice bytes)
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return;
     }
-    decrypt(conn, conn->codec->tunnel, bytes, out->data, take_peer_bytes);
+    decrypt(conn, conn->client.codec->tunnel, bytes, out->data, take_peer_bytes);
     rb_buf_release(out);
 }
 
@@ -441,17 +442,17 @@ bool rb_codec_begin(struct rb_conn *conn)
 {
     struct rb_core *core = conn->core;
     bool tls = rb_codec_context_of(conn) != NULL;
-    bool proxy = core->options.proxy_protocol && conn->type == RB_TYPE_STANDARD;
+    bool proxy = core->options.proxy_protocol && conn->client.type == RB_TYPE_STANDARD;
     if (!tls && !proxy && !rb_codec_websocket(conn)) {
-        conn->kind->open(conn, true);
+        conn->client.kind->open(conn, true);
         return true;
     }
     struct rb_codec *codec = rb_alloc(core->budget, sizeof(*codec));
     if (codec == NULL) {
         return false;
     }
-    conn->codec = codec;
-    if (rb_codec_websocket(conn) || conn->type == RB_TYPE_MQTT) {
+    conn->client.codec = codec;
+    if (rb_codec_websocket(conn) || conn->client.type == RB_TYPE_MQTT) {
         if (tls) {
             rb_codec_begin_handshake(conn);
         } else {
@@ -462,7 +463,7 @@ bool rb_codec_begin(struct rb_conn *conn)
     }
     codec->tls_first = tls && core->options.tls_first;
     uint64_t fallback_ns = core->options.tls_first_fallback_ns;
-    if (codec->tls_first && conn->type == RB_TYPE_IN_PROCESS && fallback_ns == 0) {
+    if (codec->tls_first && conn->client.type == RB_TYPE_IN_PROCESS && fallback_ns == 0) {
         fallback_ns = 50 * UINT64_C(1000000);
     }
     if (codec->tls_first && fallback_ns > 0) {
@@ -471,7 +472,7 @@ bool rb_codec_begin(struct rb_conn *conn)
         return true;
     }
     if (!codec->tls_first) {
-        conn->kind->greet(conn);
+        conn->client.kind->greet(conn);
         rb_codec_encode_all(conn);
     }
     after_info(conn);
@@ -480,14 +481,14 @@ bool rb_codec_begin(struct rb_conn *conn)
 
 bool rb_codec_timer(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (codec == NULL || codec->state == RB_LINK_OPEN) {
         return false;
     }
     switch (codec->state) {
     case RB_LINK_FIRST: /* the client began no handshake: continue as without the option */
         codec->tls_first = false;
-        conn->kind->greet(conn);
+        conn->client.kind->greet(conn);
         rb_codec_encode_all(conn);
         after_info(conn);
         break;
@@ -534,7 +535,7 @@ uint64_t rb_codec_input_bytes(const struct rb_codec *codec)
 
 void rb_codec_count(struct rb_conn *conn, bool counts)
 {
-    struct rb_codec *const codec = conn->codec;
+    struct rb_codec *const codec = conn->client.codec;
     if (codec == NULL) {
         return;
     }
@@ -549,7 +550,7 @@ void rb_codec_count(struct rb_conn *conn, bool counts)
 
 void rb_codec_free(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (codec == NULL) {
         return;
     }
@@ -573,7 +574,7 @@ void rb_codec_free(struct rb_conn *conn)
         rb_slice_free(core->budget, cookies[i]);
     }
     rb_free(core->budget, codec, sizeof(*codec));
-    conn->codec = NULL;
+    conn->client.codec = NULL;
 }
 
 const char *rb_codec_tls_version(const struct rb_codec *codec)

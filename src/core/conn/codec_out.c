@@ -22,7 +22,7 @@
 
 static struct rb_seg *append_codec_seg(struct rb_conn *conn, struct rb_buf *buf, bool own)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     struct rb_seg *seg = rb_segs_acquire(conn);
     if (seg == NULL) {
         return NULL;
@@ -34,7 +34,7 @@ static struct rb_seg *append_codec_seg(struct rb_conn *conn, struct rb_buf *buf,
 
 static bool append_wire(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     while (bytes.len > 0) {
         struct rb_seg *tail = codec->wire_tail;
         if (tail == NULL || !tail->own || tail->buf->len == tail->buf->cap) {
@@ -66,7 +66,7 @@ bool rb_codec_tunnel_sink(void *ctx, const uint8_t *bytes, size_t len)
 
 bool rb_codec_put_wire(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_tls *tunnel = conn->codec->tunnel;
+    struct rb_tls *tunnel = conn->client.codec->tunnel;
     return tunnel == NULL ? append_wire(conn, bytes)
                           : rb_tls_write(tunnel, bytes, rb_codec_tunnel_sink, conn) == RB_TLS_DONE;
 }
@@ -78,7 +78,7 @@ bool rb_codec_sink(void *ctx, const uint8_t *bytes, size_t len)
 
 bool rb_codec_put_plain(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (!codec->secure) {
         return rb_codec_put_wire(conn, bytes);
     }
@@ -97,7 +97,7 @@ uint64_t rb_codec_wire_bytes(const struct rb_codec *codec)
 
 void rb_codec_sent(struct rb_conn *conn, uint64_t bytes)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     codec->wire_bytes -= bytes;
     rb_segs_consume(conn->core, &codec->wire_head, &codec->wire_tail, bytes);
     if (codec->wire_bytes == 0) {
@@ -107,10 +107,11 @@ void rb_codec_sent(struct rb_conn *conn, uint64_t bytes)
 
 void rb_codec_drop_output(struct rb_conn *conn)
 {
-    while (conn->codec->wire_head != NULL) {
-        rb_segs_release_first(conn->core, &conn->codec->wire_head, &conn->codec->wire_tail);
+    while (conn->client.codec->wire_head != NULL) {
+        rb_segs_release_first(conn->core, &conn->client.codec->wire_head,
+                              &conn->client.codec->wire_tail);
     }
-    conn->codec->wire_bytes = 0;
+    conn->client.codec->wire_bytes = 0;
 }
 
 /* Taking the connection's segments */
@@ -160,7 +161,7 @@ static void take_front(struct rb_conn *conn, size_t bytes)
 /* Moves the first `bytes` of output to the wire without a copy. */
 static void move_output(struct rb_conn *conn, uint64_t bytes)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     while (bytes > 0) {
         struct rb_seg *seg = conn->seg_head;
         if (seg->len > bytes) { /* cut: the rest stays, the front is referred to */
@@ -229,7 +230,7 @@ static bool encrypt_output(struct rb_conn *conn, uint64_t bytes)
 static bool put_chunk(struct rb_conn *conn, const struct rb_slice *slices, uint32_t count,
                       size_t bytes)
 {
-    struct rb_codec_s2 *s2 = conn->codec->s2;
+    struct rb_codec_s2 *s2 = conn->client.codec->s2;
     struct rb_buf *buf = rb_buf_acquire(rb_buffers_pool(conn),
                                         (uint32_t)bytes + RB_S2_HEAD_BYTES + RB_S2_WRITE_EXTRA);
     if (buf == NULL) {
@@ -275,8 +276,8 @@ static void next_mask(struct rb_codec *codec, uint8_t mask[4])
 
 static bool put_record(struct rb_conn *conn, struct rb_slice record)
 {
-    return conn->codec->s2 != NULL ? put_chunk(conn, &record, 1, record.len)
-                                   : rb_codec_put_plain(conn, record);
+    return conn->client.codec->s2 != NULL ? put_chunk(conn, &record, 1, record.len)
+                                          : rb_codec_put_plain(conn, record);
 }
 
 /* Copies a frame to the wire, a record at a time; `slices` have frame.bytes together. */
@@ -284,9 +285,9 @@ static bool put_frame(struct rb_conn *conn, struct ws_frame frame, const struct 
                       uint32_t count)
 {
     uint8_t record[RECORD_BYTES], mask[4];
-    bool masks = conn->codec->masks;
+    bool masks = conn->client.codec->masks;
     if (masks) {
-        next_mask(conn->codec, mask);
+        next_mask(conn->client.codec, mask);
     }
     size_t used = rb_ws_header(record, frame.opcode, !frame.continues, !frame.more,
                                frame.compressed, frame.bytes, masks ? mask : NULL);
@@ -336,8 +337,9 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
         return false;
     }
     bool put = true;
-    uint32_t frame_max =
-        conn->codec->browser && !conn->codec->safari ? RB_WS_BROWSER_FRAME : UINT32_MAX;
+    uint32_t frame_max = conn->client.codec->browser && !conn->client.codec->safari
+                             ? RB_WS_BROWSER_FRAME
+                             : UINT32_MAX;
     for (uint32_t at = 0; put && at < packed->len;) {
         uint32_t len = packed->len - at < frame_max ? packed->len - at : frame_max;
         struct rb_slice payload = rb_slice_of(packed->data + at, len);
@@ -366,10 +368,11 @@ static bool copy_output(struct rb_conn *conn, uint64_t bytes)
 
 static bool frame_output(struct rb_conn *conn, uint64_t bytes)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (codec->deflate && bytes > RB_WS_COMPRESS_MIN) {
         /* A server inflates at most 8 times its max_payload of one message. */
-        uint64_t max = conn->type == RB_TYPE_LEAFNODE_WS ? conn->core->options.max_payload : bytes;
+        uint64_t max =
+            conn->client.type == RB_TYPE_LEAFNODE_WS ? conn->core->options.max_payload : bytes;
         return compress_output(conn, bytes < max ? bytes : max);
     }
     if (codec->masks || codec->s2 != NULL) {
@@ -396,7 +399,7 @@ static bool frame_output(struct rb_conn *conn, uint64_t bytes)
 
 static void encode(struct rb_conn *conn, uint64_t enough)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     bool done = true;
     while (done && conn->pending_bytes > 0 && codec->wire_bytes < enough) {
         const uint64_t bytes = rb_min(conn->pending_bytes, rb_min(enough, FRAME_MAX));
@@ -408,7 +411,7 @@ static void encode(struct rb_conn *conn, uint64_t enough)
             done = encrypt_output(conn, bytes);
         } else {
             move_output(conn, bytes);
-            done = conn->end_reason != RB_CLOSE_MEMORY;
+            done = conn->client.end_reason != RB_CLOSE_MEMORY;
         }
     }
     if (!done) {
@@ -422,7 +425,7 @@ static void encode(struct rb_conn *conn, uint64_t enough)
 
 void rb_codec_encode(struct rb_conn *conn, uint32_t enough)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (codec->state == RB_LINK_HANDSHAKE || codec->state == RB_LINK_UPGRADE) {
         return; /* no protocol output before the codec is open */
     }
@@ -469,7 +472,7 @@ static uint16_t close_code(enum rb_close_reason reason)
 
 void rb_codec_finish(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (codec == NULL || codec->step != NULL || conn->drop_output || conn->failed) {
         return;
     }
@@ -477,7 +480,7 @@ void rb_codec_finish(struct rb_conn *conn)
         rb_codec_encode_all(conn);
     }
     if (codec->ws && !codec->finished) {
-        enum rb_close_reason reason = conn->end_reason;
+        enum rb_close_reason reason = conn->client.end_reason;
         (void)rb_codec_put_control(conn, RB_WS_OP_CLOSE, close_code(reason),
                                    rb_slice_text(rb_close_reason_text(reason)));
     }

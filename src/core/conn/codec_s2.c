@@ -23,26 +23,26 @@ bool rb_codec_compress(struct rb_conn *conn, enum rb_s2_level level)
         !rb_codec_settle(conn)) {
         return false;
     }
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     rb_assert(codec->s2 == NULL && codec->state == RB_LINK_OPEN);
     codec->s2 = rb_alloc(core->budget, sizeof(*codec->s2));
     if (codec->s2 == NULL) {
         return false;
     }
     rb_s2_reader_init(&codec->s2->reader, core->budget);
-    codec->s2->reader.fallback = conn->vital ? &core->buffers.link_budget : NULL;
+    codec->s2->reader.fallback = conn->client.vital ? &core->buffers.link_budget : NULL;
     codec->s2->level = level;
     return true;
 }
 
 void rb_codec_limit_blocks(struct rb_conn *conn)
 {
-    conn->codec->s2->reader.block_max = UNKNOWN_BLOCK_MAX;
+    conn->client.codec->s2->reader.block_max = UNKNOWN_BLOCK_MAX;
 }
 
 void rb_codec_set_level(struct rb_conn *conn, enum rb_s2_level level)
 {
-    conn->codec->s2->level = level;
+    conn->client.codec->s2->level = level;
 }
 
 bool rb_codec_is_compressed(const struct rb_codec *codec)
@@ -64,7 +64,7 @@ static void pass_block(struct rb_conn *conn, struct rb_slice block)
 
 void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
 {
-    struct rb_s2_reader *reader = &conn->codec->s2->reader;
+    struct rb_s2_reader *reader = &conn->client.codec->s2->reader;
     struct rb_buf *scratch = rb_buf_acquire(rb_buffers_pool(conn), SCRATCH_BYTES);
     if (scratch == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
@@ -73,7 +73,7 @@ void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
     enum rb_s2_next next = RB_S2_BLOCK;
     while (next == RB_S2_BLOCK && conn->held_head == NULL && rb_conn_open(conn)) {
         struct rb_slice block;
-        if (conn->connected) {
+        if (conn->client.connected) {
             reader->block_max = RB_S2_BLOCK_MAX;
         }
         next = rb_s2_take(reader, &bytes, scratch->data, scratch->cap, &block);
@@ -92,7 +92,7 @@ void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
 
 void rb_codec_free_s2(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (codec->s2 != NULL) {
         rb_s2_reader_deinit(&codec->s2->reader);
         rb_free(conn->core->budget, codec->s2, sizeof(*codec->s2));

@@ -41,28 +41,28 @@ static bool create_tls(struct rb_conn *conn, struct rb_tls_context *context)
     if (!rb_budget_take(conn->core->budget, bytes)) {
         return false;
     }
-    conn->codec->tls_bytes += bytes;
+    conn->client.codec->tls_bytes += bytes;
     conn->core->conn_room->tls_bytes += bytes;
-    if (rb_tls_create(context, &conn->codec->tls) != RB_OK) {
+    if (rb_tls_create(context, &conn->client.codec->tls) != RB_OK) {
         return false;
     }
-    if ((conn->type & RB_TYPE_LINK) != 0 ||
+    if ((conn->client.type & RB_TYPE_LINK) != 0 ||
         rb_codec_websocket(conn)) { /* which may become a leaf node */
-        rb_tls_allow_renewal(conn->codec->tls);
+        rb_tls_allow_renewal(conn->client.codec->tls);
     }
     return true;
 }
 
 void rb_codec_uncount_tls(struct rb_conn *conn, uint32_t bytes)
 {
-    conn->codec->tls_bytes -= bytes;
+    conn->client.codec->tls_bytes -= bytes;
     conn->core->conn_room->tls_bytes -= bytes;
     rb_budget_give(conn->core->budget, bytes);
 }
 
 void rb_codec_begin_handshake(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (!rate_allows(conn->core)) {
         rb_conn_send_err(conn, "Connection throttling is active. Please try again later.");
         rb_conn_want_end(conn, RB_CLOSE_MAX_CONNS, false);
@@ -107,7 +107,7 @@ static void free_step(struct rb_handshake *step)
 
 void rb_codec_step_handshake(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     struct rb_slice in = rb_codec_kept(codec);
     if (codec->step != NULL || (in.len == 0 && !codec->dials)) {
         return;
@@ -140,10 +140,10 @@ void rb_codec_step_handshake(struct rb_conn *conn)
 /* For the log: the kind of a link and a blank; empty for a client. */
 static const char *link_word(const struct rb_conn *conn)
 {
-    return conn->type == RB_TYPE_ROUTE        ? "route "
-           : conn->type == RB_TYPE_GATEWAY    ? "gateway "
-           : (conn->type & RB_TYPE_LEAF) != 0 ? "leafnode "
-                                              : "";
+    return conn->client.type == RB_TYPE_ROUTE        ? "route "
+           : conn->client.type == RB_TYPE_GATEWAY    ? "gateway "
+           : (conn->client.type & RB_TYPE_LEAF) != 0 ? "leafnode "
+                                                     : "";
 }
 
 /* True for a port scan or a health check, which is no refused client. */
@@ -154,14 +154,14 @@ static bool is_probe(const char *error)
 
 static void fail_handshake(struct rb_conn *conn)
 {
-    const char *error = rb_tls_error(conn->codec->tls);
-    conn->codec->handshake_failed = true;
+    const char *error = rb_tls_error(conn->client.codec->tls);
+    conn->client.codec->handshake_failed = true;
     rb_counter_add(&conn->core->stats.tls_failed, 1);
     if (is_probe(error) || rb_core_may_log(conn->core, &conn->core->login_limit)) {
         rb_conn_log(conn, is_probe(error) ? RB_LOG_DBG : RB_LOG_ERR, "TLS %shandshake error: %s",
                     link_word(conn), error);
     }
-    if (is_probe(error) && rb_codec_websocket(conn) && (conn->type & RB_TYPE_LINK) == 0 &&
+    if (is_probe(error) && rb_codec_websocket(conn) && (conn->client.type & RB_TYPE_LINK) == 0 &&
         rb_codec_put_wire(conn, RB_S("HTTP/1.0 400 Bad Request\r\n\r\nThis port needs TLS.\n"))) {
         rb_conn_written(conn);
     }
@@ -170,7 +170,7 @@ static void fail_handshake(struct rb_conn *conn)
 
 static void finish_handshake(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     rb_conn_log(conn, RB_LOG_DBG, "TLS handshake complete");
     rb_conn_log(conn, RB_LOG_DBG, "TLS version %s, cipher suite %s", rb_tls_version(codec->tls),
                 rb_tls_cipher(codec->tls));
@@ -180,7 +180,7 @@ static void finish_handshake(struct rb_conn *conn)
         codec->state = RB_LINK_UPGRADE;
         rb_codec_arm(conn, conn->core->options.ws_handshake_timeout_ns);
         rb_codec_receive_kept(conn);
-    } else if ((conn->type & RB_TYPE_LINK) != 0) {
+    } else if ((conn->client.type & RB_TYPE_LINK) != 0) {
         rb_codec_open(conn, true);
     } else {
         rb_codec_open(conn, codec->tls_first);
@@ -192,7 +192,7 @@ static void finish_step(struct rb_job *job)
 {
     struct rb_handshake *step = RB_CONTAINER(job, struct rb_handshake, job);
     struct rb_conn *conn = step->conn;
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (step->result == RB_TLS_WAIT && rb_conn_open(conn)) { /* the step runs again later */
         codec->checking = rb_tls_version(codec->tls)[0] != '\0';
         rb_tls_wait(codec->tls, job);
@@ -245,7 +245,7 @@ bool rb_codec_secure(struct rb_conn *conn, struct rb_tls_context *context, const
     if (!rb_codec_settle(conn)) {
         return false;
     }
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     rb_assert(codec->tls == NULL && codec->state == RB_LINK_OPEN);
     codec->state = RB_LINK_HANDSHAKE;
     codec->dials = host != NULL;
@@ -270,10 +270,10 @@ const char *rb_codec_tls_error(const struct rb_codec *codec)
 
 void rb_codec_show_renewal(struct rb_conn *conn, struct rb_tls_context *context)
 {
-    if (rb_codec_is_tls(conn->codec)) {
-        const uint64_t before = conn->codec->wire_bytes;
-        rb_tls_show_renewal(conn->codec->tls, context, rb_codec_sink, conn);
-        if (conn->codec->wire_bytes != before) {
+    if (rb_codec_is_tls(conn->client.codec)) {
+        const uint64_t before = conn->client.codec->wire_bytes;
+        rb_tls_show_renewal(conn->client.codec->tls, context, rb_codec_sink, conn);
+        if (conn->client.codec->wire_bytes != before) {
             rb_conn_written(conn);
         }
     }
@@ -282,7 +282,7 @@ void rb_codec_show_renewal(struct rb_conn *conn, struct rb_tls_context *context)
 struct rb_tls_peer *rb_codec_take_renewal(struct rb_conn *conn,
                                           const struct rb_tls_context *context)
 {
-    struct rb_codec *const codec = conn->codec;
+    struct rb_codec *const codec = conn->client.codec;
     struct rb_tls_peer *const former = rb_codec_is_tls(codec) ? codec->peer : NULL;
     struct rb_tls_peer *const renewed =
         former == NULL ? NULL : rb_tls_take_renewal(codec->tls, context);

@@ -15,7 +15,7 @@
 static void keep_cookies(struct rb_conn *conn, const struct rb_http_request *request)
 {
     const struct rb_core_options *options = &conn->core->options;
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     const struct rb_slice names[] = { options->ws_jwt_cookie, options->ws_user_cookie,
                                       options->ws_pass_cookie, options->ws_token_cookie };
     struct rb_slice *into[] = { &codec->cookies.jwt, &codec->cookies.user, &codec->cookies.pass,
@@ -29,7 +29,7 @@ static void keep_cookies(struct rb_conn *conn, const struct rb_http_request *req
 
 static void begin_frames(struct rb_conn *conn, const struct rb_ws_accept *accept, bool masked)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     uint64_t message_max = 8 * (uint64_t)conn->core->options.max_payload;
     struct rb_ws_read_options options = {
         .pool = rb_buffers_pool(conn),
@@ -53,9 +53,9 @@ static void take_forwarded(struct rb_conn *conn, const struct rb_ws_accept *acce
     if (accept->forwarded.len > 0 && accept->forwarded.len < sizeof(ip)) {
         memcpy(ip, accept->forwarded.ptr, accept->forwarded.len);
         ip[accept->forwarded.len] = '\0';
-        if (rb_addr_parse(ip, conn->peer.port, &addr) == RB_OK) {
-            conn->peer = addr;
-            conn->proxied = true;
+        if (rb_addr_parse(ip, conn->client.peer.port, &addr) == RB_OK) {
+            conn->client.peer = addr;
+            conn->client.proxied = true;
         }
     }
 }
@@ -76,7 +76,7 @@ static bool worth_parsing(struct rb_codec *codec)
 static bool read_request(struct rb_conn *conn, struct rb_http_request *request, size_t *ret_len)
 {
     enum rb_http_result result =
-        rb_http_parse_upgrade(rb_codec_kept(conn->codec), request, ret_len);
+        rb_http_parse_upgrade(rb_codec_kept(conn->client.codec), request, ret_len);
     if (result == RB_HTTP_BAD || result == RB_HTTP_TOO_LONG) {
         uint8_t refusal[UPGRADE_RESPONSE];
         size_t len = rb_ws_refuse(result == RB_HTTP_BAD ? 400 : 431, refusal, sizeof(refusal));
@@ -88,7 +88,7 @@ static bool read_request(struct rb_conn *conn, struct rb_http_request *request, 
 
 static void answer_request(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     struct rb_core *core = conn->core;
     struct rb_http_request request;
     size_t len = 0;
@@ -128,7 +128,7 @@ static void answer_request(struct rb_conn *conn)
         take_forwarded(conn, &accept);
         begin_frames(conn, &accept, !accept.no_masking);
         rb_codec_drop_front(conn, len);
-        conn->type = accept.mqtt ? RB_TYPE_MQTT_WS : conn->type;
+        conn->client.type = accept.mqtt ? RB_TYPE_MQTT_WS : conn->client.type;
         if (!accept.leaf) {
             rb_codec_open(conn, true);
         } else if (rb_conn_open(conn)) {
@@ -139,7 +139,7 @@ static void answer_request(struct rb_conn *conn)
 
 void rb_codec_step_upgrade(struct rb_conn *conn)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     if (codec->in != NULL && !codec->leaf_due && worth_parsing(codec)) {
         answer_request(conn);
     }
@@ -147,7 +147,7 @@ void rb_codec_step_upgrade(struct rb_conn *conn)
 
 void rb_codec_upgrade_timer(struct rb_conn *conn)
 {
-    if (!conn->codec->leaf_due) {
+    if (!conn->client.codec->leaf_due) {
         rb_conn_log(conn, RB_LOG_ERR, "websocket upgrade timeout");
         rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, true);
     } else if (rb_conn_open(conn)) {
@@ -162,8 +162,8 @@ bool rb_codec_frame(struct rb_conn *conn, const struct rb_ws_accept *accept)
         return false;
     }
     begin_frames(conn, accept, false);
-    conn->codec->masks = !accept->no_masking;
-    env->entropy(env->ctx, &conn->codec->mask_state, sizeof(conn->codec->mask_state));
+    conn->client.codec->masks = !accept->no_masking;
+    env->entropy(env->ctx, &conn->client.codec->mask_state, sizeof(conn->client.codec->mask_state));
     return true;
 }
 
@@ -185,7 +185,7 @@ static void send_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, st
 
 void rb_codec_unframe(struct rb_conn *conn, uint8_t *in, size_t len)
 {
-    struct rb_codec *codec = conn->codec;
+    struct rb_codec *codec = conn->client.codec;
     struct rb_slice data;
     uint16_t code;
     bool unpacked = codec->s2 != NULL;

@@ -40,12 +40,12 @@ void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_co
                   struct rb_conn_id id, const struct rb_addr *peer)
 {
     memset(conn, 0, sizeof(*conn));
-    conn->kind = kind;
-    conn->peer = *peer;
+    conn->client.kind = kind;
+    conn->client.peer = *peer;
     conn->credit = true;
-    conn->cid = 1 + atomic_fetch_add_explicit(core->next_cid, 1, memory_order_relaxed);
-    conn->last_in_ns = conn->active_ns = core->now_ns;
-    conn->start_wall_ns = core->env->wall_ns(core->env->ctx);
+    conn->client.cid = 1 + atomic_fetch_add_explicit(core->next_cid, 1, memory_order_relaxed);
+    conn->client.last_in_ns = conn->client.active_ns = core->now_ns;
+    conn->client.start_wall_ns = core->env->wall_ns(core->env->ctx);
     rb_conn_attach(conn, core, id);
 }
 
@@ -104,8 +104,8 @@ void rb_conn_want_end(struct rb_conn *conn, enum rb_close_reason reason, bool dr
     if (conn->failed && rb_conn_open(conn) && outlasts_failure(conn, reason)) {
         return;
     }
-    if (conn->end_reason == RB_CLOSE_NONE) {
-        conn->end_reason = reason;
+    if (conn->client.end_reason == RB_CLOSE_NONE) {
+        conn->client.end_reason = reason;
     }
     conn->drop_output |= drop_output;
     rb_effects_want(&conn->core->effects, &conn->effect, RB_CONN_WANT_END);
@@ -113,7 +113,7 @@ void rb_conn_want_end(struct rb_conn *conn, enum rb_close_reason reason, bool dr
 
 bool rb_conn_ends_later(struct rb_conn *conn)
 {
-    conn->done = conn->held_head != NULL || rb_codec_busy(conn->codec);
+    conn->done = conn->held_head != NULL || rb_codec_busy(conn->client.codec);
     return conn->done;
 }
 
@@ -124,8 +124,8 @@ void rb_conn_free(struct rb_conn *conn)
     rb_effect_cancel(&conn->effect);
     rb_refusals_drop(conn);
     rb_buffers_forget(conn);
-    if (conn->kind->free != NULL) {
-        conn->kind->free(conn);
+    if (conn->client.kind->free != NULL) {
+        conn->client.kind->free(conn);
     }
     rb_list_remove(&conn->link_all);
     rb_list_remove(&conn->stalled_link);
@@ -136,13 +136,13 @@ void rb_conn_free(struct rb_conn *conn)
     }
     rb_codec_free(conn);
     rb_survey_forget(conn->core->survey, conn);
-    conn->kind->release(conn);
+    conn->client.kind->release(conn);
 }
 
 static void set_state(struct rb_conn *conn, enum rb_conn_state state)
 {
-    rb_assert(state >= conn->state);
-    conn->state = state;
+    rb_assert(state >= conn->client.state);
+    conn->client.state = state;
 }
 
 static void begin_end(struct rb_conn *conn)
@@ -150,7 +150,7 @@ static void begin_end(struct rb_conn *conn)
     struct rb_core *core = conn->core;
     rb_steps_take(END_STEPS);
     set_state(conn, RB_CONN_ENDING);
-    if (conn->end_reason == RB_CLOSE_MEMORY) {
+    if (conn->client.end_reason == RB_CLOSE_MEMORY) {
         rb_conn_report_memory(conn, conn->mqtt != NULL ? RB_GROWTH_SESSIONS : RB_GROWTH_CONNECTIONS,
                               "is closed");
     }
@@ -159,7 +159,7 @@ static void begin_end(struct rb_conn *conn)
     rb_stall_review(conn);
     rb_list_remove(&conn->stalled_link);
     rb_conn_cancel_login(conn);
-    conn->kind->end(conn);
+    conn->client.kind->end(conn);
     rb_throttle_drop(conn);
     rb_codec_finish(conn);
     if (!conn->failed && !conn->drop_output) {
@@ -178,7 +178,7 @@ static void begin_close(struct rb_conn *conn)
     rb_wheel_disarm(&conn->core->wheel, &conn->write_timer);
     /* The kernel would keep the output of a stopped peer for minutes, outside the budget. */
     if (conn->drop_output && conn->buffers.send_bytes > 0 &&
-        conn->end_reason != RB_CLOSE_SHUTDOWN) {
+        conn->client.end_reason != RB_CLOSE_SHUTDOWN) {
         rb_transport_limit(conn->core->transport, conn->id, RB_SOCKET_CLOSED, 0);
     }
     enum rb_err err = rb_transport_close(conn->core->transport, conn->id);
@@ -188,10 +188,10 @@ static void begin_close(struct rb_conn *conn)
 /* Takes one step towards the end; called until the connection is gone. */
 static void step_end(struct rb_conn *conn)
 {
-    if (conn->state < RB_CONN_ENDING) {
+    if (conn->client.state < RB_CONN_ENDING) {
         begin_end(conn);
     }
-    if (conn->state == RB_CONN_ENDING) {
+    if (conn->client.state == RB_CONN_ENDING) {
         if (conn->failed || conn->drop_output || rb_conn_pending(conn) == 0) {
             begin_close(conn);
         } else {
@@ -206,7 +206,7 @@ static void step_end(struct rb_conn *conn)
         }
         return;
     }
-    if (conn->closed && !rb_codec_busy(conn->codec)) {
+    if (conn->closed && !rb_codec_busy(conn->client.codec)) {
         rb_conn_free(conn);
     }
 }
@@ -252,13 +252,13 @@ static void finish_send(struct rb_conn *conn, enum rb_err err)
     if (err != RB_OK) {
         conn->failed = true;
         rb_conn_want_end(conn, RB_CLOSE_WRITE, true);
-    } else if (conn->end_reason != RB_CLOSE_NONE) {
+    } else if (conn->client.end_reason != RB_CLOSE_NONE) {
         rb_effects_want(&conn->core->effects, &conn->effect, RB_CONN_WANT_END);
     } else if (rb_conn_pending(conn) > 0) {
         rb_effects_want(&conn->core->effects, &conn->effect, RB_CONN_WANT_FLUSH);
     }
-    if (conn->kind->sent != NULL && rb_conn_open(conn)) {
-        conn->kind->sent(conn);
+    if (conn->client.kind->sent != NULL && rb_conn_open(conn)) {
+        conn->client.kind->sent(conn);
     }
 }
 
@@ -288,7 +288,7 @@ void rb_conn_event(struct rb_core *core, const struct rb_event *event)
         rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
         break;
     case RB_EVENT_CONNECTED:
-        conn->kind->connected(conn, &event->local);
+        conn->client.kind->connected(conn, &event->local);
         break;
     case RB_EVENT_ACCEPTED:
     case RB_EVENT_ACCEPT_FAILED:
@@ -301,11 +301,11 @@ void rb_conn_event(struct rb_core *core, const struct rb_event *event)
 static void fire_main(struct rb_core *core, struct rb_timer *timer)
 {
     struct rb_conn *conn = RB_CONTAINER(timer, struct rb_conn, timer);
-    if (conn->state == RB_CONN_ENDING) {
+    if (conn->client.state == RB_CONN_ENDING) {
         conn->drop_output = true; /* the last output was not taken in time */
         rb_effects_want(&conn->core->effects, &conn->effect, RB_CONN_WANT_END);
     } else if (!rb_codec_timer(conn)) {
-        conn->kind->timer(conn);
+        conn->client.kind->timer(conn);
     }
 }
 
@@ -323,7 +323,7 @@ static void fire_write(struct rb_core *core, struct rb_timer *timer)
         rb_stall_review(conn);
         return;
     }
-    conn->kind->stuck(conn);
+    conn->client.kind->stuck(conn);
     if (rb_conn_open(conn)) {
         rb_wheel_arm(&core->wheel, &conn->write_timer, core->now_ns + deadline_ns);
     }
@@ -395,7 +395,7 @@ void rb_conn_effects(struct rb_core *core)
     for (struct rb_effect *effect; (effect = rb_effects_next(&now, &bits)) != NULL;) {
         struct rb_conn *conn = RB_CONTAINER(effect, struct rb_conn, effect);
         bool ends = (bits & RB_CONN_WANT_END) != 0 && !rb_conn_is_moving(conn);
-        if (ends && conn->state < RB_CONN_ENDING && ++end_count > TURN_ENDS) {
+        if (ends && conn->client.state < RB_CONN_ENDING && ++end_count > TURN_ENDS) {
             rb_effects_want(&core->effects, effect, bits); /* others' events go first */
         } else if (ends) {
             step_end(conn);

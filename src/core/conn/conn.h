@@ -90,7 +90,6 @@ struct rb_stall {
     uint32_t window_end;              /* bytes of its output up to the last of those */
     uint64_t excused_bytes;           /* of its output, which do not count against its limit */
     uint64_t count;                   /* times that it held a publisher back */
-    uint64_t free_ns; /* as a publisher: when the floor has caught up with its input */
     uint32_t
         unheld_bytes; /* of messages whose feeder it cannot hold, less what it has sent since */
 };
@@ -100,9 +99,7 @@ struct rb_conn_buffers {
     uint32_t moved_bytes;               /* since its socket was measured */
     uint32_t send_bytes, receive_bytes; /* in the kernel, as the budget counts them */
     uint32_t window_bytes;              /* as the pool counts them; 0: it has not grown */
-    uint32_t window_limit_bytes;        /* 0: none */
-    bool limits_unsent;
-    uint64_t input_ns; /* when a pass first saw its unfinished input */
+    uint64_t input_ns;                  /* when a pass first saw its unfinished input */
     struct rb_list link;
 };
 
@@ -120,7 +117,6 @@ enum rb_conn_move_state : uint8_t {
 struct rb_conn_move {
     enum rb_conn_move_state state;
     enum rb_move_reason reason;
-    uint64_t not_before_ns;
     struct rb_list link; /* while it is QUEUED */
 };
 
@@ -189,16 +185,15 @@ struct rb_conn_kind {
     void (*release)(struct rb_conn *conn);
 };
 
-/* The fields that a delivery uses stand first, in as few cache lines as possible.
- * A move copies the struct: client/migrate.c must know each field that belongs to a shard. */
-struct rb_conn {
-    struct rb_effect effect;
-    struct rb_core *core;
+/**
+ * What travels with a client when it moves to another shard, as one copy (client/migrate.h): who the other end is,
+ * and how far the talk with it has come. Nothing here may point into a shard. Links have this too, and never move.
+ */
+struct rb_conn_client {
     const struct rb_conn_kind *kind;
-    struct rb_account *account; /* "$G" before the verdict; never NULL while in `core->conns` */
     uint64_t cid;
     struct rb_codec *codec; /* PROXY header, TLS, WebSocket; NULL: plain */
-    struct rb_perms *perms; /* NULL: everything is permitted */
+    uint64_t active_ns;     /* of the last message in either direction, or subscription; no PING */
     enum rb_conn_state state;
     enum rb_close_reason end_reason;
     uint16_t type; /* one of RB_TYPE_* */
@@ -208,81 +203,98 @@ struct rb_conn {
     bool up;              /* bound to its account, announced by conn_up */
     bool info_sent;       /* the INFO after the first PONG */
     bool async_info;      /* protocol >= 1 */
-    bool awaits_verdict;  /* it is in core->conn_room->logins */
-    bool paused;          /* its kind takes no input until rb_conn_unpause() */
-    bool sending;         /* one send is in flight */
-    bool credit;          /* the transport may receive */
-    bool failed;          /* the transport reported an error */
-    bool done;            /* the client ended in order, behind input that still waits */
-    bool drop_output;     /* ends without sending its remaining output */
-    bool closed;          /* CLOSED came; only the subscriptions are still to be withdrawn */
-    bool counted;         /* in the node's number of connections */
-    bool account_counted; /* in the account's */
     bool proxied;         /* `peer` came from a PROXY or X-Forwarded-For header */
     bool excess;          /* beyond max_connections */
     bool system_only;     /* has a reserved descriptor: only the system account may log in */
     bool no_subs;         /* the account allows none */
-    bool mark;            /* of checked subscriptions: RB_SUB_MARK is set, or not */
     bool spoke;           /* its first byte came while CONNECT was required */
     bool implies_connect; /* it sent none, and waits for a callout as no_auth_user */
     bool told_ldm;        /* an INFO has said that the server is in lame duck mode */
     bool quiet;           /* a repeated attempt to connect: the log has the first one */
     bool vital;           /* a route, a gateway or a link to a hub (buffers.h) */
+    bool limits_unsent;   /* its socket takes little output (sockets.h) */
     int8_t protocol;      /* of CONNECT; -1: neither 0 nor 1 */
     uint8_t pings_out;
-    uint8_t
-        bulk; /* further receives without a large payload until the transport is told; 0: it was */
-    uint8_t round; /* core->reload's round in which it was last validated */
+    uint32_t max_payload, max_subs; /* of this connection; subs 0: no limit */
+    uint32_t window_limit_bytes;    /* of its socket (sockets.h); 0: none */
+    uint32_t gate_bytes;            /* that it has sent since `gate` closed */
+    uint64_t gate;                  /* the ticket of the last gate that closed for it (gates.h) */
+    uint64_t free_ns;               /* when the floor has caught up with its input (stall.h) */
+    struct rb_throttle *throttle;   /* throttle.h; NULL: it has no rate limit */
+    uint64_t in_msgs, in_bytes;
+    uint64_t last_in_ns, ping_sent_ns, rtt_ns, start_wall_ns;
+    uint64_t stays_until_ns; /* it does not move again before then */
+    struct rb_addr peer;
+    char nonce[RB_NONCE_LEN + 1];      /* empty: none was given */
+    char *label;                       /* log prefix after CONNECT, or NULL */
+    struct rb_conn_about *about;       /* NULL: CONNECT said nothing */
+    const struct rb_policy_user *user; /* in the policy that all shards share; NULL: none */
+    struct rb_slice identity;  /* user name or public nkey, allocated; empty: none, or a token */
+    struct rb_slice proxy_key; /* of the trusted proxy that vouched, allocated; empty: none */
+    struct rb_auth_custom *custom;
+    struct rb_jwt_user *claims;   /* holds a count; NULL: it has not logged in by a JWT */
+    struct rb_refusals *refusals; /* refusals.h; NULL: none */
+    uint64_t expires_ns;          /* the end of its login; 0: never */
+    struct rb_parser parser;      /* a move gives it another pool, and hands its block over */
+};
+
+/**
+ * What belongs to the connection's shard: all but `client`. It begins zeroed in the shard that a client moves to.
+ * The fields that a delivery uses stand here before `client`, and first in that.
+ */
+struct rb_conn {
+    struct rb_effect effect;
+    struct rb_core *core;
+    struct rb_account *account; /* "$G" before the verdict; never NULL while in `core->conns` */
+    struct rb_perms *perms;     /* NULL: everything is permitted */
     /* output: segments in order; without a codec the first `send_bytes` bytes are in flight */
     struct rb_seg *seg_tail;
     uint64_t pending_bytes;
     uint64_t out_msgs, out_bytes;
     uint64_t queued_ns; /* when the first message of the output under way was published; 0: none */
-    uint64_t active_ns; /* of the last message in either direction, or subscription; no PING */
+
+    struct rb_conn_client client;
+
     struct rb_seg *seg_head;
     uint64_t send_bytes, send_started_ns;
     uint32_t flushed_bytes; /* bytes of the last send: determines the size of the next block */
-    uint32_t max_payload, max_subs; /* of this connection; subs 0: no limit */
+    bool awaits_verdict;    /* it is in core->conn_room->logins */
+    bool paused;            /* its kind takes no input until rb_conn_unpause() */
+    bool sending;           /* one send is in flight */
+    bool credit;            /* the transport may receive */
+    bool failed;            /* the transport reported an error */
+    bool done;              /* the client ended in order, behind input that still waits */
+    bool drop_output;       /* ends without sending its remaining output */
+    bool closed;            /* CLOSED came; only the subscriptions are still to be withdrawn */
+    bool counted;           /* in the node's number of connections */
+    bool account_counted;   /* in the account's */
+    bool mark;              /* of checked subscriptions: RB_SUB_MARK is set, or not */
+    /** Further receives without a large payload until the transport is told; 0: it was. */
+    uint8_t bulk;
+    uint8_t round; /* core->reload's round in which it was last validated */
     struct rb_conn_move move;
     struct rb_conn_buffers buffers;
-    uint64_t last_in_ns, ping_sent_ns, rtt_ns, start_wall_ns;
     struct rb_list link_all, stalled_link, account_link, checking_link, reserved_link;
     struct rb_list awaited; /* struct rb_response: of its requests through imports */
     struct rb_conn_id id;
-    char nonce[RB_NONCE_LEN + 1]; /* empty: none was given */
     struct rb_timer timer, write_timer;
     struct rb_map subs;        /* sid -> rb_sub */
     uint32_t unchecked;        /* subscriptions that a reload may have forbidden */
     uint32_t sub_at;           /* where a walk that removes subscriptions continues */
     struct rb_match_hint hint; /* where the last publish was matched */
-    uint64_t gate;             /* the ticket of the last gate that closed for it (gates.h) */
-    uint32_t gate_bytes;       /* bytes sent since */
     struct rb_stall stall;
-    struct rb_throttle *throttle; /* throttle.h; NULL: it has no rate limit */
     /* Input that waits: for room in the mail, for a gate, or for a verdict. */
     struct rb_buf *held_head, *held_tail;
     struct rb_buf *again; /* a repeated CONNECT: subscriptions from before it are withdrawn first */
     /** The turn in which it published although many messages had been delivered. */
     uint32_t full_turn;
-    uint64_t behind; /* core->interest_behind when it last changed interest */
-    struct rb_addr peer;
-    struct rb_leaf_end *leaf;          /* of a leaf node that is bound to its account; else NULL */
-    struct rb_mqtt_session *mqtt;      /* NULL: of another kind */
-    char *label;                       /* log prefix after CONNECT, or NULL */
-    struct rb_conn_about *about;       /* NULL: CONNECT said nothing */
-    const struct rb_policy_user *user; /* in the core's policy; NULL: none */
-    struct rb_slice identity;  /* user name or public nkey, allocated; empty: none, or a token */
-    struct rb_slice proxy_key; /* of the trusted proxy that vouched, allocated; empty: none */
-    struct rb_auth_custom *custom;
-    struct rb_jwt_user *claims;       /* holds a count; NULL: it has not logged in by a JWT */
+    uint64_t behind;                  /* core->interest_behind when it last changed interest */
+    struct rb_leaf_end *leaf;         /* of a leaf node that is bound to its account; else NULL */
+    struct rb_mqtt_session *mqtt;     /* NULL: of another kind */
     struct rb_pending_login *pending; /* client/pending.h; NULL: none */
     /** Reply subjects it may publish to (allow_responses); NULL: none yet. */
     struct rb_responses *responses;
-    struct rb_refusals *refusals;   /* refusals.h; NULL: none */
     struct rb_auth_wait *auth_wait; /* the job that will bring the verdict; NULL: none */
-    uint64_t expires_ns;            /* the end of its login; 0: never */
-    uint64_t in_msgs, in_bytes;
-    struct rb_parser parser;
 };
 
 void rb_conns_init(struct rb_core *core);
@@ -396,7 +408,7 @@ bool rb_conn_write_shared(struct rb_conn *conn, struct rb_buf *buf, uint32_t off
 /** True if the output is so small that no limit concerns it. */
 static inline bool rb_conn_has_little(const struct rb_conn *conn)
 {
-    return conn->codec == NULL && conn->pending_bytes <= RB_UNKNOWN_PENDING_MAX &&
+    return conn->client.codec == NULL && conn->pending_bytes <= RB_UNKNOWN_PENDING_MAX &&
            conn->pending_bytes <= conn->core->options.max_pending / 2;
 }
 /** Ends a receiver whose `bytes` of output use memory up. */
@@ -443,11 +455,11 @@ void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub);
 /** Returns the client id of an MQTT client; empty for others. */
 static inline struct rb_slice rb_conn_mqtt_id(const struct rb_conn *conn)
 {
-    return conn->about == NULL ? RB_S("") : conn->about->mqtt_id;
+    return conn->client.about == NULL ? RB_S("") : conn->client.about->mqtt_id;
 }
 static inline bool rb_conn_open(const struct rb_conn *conn)
 {
-    return conn->state <= RB_CONN_READY && conn->end_reason == RB_CLOSE_NONE;
+    return conn->client.state <= RB_CONN_READY && conn->client.end_reason == RB_CLOSE_NONE;
 }
 /**
  * Client info as a JSON object (nats-server's ClientInfo); `detailed`: everything, else account and

@@ -52,7 +52,7 @@ const char *rb_close_reason_text(enum rb_close_reason reason)
 
 void rb_conn_log(struct rb_conn *conn, enum rb_log_level level, const char *format, ...)
 {
-    level = conn->quiet && level < RB_LOG_DBG ? RB_LOG_DBG : level;
+    level = conn->client.quiet && level < RB_LOG_DBG ? RB_LOG_DBG : level;
     if (!rb_log_enabled(conn->core->log, level)) {
         return;
     }
@@ -71,17 +71,18 @@ void rb_conn_log(struct rb_conn *conn, enum rb_log_level level, const char *form
         }
     }
     va_end(again);
-    rb_log_line(conn->core->log, level, "%s - %s:%llu - %s%s%s", rb_addr_format(&conn->peer, addr),
-                conn->type == RB_TYPE_WEBSOCKET     ? "wid"
-                : conn->type == RB_TYPE_MQTT        ? "mid"
-                : conn->type == RB_TYPE_MQTT_WS     ? "mid_ws"
-                : conn->type == RB_TYPE_ROUTE       ? "rid"
-                : conn->type == RB_TYPE_GATEWAY     ? "gid"
-                : conn->type == RB_TYPE_LEAFNODE    ? "lid"
-                : conn->type == RB_TYPE_LEAFNODE_WS ? "lid_ws"
-                                                    : "cid",
-                (unsigned long long)conn->cid, conn->label == NULL ? "" : conn->label,
-                conn->label == NULL ? "" : " - ", text);
+    rb_log_line(
+        conn->core->log, level, "%s - %s:%llu - %s%s%s", rb_addr_format(&conn->client.peer, addr),
+        conn->client.type == RB_TYPE_WEBSOCKET     ? "wid"
+        : conn->client.type == RB_TYPE_MQTT        ? "mid"
+        : conn->client.type == RB_TYPE_MQTT_WS     ? "mid_ws"
+        : conn->client.type == RB_TYPE_ROUTE       ? "rid"
+        : conn->client.type == RB_TYPE_GATEWAY     ? "gid"
+        : conn->client.type == RB_TYPE_LEAFNODE    ? "lid"
+        : conn->client.type == RB_TYPE_LEAFNODE_WS ? "lid_ws"
+                                                   : "cid",
+        (unsigned long long)conn->client.cid, conn->client.label == NULL ? "" : conn->client.label,
+        conn->client.label == NULL ? "" : " - ", text);
     if (large != NULL) {
         rb_free(conn->core->budget, large, (size_t)len + 1);
     }
@@ -90,16 +91,16 @@ void rb_conn_log(struct rb_conn *conn, enum rb_log_level level, const char *form
 void rb_conn_report_memory(const struct rb_conn *conn, enum rb_growth growth, const char *what)
 {
     char addr[RB_ADDR_TEXT_MAX];
-    rb_shortage_report(rb_budget_shortages(conn->core->budget), conn->core->now_ns,
-                       RB_RESOURCE_MEMORY, growth,
-                       "connection %llu from %s in account '%.*s' %s (memory_budget)",
-                       (unsigned long long)conn->cid, rb_addr_format(&conn->peer, addr),
-                       RB_S_ARG(conn->account->name), what);
+    rb_shortage_report(
+        rb_budget_shortages(conn->core->budget), conn->core->now_ns, RB_RESOURCE_MEMORY, growth,
+        "connection %llu from %s in account '%.*s' %s (memory_budget)",
+        (unsigned long long)conn->client.cid, rb_addr_format(&conn->client.peer, addr),
+        RB_S_ARG(conn->account->name), what);
 }
 
 void rb_conn_send_err(struct rb_conn *conn, const char *text)
 {
-    if ((conn->type & RB_TYPE_ANY_MQTT) != 0) {
+    if ((conn->client.type & RB_TYPE_ANY_MQTT) != 0) {
         return; /* its last packet says why it ends */
     }
     uint32_t cap = (uint32_t)strlen(text) + 16;

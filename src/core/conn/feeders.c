@@ -31,12 +31,12 @@ struct rb_named_feeder {
 
 static uint64_t link_hash(const void *item)
 {
-    return rb_map_hash_number(((const struct rb_feeder_link *)item)->conn->cid);
+    return rb_map_hash_number(((const struct rb_feeder_link *)item)->conn->client.cid);
 }
 
 static bool link_equal(const void *item, struct rb_slice key)
 {
-    return memcmp(&((const struct rb_feeder_link *)item)->conn->cid, key.ptr, key.len) == 0;
+    return memcmp(&((const struct rb_feeder_link *)item)->conn->client.cid, key.ptr, key.len) == 0;
 }
 
 static struct held_feeder *find_held(const struct rb_core *core, struct feeder_key key)

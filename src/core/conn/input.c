@@ -101,7 +101,7 @@ void rb_conn_count_js_request(struct rb_conn *conn)
     account->js_turn = core->turn;
     if (account->js_request_count >= TURN_JS_REQUESTS ||
         (core->gates != NULL &&
-         rb_gates_ask(core->gates, core->options.shard_index, conn->cid) != 0)) {
+         rb_gates_ask(core->gates, core->options.shard_index, conn->client.cid) != 0)) {
         conn->full_turn = core->turn;
     }
 }
@@ -127,18 +127,18 @@ static bool is_gated(struct rb_conn *conn, size_t bytes)
     if (!rb_buffers_are_ample(core) && rb_buffers_hold_input(conn)) {
         return true;
     }
-    uint64_t ticket = rb_gates_ask(core->gates, core->options.shard_index, conn->cid);
+    uint64_t ticket = rb_gates_ask(core->gates, core->options.shard_index, conn->client.cid);
     if (ticket == 0) {
         return rb_stall_paces(conn, bytes);
     }
-    if (conn->gate != ticket) {
-        conn->gate = ticket;
-        conn->gate_bytes = 0;
+    if (conn->client.gate != ticket) {
+        conn->client.gate = ticket;
+        conn->client.gate_bytes = 0;
     }
-    if (conn->gate_bytes >= rb_gates_free_bytes(core->gates)) {
+    if (conn->client.gate_bytes >= rb_gates_free_bytes(core->gates)) {
         return true;
     }
-    conn->gate_bytes += (uint32_t)bytes;
+    conn->client.gate_bytes += (uint32_t)bytes;
     return false;
 }
 
@@ -151,12 +151,12 @@ void rb_conn_receive(struct rb_conn *conn, struct rb_slice bytes)
         if (is_gated(conn, bytes.len)) {
             rb_counter_add(&conn->core->stats.stalled, 1);
         } else {
-            bytes = conn->kind->parse(conn, bytes);
+            bytes = conn->client.kind->parse(conn, bytes);
         }
     }
     if (bytes.len > 0) {
         hold_input(conn, bytes);
-    } else if (conn->throttle != NULL && conn->held_head == NULL) {
+    } else if (conn->client.throttle != NULL && conn->held_head == NULL) {
         rb_throttle_rest(conn);
     }
 }
@@ -180,10 +180,10 @@ void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event)
         rb_buffers_watch(conn);
         (void)rb_sockets_measure(conn, false);
     }
-    if (conn->codec != NULL) {
+    if (conn->client.codec != NULL) {
         take_encoded(conn, event->bytes);
         large_count = core->large_count; /* they are not in the transport's buffer */
-        if (rb_codec_input_bytes(conn->codec) > core->buffers.grain_bytes) {
+        if (rb_codec_input_bytes(conn->client.codec) > core->buffers.grain_bytes) {
             rb_buffers_watch(conn);
         }
     } else {
@@ -201,7 +201,7 @@ void rb_conn_take_input(struct rb_conn *conn, const struct rb_event *event)
 /* True when the connection no longer waits. */
 static bool resume_conn(struct rb_conn *conn)
 {
-    if (conn->again != NULL && !conn->kind->resume(conn)) {
+    if (conn->again != NULL && !conn->client.kind->resume(conn)) {
         return false;
     }
     while (conn->held_head != NULL && rb_conn_open(conn)) {
@@ -209,7 +209,7 @@ static bool resume_conn(struct rb_conn *conn)
         if (rb_throttle_waits(conn) || is_gated(conn, buf->len)) {
             return false;
         }
-        struct rb_slice left = conn->kind->parse(conn, rb_slice_of(buf->data, buf->len));
+        struct rb_slice left = conn->client.kind->parse(conn, rb_slice_of(buf->data, buf->len));
         if (left.len > 0) {
             memmove(buf->data, left.ptr, left.len);
             buf->len = (uint32_t)left.len;
@@ -220,7 +220,7 @@ static bool resume_conn(struct rb_conn *conn)
             conn->held_tail = NULL;
         }
         rb_buf_release(buf);
-        if (conn->held_head == NULL && rb_codec_is_compressed(conn->codec)) {
+        if (conn->held_head == NULL && rb_codec_is_compressed(conn->client.codec)) {
             rb_codec_unpack(conn, RB_S(""));
         }
     }
@@ -239,7 +239,7 @@ void rb_conn_resume(struct rb_core *core)
         struct rb_conn *conn = RB_CONTAINER(link, struct rb_conn, stalled_link);
         if (core->mail_tight) {
             rb_list_append(&core->stalled, link);
-        } else if (conn->state >= RB_CONN_ENDING) {
+        } else if (conn->client.state >= RB_CONN_ENDING) {
             rb_effects_want(&core->effects, &conn->effect, RB_CONN_WANT_END);
         } else if (!resume_conn(conn)) {
             if (!conn->awaits_verdict && !conn->paused && !rb_throttle_waits(conn)) {

@@ -107,7 +107,8 @@ bool rb_conn_write_shared(struct rb_conn *conn, struct rb_buf *buf, uint32_t off
 
 uint64_t rb_conn_pending(const struct rb_conn *conn)
 {
-    return conn->pending_bytes + (conn->codec == NULL ? 0 : rb_codec_wire_bytes(conn->codec));
+    return conn->pending_bytes +
+           (conn->client.codec == NULL ? 0 : rb_codec_wire_bytes(conn->client.codec));
 }
 
 static void end_as_slow(struct rb_conn *conn)
@@ -131,7 +132,7 @@ void rb_conn_end_slow(struct rb_conn *conn, uint64_t bytes)
 __attribute__((noinline)) static bool end_slow(struct rb_conn *conn)
 {
     const struct rb_budget *budget = conn->core->budget;
-    uint64_t max = conn->kind->pending_max(conn), pending = rb_conn_pending(conn);
+    uint64_t max = conn->client.kind->pending_max(conn), pending = rb_conn_pending(conn);
     bool exceeds = pending > max + conn->stall.excused_bytes + conn->stall.window_bytes &&
                    !rb_conn_is_moving(conn);
     bool takes_rest = rb_budget_is_short(budget, 16) && pending > rb_budget_left(budget) &&
@@ -140,7 +141,7 @@ __attribute__((noinline)) static bool end_slow(struct rb_conn *conn)
     if (rb_list_empty(&conn->buffers.link) && pending > RB_UNKNOWN_PENDING_MAX) {
         rb_buffers_watch(conn);
     }
-    if (!(exceeds || takes_rest) || conn->end_reason != RB_CLOSE_NONE) {
+    if (!(exceeds || takes_rest) || conn->client.end_reason != RB_CLOSE_NONE) {
         return false;
     }
     if (exceeds) {
@@ -164,17 +165,17 @@ void rb_conn_written(struct rb_conn *conn)
 
 uint64_t rb_conn_write_deadline(const struct rb_conn *conn)
 {
-    return conn->kind->write_deadline_ns != NULL ? conn->kind->write_deadline_ns(conn)
-                                                 : conn->core->options.write_deadline_ns;
+    return conn->client.kind->write_deadline_ns != NULL ? conn->client.kind->write_deadline_ns(conn)
+                                                        : conn->core->options.write_deadline_ns;
 }
 
 void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
 {
-    if (conn->sending || conn->failed || conn->state == RB_CONN_CLOSING) {
+    if (conn->sending || conn->failed || conn->client.state == RB_CONN_CLOSING) {
         return;
     }
     const bool moves = rb_conn_is_moving(conn); /* it sends only what is encoded already */
-    if (moves && (conn->codec == NULL || rb_codec_wire(conn->codec) == NULL)) {
+    if (moves && (conn->client.codec == NULL || rb_codec_wire(conn->client.codec) == NULL)) {
         return;
     }
     const uint32_t wanted = (uint32_t)rb_min(rb_conn_pending(conn), bytes_max);
@@ -183,16 +184,16 @@ void rb_conn_flush(struct rb_conn *conn, uint32_t bytes_max)
         bytes_max = admitted < wanted ? admitted : bytes_max;
     }
     struct rb_seg *head = conn->seg_head;
-    if (conn->codec != NULL) {
+    if (conn->client.codec != NULL) {
         rb_codec_encode(conn, moves ? 0 : bytes_max);
-        head = rb_codec_wire(conn->codec);
+        head = rb_codec_wire(conn->client.codec);
     }
     if (head == NULL) {
         return;
     }
     /* Bytes count as pending until their send ends, and a paced publisher goes on meanwhile. */
     uint64_t share = conn->core->options.max_pending / 8;
-    if (share < bytes_max && (conn->type & RB_TYPE_LINK) == 0) {
+    if (share < bytes_max && (conn->client.type & RB_TYPE_LINK) == 0) {
         bytes_max = share > BLOCK_LARGE_BYTES ? (uint32_t)share : BLOCK_LARGE_BYTES;
     }
     struct rb_slice slices[RB_SEND_SLICES_MAX];
@@ -236,7 +237,7 @@ void rb_conn_sent(struct rb_conn *conn)
     uint64_t left = conn->send_bytes;
     conn->sending = false;
     conn->send_bytes = 0;
-    if (conn->codec != NULL) {
+    if (conn->client.codec != NULL) {
         rb_codec_sent(conn, left);
         return;
     }
@@ -255,7 +256,7 @@ void rb_conn_drop_output(struct rb_conn *conn)
         rb_segs_release_first(conn->core, &conn->seg_head, &conn->seg_tail);
     }
     conn->pending_bytes = 0;
-    if (conn->codec != NULL) {
+    if (conn->client.codec != NULL) {
         rb_codec_drop_output(conn);
     }
 }

@@ -62,12 +62,12 @@ static enum refusal_kind kind_of(const struct rb_msg *msg)
 
 static struct refusal *find(const struct rb_conn *conn, uint64_t key)
 {
-    return rb_map_find(&conn->refusals->entries, key, rb_slice_of(&key, sizeof(key)));
+    return rb_map_find(&conn->client.refusals->entries, key, rb_slice_of(&key, sizeof(key)));
 }
 
 static void remove_refusal(struct rb_conn *conn, struct refusal *entry)
 {
-    const bool found = rb_map_remove(&conn->refusals->entries, entry->key, entry);
+    const bool found = rb_map_remove(&conn->client.refusals->entries, entry->key, entry);
     rb_assert(found);
     rb_list_remove(&entry->link);
     rb_free(conn->core->budget, entry, sizeof(*entry));
@@ -76,7 +76,7 @@ static void remove_refusal(struct rb_conn *conn, struct refusal *entry)
 /* Removes the entries that have expired, and the oldest beyond `count_max`. */
 static void trim(struct rb_conn *conn, uint32_t count_max)
 {
-    struct rb_refusals *const refusals = conn->refusals;
+    struct rb_refusals *const refusals = conn->client.refusals;
     for (uint32_t kind = 0; kind < KIND_COUNT; kind++) {
         RB_LIST_EACH_SAFE (struct refusal, entry, &refusals->by_age[kind], link) {
             if (entry->expires_ns > conn->core->now_ns && refusals->entries.count <= count_max) {
@@ -90,7 +90,7 @@ static void trim(struct rb_conn *conn, uint32_t count_max)
     }
     rb_map_deinit(&refusals->entries);
     rb_free(conn->core->budget, refusals, sizeof(*refusals));
-    conn->refusals = NULL;
+    conn->client.refusals = NULL;
 }
 
 /* Finds or adds an entry, and makes it the newest. NULL: memory was refused. */
@@ -105,13 +105,13 @@ static struct refusal *renew(struct rb_conn *conn, uint64_t key, enum refusal_ki
             return NULL;
         }
         entry->key = key;
-        if (rb_map_insert(&conn->refusals->entries, key, entry) != RB_OK) {
+        if (rb_map_insert(&conn->client.refusals->entries, key, entry) != RB_OK) {
             rb_free(conn->core->budget, entry, sizeof(*entry));
             return NULL;
         }
     }
     entry->expires_ns = conn->core->now_ns + lifetimes_ns[kind];
-    rb_list_append(&conn->refusals->by_age[kind], &entry->link);
+    rb_list_append(&conn->client.refusals->by_age[kind], &entry->link);
     return entry;
 }
 
@@ -137,11 +137,11 @@ bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_accoun
 
 bool rb_refusals_is_full(struct rb_conn *conn)
 {
-    if (conn->refusals != NULL) {
+    if (conn->client.refusals != NULL) {
         trim(conn, REFUSALS_MAX);
     }
     /* A request may add its publisher, too. */
-    return conn->refusals != NULL && conn->refusals->entries.count + 2 > REFUSALS_MAX;
+    return conn->client.refusals != NULL && conn->client.refusals->entries.count + 2 > REFUSALS_MAX;
 }
 
 bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
@@ -150,22 +150,22 @@ bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
     if (!has_order(msg)) {
         return true;
     }
-    if (conn->refusals != NULL) {
+    if (conn->client.refusals != NULL) {
         trim(conn, REFUSALS_MAX);
     }
-    if (conn->refusals == NULL) {
-        conn->refusals = rb_alloc(conn->core->budget, sizeof(*conn->refusals));
-        if (conn->refusals == NULL) {
+    if (conn->client.refusals == NULL) {
+        conn->client.refusals = rb_alloc(conn->core->budget, sizeof(*conn->client.refusals));
+        if (conn->client.refusals == NULL) {
             return false;
         }
-        rb_map_init(&conn->refusals->entries, conn->core->budget, 0,
+        rb_map_init(&conn->client.refusals->entries, conn->core->budget, 0,
                     RB_MAP_HASH(struct refusal, key));
-        rb_list_init(&conn->refusals->by_age[PLAIN]);
-        rb_list_init(&conn->refusals->by_age[OF_OBJECT]);
+        rb_list_init(&conn->client.refusals->by_age[PLAIN]);
+        rb_list_init(&conn->client.refusals->by_age[OF_OBJECT]);
     }
     /* Chunks take at most half of the room, so that trim() displaces none of them. */
     const enum refusal_kind kind = kind_of(msg);
-    if (kind == OF_OBJECT && conn->refusals->entries.count >= REFUSALS_MAX / 2) {
+    if (kind == OF_OBJECT && conn->client.refusals->entries.count >= REFUSALS_MAX / 2) {
         return false;
     }
     struct refusal *const request = renew(conn, key_of(account, msg->reply), kind);
@@ -174,7 +174,7 @@ bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
     if (publisher != NULL && !repeats(request, msg)) {
         request->subject_hash = rb_slice_hash(msg->subject);
         request->body_hash = rb_slice_hash(rb_msg_body(msg));
-        request->place = publisher->last_sent = ++conn->refusals->last_place;
+        request->place = publisher->last_sent = ++conn->client.refusals->last_place;
     }
     return publisher != NULL;
 }
@@ -189,7 +189,7 @@ void rb_refusals_pass(struct rb_conn *conn, const struct rb_account *account,
     if (publisher != NULL) {
         publisher->last_delivered = repeats(request, msg)
                                         ? rb_max(publisher->last_delivered, request->place)
-                                        : ++conn->refusals->last_place;
+                                        : ++conn->client.refusals->last_place;
     }
     if (request != NULL) {
         remove_refusal(conn, request);
@@ -199,14 +199,14 @@ void rb_refusals_pass(struct rb_conn *conn, const struct rb_account *account,
 
 void rb_refusals_drop(struct rb_conn *conn)
 {
-    if (conn->refusals != NULL) {
+    if (conn->client.refusals != NULL) {
         trim(conn, 0);
     }
 }
 
 void rb_refusals_count(struct rb_conn *conn, bool counts)
 {
-    struct rb_refusals *const refusals = conn->refusals;
+    struct rb_refusals *const refusals = conn->client.refusals;
     if (refusals != NULL) {
         rb_conn_count_bytes(conn, counts,
                             sizeof(*refusals) + refusals->entries.count * sizeof(struct refusal));

@@ -8,7 +8,7 @@
 static inline struct rb_seg *rb_segs_acquire(const struct rb_conn *conn)
 {
     struct rb_seg *const seg = rb_pool_acquire(&conn->core->seg_pool);
-    return seg == NULL && conn->vital ? rb_pool_acquire_forced(&conn->core->seg_pool) : seg;
+    return seg == NULL && conn->client.vital ? rb_pool_acquire_forced(&conn->core->seg_pool) : seg;
 }
 
 static inline void rb_segs_append(struct rb_seg **head, struct rb_seg **tail, struct rb_seg *seg)

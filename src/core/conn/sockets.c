@@ -94,15 +94,15 @@ static void fit_window(struct rb_conn *conn)
     const uint64_t all = buffer_room(conn->core) / WINDOW_PARTS;
     const uint32_t part = (uint32_t)rb_min(
         rb_max(all / rb_max(pool->window_count, 1), RB_SOCKET_WINDOW_MIN), WINDOW_MAX);
-    uint32_t limit = own->window_limit_bytes;
+    uint32_t limit = conn->client.window_limit_bytes;
     if (own->window_bytes == 0 || (limit > 0 && part / 2 > limit)) {
         limit = 0;
     } else if (limit > 0 ? part < limit / 2
                          : pool->window_bytes > all && own->window_bytes > part / 2) {
         limit = part;
     }
-    if (limit != own->window_limit_bytes) {
-        own->window_limit_bytes = limit;
+    if (limit != conn->client.window_limit_bytes) {
+        conn->client.window_limit_bytes = limit;
         rb_transport_limit(conn->core->transport, conn->id, RB_SOCKET_WINDOW, limit);
     }
 }
@@ -110,8 +110,8 @@ static void fit_window(struct rb_conn *conn)
 /* Invariant 3. */
 static void fit_unsent(struct rb_conn *conn, bool limits)
 {
-    if (limits != conn->buffers.limits_unsent) {
-        conn->buffers.limits_unsent = limits;
+    if (limits != conn->client.limits_unsent) {
+        conn->client.limits_unsent = limits;
         rb_transport_limit(conn->core->transport, conn->id, RB_SOCKET_UNSENT,
                            limits ? UNSENT_BYTES : 0);
     }
@@ -130,7 +130,7 @@ bool rb_sockets_measure(struct rb_conn *conn, bool rests)
     }
     struct rb_socket_usage usage = rb_transport_usage(conn->core->transport, conn->id);
     if ((rests && usage.receive_bytes == 0) ||
-        (usage.window_bytes <= RB_SOCKET_WINDOW_MIN && own->window_limit_bytes == 0)) {
+        (usage.window_bytes <= RB_SOCKET_WINDOW_MIN && conn->client.window_limit_bytes == 0)) {
         usage.window_bytes = 0;
     }
     count_usage(conn, usage);
@@ -148,8 +148,9 @@ uint32_t rb_sockets_admit(struct rb_conn *conn, uint32_t bytes)
         return bytes;
     }
     const uint64_t all = buffer_room(core) / SEND_PARTS;
-    fit_unsent(conn, core->budget->pool->send_bytes + bytes > (own->limits_unsent ? all / 2 : all));
-    if (own->limits_unsent) {
+    fit_unsent(conn, core->budget->pool->send_bytes + bytes >
+                         (conn->client.limits_unsent ? all / 2 : all));
+    if (conn->client.limits_unsent) {
         const uint64_t part = all / core->options.shard_count / core->buffers.watched_count;
         bytes = (uint32_t)rb_min(bytes, rb_max(part, SEND_BYTES_MIN));
     }

@@ -36,8 +36,8 @@ static enum rb_hold hold_for(const struct rb_conn *receiver, uint64_t pending)
     const struct rb_core *core = receiver->core;
     bool behind = pending > core->options.max_pending / 4 * 3 ||
                   (pending > RB_UNKNOWN_PENDING_MAX && takes_short_memory(receiver, pending));
-    if ((receiver->type & RB_TYPE_LINK) != 0 &&
-        (stands_still(receiver) ? pending > receiver->kind->pending_max(receiver) / 4 * 3
+    if ((receiver->client.type & RB_TYPE_LINK) != 0 &&
+        (stands_still(receiver) ? pending > receiver->client.kind->pending_max(receiver) / 4 * 3
                                 : behind || pending > ROUTE_BEHIND_BYTES)) {
         return RB_HOLD_STOP;
     }
@@ -64,8 +64,9 @@ static uint64_t window_max_bytes(const struct rb_conn *receiver)
 
 static uint64_t window_level(const struct rb_conn *receiver)
 {
-    return receiver->stall.window_bytes +
-           (receiver->kind->queued_bytes == NULL ? 0 : receiver->kind->queued_bytes(receiver));
+    return receiver->stall.window_bytes + (receiver->client.kind->queued_bytes == NULL
+                                               ? 0
+                                               : receiver->client.kind->queued_bytes(receiver));
 }
 
 void rb_stall_count_window(struct rb_conn *receiver, size_t bytes)
@@ -102,7 +103,7 @@ void rb_stall_sent(struct rb_conn *receiver, uint64_t bytes)
 static bool only_watches(const struct rb_sub *sub)
 {
     const struct rb_slice subject = rb_sublist_subject(&sub->ref);
-    return (sub->conn->in_msgs == 0 || subject.ptr[0] == '>' || subject.ptr[0] == '*') &&
+    return (sub->conn->client.in_msgs == 0 || subject.ptr[0] == '>' || subject.ptr[0] == '*') &&
            rb_subject_has_wildcard(subject);
 }
 
@@ -171,7 +172,7 @@ static void hold_link(struct rb_conn *receiver, enum rb_hold hold, const struct 
 static void excuse(struct rb_conn *receiver, const struct rb_msg *msg, uint64_t pending)
 {
     const struct rb_core_options *const options = &receiver->core->options;
-    const uint64_t behind = receiver->kind->pending_max(receiver) / 4 * 3;
+    const uint64_t behind = receiver->client.kind->pending_max(receiver) / 4 * 3;
     const uint64_t most = options->shard_count * (MAIL_BYTES + options->max_payload) +
                           (msg->origin.feeder != 0 ? LINK_ALLOWANCE_BYTES : 0);
     if (pending > behind) {
@@ -188,8 +189,8 @@ static size_t message_bytes(const struct rb_msg *msg)
 void rb_stall_feeder(struct rb_conn *receiver, const struct rb_msg *msg, const struct rb_sub *sub)
 {
     const struct rb_core *const core = receiver->core;
-    const bool to_link = (receiver->type & RB_TYPE_LINK) != 0;
-    if (core->gates == NULL || !(to_link || receiver->connected)) {
+    const bool to_link = (receiver->client.type & RB_TYPE_LINK) != 0;
+    if (core->gates == NULL || !(to_link || receiver->client.connected)) {
         return; /* a peer that has not logged in holds nobody */
     }
     if (rb_msg_has_window(msg) && (sub == NULL || !only_watches(sub))) {
@@ -206,7 +207,7 @@ void rb_stall_feeder(struct rb_conn *receiver, const struct rb_msg *msg, const s
     if (hold == RB_HOLD_NONE || core->options.no_fast_producer_stall) {
         return;
     }
-    if ((receiver->type & (RB_TYPE_ROUTE | RB_TYPE_GATEWAY)) != 0 &&
+    if ((receiver->client.type & (RB_TYPE_ROUTE | RB_TYPE_GATEWAY)) != 0 &&
         pending > core->options.max_pending) {
         hold_link(receiver, hold, msg);
     }
@@ -220,15 +221,15 @@ void rb_stall_feeder(struct rb_conn *receiver, const struct rb_msg *msg, const s
 
 bool rb_stall_spares(const struct rb_conn *receiver)
 {
-    return receiver->vital && !stands_still(receiver) &&
+    return receiver->client.vital && !stands_still(receiver) &&
            receiver->stall.unheld_bytes <= RB_CONN_SEND_BYTES;
 }
 
 bool rb_stall_paces(struct rb_conn *publisher, size_t bytes)
 {
     struct rb_core *core = publisher->core;
-    uint64_t *free_ns = &publisher->stall.free_ns;
-    if (rb_gates_ask_paced(core->gates, publisher->cid) == 0 &&
+    uint64_t *free_ns = &publisher->client.free_ns;
+    if (rb_gates_ask_paced(core->gates, publisher->client.cid) == 0 &&
         (rb_buffers_are_ample(core) || rb_buffers_pressure(core) < RB_PRESSURE_URGENT)) {
         *free_ns = 0;
         return false;

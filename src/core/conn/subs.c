@@ -102,7 +102,7 @@ void rb_conn_free_sub(struct rb_core *core, struct rb_sub *sub)
 void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub)
 {
     struct rb_core *core = conn->core;
-    if (conn->end_reason != RB_CLOSE_SHUTDOWN && conn->leaf == NULL) {
+    if (conn->client.end_reason != RB_CLOSE_SHUTDOWN && conn->leaf == NULL) {
         rb_wire_log_unsubscribed(conn, rb_slice_of(sub->sid, sub->sid_len));
     }
     conn->unchecked -= rb_conn_unchecked(conn, sub);

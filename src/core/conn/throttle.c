@@ -47,7 +47,7 @@ static struct rb_buckets *acquire_buckets(const struct rb_conn *conn, bool of_us
 {
     const struct rb_bucket_owner owner = { .account = conn->account->id,
                                            .is_user = of_user,
-                                           .name = of_user ? conn->identity : RB_S("") };
+                                           .name = of_user ? conn->client.identity : RB_S("") };
     return rb_buckets_acquire(&conn->core->account_table->buckets, &owner);
 }
 
@@ -59,7 +59,7 @@ static void release_buckets(const struct rb_conn *conn, struct rb_buckets *bucke
 /* Invariant 7. The client's end waits in the socket behind its messages, so no read shows it. */
 static void look_for_end(struct rb_conn *conn)
 {
-    struct rb_throttle *const throttle = conn->throttle;
+    struct rb_throttle *const throttle = conn->client.throttle;
     const struct rb_core *const core = conn->core;
     if (!conn->counted || rb_conn_is_moving(conn) || core->now_ns < throttle->looked_ns + LOOK_NS) {
         return;
@@ -77,7 +77,8 @@ static void look_for_end(struct rb_conn *conn)
 
 bool rb_throttle_has_left_too_many(const struct rb_conn *conn)
 {
-    struct rb_buckets *const buckets = conn->throttle == NULL ? NULL : acquire_buckets(conn, true);
+    struct rb_buckets *const buckets =
+        conn->client.throttle == NULL ? NULL : acquire_buckets(conn, true);
     if (buckets == NULL) {
         return false;
     }
@@ -95,17 +96,18 @@ bool rb_throttle_has_left_too_many(const struct rb_conn *conn)
 /* Single reads leave a backlog in the socket, but cost a fast publisher a tenth more CPU time. */
 static void limit_reads(const struct rb_conn *conn, bool limits)
 {
-    conn->throttle->reads_freely = !limits;
+    conn->client.throttle->reads_freely = !limits;
     rb_transport_limit(conn->core->transport, conn->id, RB_SOCKET_READ, limits);
 }
 
 static void free_reads_if_fast(const struct rb_conn *conn)
 {
-    struct rb_throttle *const throttle = conn->throttle;
+    struct rb_throttle *const throttle = conn->client.throttle;
     if (conn->core->now_ns >= throttle->second_ends_ns) {
         throttle->second_ends_ns = conn->core->now_ns + RB_SECOND_NS;
-        throttle->second_first_msg = conn->in_msgs;
-    } else if (!throttle->reads_freely && conn->in_msgs - throttle->second_first_msg >= FAST_MSGS) {
+        throttle->second_first_msg = conn->client.in_msgs;
+    } else if (!throttle->reads_freely &&
+               conn->client.in_msgs - throttle->second_first_msg >= FAST_MSGS) {
         limit_reads(conn, false);
     }
 }
@@ -114,7 +116,7 @@ static void free_reads_if_fast(const struct rb_conn *conn)
 
 bool rb_throttle_was_held(const struct rb_conn *conn, uint64_t span_ns)
 {
-    const struct rb_throttle *const throttle = conn->throttle;
+    const struct rb_throttle *const throttle = conn->client.throttle;
     return throttle != NULL && throttle->limit_rate != 0 &&
            (throttle->ready_ns != 0 || conn->core->now_ns < throttle->changed_ns + span_ns);
 }
@@ -127,7 +129,7 @@ static uint64_t time_since(const struct rb_conn *conn, uint64_t then_ns)
 
 static void begin_wait(struct rb_conn *conn, enum rb_rate_limit limit, uint64_t ready_ns)
 {
-    struct rb_throttle *const throttle = conn->throttle;
+    struct rb_throttle *const throttle = conn->client.throttle;
     if (!rb_throttle_was_held(conn, RB_THROTTLE_PAUSE_NS)) {
         throttle->since_ns = conn->core->now_ns;
     }
@@ -143,7 +145,7 @@ static void begin_wait(struct rb_conn *conn, enum rb_rate_limit limit, uint64_t 
 
 static void end_wait(struct rb_conn *conn)
 {
-    struct rb_throttle *const throttle = conn->throttle;
+    struct rb_throttle *const throttle = conn->client.throttle;
     if (throttle->ready_ns != 0) {
         const uint64_t waited_ns = time_since(conn, throttle->changed_ns);
         rb_wheel_disarm(&conn->core->wheel, &throttle->timer);
@@ -156,7 +158,7 @@ static void end_wait(struct rb_conn *conn)
 
 bool rb_throttle_waits(struct rb_conn *conn)
 {
-    struct rb_throttle *const throttle = conn->throttle;
+    struct rb_throttle *const throttle = conn->client.throttle;
     if (throttle == NULL) {
         return false;
     }
@@ -180,8 +182,8 @@ static void try_again(struct rb_conn *conn)
     }
     if (!conn->paused) {
         rb_conn_unpause(conn);
-    } else if (conn->kind->may_pay != NULL) {
-        conn->kind->may_pay(conn);
+    } else if (conn->client.kind->may_pay != NULL) {
+        conn->client.kind->may_pay(conn);
     }
 }
 
@@ -238,7 +240,7 @@ static void end_lease(struct rb_throttle *throttle)
 /* Invariant 6. False: the lease would not cover the message, or somebody waits for one of the buckets. */
 static bool take_lease(struct rb_conn *conn, uint32_t payload_bytes)
 {
-    struct rb_throttle *const throttle = conn->throttle;
+    struct rb_throttle *const throttle = conn->client.throttle;
     struct rb_throttle_lease lease = { .left = { UINT32_MAX, UINT32_MAX } };
     for (enum rb_rate_limit limit = 0; limit < RB_RATE_LIMITS; limit++) {
         const struct rate_share *const share = &throttle->shares[limit];
@@ -271,7 +273,7 @@ static bool take_lease(struct rb_conn *conn, uint32_t payload_bytes)
 static bool pay_exactly(struct rb_conn *conn, uint32_t payload_bytes)
 {
     const uint64_t now_ns = conn->core->now_ns;
-    struct rate_share *const shares = conn->throttle->shares;
+    struct rate_share *const shares = conn->client.throttle->shares;
     uint64_t costs_ns[RB_RATE_LIMITS];
     for (enum rb_rate_limit limit = 0; limit < RB_RATE_LIMITS; limit++) {
         struct rate_share *const share = &shares[limit];
@@ -295,14 +297,14 @@ bool rb_throttle_pay(struct rb_conn *conn, uint32_t payload_bytes)
     if (rb_throttle_use_lease(conn, payload_bytes)) {
         return true;
     }
-    end_lease(conn->throttle);
+    end_lease(conn->client.throttle);
     return take_lease(conn, payload_bytes) ? rb_throttle_use_lease(conn, payload_bytes)
                                            : pay_exactly(conn, payload_bytes);
 }
 
 bool rb_throttle_pay_paused(struct rb_conn *conn, uint32_t payload_bytes)
 {
-    if (conn->throttle == NULL ||
+    if (conn->client.throttle == NULL ||
         (!rb_throttle_waits(conn) && rb_throttle_pay(conn, payload_bytes))) {
         rb_throttle_rest(conn);
         return true;
@@ -318,13 +320,14 @@ bool rb_throttle_judge(struct rb_conn *conn, const struct rb_published *msg)
 {
     const bool passes =
         rb_is_exempt(conn->account, *msg) || rb_throttle_pay(conn, (uint32_t)msg->payload.len);
-    conn->throttle->lease.covers_last = false; /* its mappings and imports have been looked at */
+    conn->client.throttle->lease.covers_last =
+        false; /* its mappings and imports have been looked at */
     return passes;
 }
 
 void rb_throttle_repay(struct rb_conn *conn, const struct rb_published *msg)
 {
-    struct rb_throttle_lease *const lease = &conn->throttle->lease;
+    struct rb_throttle_lease *const lease = &conn->client.throttle->lease;
     if (lease->covers_last && rb_exempt_has_form(msg)) {
         lease->covers_last = false;
         lease->left[RB_RATE_MSGS]++;
@@ -343,12 +346,12 @@ static void leave_turns(struct rate_share *share)
 
 void rb_throttle_rest(struct rb_conn *conn)
 {
-    if (conn->throttle == NULL || conn->throttle->ready_ns != 0) {
+    if (conn->client.throttle == NULL || conn->client.throttle->ready_ns != 0) {
         return;
     }
-    end_lease(conn->throttle);
+    end_lease(conn->client.throttle);
     for (uint32_t i = 0; i < RB_RATE_LIMITS; i++) {
-        struct rate_share *const share = &conn->throttle->shares[i];
+        struct rate_share *const share = &conn->client.throttle->shares[i];
         if (share->bucket != NULL) {
             rb_bucket_refund(share->bucket, share->credit_ns);
             share->credit_ns = 0;
@@ -368,7 +371,7 @@ static bool has_limit(const struct rb_rates *rates)
 static void set_share(struct rb_conn *conn, enum rb_rate_limit limit, struct rb_buckets *buckets,
                       const struct rb_rates *rates)
 {
-    struct rb_throttle *const throttle = conn->throttle;
+    struct rb_throttle *const throttle = conn->client.throttle;
     struct rate_share *const share = &throttle->shares[limit];
     const uint64_t rate = rates->per_second[rb_limit_unit(limit)];
     struct rb_token_bucket *const bucket = rate == 0 ? NULL : &buckets->of[rb_limit_unit(limit)];
@@ -406,22 +409,23 @@ static bool set_owner(struct rb_conn *conn, enum rb_rate_limit first, const stru
 void rb_throttle_set(struct rb_conn *conn, const struct rb_throttle_rates *rates)
 {
     if (!has_limit(&rates->user) && !has_limit(&rates->account)) {
-        if (conn->throttle != NULL) {
+        if (conn->client.throttle != NULL) {
             limit_reads(conn, false);
         }
         rb_throttle_drop(conn);
         return;
     }
-    if (conn->throttle == NULL) {
-        conn->throttle = rb_alloc_forced(conn->core->budget, sizeof(*conn->throttle));
-        if (conn->throttle != NULL) {
-            rb_timer_init(&conn->throttle->timer, RB_TIMER_THROTTLE);
+    if (conn->client.throttle == NULL) {
+        conn->client.throttle = rb_alloc_forced(conn->core->budget, sizeof(*conn->client.throttle));
+        if (conn->client.throttle != NULL) {
+            rb_timer_init(&conn->client.throttle->timer, RB_TIMER_THROTTLE);
             limit_reads(conn, true);
         }
     }
-    if (conn->throttle == NULL ||
-        !set_owner(conn, RB_LIMIT_USER_MSGS, &rates->user, &conn->throttle->of_user) ||
-        !set_owner(conn, RB_LIMIT_ACCOUNT_MSGS, &rates->account, &conn->throttle->of_account)) {
+    if (conn->client.throttle == NULL ||
+        !set_owner(conn, RB_LIMIT_USER_MSGS, &rates->user, &conn->client.throttle->of_user) ||
+        !set_owner(conn, RB_LIMIT_ACCOUNT_MSGS, &rates->account,
+                   &conn->client.throttle->of_account)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     }
 }
@@ -429,7 +433,7 @@ void rb_throttle_set(struct rb_conn *conn, const struct rb_throttle_rates *rates
 void rb_throttle_drop(struct rb_conn *conn)
 {
     struct rb_core *const core = conn->core;
-    struct rb_throttle *const throttle = conn->throttle;
+    struct rb_throttle *const throttle = conn->client.throttle;
     if (throttle == NULL) {
         return;
     }
@@ -445,14 +449,14 @@ void rb_throttle_drop(struct rb_conn *conn)
     release_buckets(conn, throttle->of_user);
     release_buckets(conn, throttle->of_account);
     rb_free(core->budget, throttle, sizeof(*throttle));
-    conn->throttle = NULL;
+    conn->client.throttle = NULL;
 }
 
 void rb_throttle_count(const struct rb_conn *conn, bool counts)
 {
-    if (conn->throttle != NULL) {
-        rb_wheel_disarm(&conn->core->wheel, &conn->throttle->timer);
-        rb_conn_count_bytes(conn, counts, sizeof(*conn->throttle));
+    if (conn->client.throttle != NULL) {
+        rb_wheel_disarm(&conn->core->wheel, &conn->client.throttle->timer);
+        rb_conn_count_bytes(conn, counts, sizeof(*conn->client.throttle));
         if (counts) {
             limit_reads(conn, true);
         }
@@ -461,7 +465,7 @@ void rb_throttle_count(const struct rb_conn *conn, bool counts)
 
 struct rb_throttle_report rb_throttle_report_of(const struct rb_conn *conn)
 {
-    const struct rb_throttle *const throttle = conn->throttle;
+    const struct rb_throttle *const throttle = conn->client.throttle;
     if (throttle == NULL) {
         return (struct rb_throttle_report){ 0 };
     }

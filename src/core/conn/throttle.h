@@ -54,7 +54,7 @@ void rb_throttle_repay(struct rb_conn *conn, const struct rb_published *msg);
 
 static inline bool rb_throttle_use_lease(struct rb_conn *conn, uint64_t payload_bytes)
 {
-    struct rb_throttle_lease *const lease = (struct rb_throttle_lease *)conn->throttle;
+    struct rb_throttle_lease *const lease = (struct rb_throttle_lease *)conn->client.throttle;
     if (lease->left[RB_RATE_MSGS] == 0 || lease->left[RB_RATE_BYTES] < payload_bytes) {
         return false;
     }
@@ -77,7 +77,7 @@ static inline bool rb_throttle_use_lease(struct rb_conn *conn, uint64_t payload_
 static inline void rb_throttle_rename(struct rb_conn *conn, struct rb_slice subject,
                                       struct rb_slice payload, uint32_t header_len)
 {
-    if (conn->throttle != NULL && subject.ptr[0] == '$') {
+    if (conn->client.throttle != NULL && subject.ptr[0] == '$') {
         rb_throttle_repay(conn, &(struct rb_published){ subject, payload, header_len });
     }
 }

@@ -11,7 +11,8 @@
 
 void rb_conn_init_logins(struct rb_core *core)
 {
-    rb_map_init(&core->conn_room->logins, core->budget, 0, RB_MAP_BYTES(struct rb_conn, cid));
+    rb_map_init(&core->conn_room->logins, core->budget, 0,
+                RB_MAP_BYTES(struct rb_conn, client.cid));
 }
 
 static void finish_job(struct rb_job *job)
@@ -39,7 +40,7 @@ struct rb_auth_context rb_conn_auth_context(const struct rb_conn *conn)
                                      .home = core->options.shard_index,
                                      .done = finish_job,
                                      .owner = core,
-                                     .cid = conn->cid };
+                                     .cid = conn->client.cid };
 }
 
 void rb_conn_await_verdict(struct rb_conn *conn, struct rb_auth_wait *wait)
@@ -85,7 +86,7 @@ bool rb_conn_answer_login(struct rb_core *core, uint64_t cid, const struct rb_ve
     if (!rb_conn_open(conn)) {
         return false;
     }
-    conn->kind->verdict(conn, verdict);
+    conn->client.kind->verdict(conn, verdict);
     if (!conn->paused) {
         rb_conn_unpause(conn);
     }

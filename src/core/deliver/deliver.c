@@ -71,7 +71,7 @@ __attribute__((noinline)) static bool deliver_odd(struct rb_delivery *d, struct 
         return true;
     }
     if ((sub->flags & RB_SUB_SELECTS) != 0 && !rb_conn_is_moving(sub->conn) &&
-        !sub->conn->kind->selects(d, sub)) {
+        !sub->conn->client.kind->selects(d, sub)) {
         *ret_delivered = rb_sublist_queue(&sub->ref).len > 0; /* no other member gets it instead */
         return true;
     }
@@ -84,13 +84,13 @@ __attribute__((noinline)) static bool deliver_odd(struct rb_delivery *d, struct 
  * receiver. */
 static inline void count_delivery(struct rb_delivery *d, struct rb_conn *conn, struct rb_sub *sub)
 {
-    size_t bytes = d->msg->payload.len - (conn->headers ? 0 : d->msg->header_len);
+    size_t bytes = d->msg->payload.len - (conn->client.headers ? 0 : d->msg->header_len);
     struct rb_core *core = d->core;
     conn->out_msgs++;
     conn->out_bytes += bytes;
     if (conn->queued_ns == 0) {
         conn->queued_ns = d->msg->published_ns;
-        conn->active_ns = core->now_ns;
+        conn->client.active_ns = core->now_ns;
         rb_survey_output(core->survey, conn, conn->flushed_bytes, d->msg->from, core->mail_from);
     }
     if (conn->account == d->account) {
@@ -109,7 +109,7 @@ static inline void count_delivery(struct rb_delivery *d, struct rb_conn *conn, s
 
 static inline bool is_echo(const struct rb_conn *conn, const struct rb_msg *msg)
 {
-    return msg->origin.no_echo && conn->cid == msg->origin.cid;
+    return msg->origin.no_echo && conn->client.cid == msg->origin.cid;
 }
 
 /* True when the subscription took the message. */
@@ -126,7 +126,7 @@ static bool deliver_to(struct rb_delivery *d, struct rb_sub *sub)
     if (!rb_conn_open(conn) || is_echo(conn, msg)) {
         return false;
     }
-    if (!conn->kind->write_msg(d, sub)) {
+    if (!conn->client.kind->write_msg(d, sub)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return false;
     }

@@ -58,7 +58,7 @@ static bool may_repeat(const struct rb_core *core, const struct rb_msg *msg)
     case RB_ORIGIN_SERVER:
         return true;
     case RB_ORIGIN_CLIENT:
-        return msg->from == NULL || msg->from->no_responders;
+        return msg->from == NULL || msg->from->client.no_responders;
     default:
         return !rb_slice_starts(msg->reply, RB_S("_R_.")) &&
                !atomic_load(&core->account_table->leaves);

@@ -174,7 +174,7 @@ struct rb_latency *rb_latency_begin(struct rb_core *core, const struct rb_servic
     latency->exporter = exporter;
     latency->start_ns = core->now_ns;
     latency->start_wall_ns = core->env->wall_ns(core->env->ctx);
-    latency->requestor_rtt_ns = from == NULL ? 0 : from->rtt_ns;
+    latency->requestor_rtt_ns = from == NULL ? 0 : from->client.rtt_ns;
     latency->subject = keep(&at, subject);
     latency->requestor = keep(&at, rb_slice_of(info, info_len));
     latency->headers = keep(&at, rb_slice_of(headers, headers_len));

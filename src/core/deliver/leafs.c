@@ -79,7 +79,7 @@ __attribute__((noinline, cold)) static bool write_traced(struct leaf_target *to,
 {
     const struct rb_leaf_end *end = to->conn->leaf;
     struct rb_peer_about about = { .kind = RB_TRACE_LEAF,
-                                   .cid = to->conn->cid,
+                                   .cid = to->conn->client.cid,
                                    .traces = end->traces };
     (void)snprintf(about.name, sizeof(about.name), "%.*s", RB_S_ARG(end->name));
     return to->conn->core->leafs.permits(to->conn, msg->subject, RB_S("")) &&

@@ -14,7 +14,7 @@ bool rb_repeats_mark(struct rb_attempt *attempt)
         return true;
     }
     /* A message above max_payload would end the link to a hub. */
-    if (msg->from != NULL && msg->payload.len + HEADER_BYTES > conn->max_payload) {
+    if (msg->from != NULL && msg->payload.len + HEADER_BYTES > conn->client.max_payload) {
         return false;
     }
     attempt->marked = rb_trace_set_header(conn->core, msg, RB_S("Nats-Expected-Stream"),
@@ -26,7 +26,7 @@ bool rb_repeats_mark(struct rb_attempt *attempt)
 bool rb_repeats_refuse(struct rb_core *core, const struct rb_msg *msg)
 {
     struct rb_attempt *const attempt = core->deliver_room->attempt;
-    if (attempt == NULL || attempt->conn->cid != msg->origin.cid) {
+    if (attempt == NULL || attempt->conn->client.cid != msg->origin.cid) {
         return true;
     }
     attempt->refused = true;

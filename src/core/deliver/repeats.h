@@ -30,7 +30,7 @@ struct rb_attempt {
  */
 [[nodiscard]] static inline bool rb_repeats_begin(struct rb_attempt *attempt)
 {
-    if (attempt->conn->refusals != NULL && !rb_repeats_mark(attempt)) {
+    if (attempt->conn->client.refusals != NULL && !rb_repeats_mark(attempt)) {
         return false;
     }
     attempt->conn->core->deliver_room->attempt = attempt;
@@ -47,7 +47,7 @@ static inline bool rb_repeats_end(struct rb_attempt *attempt, bool unheard)
     conn->core->deliver_room->attempt = NULL;
     if (unheard) {
         unheard = rb_refusals_add(conn, attempt->account, attempt->msg);
-    } else if (conn->refusals != NULL && !attempt->refused) {
+    } else if (conn->client.refusals != NULL && !attempt->refused) {
         rb_refusals_pass(conn, attempt->account, attempt->msg);
     }
     if (attempt->marked != NULL) {

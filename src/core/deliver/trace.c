@@ -85,7 +85,7 @@ static void end_event(struct rb_trace *trace)
 
 static struct rb_slice name_of(const struct rb_conn *conn)
 {
-    return conn->about == NULL ? (struct rb_slice){ NULL, 0 } : conn->about->name;
+    return conn->client.about == NULL ? (struct rb_slice){ NULL, 0 } : conn->client.about->name;
 }
 
 /* A message that requests a trace, and its origin. */
@@ -104,7 +104,7 @@ static bool write_ingress(struct rb_trace *trace, const struct trace_origin *fro
     struct rb_out *const out = &trace->ingress;
     set_type(trace, out, "in");
     rb_json_set_uint(out, "kind", from->kind);
-    rb_json_set_uint(out, "cid", from->conn->cid);
+    rb_json_set_uint(out, "cid", from->conn->client.cid);
     rb_json_opt_string(out, "name", from->name);
     rb_json_set_string(out, "acc", trace->account_name);
     rb_json_set_string(out, "subj", from->subject);
@@ -156,7 +156,7 @@ void rb_trace_egress(struct rb_trace *trace, const struct rb_conn *conn, struct 
     struct rb_slice name = name_of(conn), account = conn->account->name;
     struct rb_out *const out = begin_event(trace, "eg");
     rb_json_set_uint(out, "kind", 0);
-    rb_json_set_uint(out, "cid", conn->cid);
+    rb_json_set_uint(out, "cid", conn->client.cid);
     rb_json_opt_string(out, "name", name);
     if (!rb_slice_equal(account, trace->account_name)) {
         rb_json_set_string(out, "acc", account);
@@ -372,9 +372,9 @@ enum rb_trace_verdict rb_trace_begin_inbound(struct rb_conn *link, struct rb_sli
 {
     struct trace_origin from = { .conn = link,
                                  .account = account,
-                                 .kind = link->type == RB_TYPE_ROUTE     ? RB_TRACE_ROUTE
-                                         : link->type == RB_TYPE_GATEWAY ? RB_TRACE_GATEWAY
-                                                                         : RB_TRACE_LEAF,
+                                 .kind = link->client.type == RB_TYPE_ROUTE     ? RB_TRACE_ROUTE
+                                         : link->client.type == RB_TYPE_GATEWAY ? RB_TRACE_GATEWAY
+                                                                                : RB_TRACE_LEAF,
                                  .name = peer_name,
                                  .subject = msg->subject,
                                  .msg_bytes = (uint32_t)msg->payload.len };

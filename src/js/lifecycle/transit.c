@@ -2,7 +2,7 @@
 #include "js/lifecycle/transit.h"
 
 #include "js/lifecycle/lifecycle_inside.h"
-#include "js/replica/peers.h"
+#include "js/replica/replica.h"
 
 /* Consumers, subjects, sources and schedules: each has a subscription or a timer. */
 #define MOVED_PARTS_MAX 4096u

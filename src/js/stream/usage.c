@@ -1,4 +1,5 @@
 /* usage.c - counts a stream's messages, bytes and reserved bytes in the sums of its account and of the server. */
+#include "js/stream/growth.h"
 #include "js/stream/stream.h"
 #include "js/stream/tiers.h"
 #include "ringbus/msgremote.h"

@@ -105,7 +105,7 @@ static void take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
 {
     struct rb_mqtt_session *session = conn->mqtt;
     rb_client_kind.verdict(conn, verdict);
-    if (!conn->connected || !rb_conn_open(conn)) {
+    if (!conn->client.connected || !rb_conn_open(conn)) {
         return;
     }
     const struct rb_mqtt_fault fault = rb_mqtt_will_check(session);
@@ -173,7 +173,7 @@ static void trace(struct rb_conn *conn, const struct rb_mqtt_packet *packet)
 static bool take_packet(struct rb_mqtt_session *session, struct rb_slice bytes)
 {
     struct rb_conn *conn = session->conn;
-    conn->last_in_ns = conn->core->now_ns;
+    conn->client.last_in_ns = conn->core->now_ns;
     if (session->version == 0) {
         take_connect(session, bytes);
         return true;
@@ -182,14 +182,15 @@ static bool take_packet(struct rb_mqtt_session *session, struct rb_slice bytes)
     struct rb_mqtt_fault fault =
         rb_mqtt_read_packet(bytes, session->old ? RB_MQTT_V31 : session->version, &packet);
     if (fault.why == NULL) {
-        if (conn->throttle != NULL && packet.type == RB_MQTT_PUBLISH &&
+        if (conn->client.throttle != NULL && packet.type == RB_MQTT_PUBLISH &&
             !rb_throttle_pay(conn, (uint32_t)(packet.properties.bytes.len + packet.payload.len))) {
             return false;
         }
         if (conn->core->log->trace) {
             trace(conn, &packet);
         }
-        conn->active_ns = packet.type == RB_MQTT_PINGREQ ? conn->active_ns : conn->last_in_ns;
+        conn->client.active_ns =
+            packet.type == RB_MQTT_PINGREQ ? conn->client.active_ns : conn->client.last_in_ns;
         fault = carry_out(session, &packet);
     }
     if (fault.why != NULL) {
@@ -211,7 +212,8 @@ static bool may_take(struct rb_mqtt_session *session, uint8_t first, size_t size
     } else if (size == SIZE_MAX) {
         fault = (struct rb_mqtt_fault){ RB_MQTT_MALFORMED,
                                         "the remaining length has more than 4 bytes" };
-    } else if (size > (connects ? session->conn->max_payload : rb_mqtt_packet_max(session))) {
+    } else if (size >
+               (connects ? session->conn->client.max_payload : rb_mqtt_packet_max(session))) {
         fault = (struct rb_mqtt_fault){ RB_MQTT_TOO_LARGE, "maximum payload exceeded" };
     }
     if (fault.why != NULL) {
@@ -299,7 +301,8 @@ static void on_client_timer(struct rb_conn *conn)
     if (!rb_conn_open(conn)) {
         return;
     }
-    if (!conn->connected || (conn->expires_ns != 0 && core->now_ns >= conn->expires_ns)) {
+    if (!conn->client.connected ||
+        (conn->client.expires_ns != 0 && core->now_ns >= conn->client.expires_ns)) {
         rb_client_kind.timer(conn);
         return;
     }
@@ -309,7 +312,8 @@ static void on_client_timer(struct rb_conn *conn)
     }
     const uint64_t silence_ns = session->keep_alive_s * (RB_SECOND_NS + RB_SECOND_NS / 2);
     if (!conn->credit || conn->paused) {
-        conn->last_in_ns = core->now_ns; /* the client may have sent something that is not read */
+        conn->client.last_in_ns =
+            core->now_ns; /* the client may have sent something that is not read */
     }
     if (session->pubrel_ns != 0 && session->pubrel_ns <= core->now_ns) {
         rb_mqtt_repeat_pubrels(session);
@@ -318,7 +322,7 @@ static void on_client_timer(struct rb_conn *conn)
         rb_mqtt_wake(session);
     }
     const uint64_t due_ns =
-        silence_ns == 0 ? core->now_ns + 3600 * RB_SECOND_NS : conn->last_in_ns + silence_ns;
+        silence_ns == 0 ? core->now_ns + 3600 * RB_SECOND_NS : conn->client.last_in_ns + silence_ns;
     if (due_ns > core->now_ns) {
         const bool repeats = session->pubrel_ns != 0 && session->pubrel_ns < due_ns;
         rb_client_arm(conn, (repeats ? session->pubrel_ns : due_ns) - core->now_ns);
@@ -375,9 +379,9 @@ static uint64_t connect_timeout_ns(const struct rb_conn *conn)
 {
     const struct rb_core *core = conn->core;
     const struct rb_policy *policy = core->settings->policy;
-    return !rb_policy_auth_required(policy, conn->type) ? core->options.ping_interval_ns
-           : policy->mqtt_login.timeout_ns > 0          ? (uint64_t)policy->mqtt_login.timeout_ns
-                                                        : core->options.auth_timeout_ns;
+    return !rb_policy_auth_required(policy, conn->client.type) ? core->options.ping_interval_ns
+           : policy->mqtt_login.timeout_ns > 0 ? (uint64_t)policy->mqtt_login.timeout_ns
+                                               : core->options.auth_timeout_ns;
 }
 
 void rb_mqtt_open(void *ctx, struct rb_conn *conn)
@@ -391,7 +395,7 @@ void rb_mqtt_open(void *ctx, struct rb_conn *conn)
     session->conn = conn;
     session->packet_max = UINT32_MAX;
     conn->mqtt = session;
-    conn->kind = &mqtt->kind;
-    conn->verbose = false;
+    conn->client.kind = &mqtt->kind;
+    conn->client.verbose = false;
     rb_client_arm(conn, connect_timeout_ns(conn));
 }

@@ -472,7 +472,7 @@ void rb_mqtt_js_store(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct 
     uint8_t subject[SUBJECT_MAX];
     if (call->publisher != NULL) {
         model.origin = (struct rb_origin){ .kind = RB_ORIGIN_CLIENT,
-                                           .cid = call->publisher->cid,
+                                           .cid = call->publisher->client.cid,
                                            .shard = (uint8_t)js->core->options.shard_index };
     }
     begin_request(&model, message == NULL ? NULL

@@ -261,7 +261,7 @@ static void count_sent(const struct rb_mqtt_session *session, const struct rb_mq
     struct rb_conn *conn = session->conn;
     const size_t bytes = rb_mqtt_body(message).len;
     conn->out_msgs++;
-    conn->active_ns = conn->core->now_ns;
+    conn->client.active_ns = conn->core->now_ns;
     conn->out_bytes += bytes;
     rb_delivery_count_out(conn->core, conn->account, 1, bytes);
 }

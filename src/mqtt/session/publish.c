@@ -288,7 +288,7 @@ uint8_t rb_mqtt_admit(struct rb_mqtt_session *session, struct rb_mqtt_message *m
     const struct rb_op op = { .subject = message->subject,
                               .reply = message->reply,
                               .total_len = (uint32_t)message->payload.len };
-    if (message->payload.len > conn->max_payload) {
+    if (message->payload.len > conn->client.max_payload) {
         return RB_MQTT_TOO_LARGE;
     }
     if (!rb_client_admit(conn, &op, mapped, &message->subject, ret_flags)) {

@@ -23,8 +23,9 @@ static struct rb_slice publisher_of(const struct rb_mqtt_session *session,
     if (message == session->will.message) {
         return session->will.issuer.len == 0 ? session->will.user : RB_S("");
     }
-    return conn != NULL && conn->user != NULL && conn->identity_kind == RB_IDENTITY_USER
-               ? conn->identity
+    return conn != NULL && conn->client.user != NULL &&
+                   conn->client.identity_kind == RB_IDENTITY_USER
+               ? conn->client.identity
                : RB_S("");
 }
 

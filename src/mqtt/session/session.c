@@ -298,7 +298,7 @@ static void step_active(struct rb_mqtt_session *session, uint32_t *steps)
         session->accepted = true;
     }
     if (session->conn->paused) { /* a client that waits for an answer may be silent */
-        session->conn->last_in_ns = session->mqtt->core->now_ns;
+        session->conn->client.last_in_ns = session->mqtt->core->now_ns;
     }
     rb_mqtt_job_end(session);
     rb_mqtt_review_pause(session);

@@ -83,19 +83,20 @@ static uint64_t scope_of(uint64_t scope_hash)
 /* The names are borrowed. */
 static void name_user(struct rb_mqtt_will *will, const struct rb_conn *conn)
 {
-    if (conn->claims == NULL) {
+    if (conn->client.claims == NULL) {
         const struct rb_slice single =
-            rb_policy_login_of(conn->core->settings->policy, conn->type)->user;
-        if (conn->identity_kind == RB_IDENTITY_USER && !rb_slice_equal(conn->identity, single)) {
-            will->user = conn->identity;
+            rb_policy_login_of(conn->core->settings->policy, conn->client.type)->user;
+        if (conn->client.identity_kind == RB_IDENTITY_USER &&
+            !rb_slice_equal(conn->client.identity, single)) {
+            will->user = conn->client.identity;
         }
         return;
     }
-    const struct rb_jwt *jwt = &conn->claims->jwt;
+    const struct rb_jwt *jwt = &conn->client.claims->jwt;
     will->issued_s = (uint64_t)jwt->issued_s;
     will->expires_s = (uint64_t)jwt->expires_s;
-    will->scope = scope_of(conn->claims->scope_hash);
-    will->by_default = conn->claims->permissions == NULL;
+    will->scope = scope_of(conn->client.claims->scope_hash);
+    will->by_default = conn->client.claims->permissions == NULL;
     will->user = jwt->subject;
     will->issuer = jwt->issuer;
 }
@@ -203,7 +204,7 @@ bool rb_mqtt_will_preview(const struct rb_mqtt_session *session, uint8_t mapped[
         return false;
     }
     *ret_will = will_of(session, message);
-    return message->payload.len <= conn->max_payload && is_allowed(conn, message);
+    return message->payload.len <= conn->client.max_payload && is_allowed(conn, message);
 }
 
 struct rb_mqtt_fault rb_mqtt_will_check(const struct rb_mqtt_session *session)
@@ -218,7 +219,7 @@ struct rb_mqtt_fault rb_mqtt_will_check(const struct rb_mqtt_session *session)
     const struct rb_mqtt_facts facts = rb_mqtt_read_facts(rb_mqtt_header(&message));
     const bool stores =
         facts.qos > 0 || facts.retain || rb_sparkplug_kind(message.subject) == RB_SPARKPLUG_BIRTH;
-    if (message.payload.len > conn->max_payload) {
+    if (message.payload.len > conn->client.max_payload) {
         return (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED, "will exceeds max_payload" };
     }
     if (stores && message.header_len + STORE_LINES_MAX + will.user.len > RB_HEADER_STORED_MAX) {

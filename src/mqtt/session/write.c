@@ -25,7 +25,7 @@ struct rb_out *rb_mqtt_scratch(struct rb_mqtt *mqtt)
 
 size_t rb_mqtt_packet_max(const struct rb_mqtt_session *session)
 {
-    const size_t payload_max = session->conn->max_payload;
+    const size_t payload_max = session->conn->client.max_payload;
     return session->version == RB_MQTT_V311      ? payload_max + V311_EXTRA_BYTES
            : payload_max > 2 * HEADER_ROOM_BYTES ? payload_max - HEADER_ROOM_BYTES
                                                  : payload_max + (payload_max == 0);
@@ -115,7 +115,7 @@ void rb_mqtt_write_connack(struct rb_mqtt_session *session)
 /* 0: the client has gone, or is not told. */
 static uint8_t code_of(const struct rb_mqtt_session *session)
 {
-    switch (session->conn->end_reason) {
+    switch (session->conn->client.end_reason) {
     case RB_CLOSE_AUTH:
     case RB_CLOSE_AUTH_TIMEOUT:
     case RB_CLOSE_AUTH_EXPIRED:

@@ -20,7 +20,7 @@
 static void copy_certs(struct rb_report *report, const struct rb_conn *conn,
                        struct rb_report_conn *out)
 {
-    const struct rb_tls_peer *peer = rb_codec_peer(conn->codec);
+    const struct rb_tls_peer *peer = rb_codec_peer(conn->client.codec);
     if (peer == NULL || peer->cert_count == 0) {
         return;
     }
@@ -44,7 +44,7 @@ static void copy_sub(struct rb_report *report, const struct rb_sub *sub, struct 
         (struct rb_report_sub){ .subject = rb_report_text(report, rb_sublist_subject(&sub->ref)),
                                 .queue = rb_report_text(report, rb_sublist_queue(&sub->ref)),
                                 .sid = rb_report_text(report, rb_slice_of(sub->sid, sub->sid_len)),
-                                .cid = sub->conn->cid,
+                                .cid = sub->conn->client.cid,
                                 .msgs = sub->delivered,
                                 .max = (sub->flags & RB_SUB_LEAF) != 0 ? 0 : sub->max,
                                 .account = sub->conn->account->id };
@@ -206,9 +206,9 @@ static uint32_t copy_open(struct rb_report *report, struct rb_collect *collect,
 {
     /* One that is about to end is not among the closed ones yet, and a list of all must have it. */
     const bool is_open = (report->request.conns & RB_CONNS_CLOSED) != 0
-                             ? conn->state < RB_CONN_ENDING
+                             ? conn->client.state < RB_CONN_ENDING
                              : rb_conn_open(conn);
-    if (!is_open || !wanted(&report->request, conn->cid, conn->account->id)) {
+    if (!is_open || !wanted(&report->request, conn->client.cid, conn->account->id)) {
         return 1;
     }
     const bool is_listed =

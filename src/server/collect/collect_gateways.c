@@ -25,7 +25,7 @@ static bool copy_gateway(const struct rb_gateways *gateways, struct rb_gateway_c
     if (!rb_gateways_report(gateways, collect->cid, &figures)) {
         return false;
     }
-    collect->cid = figures.conn->cid;
+    collect->cid = figures.conn->client.cid;
     collect->number = figures.number;
     collect->in_accounts = figures.outbound && report->request.gateway_accounts;
     collect->account_at = 0;
@@ -58,7 +58,7 @@ static void copy_interest(const struct rb_gateways *gateways, const struct rb_ac
     }
     /* The connection may have ended since the last slice. */
     collect->in_accounts = rb_gateways_report(gateways, collect->cid - 1, &figures) &&
-                           figures.conn->cid == collect->cid;
+                           figures.conn->client.cid == collect->cid;
     struct rb_report_interest *out =
         collect->in_accounts && rb_gateway_report_interest(&figures, account, &interest)
             ? rb_report_add_interest(report)

@@ -34,7 +34,7 @@ static bool copy_route(const struct rb_cluster *cluster, struct rb_report *repor
     if (!rb_routes_report(&cluster->routes, collect->after, &figures)) {
         return false;
     }
-    collect->after = figures.conn->cid;
+    collect->after = figures.conn->client.cid;
     struct rb_report_route *out = rb_report_add_route(report);
     if (out != NULL) {
         rb_conn_describe(figures.conn, &out->conn);

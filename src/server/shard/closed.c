@@ -14,31 +14,32 @@
 void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
 {
     const struct rb_core *core = conn->core;
-    const struct rb_conn_about *about = conn->about;
+    const struct rb_conn_about *about = conn->client.about;
     uint64_t wall_ns = core->env->wall_ns(core->env->ctx);
-    uint64_t idle_ns = core->now_ns - conn->active_ns;
+    uint64_t idle_ns = core->now_ns - conn->client.active_ns;
     *out = (struct rb_report_conn){
-        .cid = conn->cid,
-        .type = conn->type,
-        .peer = conn->peer,
-        .start_wall_ns = conn->start_wall_ns,
+        .cid = conn->client.cid,
+        .type = conn->client.type,
+        .peer = conn->client.peer,
+        .start_wall_ns = conn->client.start_wall_ns,
         .last_wall_ns = wall_ns > idle_ns ? wall_ns - idle_ns : wall_ns,
-        .rtt_ns = conn->rtt_ns,
+        .rtt_ns = conn->client.rtt_ns,
         .pending_bytes = rb_conn_pending(conn),
         .stalls = conn->stall.count,
         .throttle = rb_throttle_report_of(conn),
-        .in_msgs = conn->in_msgs,
-        .in_bytes = conn->in_bytes,
+        .in_msgs = conn->client.in_msgs,
+        .in_bytes = conn->client.in_bytes,
         .out_msgs = conn->out_msgs,
         .out_bytes = conn->out_bytes,
         .sub_count = conn->subs.count,
         .account = conn->account->id,
         .account_name = conn->account->name,
-        .user = conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]") : conn->identity,
-        .tls_version = rb_codec_tls_version(conn->codec),
-        .tls_cipher = rb_codec_tls_cipher(conn->codec),
-        .tls_first = rb_codec_tls_first(conn->codec),
-        .proxy_key = conn->proxy_key,
+        .user = conn->client.identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
+                                                                : conn->client.identity,
+        .tls_version = rb_codec_tls_version(conn->client.codec),
+        .tls_cipher = rb_codec_tls_cipher(conn->client.codec),
+        .tls_first = rb_codec_tls_first(conn->client.codec),
+        .proxy_key = conn->client.proxy_key,
     };
     if (out->last_wall_ns < out->start_wall_ns) {
         out->last_wall_ns = out->start_wall_ns;
@@ -49,11 +50,11 @@ void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
         out->version = about->version;
         out->mqtt_id = about->mqtt_id;
     }
-    if (conn->claims != NULL) {
+    if (conn->client.claims != NULL) {
         out->name_tag = rb_account_label(conn->account);
-        out->issuer_key = conn->claims->jwt.issuer;
-        out->tags_json = conn->claims->tags_json;
-        out->jwt = rb_jwt_user_shown(conn->claims);
+        out->issuer_key = conn->client.claims->jwt.issuer;
+        out->tags_json = conn->client.claims->tags_json;
+        out->jwt = rb_jwt_user_shown(conn->client.claims);
     }
 }
 
@@ -126,7 +127,7 @@ static void copy_subs(const struct rb_conn *conn, struct rb_report_sub *subs, ui
         subs[i] = (struct rb_report_sub){ .subject = move(out, rb_sublist_subject(&sub->ref)),
                                           .queue = move(out, rb_sublist_queue(&sub->ref)),
                                           .sid = move(out, rb_slice_of(sub->sid, sub->sid_len)),
-                                          .cid = conn->cid,
+                                          .cid = conn->client.cid,
                                           .msgs = sub->delivered,
                                           .max = (sub->flags & RB_SUB_LEAF) != 0 ? 0 : sub->max,
                                           .account = conn->account->id };
@@ -158,7 +159,7 @@ void rb_closed_add(struct rb_closed *closed, const struct rb_conn *conn)
     struct rb_writer out = rb_writer_over((uint8_t *)entry + head, bytes - head);
     entry->bytes = bytes;
     entry->conn = shown;
-    entry->conn.reason = rb_close_reason_text(conn->end_reason);
+    entry->conn.reason = rb_close_reason_text(conn->client.end_reason);
     entry->conn.stop_wall_ns = conn->core->env->wall_ns(conn->core->env->ctx);
     entry->conn.pending_bytes = 0;
     struct rb_slice *texts[] = RB_REPORT_CONN_TEXTS(&entry->conn);

@@ -174,7 +174,7 @@ static bool node_stops(const struct rb_shard *shard)
 
 bool rb_shard_conn_can_move(const struct rb_conn *conn)
 {
-    return conn->move.state == RB_CONN_STAYS && conn->core->now_ns >= conn->move.not_before_ns &&
+    return conn->move.state == RB_CONN_STAYS && conn->core->now_ns >= conn->client.stays_until_ns &&
            rb_migrate_is_possible(conn);
 }
 
@@ -279,7 +279,7 @@ static enum rb_cut_stage step_pausing(struct rb_shard *shard, struct rb_move_bat
         if (err == RB_ERR_BUSY && !late) {
             all_rest = false;
         } else if (err != RB_OK || (late && !passed)) {
-            batch->migrations[i].original->move.not_before_ns =
+            batch->migrations[i].original->client.stays_until_ns =
                 err == RB_ERR_BUSY || err == RB_ERR_LIMIT ? now_ns + MOVE_BACKOFF_NS : 0;
             give_up_move(shard, batch, i);
         }

@@ -160,7 +160,7 @@ static void conn_up(void *ctx, struct rb_conn *conn)
         rb_event_connect(&text, RB_ORIGIN(events), conn);
         rb_events_send(system, at, &text);
     }
-    if ((conn->type & RB_TYPE_LEAF) != 0 && events->core->settings->gateway != NULL) {
+    if ((conn->client.type & RB_TYPE_LEAF) != 0 && events->core->settings->gateway != NULL) {
         leaf_up(events, conn);
     }
 }
@@ -175,7 +175,7 @@ static void send_disconnect(struct rb_events *events, const struct rb_conn *conn
 {
     struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
     rb_event_disconnect(&text, RB_ORIGIN(events), conn, conn->account,
-                        rb_close_reason_text(conn->end_reason));
+                        rb_close_reason_text(conn->client.end_reason));
     rb_events_send(system, subject, &text);
 }
 

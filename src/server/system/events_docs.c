@@ -156,40 +156,40 @@ void rb_event_advisory(struct rb_out *out, const struct rb_event_origin *origin,
 static void set_client(struct rb_out *json, const struct rb_conn *conn,
                        const struct rb_account *account, uint64_t stop_ns)
 {
-    const struct rb_conn_about *about = conn->about;
+    const struct rb_conn_about *about = conn->client.about;
     bool unbound = rb_event_is_unbound(conn);
     char ip[RB_ADDR_TEXT_MAX];
     rb_json_set_object(json, "client");
-    rb_json_set_time(json, "start", conn->start_wall_ns);
-    if (conn->peer.family != 0) {
-        rb_json_set_text(json, "host", rb_addr_format_ip(&conn->peer, ip));
+    rb_json_set_time(json, "start", conn->client.start_wall_ns);
+    if (conn->client.peer.family != 0) {
+        rb_json_set_text(json, "host", rb_addr_format_ip(&conn->client.peer, ip));
     }
-    rb_json_set_uint(json, "id", conn->cid);
+    rb_json_set_uint(json, "id", conn->client.cid);
     rb_json_opt_string(json, "acc", unbound ? RB_S("N/A") : account->name);
     rb_json_opt_string(json, "user",
-                       conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
-                                                                : conn->identity);
+                       conn->client.identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
+                                                                       : conn->client.identity);
     if (about != NULL) {
         rb_json_opt_string(json, "name", about->name);
         rb_json_opt_string(json, "lang", about->lang);
         rb_json_opt_string(json, "ver", about->version);
     }
     if (stop_ns != 0) {
-        rb_json_opt_uint(json, "rtt", conn->rtt_ns);
+        rb_json_opt_uint(json, "rtt", conn->client.rtt_ns);
         rb_json_set_time(json, "stop", stop_ns);
     }
-    if (conn->claims != NULL) {
-        const struct rb_jwt *jwt = &conn->claims->jwt;
-        rb_json_opt_string(json, "jwt", rb_jwt_user_shown(conn->claims));
+    if (conn->client.claims != NULL) {
+        const struct rb_jwt *jwt = &conn->client.claims->jwt;
+        rb_json_opt_string(json, "jwt", rb_jwt_user_shown(conn->client.claims));
         rb_json_set_string(json, "issuer_key", jwt->issuer);
         rb_json_opt_strings(json, "tags", jwt->tags.items, jwt->tags.count);
     }
     rb_json_opt_string(json, "name_tag", unbound ? RB_S("") : rb_account_label(account));
-    if ((conn->type & RB_TYPE_LEAF) != 0) {
+    if ((conn->client.type & RB_TYPE_LEAF) != 0) {
         rb_json_set_text(json, "kind", "Leafnode");
     } else {
         rb_json_set_text(json, "kind", "Client");
-        rb_json_set_text(json, "client_type", rb_client_type_name(conn->type));
+        rb_json_set_text(json, "client_type", rb_client_type_name(conn->client.type));
         rb_json_opt_string(json, "client_id", rb_conn_mqtt_id(conn));
     }
     rb_json_object_end(json);
@@ -218,7 +218,7 @@ void rb_event_disconnect(struct rb_out *out, const struct rb_event_origin *origi
 {
     uint64_t now_ns = begin_event(out, TYPE_DISCONNECT, origin, conn->core->env);
     set_client(out, conn, account, now_ns);
-    rb_doc_traffic(out, "sent", conn->in_msgs, conn->in_bytes);
+    rb_doc_traffic(out, "sent", conn->client.in_msgs, conn->client.in_bytes);
     rb_doc_traffic(out, "received", conn->out_msgs, conn->out_bytes);
     rb_json_set_text(out, "reason", reason);
     rb_json_object_end(out);
@@ -430,20 +430,20 @@ void rb_event_user(struct rb_out *out, const struct rb_event_origin *origin, str
     set_server(out, origin, wall(env));
     rb_json_set_object(out, "data");
     rb_json_set_string(out, "user",
-                       conn == NULL                               ? nothing
-                       : conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
-                                                                  : conn->identity);
+                       conn == NULL                                      ? nothing
+                       : conn->client.identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
+                                                                         : conn->client.identity);
     rb_json_set_string(out, "account", conn == NULL ? nothing : conn->account->name);
     rb_json_opt_string(out, "account_name",
                        conn == NULL ? nothing : rb_account_label(conn->account));
-    if (conn != NULL && conn->claims != NULL) {
-        rb_json_opt_string(out, "user_name", conn->claims->jwt.name);
+    if (conn != NULL && conn->client.claims != NULL) {
+        rb_json_opt_string(out, "user_name", conn->client.claims->jwt.name);
     }
     if (conn != NULL && conn->perms != NULL) {
         set_permissions(out, rb_perms_source(conn->perms));
     }
     if (conn != NULL) {
-        rb_json_opt_uint(out, "expires", rb_doc_since(conn->expires_ns, conn->core->now_ns));
+        rb_json_opt_uint(out, "expires", rb_doc_since(conn->client.expires_ns, conn->core->now_ns));
     }
     rb_json_object_end(out);
     rb_json_object_end(out);

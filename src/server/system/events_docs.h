@@ -31,7 +31,7 @@ void rb_event_id(struct rb_out *out, const struct rb_event_origin *origin);
 /** A client is in "$G" before its login, a leaf node in no account. */
 static inline bool rb_event_is_unbound(const struct rb_conn *conn)
 {
-    return (conn->type & RB_TYPE_LEAF) != 0 && !conn->up;
+    return (conn->client.type & RB_TYPE_LEAF) != 0 && !conn->client.up;
 }
 /** CONNECT advisory of a connection. */
 void rb_event_connect(struct rb_out *out, const struct rb_event_origin *origin,

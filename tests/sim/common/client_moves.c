@@ -26,7 +26,7 @@ void node_move_clients(struct node *node, uint32_t shard)
         if (seed_chance(node->seed, 500) &&
             rb_shard_move_conn(node->shards[shard], conn, to, RB_MOVE_BUSY)) {
             seed_trace(node->seed, "n%u: cid %llu is to move from shard %u to %u", node->index,
-                       (unsigned long long)conn->cid, shard, to);
+                       (unsigned long long)conn->client.cid, shard, to);
         }
     }
 }

@@ -61,7 +61,7 @@ static void join(struct fixture *f, uint32_t shard, const char *name)
     say(f, shard, "UNSUB 1\r\n");
     pass(f, 1000);
     rb_conn_await_verdict(conn, NULL);
-    assert_true(rb_conn_answer_login(conn->core, conn->cid, &verdict));
+    assert_true(rb_conn_answer_login(conn->core, conn->client.cid, &verdict));
 }
 
 TEST(one_account_comes_changes_and_goes)

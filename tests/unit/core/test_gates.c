@@ -21,7 +21,7 @@ static uint64_t flood(struct fixture *f, uint32_t shard)
     char line[256];
     uint64_t ticket = rb_gates_close(f->shared.gates, 0);
     assert_int_not_equal(ticket, 0);
-    rb_gates_name(f->shared.gates, ticket, shard, conn_of(f, shard)->cid);
+    rb_gates_name(f->shared.gates, ticket, shard, conn_of(f, shard)->client.cid);
     for (int i = 0; i < 1000; i++) {
         (void)snprintf(line, sizeof(line), LINE, i);
         say(f, shard, line);
@@ -80,7 +80,7 @@ TEST(goes_in_order_while_held)
 {
     struct fixture *f = *state;
     uint64_t ticket = rb_gates_close(f->shared.gates, 0);
-    rb_gates_name(f->shared.gates, ticket, 1, conn_of(f, 1)->cid);
+    rb_gates_name(f->shared.gates, ticket, 1, conn_of(f, 1)->client.cid);
     for (int i = 0; i < (FREE_BYTES + 1000) / (int)LINE_BYTES; i++) {
         char line[256];
         (void)snprintf(line, sizeof(line), LINE, i);
@@ -108,7 +108,7 @@ TEST(little_is_never_held)
     uint64_t ticket = 0;
     for (int i = 0; i < 10; i++) { /* each time it may send a little */
         ticket = rb_gates_close(f->shared.gates, 1);
-        rb_gates_name(f->shared.gates, ticket, 0, conn_of(f, 0)->cid);
+        rb_gates_name(f->shared.gates, ticket, 0, conn_of(f, 0)->client.cid);
         f->heard_len[0] = 0;
         for (int j = 0; j < 20; j++) {
             say(f, 0, "PUB in 100\r\n");

@@ -23,9 +23,9 @@ TEST(a_kind_writes_its_messages_and_sees_their_origin)
     struct fixture *f = *state;
     struct rb_conn *conn = conn_of(f, 0);
     char wanted[256];
-    kind = *conn->kind;
+    kind = *conn->client.kind;
     kind.write_msg = write_own_form;
-    conn->kind = &kind;
+    conn->client.kind = &kind;
     f->heard_len[0] = 0;
     say(f, 1, "PUB to 1\r\na\r\nPUB to 1\r\nb\r\n");
     pass(f, 1000);
@@ -33,11 +33,11 @@ TEST(a_kind_writes_its_messages_and_sees_their_origin)
     pass(f, 1000);
     assert_true(rb_account_publish(conn->account, RB_S("to"), RB_S(""), 0, RB_S("d")));
     pass(f, 1000);
-    unsigned remote = (unsigned)conn_of(f, 1)->cid;
+    unsigned remote = (unsigned)conn_of(f, 1)->client.cid;
     (void)snprintf(wanted, sizeof(wanted),
                    "<a kind 1 shard 1 cid %u><b kind 1 shard 1 cid %u><c kind 1 shard 0 cid %u><d "
                    "kind 0 shard 0 cid 0>",
-                   remote, remote, (unsigned)conn->cid);
+                   remote, remote, (unsigned)conn->client.cid);
     assert_string_equal(f->heard[0], wanted);
     assert_int_equal(conn->out_msgs, 4);
     assert_non_null(strstr(f->heard[1], "MSG to 1 1\r\nc\r\n"));
@@ -68,7 +68,7 @@ static struct rb_account *ask(struct fixture *f, struct callout *callout)
 {
     struct rb_conn *conn = conn_of(f, 1);
     callout->internal = (struct rb_internal_sub){ .take = take_answer, .ctx = callout };
-    callout->cid = conn->cid;
+    callout->cid = conn->client.cid;
     assert_int_equal(rb_account_listen(conn->account, RB_S("answer"), &callout->internal), RB_OK);
     rb_conn_await_verdict(conn, NULL);
     say(f, 1, "PUB to 4\r\nheld\r\n");
@@ -85,7 +85,7 @@ TEST(a_message_completes_a_login_that_then_expires)
     say(f, 0, "PUB answer 3\r\nann\r\nPUB answer 3\r\nbob\r\n");
     pass(f, 1000);
     assert_true(callout.answered == 1 && callout.late == 1);
-    assert_true(rb_slice_equal(conn_of(f, 1)->identity, RB_S("ann")));
+    assert_true(rb_slice_equal(conn_of(f, 1)->client.identity, RB_S("ann")));
     assert_non_null(strstr(f->heard[0], "held"));
     pass(f, 12 * SECOND_NS / 5);
     assert_null(strstr(f->heard[1], "-ERR"));

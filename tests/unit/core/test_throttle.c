@@ -88,7 +88,7 @@ static struct rb_conn *conn_of(uint32_t client)
 {
     for (uint32_t i = 0; i < w.node.shard_count; i++) {
         RB_LIST_EACH (struct rb_conn, conn, &rb_shard_core(w.node.shards[i])->conns, link_all) {
-            if (conn->cid == client + 1) {
+            if (conn->client.cid == client + 1) {
                 return conn;
             }
         }
@@ -99,7 +99,7 @@ static struct rb_conn *conn_of(uint32_t client)
 
 static uint64_t taken(uint32_t client)
 {
-    return conn_of(client)->in_msgs;
+    return conn_of(client)->client.in_msgs;
 }
 
 static void publish(uint32_t client, uint32_t size, uint32_t count)
@@ -209,7 +209,7 @@ TEST(a_reload_adds_raises_lowers_and_removes_a_limit)
 {
     begin("", "");
     const uint32_t client = join("a");
-    assert_null(conn_of(client)->throttle);
+    assert_null(conn_of(client)->client.throttle);
     reload("max_publish_bytes_rate: 1");
     publish(client, 1000, 1000);
     pass_ms(100);
@@ -226,7 +226,7 @@ TEST(a_reload_adds_raises_lowers_and_removes_a_limit)
     reload("");
     pass_ms(100);
     assert_int_equal(taken(client), 1000);
-    assert_null(conn_of(client)->throttle);
+    assert_null(conn_of(client)->client.throttle);
     end();
 }
 

@@ -91,7 +91,7 @@ static int setup(void **state)
     core->account_cap = 2;
     f->conn.core = core;
     f->conn.account = &f->account;
-    f->conn.cid = 7;
+    f->conn.client.cid = 7;
     *state = f;
     return 0;
 }

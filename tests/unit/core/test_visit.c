@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/conn/state.h"
 #include "core/conn/visit.h"
 #include "limit.h"
 #include "server/node/node.h"
@@ -105,14 +106,14 @@ static void slice(void *shard, void *arg)
         if (sub != NULL) {
             uint64_t sid;
             assert_true(rb_slice_decimal(rb_slice_of(sub->sid, sub->sid_len), 9, &sid));
-            f->subs_seen[sub->conn->cid][sid]++;
+            f->subs_seen[sub->conn->client.cid][sid]++;
             continue;
         }
         const struct rb_conn *conn = rb_visit_conn(core, &f->visit);
         f->done = conn == NULL;
         f->in_conn = conn != NULL && rb_visit_subs(&f->visit, conn);
         if (conn != NULL) {
-            f->conns_seen[conn->cid]++;
+            f->conns_seen[conn->client.cid]++;
         }
     }
     if (f->done) {
@@ -124,7 +125,7 @@ static void count_kept(void *shard, void *arg)
 {
     uint32_t *count = arg;
     *count = 0;
-    for (const struct rb_sub *sub = rb_shard_core(shard)->kept_subs; sub != NULL;
+    for (const struct rb_sub *sub = rb_shard_core(shard)->conn_room->kept_subs; sub != NULL;
          sub = sub->next_done) {
         (*count)++;
     }

@@ -46,7 +46,7 @@ static int setup(void **state)
     f->rig->core.transport = &f->transport;
     f->rig->core.gates = f->gates;
     f->rig->settings.max_buffered_bytes = BUFFERED;
-    f->conn.cid = CID;
+    f->conn.client.cid = CID;
     js_rig_open(f->rig);
     js_rig_make(f->rig, "{\"name\":\"S\",\"subjects\":[\"s\"]}");
     js_rig_listen(f->rig, "ack");

@@ -119,7 +119,7 @@ static void move_clients(void *shard, void *arg)
 {
     struct rb_core *const core = rb_shard_core(shard);
     RB_LIST_EACH (struct rb_conn, conn, &core->conns, link_all) {
-        struct flooder *const client = &flooders[conn->cid - 1];
+        struct flooder *const client = &flooders[conn->client.cid - 1];
         client->move_count += client->shard != rb_shard_index(shard);
         client->shard = rb_shard_index(shard);
         account = conn->account->id;

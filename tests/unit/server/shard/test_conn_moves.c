@@ -101,7 +101,7 @@ static void end(void)
 static struct rb_conn *mover_on(uint32_t shard)
 {
     RB_LIST_EACH (struct rb_conn, conn, &rb_shard_core(w.node.shards[shard])->conns, link_all) {
-        if (conn->cid == 1) {
+        if (conn->client.cid == 1) {
             return conn;
         }
     }
@@ -158,7 +158,7 @@ TEST(a_client_keeps_its_counts_and_causes_no_event)
     assert_moves(1, 0);
     SAY(MOVER, "z\r\nUNSUB 1 3\r\nPUB to.0 1\r\n3\r\nPUB to.0 1\r\n4\r\n");
     assert_string_equal(heard(MOVER), "MSG to.0 1 2\r\nyz\r\nMSG to.0 1 1\r\n3\r\n");
-    assert_int_equal(mover_on(1)->in_msgs, 4);
+    assert_int_equal(mover_on(1)->client.in_msgs, 4);
     assert_int_equal(mover_on(1)->out_msgs, 3);
     assert_int_equal(rb_counter_get(&rb_shard_stats(w.node.shards[1])->conns), 2);
     pass_ms(2500);
@@ -291,7 +291,7 @@ TEST(a_client_without_echo_stays_while_it_is_in_a_queue_group)
 {
     for (uint32_t in_group = 0; in_group <= 1; in_group++) {
         begin("a", "other");
-        mover_on(0)->echo = false;
+        mover_on(0)->client.echo = false;
         SAY(MOVER, "SUB work %s 2\r\n", in_group ? "queue" : "");
         pass_ms(1);
         move();
@@ -346,8 +346,8 @@ TEST(a_login_expires_in_any_stage)
     for (uint32_t stage = RB_CUT_IDLE; stage <= RB_CUT_CLEARING; stage++) {
         begin("a", "other");
         struct rb_conn *const conn = mover_on(0);
-        conn->expires_ns = w.now_ns + 2 * MS;
-        rb_wheel_arm(&conn->core->wheel, &conn->timer, conn->expires_ns);
+        conn->client.expires_ns = w.now_ns + 2 * MS;
+        rb_wheel_arm(&conn->core->wheel, &conn->timer, conn->client.expires_ns);
         move_until(stage);
         w.now_ns = rb_sim_net_leap(w.node.net, 5 * MS);
         assert_string_equal(heard(MOVER), "-ERR 'User Authentication Expired'\r\n");
