@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Which room may use which: compares the includes and the calls of each library with its file ROOMS. It also refuses a tag that names two things.
+"""Which room may use which: compares the includes and the calls of each library with its file ROOMS. It also refuses a tag
+that names two things, a prefix outside its room, and a shared struct that has outgrown its bound.
 
   rooms.py SOURCE_FOLDER BUILD_FOLDER
 
@@ -16,6 +17,17 @@ INCLUDE = re.compile(r'^#include "([^"]+)"', re.MULTILINE)
 LIBRARY = re.compile(r"'(src/\w+|storage|transport)'")
 TAG = re.compile(r'\b(?:struct|union|enum) (\w+) \{')
 WITHOUT_OBJECT = {'room-transport-dpdk'}  # optional, and compiled file by file (transport/dpdk/meson.build)
+# Each of these words has one sense: only this room defines types and functions that begin with it, after rb_ or rb_js_.
+PREFIXES = {'remote': 'src/js/remote', 'growth': 'src/js/stream', 'held': 'src/js/applied', 'bucket': 'storage/bucket', 'marker': 'src/js/takeover'}
+PREFIXED = re.compile(rf'^(?:struct|enum|\w[^\n(;=]*?)[ *](rb_(?:js_)?({"|".join(PREFIXES)})s?(?:_\w+)?)(?: \{{| :|\([^;{{]*\{{)', re.MULTILINE)
+# The structs that many rooms include, with their most members. A feature keeps its state in a struct of its own.
+MEMBERS_MAX = {
+    ('src/core/core.h', 'rb_core'): 80,
+    ('src/core/conn/conn.h', 'rb_conn'): 55,
+    ('src/core/conn/conn.h', 'rb_conn_client'): 60,
+    ('src/js/js.h', 'rb_js'): 55,
+    ('src/js/stream/stream.h', 'rb_js_stream'): 55,
+}
 ADVICE = 'Move the function to a room that both may use, or let the upper room do the calling.'
 
 
@@ -102,6 +114,30 @@ def check_tags(folders: list[Path]) -> list[str]:
     return [f'the tag {tag} is defined in {" and ".join(found)}: rename one' for tag, found in files.items() if len(found) > 1]
 
 
+def check_prefixes(root: Path, folders: list[Path]) -> list[str]:
+    """Definitions whose prefix belongs to another room. The names of the public headers are promised, and stay."""
+    public = set(re.findall(r'\w+', ''.join(header.read_text() for header in (root / 'include').rglob('*.h'))))
+    return [f'{file} defines {name}, but "{word}" belongs to {PREFIXES[word]}: give it a name that says what it is here'
+            for folder in folders for file in sorted(folder.rglob('*.[ch]')) for name, word in PREFIXED.findall(file.read_text())
+            if file.parent != root / PREFIXES[word] and name not in public]
+
+
+def count_members(header: str, tag: str) -> int:
+    """The members of a struct. A struct within it counts as one."""
+    body = header.split(f'\nstruct {tag} {{\n')[1].split('\n};')[0]
+    body = re.sub(r'/\*.*?\*/', '', body, flags=re.DOTALL)
+    while (flat := re.sub(r'\{[^{}]*\}|\([^()]*\)', '', body)) != body:
+        body = flat
+    return body.count(';') + body.count(',')
+
+
+def check_members(root: Path) -> list[str]:
+    """Shared structs with more members than their bound."""
+    counts = {key: count_members((root / key[0]).read_text(), key[1]) for key in MEMBERS_MAX}
+    return [f'struct {tag} has {count} members, and may have {MEMBERS_MAX[path, tag]}: move some into the state of the room that uses them'
+            for (path, tag), count in counts.items() if count > MEMBERS_MAX[path, tag]]
+
+
 def main() -> None:
     """Checks the libraries that meson.build lists, which is from the bottom up."""
     root, build = (Path(word).resolve() for word in sys.argv[1:3])
@@ -110,6 +146,7 @@ def main() -> None:
         sys.exit(f'{root}/meson.build lists no library')
     faults = [fault for library in libraries for fault in check_includes(library)]
     faults += check_calls(read_symbols(libraries, build)) + check_js_accounts(root / 'src/js') + check_tags([root / 'include', *libraries])
+    faults += check_prefixes(root, libraries) + check_members(root)
     print('\n'.join(faults) or f'{len(libraries)} libraries include and call only downwards')
     sys.exit(1 if faults else 0)
 

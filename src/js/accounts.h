@@ -76,7 +76,7 @@ struct rb_js_account {
     struct rb_map watches;   /* delivery/push.c: push consumers by deliver subject */
     uint32_t stream_count;   /* in this home, like the next */
     int64_t bytes;
-    struct rb_js_remote_usage *remote_usage; /* meta/remote_usage.c: what other servers report */
+    struct rb_js_peer_usage *peer_usage; /* meta/peer_usage.c: what other servers report */
     struct {
         uint64_t at_ns;
         int64_t bytes;

@@ -38,7 +38,7 @@ struct rb_binding rb_leaf_awaited_binding(const struct rb_leaf_remote *remote)
 struct rb_binding rb_leaf_binding(const struct rb_leaf *leaf, const struct rb_info *info)
 {
     const bool system = rb_account_is_system(leaf->link.conn.account);
-    struct rb_binding binding = rb_leaf_awaited_binding(rb_remote_options(leaf));
+    struct rb_binding binding = rb_leaf_awaited_binding(rb_leaf_remote_options(leaf));
     binding.up = true;
     binding.extends = system && (leaf->keeps & RB_LEAF_EXTENDS) != 0;
     put(binding.hub, origin_of(leaf));

@@ -328,7 +328,7 @@ static void start(struct rb_leaf *leaf)
 static void send_connect(struct rb_leaf *leaf)
 {
     struct rb_core *core = leaf->link.conn.core;
-    const struct rb_leaf_remote *remote = rb_remote_options(leaf);
+    const struct rb_leaf_remote *remote = rb_leaf_remote_options(leaf);
     const struct rb_info *own = &core->options.info;
     const struct rb_account *account = rb_account_find(core, rb_slice_text(remote->account));
     char cluster[RB_LINK_TEXT_MAX];
@@ -365,7 +365,7 @@ static void join_dialled(struct rb_leaf *leaf)
 {
     struct rb_conn *conn = &leaf->link.conn;
     const struct rb_info *info = leaf->info;
-    const struct rb_leaf_remote *remote = rb_remote_options(leaf);
+    const struct rb_leaf_remote *remote = rb_leaf_remote_options(leaf);
     const struct rb_route_subjects in = { .deny = { remote->deny_imports,
                                                     remote->deny_import_count } };
     const struct rb_route_subjects out = { .deny = { remote->deny_exports,
@@ -379,12 +379,12 @@ static void join_dialled(struct rb_leaf *leaf)
                !rb_leaf_deny(leaf, &in, &out, account->name, info->remote_account)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     } else if (join(leaf, account, rb_leaf_domain_of(info), info->remote_account)) {
-        rb_remote_discover(leaf, info);
+        rb_leaf_remote_discover(leaf, info);
         leaf->translates = rb_account_is_system(account);
         leaf->link.protocol = info->protocol;
         leaf->remote_is_system = info->acc_is_sys;
-        rb_remote_bind(leaf, rb_leaf_binding(leaf, info));
-        rb_remote_connected(leaf);
+        rb_leaf_remote_bind(leaf, rb_leaf_binding(leaf, info));
+        rb_leaf_remote_connected(leaf);
         start(leaf);
     }
 }
@@ -414,8 +414,8 @@ static void take_first_info(struct rb_leaf *leaf, struct rb_slice *input)
     }
     link->conn.client.headers = info->headers && link->conn.core->options.headers;
     leaf->end.traces = link->conn.client.headers && info->proto >= RB_LEAF_PROTO;
-    bool wants_tls =
-        info->tls_required || rb_remote_options(leaf)->tls || rb_remote_url(leaf, false)->tls;
+    bool wants_tls = info->tls_required || rb_leaf_remote_options(leaf)->tls ||
+                     rb_leaf_remote_url(leaf, false)->tls;
     if (wants_tls && link->conn.client.type == RB_TYPE_LEAFNODE &&
         !rb_codec_is_tls(link->conn.client.codec)) {
         set_state(leaf, RB_LEAF_SECURES);
@@ -436,9 +436,9 @@ static void read_dialled_info(struct rb_leaf *leaf, struct rb_slice *input)
     } else if (leaf->state == RB_LEAF_AWAITS_ACCOUNT && info->connect_info) {
         join_dialled(leaf);
     } else {
-        rb_remote_discover(leaf, info);
+        rb_leaf_remote_discover(leaf, info);
         if (leaf->state == RB_LEAF_UP) {
-            rb_remote_bind(leaf, rb_leaf_binding(leaf, info));
+            rb_leaf_remote_bind(leaf, rb_leaf_binding(leaf, info));
         }
         drop_doc(leaf);
     }
@@ -490,7 +490,7 @@ void rb_leaf_open(struct rb_link *link)
     leaf->configured = rb_link_options(link).compression;
     if (link->port->kind == NULL) {
         link->parser.max_line = RB_CONNECT_BYTES_MAX; /* INFO has the permissions */
-        rb_link_arm(link, rb_remote_options(leaf)->first_info_timeout_ns);
+        rb_link_arm(link, rb_leaf_remote_options(leaf)->first_info_timeout_ns);
     } else {
         leaf->leafs = RB_CONTAINER(link->port, struct rb_leafs, port);
         leaf->info_changes = leaf->leafs->info_changes;

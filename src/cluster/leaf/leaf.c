@@ -84,7 +84,7 @@ static void take_error(struct rb_leaf *leaf, struct rb_slice text)
     } else if (says(text, "minimum version")) {
         leaf->pause_ns = VERSION_PAUSE_NS;
     } else if (leaf->state == RB_LEAF_AWAITS_ACCOUNT && says(text, "Authorization Violation")) {
-        rb_remote_refused(leaf);
+        rb_leaf_remote_refused(leaf);
     }
     if (leaf->state != RB_LEAF_UP || leaf->pause_ns != 0) {
         rb_conn_want_end(&link->conn, RB_CLOSE_PROTOCOL, false);

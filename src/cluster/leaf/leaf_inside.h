@@ -287,17 +287,17 @@ void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op);
 /* remote.c - which URL of a remote is dialled, and when */
 
 /** Dials this shard's remotes, and ends those that a reload has removed or disabled. */
-void rb_remotes_configure(struct rb_leafs *leafs);
+void rb_leaf_remotes_configure(struct rb_leafs *leafs);
 /** Frees the remotes that have ended, unless they still have a connection. */
-void rb_remotes_sweep(struct rb_leafs *leafs);
+void rb_leaf_remotes_sweep(struct rb_leafs *leafs);
 /** Returns the remote's part of the current options, for a dialled connection. */
-const struct rb_leaf_remote *rb_remote_options(const struct rb_leaf *leaf);
+const struct rb_leaf_remote *rb_leaf_remote_options(const struct rb_leaf *leaf);
 /** Returns the configured URL whose scheme, or whose login, a dialled connection uses. */
-const struct rb_cluster_route *rb_remote_url(const struct rb_leaf *leaf, bool for_login);
+const struct rb_cluster_route *rb_leaf_remote_url(const struct rb_leaf *leaf, bool for_login);
 /** Replaces the URLs that the other side has told of. */
-void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_info *info);
-void rb_remote_connected(const struct rb_leaf *leaf);
+void rb_leaf_remote_discover(const struct rb_leaf *leaf, const struct rb_info *info);
+void rb_leaf_remote_connected(const struct rb_leaf *leaf);
 /** Puts the binding of a dialled connection's remote in force. */
-void rb_remote_bind(const struct rb_leaf *leaf, struct rb_binding binding);
+void rb_leaf_remote_bind(const struct rb_leaf *leaf, struct rb_binding binding);
 /** The hub has refused the login: ends the binding, but for that on which all others depend. */
-void rb_remote_refused(const struct rb_leaf *leaf);
+void rb_leaf_remote_refused(const struct rb_leaf *leaf);

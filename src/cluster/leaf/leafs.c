@@ -193,7 +193,7 @@ enum rb_err rb_leafs_create(struct rb_core *core, struct rb_leaf_table *table,
                                           .ctx = leafs };
     rb_leafs_hook_messages(&core->leafs);
     core->on_timer[RB_TIMER_CLUSTER] = rb_dialer_timer;
-    rb_remotes_configure(leafs);
+    rb_leaf_remotes_configure(leafs);
     *ret_leafs = leafs;
     return RB_OK;
 }
@@ -205,7 +205,7 @@ void rb_leafs_destroy(struct rb_leafs *leafs)
     }
     struct rb_core *core = leafs->core;
     leafs->stopping = true;
-    rb_remotes_configure(leafs);
+    rb_leaf_remotes_configure(leafs);
     rb_assert(rb_leafs_stopped(leafs));
     rb_chore_cancel(&leafs->review);
     rb_map_walk_end(&leafs->review_walk);
@@ -250,7 +250,7 @@ void rb_leafs_turn(struct rb_leafs *leafs)
         rb_link_fail(&RB_CONTAINER(seat, struct rb_leaf, seat)->link, RB_CLOSE_DUPLICATE_LEAF,
                      "Duplicate Remote LeafNode Connection");
     }
-    rb_remotes_sweep(leafs);
+    rb_leaf_remotes_sweep(leafs);
 }
 
 void rb_leafs_changed(struct rb_leafs *leafs)
@@ -258,7 +258,7 @@ void rb_leafs_changed(struct rb_leafs *leafs)
     rb_policy_release(leafs->users);
     leafs->users = NULL;
     leafs->reloads++;
-    rb_remotes_configure(leafs);
+    rb_leaf_remotes_configure(leafs);
     review_all(leafs);
 }
 
@@ -273,10 +273,10 @@ void rb_leafs_stop(struct rb_leafs *leafs)
     if (!leafs->stopping) {
         leafs->stopping = true;
         rb_link_stop_all(&leafs->port.anonymous);
-        rb_remotes_configure(leafs);
+        rb_leaf_remotes_configure(leafs);
         review_all(leafs);
     }
-    rb_remotes_sweep(leafs);
+    rb_leaf_remotes_sweep(leafs);
 }
 
 bool rb_leafs_stopped(const struct rb_leafs *leafs)

@@ -181,8 +181,8 @@ static bool prove(struct rb_leaf *leaf, const struct rb_leaf_remote *remote, str
 void rb_leaf_log_in(struct rb_leaf *leaf, struct rb_leaf_connect *connect)
 {
     struct rb_conn *conn = &leaf->link.conn;
-    const struct rb_leaf_remote *remote = rb_remote_options(leaf);
-    const struct rb_cluster_route *url = rb_remote_url(leaf, true);
+    const struct rb_leaf_remote *remote = rb_leaf_remote_options(leaf);
+    const struct rb_cluster_route *url = rb_leaf_remote_url(leaf, true);
     struct proof proof;
     size_t bytes = 0;
     connect->login.user = rb_slice_text(url->user);

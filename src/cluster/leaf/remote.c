@@ -73,12 +73,12 @@ static const struct rb_cluster_route *url_of(struct remote *remote, bool for_log
     return url;
 }
 
-const struct rb_leaf_remote *rb_remote_options(const struct rb_leaf *leaf)
+const struct rb_leaf_remote *rb_leaf_remote_options(const struct rb_leaf *leaf)
 {
     return options_of(remote_of(leaf->link.port));
 }
 
-const struct rb_cluster_route *rb_remote_url(const struct rb_leaf *leaf, bool for_login)
+const struct rb_cluster_route *rb_leaf_remote_url(const struct rb_leaf *leaf, bool for_login)
 {
     return url_of(remote_of(leaf->link.port), for_login);
 }
@@ -108,7 +108,7 @@ static struct rb_link_options remote_link_options(const struct rb_link_port *por
     };
 }
 
-void rb_remote_bind(const struct rb_leaf *leaf, struct rb_binding binding)
+void rb_leaf_remote_bind(const struct rb_leaf *leaf, struct rb_binding binding)
 {
     struct remote *const remote = remote_of(leaf->link.port);
     const struct rb_binding *const old = &remote->binding;
@@ -244,7 +244,7 @@ static const struct rb_dialer_kind dialer_kind = {
     .lost = lost,
 };
 
-void rb_remote_connected(const struct rb_leaf *leaf)
+void rb_leaf_remote_connected(const struct rb_leaf *leaf)
 {
     struct remote *remote = remote_of(leaf->link.port);
     remote->round.failed_count = remote->logged_count = 0;
@@ -252,10 +252,10 @@ void rb_remote_connected(const struct rb_leaf *leaf)
     rb_leaf_table_set_remote(remote->leafs->table, remote->key, NULL);
 }
 
-void rb_remote_refused(const struct rb_leaf *leaf)
+void rb_leaf_remote_refused(const struct rb_leaf *leaf)
 {
     if (!remote_of(leaf->link.port)->binding.extends) {
-        rb_remote_bind(leaf, rb_leaf_awaited_binding(rb_remote_options(leaf)));
+        rb_leaf_remote_bind(leaf, rb_leaf_awaited_binding(rb_leaf_remote_options(leaf)));
     }
 }
 
@@ -280,7 +280,7 @@ static void drop_discovered(struct remote *remote)
     remote->discovered_count = 0;
 }
 
-void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_info *info)
+void rb_leaf_remote_discover(const struct rb_leaf *leaf, const struct rb_info *info)
 {
     struct remote *remote = remote_of(leaf->link.port);
     const struct rb_leaf_remote *options = options_of(remote);
@@ -352,7 +352,7 @@ static bool is_dialled(const struct rb_leafs *leafs, uint64_t key)
     return false;
 }
 
-void rb_remotes_configure(struct rb_leafs *leafs)
+void rb_leaf_remotes_configure(struct rb_leafs *leafs)
 {
     const struct rb_leaf_options *options = rb_leafs_options(leafs);
     const struct rb_core_options *own = &leafs->core->options;
@@ -379,10 +379,10 @@ void rb_remotes_configure(struct rb_leafs *leafs)
             add_remote(leafs, i, remote->key);
         }
     }
-    rb_remotes_sweep(leafs);
+    rb_leaf_remotes_sweep(leafs);
 }
 
-void rb_remotes_sweep(struct rb_leafs *leafs)
+void rb_leaf_remotes_sweep(struct rb_leafs *leafs)
 {
     leafs->has_ended_remotes = false;
     for (struct rb_list *item = leafs->remotes.next, *next; item != &leafs->remotes; item = next) {

@@ -14,7 +14,7 @@
 
 #include "auth/policy.h"
 #include "base/map.h"
-#include "core/buckets.h"
+#include "core/token_buckets.h"
 #include "core/sublist/interest.h"
 
 #define RB_ACCOUNTS_MAX 65536 /* at one time; beyond it a configuration is refused */
@@ -48,7 +48,7 @@ struct rb_account_table {
     struct rb_bindings *bindings; /* bindings.h; holds a count */
     _Atomic uint32_t binding_changes;
     _Atomic bool own_jetstream;
-    struct rb_bucket_table buckets; /* of accounts and their users; has its own lock */
+    struct rb_token_bucket_table buckets; /* of accounts and their users; has its own lock */
     /* Of all accounts' interest, without the lock: */
     struct rb_interest_common interest;
     _Atomic bool beyond_cluster; /* as in each core, from its next turn on */

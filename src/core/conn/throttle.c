@@ -3,7 +3,7 @@
 
 #include "base/duration.h"
 #include "base/number.h"
-#include "core/buckets.h"
+#include "core/token_buckets.h"
 #include "core/conn/admit.h"
 
 #define ROUND_NS UINT64_C(10000000) /* invariant 3 */
@@ -24,7 +24,7 @@ struct rb_throttle {
     struct rb_throttle_lease lease;
     bool has_lease;
     struct rate_share shares[RB_RATE_LIMITS];
-    struct rb_buckets *of_user, *of_account; /* hold counts; NULL: that one has no limit */
+    struct rb_token_buckets *of_user, *of_account; /* hold counts; NULL: that one has no limit */
     struct rb_timer timer;
     struct rb_conn *conn; /* while the timer is armed */
     uint64_t ready_ns;    /* 0: it does not wait */
@@ -32,7 +32,8 @@ struct rb_throttle {
     bool reads_freely;
     uint64_t second_ends_ns, second_first_msg; /* of the second in which it has not waited */
     /* Invariant 7: */
-    struct rb_buckets *closed_of; /* its user's, with a count; NULL: the client has not closed */
+    struct rb_token_buckets
+        *closed_of; /* its user's, with a count; NULL: the client has not closed */
     uint64_t looked_ns;
     /* For the monitor: */
     enum rb_rate_limit limit;
@@ -43,17 +44,18 @@ struct rb_throttle {
 
 /* Clients that have closed */
 
-static struct rb_buckets *acquire_buckets(const struct rb_conn *conn, bool of_user)
+static struct rb_token_buckets *acquire_buckets(const struct rb_conn *conn, bool of_user)
 {
-    const struct rb_bucket_owner owner = { .account = conn->account->id,
-                                           .is_user = of_user,
-                                           .name = of_user ? conn->client.identity : RB_S("") };
-    return rb_buckets_acquire(&conn->core->account_table->buckets, &owner);
+    const struct rb_token_bucket_owner owner = { .account = conn->account->id,
+                                                 .is_user = of_user,
+                                                 .name =
+                                                     of_user ? conn->client.identity : RB_S("") };
+    return rb_token_buckets_acquire(&conn->core->account_table->buckets, &owner);
 }
 
-static void release_buckets(const struct rb_conn *conn, struct rb_buckets *buckets)
+static void release_buckets(const struct rb_conn *conn, struct rb_token_buckets *buckets)
 {
-    rb_buckets_release(&conn->core->account_table->buckets, buckets, conn->core->now_ns);
+    rb_token_buckets_release(&conn->core->account_table->buckets, buckets, conn->core->now_ns);
 }
 
 /* Invariant 7. The client's end waits in the socket behind its messages, so no read shows it. */
@@ -77,7 +79,7 @@ static void look_for_end(struct rb_conn *conn)
 
 bool rb_throttle_has_left_too_many(const struct rb_conn *conn)
 {
-    struct rb_buckets *const buckets =
+    struct rb_token_buckets *const buckets =
         conn->client.throttle == NULL ? NULL : acquire_buckets(conn, true);
     if (buckets == NULL) {
         return false;
@@ -207,7 +209,7 @@ static uint64_t top_up(struct rate_share *share, uint64_t now_ns, uint64_t cost_
     struct rb_token_bucket *const bucket = share->bucket;
     const uint32_t others = atomic_load(&bucket->waiting_count) - share->takes_turns;
     const struct rb_payment payment =
-        rb_bucket_pay(bucket, now_ns, cost_ns - share->credit_ns, ROUND_NS / (others + 1));
+        rb_token_bucket_pay(bucket, now_ns, cost_ns - share->credit_ns, ROUND_NS / (others + 1));
     share->credit_ns += payment.paid_ns;
     if (payment.ready_ns > now_ns && !share->takes_turns) {
         share->takes_turns = true;
@@ -223,7 +225,7 @@ static void refund_lease(struct rb_throttle *throttle, enum rb_rate_limit count)
         const struct rate_share *const share = &throttle->shares[limit];
         if (share->bucket != NULL) {
             const uint32_t left = (uint32_t)throttle->lease.left[rb_limit_unit(limit)];
-            rb_bucket_refund(share->bucket, rb_bucket_cost_ns(share->rate, left));
+            rb_token_bucket_refund(share->bucket, rb_token_bucket_cost_ns(share->rate, left));
         }
     }
     throttle->lease = (struct rb_throttle_lease){ 0 };
@@ -258,8 +260,9 @@ static bool take_lease(struct rb_conn *conn, uint32_t payload_bytes)
     for (enum rb_rate_limit limit = 0; limit < RB_RATE_LIMITS; limit++) {
         const struct rate_share *const share = &throttle->shares[limit];
         const uint32_t amount = (uint32_t)lease.left[rb_limit_unit(limit)];
-        if (share->bucket != NULL && !rb_bucket_try_pay(share->bucket, conn->core->now_ns,
-                                                        rb_bucket_cost_ns(share->rate, amount))) {
+        if (share->bucket != NULL &&
+            !rb_token_bucket_try_pay(share->bucket, conn->core->now_ns,
+                                     rb_token_bucket_cost_ns(share->rate, amount))) {
             refund_lease(throttle, limit);
             return false;
         }
@@ -278,7 +281,7 @@ static bool pay_exactly(struct rb_conn *conn, uint32_t payload_bytes)
     for (enum rb_rate_limit limit = 0; limit < RB_RATE_LIMITS; limit++) {
         struct rate_share *const share = &shares[limit];
         const uint32_t amount = rb_limit_unit(limit) == RB_RATE_MSGS ? 1 : payload_bytes;
-        costs_ns[limit] = share->rate == 0 ? 0 : rb_bucket_cost_ns(share->rate, amount);
+        costs_ns[limit] = share->rate == 0 ? 0 : rb_token_bucket_cost_ns(share->rate, amount);
         const uint64_t ready_ns =
             share->credit_ns < costs_ns[limit] ? top_up(share, now_ns, costs_ns[limit]) : now_ns;
         if (ready_ns > now_ns) {
@@ -353,7 +356,7 @@ void rb_throttle_rest(struct rb_conn *conn)
     for (uint32_t i = 0; i < RB_RATE_LIMITS; i++) {
         struct rate_share *const share = &conn->client.throttle->shares[i];
         if (share->bucket != NULL) {
-            rb_bucket_refund(share->bucket, share->credit_ns);
+            rb_token_bucket_refund(share->bucket, share->credit_ns);
             share->credit_ns = 0;
             leave_turns(share);
         }
@@ -368,8 +371,8 @@ static bool has_limit(const struct rb_rates *rates)
 }
 
 /* Credit at another rate is not given back: the bucket has converted it with the rest of its debt. */
-static void set_share(struct rb_conn *conn, enum rb_rate_limit limit, struct rb_buckets *buckets,
-                      const struct rb_rates *rates)
+static void set_share(struct rb_conn *conn, enum rb_rate_limit limit,
+                      struct rb_token_buckets *buckets, const struct rb_rates *rates)
 {
     struct rb_throttle *const throttle = conn->client.throttle;
     struct rate_share *const share = &throttle->shares[limit];
@@ -381,7 +384,7 @@ static void set_share(struct rb_conn *conn, enum rb_rate_limit limit, struct rb_
     end_lease(throttle);
     leave_turns(share);
     if (bucket != NULL) {
-        rb_bucket_set_rate(bucket, conn->core->now_ns, rate);
+        rb_token_bucket_set_rate(bucket, conn->core->now_ns, rate);
     }
     *share = (struct rate_share){ .bucket = bucket, .rate = rate };
     if (throttle->ready_ns != 0 && throttle->limit == limit) {
@@ -392,9 +395,9 @@ static void set_share(struct rb_conn *conn, enum rb_rate_limit limit, struct rb_
 
 /* Sets the two limits from `first` on, and *own to their buckets. False: memory is refused. */
 static bool set_owner(struct rb_conn *conn, enum rb_rate_limit first, const struct rb_rates *rates,
-                      struct rb_buckets **own)
+                      struct rb_token_buckets **own)
 {
-    struct rb_buckets *const buckets =
+    struct rb_token_buckets *const buckets =
         has_limit(rates) ? acquire_buckets(conn, rb_limit_is_of_user(first)) : NULL;
     if (buckets == NULL && has_limit(rates)) {
         return false;

@@ -681,7 +681,7 @@ INLINE bool choose_here(struct rb_delivery *d, const struct rb_match_group *grou
     }
     pick = pick < group->sub_count ? 0 : pick - group->sub_count;
     for (uint32_t i = 0; i < group->remote_count; i++) {
-        const struct rb_remote_weight *remote = &group->remotes[i];
+        const struct rb_peer_weight *remote = &group->remotes[i];
         if (remote->dest >= RB_DEST_PEERS) {
             continue;
         }

@@ -60,7 +60,7 @@ static uint32_t draw_peer(const struct rb_delivery *d, const struct rb_match_gro
 {
     uint32_t weight = 0, dest = DEST_NONE;
     for (uint32_t i = 0; i < group->remote_count; i++) {
-        const struct rb_remote_weight *remote = &group->remotes[i];
+        const struct rb_peer_weight *remote = &group->remotes[i];
         if ((rb_dests_one(remote->dest).peers & able) != 0) {
             weight += remote->weight;
             dest = rb_env_below(d->core->env, weight) < remote->weight ? remote->dest : dest;

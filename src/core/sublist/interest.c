@@ -105,9 +105,9 @@ static void add_up(const struct shared_node *node, uint32_t dest, struct rb_inte
         sum->of_dest |= shards == (dest < RB_DEST_PEERS) && (word >> dest % 64 & 1) != 0;
         return;
     }
-    struct rb_remote_weight one;
+    struct rb_peer_weight one;
     uint32_t count;
-    const struct rb_remote_weight *weights = weights_in(word, &one, &count);
+    const struct rb_peer_weight *weights = weights_in(word, &one, &count);
     for (uint32_t i = 0; i < count; i++) {
         sum->dests = rb_dests_both(sum->dests, rb_dests_one(weights[i].dest));
         *(weights[i].dest < RB_DEST_PEERS ? &sum->of_shards : &sum->of_peers) += weights[i].weight;
@@ -333,23 +333,23 @@ static void drop_item(struct rb_interest_table *table, const struct interest_pos
 
 static size_t weights_bytes(uint32_t count)
 {
-    return sizeof(struct weights) + count * sizeof(struct rb_remote_weight);
+    return sizeof(struct weights) + count * sizeof(struct rb_peer_weight);
 }
 
 static void weigh_item(struct rb_interest_user *user, struct shared_node *node, uint32_t dest,
                        uint32_t weight)
 {
-    struct rb_remote_weight one, all[RB_DESTS_MAX];
+    struct rb_peer_weight one, all[RB_DESTS_MAX];
     uint32_t old_count, count = 0;
     const uint64_t old_word = atomic_load(&node->word);
-    const struct rb_remote_weight *old = weights_in(old_word, &one, &old_count);
+    const struct rb_peer_weight *old = weights_in(old_word, &one, &old_count);
     for (uint32_t i = 0; i < old_count; i++) {
         if (old[i].dest != dest) {
             all[count++] = old[i];
         }
     }
     if (weight > 0) {
-        all[count++] = (struct rb_remote_weight){ dest, weight };
+        all[count++] = (struct rb_peer_weight){ dest, weight };
     }
     uint64_t word = count == 0 ? 0 : (uint64_t)all[0].weight << 32 | all[0].dest << 1 | 1;
     if (count > 1) {

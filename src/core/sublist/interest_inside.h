@@ -40,7 +40,7 @@ struct item {
 /** Replaced as a whole. */
 struct weights {
     uint32_t count;
-    struct rb_remote_weight items[];
+    struct rb_peer_weight items[];
 };
 
 static inline struct shared_node *node_at(uint64_t word)
@@ -69,11 +69,11 @@ static inline struct rb_slice item_origin(const struct item *item)
 }
 
 /** Returns the weights in an item's `word`, perhaps in `one`. */
-static inline const struct rb_remote_weight *weights_in(uint64_t word, struct rb_remote_weight *one,
-                                                        uint32_t *ret_count)
+static inline const struct rb_peer_weight *weights_in(uint64_t word, struct rb_peer_weight *one,
+                                                      uint32_t *ret_count)
 {
     if (word == 0 || word % 2 == 1) {
-        *one = (struct rb_remote_weight){ (uint32_t)word >> 1, (uint32_t)(word >> 32) };
+        *one = (struct rb_peer_weight){ (uint32_t)word >> 1, (uint32_t)(word >> 32) };
         *ret_count = word != 0;
         return one;
     }

@@ -479,7 +479,7 @@ void rb_sublist_unlink_group(struct rb_sublist *sublist, struct group *group)
     rb_assert(removed);
     if (group->remote_cap > 0) {
         rb_sublist_give(sublist, group->remotes.many,
-                        group->remote_cap * sizeof(struct rb_remote_weight));
+                        group->remote_cap * sizeof(struct rb_peer_weight));
         group->remote_cap = 0;
     }
     if (group->next != NULL) {
@@ -506,9 +506,9 @@ void rb_sublist_drop_group_if_empty(struct rb_sublist *sublist, struct group *gr
 
 /* ---- weights of destinations in a group ---- */
 
-static struct rb_remote_weight *find_remote(const struct group *group, uint32_t dest)
+static struct rb_peer_weight *find_remote(const struct group *group, uint32_t dest)
 {
-    struct rb_remote_weight *remotes = group_remotes(group);
+    struct rb_peer_weight *remotes = group_remotes(group);
     for (uint32_t i = 0; i < group->remote_count; i++) {
         if (remotes[i].dest == dest) {
             return &remotes[i];
@@ -522,14 +522,13 @@ static bool grow_remotes(struct rb_sublist *sublist, struct group *group)
     uint32_t cap = group->remote_cap;
     void *many;
     if (cap == 0) {
-        many = rb_sublist_take(sublist, 2 * sizeof(struct rb_remote_weight));
+        many = rb_sublist_take(sublist, 2 * sizeof(struct rb_peer_weight));
         if (many != NULL) {
-            memcpy(many, &group->remotes.one, sizeof(struct rb_remote_weight));
+            memcpy(many, &group->remotes.one, sizeof(struct rb_peer_weight));
         }
     } else {
-        many =
-            rb_sublist_resize(sublist, group->remotes.many, cap * sizeof(struct rb_remote_weight),
-                              2 * cap * sizeof(struct rb_remote_weight));
+        many = rb_sublist_resize(sublist, group->remotes.many, cap * sizeof(struct rb_peer_weight),
+                                 2 * cap * sizeof(struct rb_peer_weight));
     }
     if (many == NULL) {
         return false;
@@ -540,12 +539,12 @@ static bool grow_remotes(struct rb_sublist *sublist, struct group *group)
 }
 
 static void withdraw_remote(struct rb_sublist *sublist, struct group *group,
-                            struct rb_remote_weight *remote)
+                            struct rb_peer_weight *remote)
 {
     *remote = group_remotes(group)[--group->remote_count];
     if (group->remote_cap > 0 && group->remote_count <= 1) {
-        struct rb_remote_weight *many = group->remotes.many;
-        struct rb_remote_weight rest = many[0];
+        struct rb_peer_weight *many = group->remotes.many;
+        struct rb_peer_weight rest = many[0];
         rb_sublist_give(sublist, many, group->remote_cap * sizeof(*many));
         group->remotes.one = rest;
         group->remote_cap = 0;
@@ -555,7 +554,7 @@ static void withdraw_remote(struct rb_sublist *sublist, struct group *group,
 bool rb_sublist_set_group_remote(struct rb_sublist *sublist, struct group *group, uint32_t dest,
                                  uint32_t weight)
 {
-    struct rb_remote_weight *remote = find_remote(group, dest);
+    struct rb_peer_weight *remote = find_remote(group, dest);
     if (weight == 0) {
         if (remote != NULL) {
             withdraw_remote(sublist, group, remote);

@@ -110,9 +110,9 @@ static void note_shared(void *ctx, const struct shared_node *node)
     for (uint64_t at = node->part > PART_PEERS ? word : 0; at != 0;) {
         const struct item *item = item_of(node_at(at));
         const uint64_t weights = atomic_load(&node_at(at)->word);
-        struct rb_remote_weight one;
+        struct rb_peer_weight one;
         uint32_t count;
-        const struct rb_remote_weight *first = weights_in(weights, &one, &count);
+        const struct rb_peer_weight *first = weights_in(weights, &one, &count);
         if (count > 1 || (count == 1 && first->dest != self)) {
             finder->part_sources++;
             note_part(finder,
@@ -180,9 +180,8 @@ static size_t run_at(const struct finder *finder, size_t at)
 }
 
 /* Invariant 2, except that the table's weights may include this shard's. */
-static const struct rb_remote_weight *weights_of(const struct finder *finder,
-                                                 const struct part *part,
-                                                 struct rb_remote_weight *one, uint32_t *ret_count)
+static const struct rb_peer_weight *weights_of(const struct finder *finder, const struct part *part,
+                                               struct rb_peer_weight *one, uint32_t *ret_count)
 {
     if (part->group == NULL) {
         return weights_in(part->weights, one, ret_count);
@@ -213,7 +212,7 @@ static void measure(struct finder *finder)
         layout->groups += parts->queue.len > 0;
         layout->text += parts->group == NULL ? parts->queue.len : 0;
         for (const struct part *part = parts; part < parts + run; part++) {
-            struct rb_remote_weight one;
+            struct rb_peer_weight one;
             uint32_t count;
             (void)weights_of(finder, part, &one, &count);
             if (is_leaf(part)) {
@@ -260,7 +259,7 @@ size_t rb_sublist_find(struct rb_sublist *sublist, struct rb_slice subject, uint
     size_t bytes = arrays_offset(subject.len) + layout->groups * sizeof(struct rb_match_group) +
                    layout->far_refs * sizeof(struct rb_far_ref) +
                    layout->subs * sizeof(struct rb_sub_ref *) +
-                   layout->remotes * sizeof(struct rb_remote_weight) + layout->text;
+                   layout->remotes * sizeof(struct rb_peer_weight) + layout->text;
     return bytes < sizeof(struct entry) ? sizeof(struct entry) : bytes;
 }
 
@@ -269,7 +268,7 @@ struct room {
     struct rb_match_group *groups;
     struct rb_far_ref *far_refs;
     struct rb_sub_ref **subs;
-    struct rb_remote_weight *remotes;
+    struct rb_peer_weight *remotes;
     uint8_t *text;
 };
 
@@ -297,9 +296,9 @@ static void copy_members(const struct finder *finder, const struct part *parts, 
         if (!is_leaf(part)) {
             continue;
         }
-        struct rb_remote_weight one;
+        struct rb_peer_weight one;
         uint32_t count;
-        const struct rb_remote_weight *weights = weights_in(part->weights, &one, &count);
+        const struct rb_peer_weight *weights = weights_in(part->weights, &one, &count);
         const struct rb_slice origin = copy_text(room, item_origin(part->item));
         for (uint32_t i = 0; i < count; i++) {
             if (weights[i].dest != finder->sublist->user->shard) {
@@ -321,9 +320,9 @@ static void merge_remotes(const struct finder *finder, const struct part *parts,
     const uint32_t self = sublist->table == NULL ? RB_DESTS_MAX : sublist->user->shard;
     uint8_t places[RB_DESTS_MAX] = { 0 }; /* one more than the index */
     for (const struct part *part = parts; part < parts + run && !is_leaf(part); part++) {
-        struct rb_remote_weight one;
+        struct rb_peer_weight one;
         uint32_t count;
-        const struct rb_remote_weight *weights = weights_of(finder, part, &one, &count);
+        const struct rb_peer_weight *weights = weights_of(finder, part, &one, &count);
         for (uint32_t i = 0; i < count; i++) {
             const uint32_t dest = weights[i].dest;
             if (places[dest] != 0) {

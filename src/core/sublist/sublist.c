@@ -297,7 +297,7 @@ uint32_t rb_sublist_peers_weight(struct rb_sublist *sublist, struct rb_slice sub
     const struct group *group = rb_sublist_find_group(sublist, subject, queue);
     uint32_t weight = 0;
     for (uint32_t i = 0; group != NULL && i < group->remote_count; i++) {
-        const struct rb_remote_weight *remote = &group_remotes(group)[i];
+        const struct rb_peer_weight *remote = &group_remotes(group)[i];
         weight += remote->dest < RB_DEST_PEERS ? 0 : remote->weight;
     }
     return weight;
@@ -310,7 +310,7 @@ uint32_t rb_sublist_node_weight(struct rb_sublist *sublist, struct rb_slice subj
         const struct group *group = rb_sublist_find_group(sublist, subject, queue);
         uint32_t weight = group == NULL ? 0 : group->refs.count;
         for (uint32_t i = 0; group != NULL && i < group->remote_count; i++) {
-            const struct rb_remote_weight *remote = &group_remotes(group)[i];
+            const struct rb_peer_weight *remote = &group_remotes(group)[i];
             weight += remote->dest < RB_DEST_PEERS ? remote->weight : 0;
         }
         return weight;
@@ -373,7 +373,7 @@ static void free_node(struct rb_sublist *sublist, struct rb_sub_node *node)
         rb_sublist_refs_free(sublist, &group->refs);
         if (group->remote_cap > 0) {
             rb_sublist_give(sublist, group->remotes.many,
-                            group->remote_cap * sizeof(struct rb_remote_weight));
+                            group->remote_cap * sizeof(struct rb_peer_weight));
         }
         rb_sublist_give(sublist, group, group_bytes(group->queue_len));
     }

@@ -26,7 +26,7 @@ struct rb_sub_ref {
 };
 
 /** Interest of a destination in one queue name. */
-struct rb_remote_weight {
+struct rb_peer_weight {
     uint32_t dest, weight;
 };
 
@@ -42,7 +42,7 @@ struct rb_match_group {
     struct rb_slice queue;    /* valid as long as the match */
     struct rb_sub_ref **subs; /* local members */
     uint32_t sub_count;
-    struct rb_remote_weight *remotes;
+    struct rb_peer_weight *remotes;
     uint32_t remote_count;
     uint32_t weight; /* local members plus remote weights */
 };

@@ -45,8 +45,8 @@ struct group {
     struct group *next, *prev; /* of the same node */
     struct refs refs;
     union {
-        struct rb_remote_weight one; /* remote_cap 0 */
-        struct rb_remote_weight *many;
+        struct rb_peer_weight one; /* remote_cap 0 */
+        struct rb_peer_weight *many;
     } remotes;
     uint16_t remote_count, remote_cap;
     uint32_t queue_len;
@@ -265,9 +265,9 @@ static inline bool group_empty(const struct group *group)
     return group->refs.count == 0 && group->remote_count == 0;
 }
 
-static inline struct rb_remote_weight *group_remotes(const struct group *group)
+static inline struct rb_peer_weight *group_remotes(const struct group *group)
 {
-    return group->remote_cap == 0 ? (struct rb_remote_weight *)&group->remotes.one
+    return group->remote_cap == 0 ? (struct rb_peer_weight *)&group->remotes.one
                                   : group->remotes.many;
 }
 

@@ -63,7 +63,7 @@ static bool check_request(struct rb_js_request *request, struct rb_js_stream_con
     if (config->name.len == 0) {
         config->name = request->name;
     }
-    if (!rb_js_bucket_check(request->account, config, NULL, &error)) {
+    if (!rb_js_offload_check(request->account, config, NULL, &error)) {
         rb_log_wrn(request->js->text_log,
                    "JetStream stream \"%.*s\" is restored with all its messages on the disk: %s",
                    RB_S_ARG(request->name), error.text);

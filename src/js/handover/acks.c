@@ -75,7 +75,7 @@ bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg 
         return true; /* only the consumer that it is meant for confirms it */
     }
     struct rb_slice body = rb_msg_body(msg);
-    if (!rb_js_held_acks_add(consumer, msg, body.len == 0 || rb_slice_equal(body, RB_S("+ACK")))) {
+    if (!rb_js_kept_acks_add(consumer, msg, body.len == 0 || rb_slice_equal(body, RB_S("+ACK")))) {
         rb_js_consumer_ack(consumer, stream_seq, consumer_seq, delivered, msg->reply, body);
     }
     return true;
@@ -92,7 +92,7 @@ bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg
         return not_taken(stream, msg);
     }
     if (!rb_slice_equal(tokens[count - 1], RB_S(RB_JS_HANDOVER_TOKEN)) ||
-        !rb_js_held_acks_add(consumer, msg, true)) {
+        !rb_js_kept_acks_add(consumer, msg, true)) {
         rb_js_consumer_flow(consumer, tokens[count - 1], msg->header_len, msg->payload);
     }
     return true;

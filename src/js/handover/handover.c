@@ -354,7 +354,7 @@ void rb_js_handover_timer(struct rb_js_stream *stream)
         set_stage(stream, withdrawn ? RB_JS_HANDOVER_LEADS : RB_JS_HANDOVER_FORWARDS,
                   withdrawn ? handover->watermark_ns : 0);
         (void)rb_js_handover_listen(stream);
-    } else if (!withdrawn && rb_js_held_acks_forward(stream)) {
+    } else if (!withdrawn && rb_js_kept_acks_forward(stream)) {
         rb_wheel_arm(&js->wheel, &handover->alarm.timer, js->now_ns + FORWARD_NS);
     } else if (is_over) {
         rb_js_handover_end(stream);

@@ -34,7 +34,7 @@ struct rb_js_handover {
     uint64_t index; /* of the last command from before it withdrew */
     struct rb_importer *subs;
     uint32_t sub_count, sub_cap;
-    struct rb_out acks; /* held_acks.c */
+    struct rb_out acks; /* kept_acks.c */
     size_t acks_offset; /* of the first that is not forwarded */
 };
 
@@ -51,13 +51,13 @@ struct rb_slice rb_js_ack_form(const struct rb_js_stream *stream, uint32_t form,
 bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 
-/* held_acks.c */
+/* kept_acks.c */
 
 /**
  * Keeps a message to a consumer for the next leader, if the lead moves; the caller is done with it then.
  * `idempotent`: it does no harm if that leader gets it twice.
  */
-bool rb_js_held_acks_add(const struct rb_js_consumer *consumer, const struct rb_msg *msg,
+bool rb_js_kept_acks_add(const struct rb_js_consumer *consumer, const struct rb_msg *msg,
                          bool idempotent);
 /** Publishes some of them again, if a leader listens. True: others remain. */
-bool rb_js_held_acks_forward(struct rb_js_stream *stream);
+bool rb_js_kept_acks_forward(struct rb_js_stream *stream);

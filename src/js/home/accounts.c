@@ -30,7 +30,7 @@ static void serve(struct rb_js_account *own)
         rb_js_account_lacks_memory(own->js, own->account);
     }
     if (own->gone) {
-        rb_js_remote_usage_expire(own, UINT64_MAX);
+        rb_js_peer_usage_expire(own, UINT64_MAX);
         rb_list_append(&own->js->accounts.spare, &own->review_link);
     }
 }

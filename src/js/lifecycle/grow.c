@@ -12,7 +12,7 @@
  * A replica that is refounded gets its record in the same way; then its group takes the new number.
  *
  * 1. The first copy of the record is written last. Until then a restart finds a stream that is alone,
- *    and the growth begins anew; from then on it finds a replica, whose group opens with its start.
+ *    and the promotion begins anew; from then on it finds a replica, whose group opens with its start.
  * 2. The record keeps its configuration, with which a replay of the whole log begins.
  * 3. The log of a stream that is alone has not all that its consumers did. So a replay of it may lead to
  *    another state than the one that further replicas get: they may join when a checkpoint has that.
@@ -27,10 +27,10 @@
 
 #define CHECKPOINTS_MAX 4u /* two are needed */
 
-enum growth_stage { SPILL, SAVE, RECORD, SECOND, FIRST, DRAIN };
+enum promotion_stage { SPILL, SAVE, RECORD, SECOND, FIRST, DRAIN };
 
-struct rb_js_growth {
-    enum growth_stage stage;
+struct rb_js_promotion {
+    enum promotion_stage stage;
     struct rb_js_stream *stream;
     struct rb_js_change *change;
     struct rb_wal_read read;
@@ -42,28 +42,28 @@ struct rb_js_growth {
     struct rb_out body; /* the new record */
 };
 
-static void forget_read(struct rb_js_growth *growth)
+static void forget_read(struct rb_js_promotion *promotion)
 {
-    rb_disk_free(growth->stream->account->js->disk, growth->read.bytes, growth->read.len);
-    growth->read.bytes = NULL;
+    rb_disk_free(promotion->stream->account->js->disk, promotion->read.bytes, promotion->read.len);
+    promotion->read.bytes = NULL;
 }
 
 /* `code` 0: it has grown. */
 static void end(struct rb_js_stream *stream, uint16_t code, const char *detail)
 {
-    struct rb_js_growth *growth = stream->life->growth;
-    struct rb_js_change *change = growth->change;
+    struct rb_js_promotion *promotion = stream->life->promotion;
+    struct rb_js_change *change = promotion->change;
     struct rb_js_outcome outcome = { .seq = 0 };
-    stream->life->growth = NULL;
+    stream->life->promotion = NULL;
     rb_js_spill_end(stream);
-    if (growth->stage == SAVE) { /* the log has nothing of it, so it goes on without */
+    if (promotion->stage == SAVE) { /* the log has nothing of it, so it goes on without */
         rb_js_group_set_log(&stream->group, NULL, NULL);
         stream->group.options.must_wait = NULL;
     }
     rb_js_group_hold(&stream->group, false);
-    forget_read(growth);
-    rb_out_deinit(&growth->body);
-    rb_free(stream->account->js->budget, growth, sizeof(*growth));
+    forget_read(promotion);
+    rb_out_deinit(&promotion->body);
+    rb_free(stream->account->js->budget, promotion, sizeof(*promotion));
     if (code != 0) {
         rb_js_error_set(&outcome.error, code, detail);
     }
@@ -72,7 +72,7 @@ static void end(struct rb_js_stream *stream, uint16_t code, const char *detail)
 
 void rb_js_grow_free(struct rb_js_stream *stream)
 {
-    if (stream->life->growth != NULL) {
+    if (stream->life->promotion != NULL) {
         end(stream, RB_JS_E_RESOURCES, NULL);
     }
 }
@@ -82,15 +82,15 @@ void rb_js_grow_free(struct rb_js_stream *stream)
 static enum rb_err read_record(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_growth *growth = stream->life->growth;
-    struct rb_wal_read *read = &growth->read;
-    for (; growth->key < 2; growth->key++) {
-        const struct rb_wal_state_at state =
-            rb_js_states_find(js->log, stream->group.options.id, RB_JS_STATE_STREAM, &growth->key);
+    struct rb_js_promotion *promotion = stream->life->promotion;
+    struct rb_wal_read *read = &promotion->read;
+    for (; promotion->key < 2; promotion->key++) {
+        const struct rb_wal_state_at state = rb_js_states_find(js->log, stream->group.options.id,
+                                                               RB_JS_STATE_STREAM, &promotion->key);
         if (state.body_bytes == 0) {
             continue;
         }
-        forget_read(growth);
+        forget_read(promotion);
         read->len = rb_wal_read_bytes(state.body_bytes);
         read->bytes = rb_disk_alloc(js->disk, read->len);
         if (read->bytes == NULL) {
@@ -98,10 +98,10 @@ static enum rb_err read_record(struct rb_js_stream *stream)
         }
         read->owner = stream;
         read->tag = RB_JS_READ_RECORD;
-        read->records = &growth->record;
+        read->records = &promotion->record;
         read->record_max = 1;
         enum rb_err err = rb_wal_read_state(js->log, read, stream->group.options.id,
-                                            RB_JS_STATE_STREAM, growth->key);
+                                            RB_JS_STATE_STREAM, promotion->key);
         if (err != RB_ERR_CORRUPT) {
             return err;
         }
@@ -110,7 +110,7 @@ static enum rb_err read_record(struct rb_js_stream *stream)
 }
 
 /* The same record with the replica's part. */
-static bool make_record(struct rb_js_growth *growth, struct rb_slice body)
+static bool make_record(struct rb_js_promotion *promotion, struct rb_slice body)
 {
     struct rb_reader reader = rb_reader_over(body);
     uint64_t version = rb_read_u64(&reader);
@@ -122,23 +122,23 @@ static bool make_record(struct rb_js_growth *growth, struct rb_slice body)
         (version != RB_JS_STATE_VERSION && version != RB_JS_STATE_REPLICA)) {
         return false;
     }
-    rb_js_stream_put_record(&growth->body, created_ns, account, name, config,
-                            rb_slice_of(growth->replica, growth->replica_bytes));
-    return !growth->body.failed;
+    rb_js_stream_put_record(&promotion->body, created_ns, account, name, config,
+                            rb_slice_of(promotion->replica, promotion->replica_bytes));
+    return !promotion->body.failed;
 }
 
 void rb_js_grow_was_read(struct rb_wal_read *read)
 {
     struct rb_js_stream *stream = read->owner;
-    struct rb_js_growth *growth = stream->life->growth;
+    struct rb_js_promotion *promotion = stream->life->promotion;
     stream->life->awaits = RB_JS_AWAITS_NOTHING;
     if (stream->phase != RB_JS_STREAM_SERVING) {
         rb_js_grow_free(stream);
-    } else if (read->err == RB_OK && make_record(growth, read->records[0].body)) {
-        forget_read(growth);
-        growth->stage = SECOND;
+    } else if (read->err == RB_OK && make_record(promotion, read->records[0].body)) {
+        forget_read(promotion);
+        promotion->stage = SECOND;
     } else {
-        growth->key++;
+        promotion->key++;
     }
     rb_js_stream_step(stream);
 }
@@ -148,7 +148,7 @@ static enum rb_err write_record(struct rb_js_stream *stream, uint64_t key)
     struct rb_js_life *const life = stream->life;
     life->write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
     return rb_wal_put_state(stream->account->js->log, &life->write, stream->group.options.id,
-                            RB_JS_STATE_STREAM, key, rb_out_slice(&life->growth->body));
+                            RB_JS_STATE_STREAM, key, rb_out_slice(&life->promotion->body));
 }
 
 void rb_js_grow_written(struct rb_js_stream *stream, enum rb_err err)
@@ -157,7 +157,7 @@ void rb_js_grow_written(struct rb_js_stream *stream, enum rb_err err)
     if (err != RB_OK || stream->phase != RB_JS_STREAM_SERVING) {
         rb_js_grow_free(stream);
     } else {
-        stream->life->growth->stage++;
+        stream->life->promotion->stage++;
     }
     rb_js_stream_step(stream);
 }
@@ -166,11 +166,11 @@ void rb_js_grow_written(struct rb_js_stream *stream, enum rb_err err)
 
 static enum rb_err make_first_record(struct rb_js_stream *stream)
 {
-    struct rb_js_growth *growth = stream->life->growth;
-    rb_out_deinit(&growth->body);
-    rb_js_stream_own_record(stream, rb_slice_of(growth->replica, growth->replica_bytes),
-                            &growth->body);
-    return growth->body.failed ? RB_ERR_MEMORY : RB_OK;
+    struct rb_js_promotion *promotion = stream->life->promotion;
+    rb_out_deinit(&promotion->body);
+    rb_js_stream_own_record(stream, rb_slice_of(promotion->replica, promotion->replica_bytes),
+                            &promotion->body);
+    return promotion->body.failed ? RB_ERR_MEMORY : RB_OK;
 }
 
 /* RB_ERR_BUSY until the log can take the stream's record. */
@@ -188,7 +188,7 @@ static enum rb_err save(struct rb_js_stream *stream)
     }
     if (rb_msgstore_durable_index(stream->store) < group->applied) {
         rb_js_checkpoint(stream, true);
-        return ++life->growth->checkpoints <= CHECKPOINTS_MAX ? RB_ERR_BUSY : RB_ERR_IO;
+        return ++life->promotion->checkpoints <= CHECKPOINTS_MAX ? RB_ERR_BUSY : RB_ERR_IO;
     }
     enum rb_err err = make_first_record(stream);
     if (err == RB_OK && group->applied > 0) {
@@ -205,14 +205,14 @@ static enum rb_err save(struct rb_js_stream *stream)
 /* Goes on from SPILL to SECOND. RB_OK: it is there. */
 static enum rb_err leave_memory(struct rb_js_stream *stream)
 {
-    struct rb_js_growth *growth = stream->life->growth;
+    struct rb_js_promotion *promotion = stream->life->promotion;
     enum rb_err err = stream->in_memory ? rb_js_spill_step(stream) : RB_OK;
     if (err == RB_OK) {
-        growth->stage = SAVE;
+        promotion->stage = SAVE;
         err = save(stream);
     }
     if (err == RB_OK) {
-        growth->stage = SECOND;
+        promotion->stage = SECOND;
     }
     return err;
 }
@@ -221,9 +221,9 @@ static enum rb_err leave_memory(struct rb_js_stream *stream)
 
 static enum rb_err refound_group(struct rb_js_stream *stream)
 {
-    const struct rb_js_growth *growth = stream->life->growth;
+    const struct rb_js_promotion *promotion = stream->life->promotion;
     struct rb_slice before = stream->group_origin;
-    struct rb_slice replica = rb_slice_of(growth->replica, growth->replica_bytes);
+    struct rb_slice replica = rb_slice_of(promotion->replica, promotion->replica_bytes);
     struct rb_reader reader = rb_reader_over(replica);
     if (!rb_js_stream_set_origin(stream, replica)) {
         return RB_ERR_MEMORY;
@@ -241,14 +241,15 @@ static enum rb_err refound_group(struct rb_js_stream *stream)
 
 static enum rb_err open_group(struct rb_js_stream *stream)
 {
-    const struct rb_js_growth *growth = stream->life->growth;
+    const struct rb_js_promotion *promotion = stream->life->promotion;
     const struct rb_js_group *group = &stream->group;
     rb_js_group_hold(&stream->group, true);
     if (group->pending_count > group->unsent_count || rb_js_group_blocked(group)) {
         return RB_ERR_FULL;
     }
     if (stream->group_origin.len == 0 &&
-        !rb_js_stream_set_origin(stream, rb_slice_of(growth->replica, growth->replica_bytes))) {
+        !rb_js_stream_set_origin(stream,
+                                 rb_slice_of(promotion->replica, promotion->replica_bytes))) {
         return RB_ERR_MEMORY;
     }
     enum rb_err err = rb_js_stream_open_replica(stream);
@@ -269,7 +270,7 @@ bool rb_js_stream_may_add_replica(struct rb_js_stream *stream)
 
 static enum rb_err step(struct rb_js_stream *stream)
 {
-    switch (stream->life->growth->stage) {
+    switch (stream->life->promotion->stage) {
     case SPILL:
     case SAVE: {
         enum rb_err err = leave_memory(stream);
@@ -290,7 +291,7 @@ static enum rb_err step(struct rb_js_stream *stream)
 
 void rb_js_grow_step(struct rb_js_stream *stream)
 {
-    struct rb_js_growth *growth = stream->life->growth;
+    struct rb_js_promotion *promotion = stream->life->promotion;
     if (stream->life->awaits != RB_JS_AWAITS_NOTHING) {
         return;
     }
@@ -298,7 +299,7 @@ void rb_js_grow_step(struct rb_js_stream *stream)
         end(stream, RB_JS_E_RESOURCES, NULL);
         return;
     }
-    bool opens = growth->stage == DRAIN;
+    bool opens = promotion->stage == DRAIN;
     enum rb_err err = step(stream);
     if (err == RB_ERR_FULL || err == RB_ERR_BUSY) {
         rb_js_stream_step_later(stream);
@@ -313,38 +314,39 @@ void rb_js_grow_step(struct rb_js_stream *stream)
     }
 }
 
-static void begin_growth(struct rb_js_stream *stream, enum growth_stage stage, uint64_t number,
-                         struct rb_js_change *change)
+static void begin_promotion(struct rb_js_stream *stream, enum promotion_stage stage,
+                            uint64_t number, struct rb_js_change *change)
 {
     struct rb_js *js = stream->account->js;
     struct rb_raft_members first = { .count = 1 };
     if (js->peers == NULL || stream->phase != RB_JS_STREAM_SERVING ||
-        stream->life->growth != NULL) {
+        stream->life->promotion != NULL) {
         rb_js_change_refuse(change, stream, RB_JS_E_UNAVAILABLE, NULL);
         return;
     }
-    struct rb_js_growth *growth = rb_alloc(js->budget, sizeof(*growth));
-    if (growth == NULL) {
+    struct rb_js_promotion *promotion = rb_alloc(js->budget, sizeof(*promotion));
+    if (promotion == NULL) {
         rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
         return;
     }
-    growth->stream = stream;
-    growth->change = change;
-    growth->stage = stage;
+    promotion->stream = stream;
+    promotion->change = change;
+    promotion->stage = stage;
     first.member[0] = (struct rb_raft_member){ { js->node, js->incarnation }, true };
-    growth->replica_bytes = rb_js_group_origin_encode(number, &first, growth->replica);
-    rb_out_init(&growth->body, js->budget);
-    stream->life->growth = growth;
+    promotion->replica_bytes = rb_js_group_origin_encode(number, &first, promotion->replica);
+    rb_out_init(&promotion->body, js->budget);
+    stream->life->promotion = promotion;
     rb_js_grow_step(stream);
 }
 
 void rb_js_stream_replicate(struct rb_js_stream *stream, uint64_t number,
                             struct rb_js_change *change)
 {
-    enum growth_stage stage = stream->group.options.log == NULL ? SPILL
-                              : stream->group_origin.len > 0 ? DRAIN /* memory was refused before */
-                                                             : RECORD;
-    begin_growth(stream, stage, number, change);
+    enum promotion_stage stage = stream->group.options.log == NULL ? SPILL
+                                 : stream->group_origin.len > 0
+                                     ? DRAIN /* memory was refused before */
+                                     : RECORD;
+    begin_promotion(stream, stage, number, change);
 }
 
 void rb_js_stream_refound(struct rb_js_stream *stream, uint64_t number, struct rb_js_change *change)
@@ -354,12 +356,12 @@ void rb_js_stream_refound(struct rb_js_stream *stream, uint64_t number, struct r
     if (js->api.snapshots_end != NULL) {
         js->api.snapshots_end(stream);
     }
-    begin_growth(stream, RECORD, number, change);
+    begin_promotion(stream, RECORD, number, change);
 }
 
 static bool grow_may_move(const struct rb_js_stream *stream)
 {
-    return stream->life->growth == nullptr && stream->life->spill == nullptr;
+    return stream->life->promotion == nullptr && stream->life->spill == nullptr;
 }
 
 const struct rb_js_stream_part rb_js_grow_part = {

@@ -13,7 +13,7 @@ struct stream_block {
     struct rb_js_stream stream;
     struct rb_js_state state;
     struct rb_js_life life;
-    struct rb_js_bucket_user remote;
+    struct rb_js_remote_user remote;
     struct rb_budget budget;
     struct rb_js_pools pools;
     uint8_t name[];

@@ -63,10 +63,10 @@ struct rb_js_life {
     struct rb_chore role_chore; /* opens or shuts consumers after a change of role */
     struct rb_list *changing;   /* the next one; NULL: that is not under way */
     /* its group */
-    bool raises;                 /* version.c: a VERSION command waits */
-    uint64_t first_incarnation;  /* to be noted as RB_JS_STATE_FIRST; 0: none */
-    struct rb_js_growth *growth; /* grow.c: it becomes a replica; NULL: it does not */
-    uint64_t grown_index;        /* the last command that was applied before that; 0: saved */
+    bool raises;                       /* version.c: a VERSION command waits */
+    uint64_t first_incarnation;        /* to be noted as RB_JS_STATE_FIRST; 0: none */
+    struct rb_js_promotion *promotion; /* grow.c: it becomes a replica; NULL: it does not */
+    uint64_t grown_index;              /* the last command that was applied before that; 0: saved */
     struct rb_js_spill *spill; /* spill.c: its messages are copied into files; NULL: they are not */
     /* snapshots */
     uint64_t snapshot_ns; /* when it got its last one; 0: none since the start */

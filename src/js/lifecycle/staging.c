@@ -126,7 +126,7 @@ static bool may_stage(const struct rb_js_stream *stream)
         stream->replicated ? group->replica != NULL : stream->group_origin.len == 0;
     return group->options.log != NULL && !group->options.lazy && !rb_js_group_stopped(group) &&
            may_name_places && !stream->in_memory && !stream->account->hidden &&
-           stream->life->growth == NULL && config->compression != RB_JS_COMPRESSION_S2 &&
+           stream->life->promotion == NULL && config->compression != RB_JS_COMPRESSION_S2 &&
            !config->allow_msg_counter && !config->allow_msg_schedules;
 }
 

@@ -288,7 +288,7 @@ void rb_js_stream_drop(struct rb_js_stream *stream)
     rb_list_append(&stream->account->js->streams->dropped, &life->drop_link);
     stream->phase = RB_JS_STREAM_DELETING;
     rb_js_stream_count_led(stream);
-    if (life->awaits != RB_JS_AWAITS_LOG) { /* else the growth ends with its write */
+    if (life->awaits != RB_JS_AWAITS_LOG) { /* else the promotion ends with its write */
         rb_js_grow_free(stream);
     }
     life->step = life->step < RB_JS_LIFE_STORE_CLOSES ? RB_JS_LIFE_DROPS : life->step;
@@ -322,7 +322,7 @@ void rb_js_stream_step(struct rb_js_stream *stream)
         (void)rb_js_checkpoint_twice(stream);
     }
     stream->wants_staging = stream->wants_checkpoints = false;
-    if (stream->life->growth != NULL) {
+    if (stream->life->promotion != NULL) {
         rb_js_grow_step(stream);
     }
 }
@@ -344,7 +344,7 @@ void rb_js_stream_written(struct rb_js_stream *stream, const struct rb_wal_write
     if (write != &stream->life->write) {
         return; /* dropped a prefix; after an error the next checkpoint tries again */
     }
-    if (stream->life->growth != NULL) {
+    if (stream->life->promotion != NULL) {
         rb_js_grow_written(stream, write->err);
     } else {
         operation_ended(stream, write->err);

@@ -67,7 +67,7 @@ void rb_js_listed_note(const struct rb_js_assignment *assignment)
     /* A stream in memory is in the log only after it has grown. */
     if (has_cluster(js->meta) && assignment->version != 0 && stream != NULL &&
         stream->created_ns == assignment->doc->created && stream->phase == RB_JS_STREAM_SERVING &&
-        stream->group.options.log != NULL && stream->life->growth == NULL &&
+        stream->group.options.log != NULL && stream->life->promotion == NULL &&
         rb_wal_group(js->log, stream->group.options.id, &info)) {
         note_name(stream);
         if (note_of(js->meta, stream) != NOTE_OF_THIS) {

@@ -630,7 +630,7 @@ bool rb_js_meta_turn(struct rb_js *js)
     took |= tell_untold(meta);
     look_at_pending(meta);
     rb_js_adopt_turn(meta);
-    rb_js_remote_usage_turn(meta);
+    rb_js_peer_usage_turn(meta);
     took |= rb_js_assign_turn(js);
     if (took) {
         rb_js_ticks_stir(meta);
@@ -655,7 +655,7 @@ uint64_t rb_js_meta_due(const struct rb_js *js)
     due = rb_min(due, rb_min(rb_js_assign_due(js), rb_js_ticks_due(meta)));
     due = rb_min(due, rb_min(rb_js_adopt_due(meta), pending_due(meta)));
     due = meta->form != NULL ? rb_min(due, meta->group.due_ns) : due;
-    due = rb_min(due, rb_js_remote_usage_due(meta));
+    due = rb_min(due, rb_js_peer_usage_due(meta));
     due = meta->retry_ns != 0 ? rb_min(due, meta->retry_ns) : due;
     return meta->more || (meta->current && !rb_list_empty(&meta->untold)) ? js->now_ns : due;
 }
@@ -683,7 +683,7 @@ void rb_js_meta_end(struct rb_js *js)
     for (struct rb_list *at = js->accounts.all.next; js->meta != NULL && at != &js->accounts.all;
          at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        rb_js_remote_usage_expire(account, UINT64_MAX);
+        rb_js_peer_usage_expire(account, UINT64_MAX);
         while (!rb_list_empty(&account->assignments)) {
             forget_assignment(
                 RB_CONTAINER(account->assignments.next, struct rb_js_assignment, link));

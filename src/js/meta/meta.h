@@ -233,7 +233,7 @@ void rb_js_meta_wait(struct rb_js *js, struct rb_js_meta_wait *wait, struct rb_t
 /** Harmless if it does not wait. */
 void rb_js_meta_wait_end(struct rb_js_meta_wait *wait);
 /** Forgets what other servers reported too long before `now_ns` of the account's usage; UINT64_MAX: all. */
-void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns);
+void rb_js_peer_usage_expire(struct rb_js_account *account, uint64_t now_ns);
 
 /** True if it keeps the cluster's version from being raised. One that is away may return with the former release. */
 bool rb_js_server_holds_back(const struct rb_js_server *server);

@@ -12,7 +12,7 @@
  *   check.c      the rules of an assignment
  *   record.c     subjects of records
  *   reports.c    each home: tells the one that validates what became of replicas
- *   remote_usage.c  each home: what accounts with a limit store on other servers
+ *   peer_usage.c  each home: what accounts with a limit store on other servers
  *   group.c      home 0: the group's stream; puts its records in the feed
  *   form.c       home 0: the other servers, and the cluster to which this one belongs
  *   found.c      home 0: whether this server founds the cluster
@@ -604,7 +604,7 @@ struct rb_js_meta {
         drops; /* struct rb_js_assignment.drop: this server may have a replica that has to go */
     struct rb_js_rounds rounds; /* replace.c */
     struct rb_js_ticks ticks;
-    uint64_t usage_ns;  /* when remote_usage.c looks at the accounts again */
+    uint64_t usage_ns;  /* when peer_usage.c looks at the accounts again */
     uint64_t usage_sum; /* of the server's bytes at the last look */
     bool usage_counts;  /* some account with a limit has streams here */
     bool usage_waits;   /* it repeats a report, or one may expire */
@@ -635,13 +635,13 @@ void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version);
 void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_note kind,
                        uint64_t number, struct rb_slice account, struct rb_slice text);
 
-/* ---- remote_usage.c ---- */
+/* ---- peer_usage.c ---- */
 
 /** Takes a note RB_JS_META_USAGE. */
-void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id from, uint64_t memory,
-                             struct rb_slice rest);
-void rb_js_remote_usage_turn(struct rb_js_meta *meta);
-uint64_t rb_js_remote_usage_due(const struct rb_js_meta *meta);
+void rb_js_peer_usage_take(struct rb_js_account *account, struct rb_home_id from, uint64_t memory,
+                           struct rb_slice rest);
+void rb_js_peer_usage_turn(struct rb_js_meta *meta);
+uint64_t rb_js_peer_usage_due(const struct rb_js_meta *meta);
 
 /* ---- check.c ---- */
 

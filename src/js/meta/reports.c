@@ -287,7 +287,7 @@ void rb_js_report_take(struct rb_js_meta *meta, struct rb_home_id from, enum rb_
                                         ? rb_js_account_named(meta->js, account_name)
                                         : account_of(meta->js, account_name);
     if (account != NULL && kind == RB_JS_META_USAGE) {
-        rb_js_remote_usage_take(account, from, number, text);
+        rb_js_peer_usage_take(account, from, number, text);
         return;
     }
     if (account != NULL && kind == RB_JS_META_CONSUMERS) {

@@ -143,7 +143,7 @@ void rb_js_blocks_trim(struct rb_js *js, bool all)
     }
     if (remotes->is_starved && remotes->block_bytes < most) {
         remotes->is_starved = false;
-        RB_LIST_EACH (struct rb_js_bucket_user, remote, &remotes->all, link) {
+        RB_LIST_EACH (struct rb_js_remote_user, remote, &remotes->all, link) {
             if (remote->is_starved) {
                 rb_js_remote_wake(remote->stream);
             }
@@ -293,7 +293,7 @@ static void report_unreadable(struct rb_js_stream *stream, const struct loaded_b
 static void take_block(struct rb_js_stream *stream, struct loaded_block *block)
 {
     struct rb_js *const js = js_of(stream);
-    struct rb_js_bucket_user *const remote = stream->remote;
+    struct rb_js_remote_user *const remote = stream->remote;
     const struct rb_js_object *const object = object_with(stream, block->place.first_seq);
     const enum rb_err err = open_block(js, block);
     block->used_ns = js->now_ns;
@@ -327,7 +327,7 @@ static void take_block(struct rb_js_stream *stream, struct loaded_block *block)
 
 bool rb_js_reads_step(struct rb_js_stream *stream, bool ticks)
 {
-    struct rb_js_bucket_user *const remote = stream->remote;
+    struct rb_js_remote_user *const remote = stream->remote;
     uint32_t count = 0;
     RB_LIST_EACH_SAFE (struct loaded_block, block, &remote->blocks, link) {
         if (block->state == CACHED_LOADS && !block->download->call.in_flight &&
@@ -350,7 +350,7 @@ bool rb_js_reads_step(struct rb_js_stream *stream, bool ticks)
 
 /* ---- reading ---- */
 
-static struct loaded_block *find_block(const struct rb_js_bucket_user *remote, uint64_t seq)
+static struct loaded_block *find_block(const struct rb_js_remote_user *remote, uint64_t seq)
 {
     RB_LIST_EACH (struct loaded_block, block, &remote->blocks, link) {
         if (seq >= block->place.first_seq && seq <= block->place.last_seq) {

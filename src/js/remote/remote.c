@@ -210,7 +210,7 @@ static void pace_publishers(struct rb_js_uploader *uploader, bool ticks)
 
 void rb_js_remote_init(struct rb_js_stream *stream)
 {
-    struct rb_js_bucket_user *const remote = stream->remote;
+    struct rb_js_remote_user *const remote = stream->remote;
     remote->stream = stream;
     rb_list_init(&remote->link);
     rb_list_init(&remote->ready_link);
@@ -317,7 +317,7 @@ static bool has_version(struct rb_js_stream *stream, bool ticks)
 
 static bool step_leader(struct rb_js_stream *stream, bool ticks)
 {
-    struct rb_js_bucket_user *const remote = stream->remote;
+    struct rb_js_remote_user *const remote = stream->remote;
     if (!rb_js_stream_leads(stream) || stream->paused || js_of(stream)->close_begun) {
         resign_uploads(stream);
         return false;
@@ -346,7 +346,7 @@ static bool step_leader(struct rb_js_stream *stream, bool ticks)
 static bool step_stream(struct rb_js_stream *stream)
 {
     const struct rb_js *const js = js_of(stream);
-    struct rb_js_bucket_user *const remote = stream->remote;
+    struct rb_js_remote_user *const remote = stream->remote;
     const bool ticks = js->now_ns >= remote->tick_ns;
     remote->tick_ns = ticks ? js->remotes->tick_ns : remote->tick_ns;
     if (stream->store == NULL) {
@@ -425,7 +425,7 @@ bool rb_js_remotes_turn(struct rb_js *js)
     }
     if (js->now_ns >= remotes->tick_ns) {
         remotes->tick_ns = js->now_ns + rb_min(REMOTE_TICK_NS, interval_of(js));
-        RB_LIST_EACH (struct rb_js_bucket_user, remote, &remotes->all, link) {
+        RB_LIST_EACH (struct rb_js_remote_user, remote, &remotes->all, link) {
             rb_js_remote_wake(remote->stream);
         }
     }
@@ -437,7 +437,7 @@ bool rb_js_remotes_turn(struct rb_js *js)
     rb_list_splice(&now, &remotes->ready);
     for (struct rb_list *link; (link = rb_pass_next(&pass, &now, &remotes->ready)) != NULL;) {
         struct rb_js_stream *const stream =
-            RB_CONTAINER(link, struct rb_js_bucket_user, ready_link)->stream;
+            RB_CONTAINER(link, struct rb_js_remote_user, ready_link)->stream;
         if (step_stream(stream)) {
             rb_js_remote_wake(stream);
             worked = true;

@@ -26,7 +26,7 @@ enum rb_js_trouble {
 };
 
 /** Of a stream; it lies in the stream's memory. */
-struct rb_js_bucket_user {
+struct rb_js_remote_user {
     struct rb_js_stream *stream;
     struct rb_list link;                 /* in js->remotes->all, while `is_used` */
     struct rb_list ready_link;           /* in js->remotes->ready */

@@ -41,7 +41,7 @@ void rb_js_verify_note(struct rb_js_stream *stream, const struct rb_js_object_na
     }
 }
 
-static bool is_proven(const struct rb_js_bucket_user *remote, const struct rb_js_object_name *name)
+static bool is_proven(const struct rb_js_remote_user *remote, const struct rb_js_object_name *name)
 {
     return name->time_ns >= remote->served_ns && (uint64_t)name->term + 1 == remote->verified_term;
 }
@@ -124,7 +124,7 @@ static bool verify_object(struct rb_js_stream *stream, const struct rb_js_object
 
 bool rb_js_verify_step(struct rb_js_stream *stream)
 {
-    struct rb_js_bucket_user *const remote = stream->remote;
+    struct rb_js_remote_user *const remote = stream->remote;
     const struct rb_js_objects *const objects = objects_of(stream);
     const uint64_t uploaded_seq = rb_js_uploaded_seq(objects);
     remote->verified_seq =

@@ -93,14 +93,14 @@ uint64_t rb_js_peers_cluster(const struct rb_js_peers *p)
 static void clear_remotes(struct rb_js_peers *p, struct rb_js_peer *node)
 {
     for (uint32_t i = 0; i < node->remote_count; i++) {
-        rb_js_remote_clear(p, &node->remotes[i]);
+        rb_js_peer_home_clear(p, &node->remotes[i]);
     }
 }
 
 /* What is known of the logs of a server's homes stays when the server goes: see invariant 2. */
 static void set_remotes(struct rb_js_peers *p, struct rb_js_peer *node, uint32_t count)
 {
-    struct rb_js_remote *remotes = node->remotes;
+    struct rb_js_peer_home *remotes = node->remotes;
     if (count > node->remote_count) {
         remotes = rb_alloc(p->options.budget, count * sizeof(*remotes));
         if (remotes == NULL) {
@@ -114,10 +114,10 @@ static void set_remotes(struct rb_js_peers *p, struct rb_js_peer *node, uint32_t
         node->remote_count = count;
     }
     for (uint32_t i = 0; i < count; i++) {
-        remotes[i] = (struct rb_js_remote){ .peer = node,
-                                            .end = { node->node, i },
-                                            .session = remotes[i].session,
-                                            .known = remotes[i].known };
+        remotes[i] = (struct rb_js_peer_home){ .peer = node,
+                                               .end = { node->node, i },
+                                               .session = remotes[i].session,
+                                               .known = remotes[i].known };
         rb_list_init(&remotes[i].appends);
     }
     node->home_count = count;
@@ -129,7 +129,7 @@ void rb_js_peers_destroy(struct rb_js_peers *p)
     for (uint32_t i = 0; i < p->node_count; i++) {
         clear_remotes(p, &p->nodes[i]);
         rb_free(p->options.budget, p->nodes[i].remotes,
-                p->nodes[i].remote_count * sizeof(struct rb_js_remote));
+                p->nodes[i].remote_count * sizeof(struct rb_js_peer_home));
     }
     rb_js_fetch_free(p);
     rb_js_known_free(p);
@@ -183,13 +183,14 @@ static struct rb_js_peer *add_peer(struct rb_js_peers *p, uint64_t number)
             return NULL;
         }
         rb_free(p->options.budget, p->nodes[at].remotes,
-                p->nodes[at].remote_count * sizeof(struct rb_js_remote));
+                p->nodes[at].remote_count * sizeof(struct rb_js_peer_home));
     }
     p->nodes[at] = (struct rb_js_peer){ .node = number };
     return &p->nodes[at];
 }
 
-struct rb_js_remote *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t number, uint64_t home)
+struct rb_js_peer_home *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t number,
+                                               uint64_t home)
 {
     struct rb_js_peer *node = find_peer(p, number);
     node = node != NULL ? node : add_peer(p, number);
@@ -325,10 +326,10 @@ static void writable(void *ctx, struct rb_home_id to, enum rb_channel channel)
     }
     rb_js_relay_room(p, to.node, channel);
     if (node != NULL && to.home < node->home_count && channel != RB_CHANNEL_NOTES) {
-        struct rb_js_remote *remote = &node->remotes[to.home];
+        struct rb_js_peer_home *remote = &node->remotes[to.home];
         remote->votes_full = remote->votes_full && channel != RB_CHANNEL_VOTES;
         remote->appends_full = remote->appends_full && channel != RB_CHANNEL_ENTRIES;
-        rb_js_remote_flush(p, remote);
+        rb_js_peer_home_flush(p, remote);
     }
 }
 
@@ -392,7 +393,7 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
     }
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint64_t homes = p->nodes[i].unsent; homes != 0; homes &= homes - 1) {
-            rb_js_remote_flush(p, &p->nodes[i].remotes[__builtin_ctzll(homes)]);
+            rb_js_peer_home_flush(p, &p->nodes[i].remotes[__builtin_ctzll(homes)]);
         }
     }
     rb_js_relay_end_turn(p);
@@ -439,7 +440,7 @@ static bool lacks_follower(struct rb_js_replica *r)
         if (node == r->self.node) {
             continue;
         }
-        const struct rb_js_remote *remote = rb_js_replica_remote(r, node);
+        const struct rb_js_peer_home *remote = rb_js_replica_remote(r, node);
         if (remote == NULL || remote->silent || !member.member.voter ||
             member.match_index < r->counted_commit) {
             return true;

@@ -88,7 +88,7 @@ bool rb_js_peers_beats_to(const struct rb_js_peers *p, uint64_t node, const stru
     return shared != 0 || p->node_count <= FEW_SERVERS || (p->beat_count + node) % RARE_BEATS == 0;
 }
 
-static void watch_remote(struct rb_js_peers *p, struct rb_js_remote *remote)
+static void watch_remote(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     const struct rb_js_peer *const peer = remote->peer;
     /* Invariant 4 of peers_known.c. */

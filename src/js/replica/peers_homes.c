@@ -33,7 +33,7 @@ uint32_t rb_js_replica_address(const struct rb_js_replica *r, const struct rb_js
     return rb_js_replica_seeks(r, peer) ? peer->carrier : likely_home(r, peer); /* invariant 1 */
 }
 
-struct rb_js_remote *rb_js_replica_remote(const struct rb_js_replica *r, uint64_t node)
+struct rb_js_peer_home *rb_js_replica_remote(const struct rb_js_replica *r, uint64_t node)
 {
     const struct rb_js_peer *peer = rb_js_peers_connected(r->peers, node);
     return peer == NULL ? NULL : &peer->remotes[likely_home(r, peer)];

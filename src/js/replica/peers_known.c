@@ -38,7 +38,7 @@ static void decode_record(struct rb_js_peers *p, struct rb_slice body)
         if (!rb_reader_ok(&reader)) {
             return;
         }
-        struct rb_js_remote *remote = rb_js_peers_add_remote(p, node, home);
+        struct rb_js_peer_home *remote = rb_js_peers_add_remote(p, node, home);
         if (remote != NULL) {
             remote->known = (struct rb_js_log_mark){ log, session, known };
         }
@@ -95,7 +95,7 @@ static void write_known(struct rb_js_peers *p)
     rb_write_u64(&writer, VERSION);
     for (uint32_t home = 0; home < RB_SHARDS_MAX; home++) { /* the homes 0 always have space */
         for (uint32_t i = 0; i < p->node_count; i++) {
-            const struct rb_js_remote *remote =
+            const struct rb_js_peer_home *remote =
                 home < p->nodes[i].remote_count ? &p->nodes[i].remotes[home] : NULL;
             if (remote != NULL && remote->known.position != 0 &&
                 (size_t)(writer.end - writer.at) >= REMOTE_BYTES) {

@@ -20,7 +20,7 @@ void rb_js_peers_refuse(struct rb_js_peers *p, struct rb_home_id from, enum rb_e
                                              : "damaged");
 }
 
-static void dispatch_message(struct rb_js_replica *r, const struct rb_js_remote *remote)
+static void dispatch_message(struct rb_js_replica *r, const struct rb_js_peer_home *remote)
 {
     struct rb_js_peers *p = r->peers;
     struct rb_js_message *message = &p->received;
@@ -34,7 +34,7 @@ static void dispatch_message(struct rb_js_replica *r, const struct rb_js_remote 
 }
 
 /* `frame` has one message, whose group is not in this home. */
-static void pass_on(struct rb_js_peers *p, const struct rb_js_remote *remote,
+static void pass_on(struct rb_js_peers *p, const struct rb_js_peer_home *remote,
                     const struct rb_js_frame *frame)
 {
     const uint64_t group = p->received.group;
@@ -51,7 +51,7 @@ bool rb_js_peers_heard_leader(const struct rb_js_peers *p, uint64_t number)
     return relay->led_elsewhere[number % RB_JS_LED_ELSEWHERE] == number;
 }
 
-static void dispatch_messages(struct rb_js_peers *p, struct rb_js_remote *remote,
+static void dispatch_messages(struct rb_js_peers *p, struct rb_js_peer_home *remote,
                               struct rb_js_frame frame, struct rb_slice payload)
 {
     struct rb_reader reader = rb_reader_over(payload);
@@ -72,7 +72,7 @@ static void dispatch_messages(struct rb_js_peers *p, struct rb_js_remote *remote
     }
 }
 
-static void drop_in(struct rb_js_peers *p, struct rb_js_remote *remote)
+static void drop_in(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     rb_free(p->options.budget, remote->in, remote->in_bytes);
     remote->in = NULL;
@@ -80,7 +80,7 @@ static void drop_in(struct rb_js_peers *p, struct rb_js_remote *remote)
 }
 
 /* The first piece may come again, when the link broke in the middle. */
-static void join_piece(struct rb_js_peers *p, struct rb_js_remote *remote,
+static void join_piece(struct rb_js_peers *p, struct rb_js_peer_home *remote,
                        const struct rb_js_frame *frame)
 {
     if (frame->piece_at == 0) {
@@ -132,7 +132,7 @@ static enum log_news compare_log(struct rb_js_log_mark known, const struct rb_js
     return frame->anew ? LOG_RENEWED : LOG_WENT_BACK;
 }
 
-static void note_log(struct rb_js_peers *p, struct rb_js_remote *remote,
+static void note_log(struct rb_js_peers *p, struct rb_js_peer_home *remote,
                      const struct rb_js_frame *frame)
 {
     struct rb_js_log_mark opened = { frame->log, frame->session, frame->found };
@@ -151,7 +151,7 @@ static void note_log(struct rb_js_peers *p, struct rb_js_remote *remote,
 }
 
 /* What the frame says of both homes, before any of its messages counts. */
-static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
+static void note_sender(struct rb_js_peers *p, struct rb_js_peer_home *remote,
                         const struct rb_js_frame *frame)
 {
     struct rb_js_log_mark heard = { frame->known_log, frame->known_session, frame->known };
@@ -199,7 +199,7 @@ void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_
 {
     struct rb_js_frame frame;
     struct rb_js_peer *peer = rb_js_peers_connected(p, from.node);
-    struct rb_js_remote *remote =
+    struct rb_js_peer_home *remote =
         peer != NULL && from.home < peer->home_count ? &peer->remotes[from.home] : NULL;
     enum rb_err err = rb_js_frame_read(bytes, &frame);
     /* meta/version.c names a server that is too old. */

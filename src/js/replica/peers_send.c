@@ -20,7 +20,7 @@
 
 /* ---------------------------------------------------------------- collecting */
 
-static bool grow_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
+static bool grow_votes(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     uint32_t cap = remote->votes_cap == 0 ? VOTES_FIRST : 2 * remote->votes_cap;
     cap = cap > RB_JS_FRAME_PAYLOAD_MAX ? RB_JS_FRAME_PAYLOAD_MAX : cap;
@@ -36,7 +36,7 @@ static bool grow_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
 }
 
 /* Without a link or memory the message is lost. */
-static void queue(struct rb_js_peers *p, struct rb_js_remote *remote, struct rb_js_replica *r,
+static void queue(struct rb_js_peers *p, struct rb_js_peer_home *remote, struct rb_js_replica *r,
                   const struct rb_raft_message *message)
 {
     remote_want_flush(remote);
@@ -61,7 +61,7 @@ static void queue(struct rb_js_peers *p, struct rb_js_remote *remote, struct rb_
     }
 }
 
-static void send_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
+static void send_votes(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     if (remote->votes_full || (remote->votes_bytes == 0 && !remote->beats)) {
         return;
@@ -81,7 +81,7 @@ static void send_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
 static void remind(struct rb_js_peers *p, struct rb_js_peer *peer)
 {
     for (uint32_t i = 0; peer->reminded_turn != p->turn && i < peer->home_count; i++) {
-        struct rb_js_remote *remote = &peer->remotes[i];
+        struct rb_js_peer_home *remote = &peer->remotes[i];
         if (remote->known.position != 0 && (!remote->met || remote->accused)) {
             remote_want_frame(remote);
             send_votes(p, remote);
@@ -111,7 +111,7 @@ static void drop_append(struct rb_js_peers *p, struct rb_js_append *append)
 
 /* ---------------------------------------------------------------- frames */
 
-static void free_out(struct rb_js_peers *p, struct rb_js_remote *remote)
+static void free_out(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     rb_free(p->options.budget, remote->out, remote->out_bytes);
     remote->out = NULL;
@@ -119,7 +119,7 @@ static void free_out(struct rb_js_peers *p, struct rb_js_remote *remote)
 }
 
 /* Sends what the link did not accept before; false: it is still full. */
-static bool send_out(struct rb_js_peers *p, struct rb_js_remote *remote)
+static bool send_out(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     while (remote->out != NULL) {
         uint32_t left = remote->out_bytes - remote->out_at;
@@ -196,7 +196,7 @@ static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *mes
     return result;
 }
 
-static enum put put_append(const struct rb_js_remote *remote, struct rb_js_append *append,
+static enum put put_append(const struct rb_js_peer_home *remote, struct rb_js_append *append,
                            struct rb_writer *writer, bool detours)
 {
     struct rb_js_replica *r = append->replica;
@@ -228,7 +228,7 @@ static enum put put_append(const struct rb_js_remote *remote, struct rb_js_appen
 }
 
 /* Invariant 4. False: no memory. */
-static bool put_long(struct rb_js_peers *p, struct rb_js_remote *remote,
+static bool put_long(struct rb_js_peers *p, struct rb_js_peer_home *remote,
                      struct rb_js_append *append)
 {
     struct rb_js_item item;
@@ -250,7 +250,7 @@ static bool put_long(struct rb_js_peers *p, struct rb_js_remote *remote,
 }
 
 /* Invariant 5. The messages of the group keep their order. */
-static void queue_last(struct rb_js_remote *remote, const struct rb_js_replica *r)
+static void queue_last(struct rb_js_peer_home *remote, const struct rb_js_replica *r)
 {
     struct rb_list all, own;
     rb_list_init(&all);
@@ -264,7 +264,7 @@ static void queue_last(struct rb_js_remote *remote, const struct rb_js_replica *
 }
 
 /* Fills one frame; its length. */
-static size_t fill_frame(struct rb_js_peers *p, struct rb_js_remote *remote)
+static size_t fill_frame(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     const bool detours = rb_js_way_detours(p, remote);
     struct rb_writer writer =
@@ -292,7 +292,7 @@ static size_t fill_frame(struct rb_js_peers *p, struct rb_js_remote *remote)
 }
 
 /* Keeps a frame that the link did not accept; without memory its messages are lost. */
-static void keep_frame(struct rb_js_peers *p, struct rb_js_remote *remote, size_t len)
+static void keep_frame(struct rb_js_peers *p, struct rb_js_peer_home *remote, size_t len)
 {
     rb_assert(remote->out == NULL);
     remote->appends_full = true;
@@ -303,7 +303,7 @@ static void keep_frame(struct rb_js_peers *p, struct rb_js_remote *remote, size_
     }
 }
 
-static void send_appends(struct rb_js_peers *p, struct rb_js_remote *remote)
+static void send_appends(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     for (uint32_t i = 0; i < PASSES_MAX && !remote->appends_full && send_out(p, remote); i++) {
         if (rb_list_empty(&remote->appends)) {
@@ -326,7 +326,7 @@ static void send_appends(struct rb_js_peers *p, struct rb_js_remote *remote)
     }
 }
 
-void rb_js_remote_flush(struct rb_js_peers *p, struct rb_js_remote *remote)
+void rb_js_peer_home_flush(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     send_votes(p, remote);
     send_appends(p, remote);
@@ -336,7 +336,7 @@ void rb_js_remote_flush(struct rb_js_peers *p, struct rb_js_remote *remote)
     }
 }
 
-void rb_js_remote_clear(struct rb_js_peers *p, struct rb_js_remote *remote)
+void rb_js_peer_home_clear(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     if (remote->appends.next == NULL) {
         return; /* it was never connected */
@@ -357,7 +357,7 @@ void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *r)
 {
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
-            struct rb_js_remote *remote = &p->nodes[i].remotes[home];
+            struct rb_js_peer_home *remote = &p->nodes[i].remotes[home];
             RB_LIST_EACH_SAFE (struct rb_js_append, append, &remote->appends, link) {
                 if (append->replica == r) {
                     drop_append(p, append);

@@ -70,7 +70,7 @@ static bool is_busy(const struct rb_js_peers *p, struct rb_js_peer *peer)
     return p->options.home == 0 || peer->linked || peer->busy_count >= BUSY_FRAMES;
 }
 
-static void write_head(struct rb_js_peers *p, const struct rb_js_remote *remote,
+static void write_head(struct rb_js_peers *p, const struct rb_js_peer_home *remote,
                        struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_HEAD_BYTES])
 {
     frame->cluster = p->options.cluster;
@@ -87,7 +87,7 @@ static void write_head(struct rb_js_peers *p, const struct rb_js_remote *remote,
 }
 
 /* RB_ERR_STALE: the link is being made, or invariant 3 holds. */
-static enum rb_err send_own(struct rb_js_peers *p, struct rb_js_remote *remote,
+static enum rb_err send_own(struct rb_js_peers *p, struct rb_js_peer_home *remote,
                             enum rb_channel channel, struct rb_js_frame frame)
 {
     uint8_t head[RB_JS_FRAME_HEAD_BYTES];
@@ -115,7 +115,7 @@ static bool is_mute(const struct rb_js_peers *p)
     return p->options.cluster == 0 || p->muted;
 }
 
-enum rb_err rb_js_way_send_own(struct rb_js_peers *p, struct rb_js_remote *remote,
+enum rb_err rb_js_way_send_own(struct rb_js_peers *p, struct rb_js_peer_home *remote,
                                enum rb_channel channel, struct rb_js_frame frame)
 {
     if (is_mute(p)) {
@@ -126,7 +126,7 @@ enum rb_err rb_js_way_send_own(struct rb_js_peers *p, struct rb_js_remote *remot
     return err == RB_ERR_STALE && !remote->silent ? RB_ERR_FULL : err;
 }
 
-bool rb_js_way_detours(struct rb_js_peers *p, struct rb_js_remote *remote)
+bool rb_js_way_detours(struct rb_js_peers *p, struct rb_js_peer_home *remote)
 {
     struct rb_js_peer *peer = remote->peer;
     if (has_standing_link(p, peer) || is_mute(p)) {
@@ -138,7 +138,7 @@ bool rb_js_way_detours(struct rb_js_peers *p, struct rb_js_remote *remote)
     return !peer->linked;
 }
 
-enum rb_err rb_js_way_send(struct rb_js_peers *p, struct rb_js_remote *remote,
+enum rb_err rb_js_way_send(struct rb_js_peers *p, struct rb_js_peer_home *remote,
                            enum rb_channel channel, struct rb_js_frame frame,
                            enum rb_js_haste haste)
 {

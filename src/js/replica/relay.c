@@ -124,7 +124,8 @@ void rb_js_relay_forget(struct rb_js_peers *p, uint64_t node)
 
 void rb_js_parcels_drop(struct rb_js_parcels *parcels)
 {
-    struct rb_js_held *held = RB_CONTAINER(rb_list_pop(&parcels->list), struct rb_js_held, link);
+    struct rb_js_kept_parcel *held =
+        RB_CONTAINER(rb_list_pop(&parcels->list), struct rb_js_kept_parcel, link);
     parcels->bytes -= sizeof(*held) + held->parcel.frame.len;
     free(held);
 }
@@ -140,18 +141,18 @@ void rb_js_parcels_clear(struct rb_js_parcels *parcels)
 static enum rb_err hold(struct rb_js_parcels *parcels, uint64_t node,
                         const struct rb_js_parcel *parcel, struct rb_slice rest)
 {
-    const size_t len = parcel->frame.len + rest.len, bytes = sizeof(struct rb_js_held) + len;
+    const size_t len = parcel->frame.len + rest.len, bytes = sizeof(struct rb_js_kept_parcel) + len;
     if (parcels->bytes + bytes > RB_JS_RELAY_BYTES_MAX) {
         return RB_ERR_FULL;
     }
-    struct rb_js_held *held = malloc(bytes);
+    struct rb_js_kept_parcel *held = malloc(bytes);
     if (held == NULL) {
         return RB_ERR_MEMORY;
     }
     struct rb_writer writer = rb_writer_over(held + 1, len);
     rb_write_slice(&writer, parcel->frame);
     rb_write_slice(&writer, rest);
-    *held = (struct rb_js_held){ .node = node, .parcel = *parcel };
+    *held = (struct rb_js_kept_parcel){ .node = node, .parcel = *parcel };
     held->parcel.frame = rb_slice_of(held + 1, len);
     rb_list_append(&parcels->list, &held->link);
     parcels->bytes += bytes;

@@ -28,7 +28,7 @@ static uint32_t fill_bundle(const struct rb_js_peers *p, const struct rb_js_rela
     pulse.cluster = p->options.cluster;
     memcpy(pulse.leads, peer->sums.leads, sizeof(pulse.leads));
     rb_js_bundle_write_head(writer, &pulse);
-    RB_LIST_EACH (const struct rb_js_held, held, &queue->parcels.list, link) {
+    RB_LIST_EACH (const struct rb_js_kept_parcel, held, &queue->parcels.list, link) {
         if ((size_t)(writer->end - writer->at) < RB_JS_PARCEL_HEAD_BYTES + held->parcel.frame.len) {
             break;
         }

@@ -27,7 +27,7 @@ static void take_flags(struct rb_js_peers *p, struct rb_js_peer *peer,
                        const struct rb_js_news *news)
 {
     for (uint32_t home = 0; home < peer->home_count; home++) {
-        struct rb_js_remote *remote = &peer->remotes[home];
+        struct rb_js_peer_home *remote = &peer->remotes[home];
         const bool full = (news->pulse.full >> home & 1) != 0;
         p->full_remotes = p->full_remotes - remote->full + full;
         remote->full_ns = remote->full == full ? remote->full_ns : p->now_ns;
@@ -168,7 +168,8 @@ static void take_parcels(struct rb_js_peers *p)
     }
     struct rb_pass pass = rb_pass_of(p->options.env, RB_CHORE_SLICE_STEPS);
     while (!rb_list_empty(&taken->list) && rb_pass_goes_on(&pass)) {
-        const struct rb_js_held *held = RB_CONTAINER(taken->list.next, struct rb_js_held, link);
+        const struct rb_js_kept_parcel *held =
+            RB_CONTAINER(taken->list.next, struct rb_js_kept_parcel, link);
         const struct rb_js_parcel *parcel = &held->parcel;
         const struct rb_home_id from = { held->node, parcel->from };
         const struct rb_replication_user *notes = &p->options.notes;

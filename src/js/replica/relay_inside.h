@@ -16,7 +16,7 @@
 #define RB_JS_RELAY_BYTES_MAX (UINT64_C(8) << 20)
 
 /** A parcel that waits, with its bytes behind it. */
-struct rb_js_held {
+struct rb_js_kept_parcel {
     struct rb_list link;
     uint64_t node; /* the other server */
     struct rb_js_parcel parcel;

@@ -101,7 +101,7 @@ bool rb_js_replica_majority_has_room(const struct rb_js_group *group)
     uint32_t full = 0, away = 0;
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
         bool self = member.member.id.node == r->self.node;
-        const struct rb_js_remote *remote =
+        const struct rb_js_peer_home *remote =
             self ? NULL : rb_js_replica_remote(r, member.member.id.node);
         voters += member.member.voter;
         full += member.member.voter &&

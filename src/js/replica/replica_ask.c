@@ -146,7 +146,7 @@ static uint32_t count_voters(const struct rb_js_replica *r)
  * replica yet, or no list of members, sends no heartbeats. */
 static void wake_for(struct rb_js_replica *r, const struct rb_raft_progress *learner)
 {
-    const struct rb_js_remote *remote = rb_js_replica_remote(r, learner->member.id.node);
+    const struct rb_js_peer_home *remote = rb_js_replica_remote(r, learner->member.id.node);
     if (learner->match_index < r->group->last && remote != NULL) {
         (void)rb_js_replica_step(r, (struct rb_raft_event){ .kind = RB_RAFT_WAKE });
     }
@@ -199,7 +199,7 @@ void rb_js_replica_tend_members(struct rb_js_replica *r)
 /* ---------------------------------------------------------------- the lead */
 
 /* Disks at their limit have room for moments. Without the wait, the lead would go round among them. */
-static bool has_room(const struct rb_js_peers *p, const struct rb_js_remote *remote)
+static bool has_room(const struct rb_js_peers *p, const struct rb_js_peer_home *remote)
 {
     return !remote->full && (p->disk.space == RB_JS_DISK_FREE || remote->full_ns == 0 ||
                              remote->full_ns + ROOM_NS <= p->now_ns);
@@ -217,7 +217,7 @@ uint64_t rb_js_replica_best_member(struct rb_js_replica *r, bool linked)
         const bool better =
             node == 0 || member.match_index > match ||
             (member.match_index == match && other - r->self.node < node - r->self.node);
-        const struct rb_js_remote *remote =
+        const struct rb_js_peer_home *remote =
             other == r->self.node ? NULL : rb_js_replica_remote(r, other);
         if (remote != NULL && member.member.voter && has_room(r->peers, remote) &&
             !remote->silent && !remote->lame_duck && !(linked && remote->cut_off) && better) {
@@ -311,7 +311,7 @@ bool rb_js_replica_is_fit(const struct rb_js_group *group, uint64_t node)
     bool fit = r != NULL && replica_leads(r) && replica_runs(r) && may_prepare(r);
     for (uint32_t i = 0; fit && rb_raft_progress(r->raft, i, &member); i++) {
         const uint64_t other = member.member.id.node;
-        const struct rb_js_remote *const remote =
+        const struct rb_js_peer_home *const remote =
             other == r->self.node ? NULL : rb_js_replica_remote(r, other);
         fit = other == r->self.node ||
               (member.member.voter && remote != NULL && !remote->silent &&

@@ -126,7 +126,7 @@ _Static_assert(RB_JS_SERVERS_MAX == RB_RAFT_MEMBERS_MAX && RB_RAFT_MEMBERS_MAX <
                "one bit each");
 
 struct rb_js_parcels {
-    struct rb_list list; /* struct rb_js_held */
+    struct rb_list list; /* struct rb_js_kept_parcel */
     uint64_t bytes;
 };
 
@@ -360,7 +360,7 @@ void rb_js_replica_members(const struct rb_js_replica *r, struct rb_raft_members
 
 /** A message with entries that waits for its frame. */
 struct rb_js_append {
-    struct rb_list link; /* in rb_js_remote.appends */
+    struct rb_list link; /* in rb_js_peer_home.appends */
     struct rb_js_replica *replica;
     struct rb_raft_message message;
 };
@@ -376,7 +376,7 @@ struct rb_js_difference {
 };
 
 /** A home of a peer. */
-struct rb_js_remote {
+struct rb_js_peer_home {
     struct rb_js_peer *peer;
     struct rb_home_id end;
     uint64_t session; /* of the last frame; 0: none yet */
@@ -451,7 +451,7 @@ struct rb_js_peer {
     bool heard;          /* rb_js_news.heard */
     bool shares;         /* some group has a member there */
     uint32_t remote_count;
-    struct rb_js_remote *remotes;
+    struct rb_js_peer_home *remotes;
 };
 
 struct rb_js_bodies { /* fetch_staged.c: what a reader's entries have in a segment */
@@ -547,12 +547,12 @@ static inline rb_js_node_set replica_bit(const struct rb_js_replica *r,
 }
 
 /** The end of the turn sends what waits for it. */
-static inline void remote_want_flush(struct rb_js_remote *remote)
+static inline void remote_want_flush(struct rb_js_peer_home *remote)
 {
     remote->peer->unsent |= UINT64_C(1) << remote->end.home;
 }
 
-static inline void remote_want_frame(struct rb_js_remote *remote)
+static inline void remote_want_frame(struct rb_js_peer_home *remote)
 {
     remote->beats = true;
     remote_want_flush(remote);
@@ -561,7 +561,7 @@ static inline void remote_want_frame(struct rb_js_remote *remote)
 /** NULL: that server is not connected. */
 struct rb_js_peer *rb_js_peers_connected(struct rb_js_peers *p, uint64_t node);
 /** Also of a server that is not connected, for which it is made. NULL: there is no space for it. */
-struct rb_js_remote *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t node, uint64_t home);
+struct rb_js_peer_home *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t node, uint64_t home);
 /** Gives each group a turn. */
 void rb_js_peers_turn_all(struct rb_js_peers *p);
 /** Wakes the quiet groups that either server leads, and that count in `sums` (RB_JS_SUMS), as bits. */
@@ -580,7 +580,7 @@ uint32_t rb_js_replica_address(const struct rb_js_replica *r, const struct rb_js
 /** True if it does not know which home there has the replica. */
 bool rb_js_replica_seeks(const struct rb_js_replica *r, const struct rb_js_peer *peer);
 /** The home that has the replica on that server, or is likely to. NULL: the server is not connected. */
-struct rb_js_remote *rb_js_replica_remote(const struct rb_js_replica *r, uint64_t node);
+struct rb_js_peer_home *rb_js_replica_remote(const struct rb_js_replica *r, uint64_t node);
 /** A message of its group came from that home. */
 void rb_js_replica_found(struct rb_js_replica *r, const struct rb_js_peer *peer, uint32_t home);
 /** The server has come or gone; it may have moved its replicas meanwhile. */
@@ -605,12 +605,12 @@ enum rb_js_haste rb_js_replica_haste(const struct rb_js_replica *r, enum rb_raft
 void rb_js_replica_took(struct rb_js_replica *r, const struct rb_js_peer *peer,
                         enum rb_raft_message_kind kind);
 /** True if commands for that home go through the relay now. */
-bool rb_js_way_detours(struct rb_js_peers *p, struct rb_js_remote *remote);
+bool rb_js_way_detours(struct rb_js_peers *p, struct rb_js_peer_home *remote);
 /** Fills in the head, and sends the frame over this home's own link. RB_ERR_FULL: try again; after other errors it is lost. */
-enum rb_err rb_js_way_send_own(struct rb_js_peers *p, struct rb_js_remote *remote,
+enum rb_err rb_js_way_send_own(struct rb_js_peers *p, struct rb_js_peer_home *remote,
                                enum rb_channel channel, struct rb_js_frame frame);
 /** The same over the way that suits it. */
-enum rb_err rb_js_way_send(struct rb_js_peers *p, struct rb_js_remote *remote,
+enum rb_err rb_js_way_send(struct rb_js_peers *p, struct rb_js_peer_home *remote,
                            enum rb_channel channel, struct rb_js_frame frame,
                            enum rb_js_haste haste);
 
@@ -661,9 +661,9 @@ bool rb_js_disk_is_tight(const struct rb_js_peers *p);
 void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *r,
                       const struct rb_raft_message *message);
 /** Sends what waits for this home. */
-void rb_js_remote_flush(struct rb_js_peers *p, struct rb_js_remote *remote);
+void rb_js_peer_home_flush(struct rb_js_peers *p, struct rb_js_peer_home *remote);
 /** Forgets what waits. */
-void rb_js_remote_clear(struct rb_js_peers *p, struct rb_js_remote *remote);
+void rb_js_peer_home_clear(struct rb_js_peers *p, struct rb_js_peer_home *remote);
 /** Forgets what a group has waiting. */
 void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *r);
 

@@ -170,7 +170,7 @@ static void ask_when_due(struct rb_js_source *source)
     if (rb_js_stream_is_restoring(source->stream)) {
         return; /* rb_js_sources_resume() continues */
     }
-    if (!rb_js_held_compared(source)) {
+    if (!rb_js_doubtful_compared(source)) {
         return;
     }
     if (source->try_ns > js->now_ns) {

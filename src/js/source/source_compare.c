@@ -46,7 +46,7 @@ void rb_js_run_add(struct rb_js_source_run *run, const struct rb_js_arrival *mes
     run->hash = rb_slice_hash(rb_slice_of(parts, sizeof(parts)));
 }
 
-void rb_js_held_compare(struct rb_js_source *source)
+void rb_js_doubtful_compare(struct rb_js_source *source)
 {
     struct rb_js_source_history *history = &source->history;
     const uint64_t first_ns = history->held.first_ns;
@@ -121,7 +121,7 @@ static enum rb_js_source_comparison read_slice(struct rb_js_source *source)
     return RB_JS_COMPARING;
 }
 
-bool rb_js_held_compared(struct rb_js_source *source)
+bool rb_js_doubtful_compared(struct rb_js_source *source)
 {
     if (source->history.comparison == RB_JS_COMPARING) {
         source->history.comparison = read_slice(source);

@@ -193,7 +193,7 @@ bool rb_js_history_settle(struct rb_js_source *source)
          !holds_older(&source->history, source->history.bound_ns))) {
         (void)start_over(source);
     } else { /* invariant 4 */
-        rb_js_held_compare(source);
+        rb_js_doubtful_compare(source);
         rb_js_source_again(source, 0);
     }
     return false;

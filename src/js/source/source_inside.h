@@ -193,9 +193,9 @@ void rb_js_history_advance(struct rb_js_source *source, uint64_t seq, uint64_t t
 /* source_compare.c */
 void rb_js_run_add(struct rb_js_source_run *run, const struct rb_js_arrival *message);
 /** Begins to look for history.held in the stream. The source must stop. */
-void rb_js_held_compare(struct rb_js_source *source);
+void rb_js_doubtful_compare(struct rb_js_source *source);
 /** True: no comparison is under way. Otherwise the source's timer follows. */
-bool rb_js_held_compared(struct rb_js_source *source);
+bool rb_js_doubtful_compared(struct rb_js_source *source);
 
 /* source_set.c */
 /** Frees a source that has ended and has nothing in flight. */

@@ -131,9 +131,9 @@ int64_t rb_js_reserved_bytes(const struct rb_js_stream_config *config)
                : (int64_t)rb_min((uint64_t)config->max_bytes, local.bytes);
 }
 
-bool rb_js_bucket_check(const struct rb_js_account *account,
-                        const struct rb_js_stream_config *config,
-                        const struct rb_js_stream_config *before, struct rb_js_error *error)
+bool rb_js_offload_check(const struct rb_js_account *account,
+                         const struct rb_js_stream_config *config,
+                         const struct rb_js_stream_config *before, struct rb_js_error *error)
 {
     const struct rb_js *const js = account->js;
     if (before != NULL && rb_js_config_offloads(before)) {

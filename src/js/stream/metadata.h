@@ -49,9 +49,9 @@ static inline bool rb_js_config_offloads(const struct rb_js_stream_config *confi
 /** What the stream reserves on each of its servers; 0: nothing. */
 int64_t rb_js_reserved_bytes(const struct rb_js_stream_config *config);
 /** False: the stream would begin to use a bucket that the account lacks, and `error` says why. `before` may be NULL. */
-bool rb_js_bucket_check(const struct rb_js_account *account,
-                        const struct rb_js_stream_config *config,
-                        const struct rb_js_stream_config *before, struct rb_js_error *error);
+bool rb_js_offload_check(const struct rb_js_account *account,
+                         const struct rb_js_stream_config *config,
+                         const struct rb_js_stream_config *before, struct rb_js_error *error);
 /** Takes the local limits out of the metadata. */
 void rb_js_local_limits_remove(struct rb_js_stream_config *config);
 

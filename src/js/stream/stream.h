@@ -157,7 +157,7 @@ struct rb_js_stream {
     struct rb_js_state *state;
     struct rb_js_leader *leader; /* NULL unless the role is LEADING */
     struct rb_js_life *life;
-    struct rb_js_bucket_user *remote;
+    struct rb_js_remote_user *remote;
     /* These are NULL until they are needed. */
     struct rb_js_fast_batches *fast; /* leader/fast_batch.c */
     struct rb_js_sources *sources;   /* source/source_set.c */

@@ -529,7 +529,7 @@ bool rb_js_stream_change_check(struct rb_js_account *account, struct rb_js_strea
                              !refused(&c, RB_JS_E_REPLICAS_NEED_CLUSTER)) {
         return false;
     }
-    if (!rb_js_bucket_check(account, config, update, error)) {
+    if (!rb_js_offload_check(account, config, update, error)) {
         return false;
     }
     static const char *const levels[] = { "0", "1", "2", "3", "4" };

@@ -1,4 +1,4 @@
-/* held_acks.c - a leader that gives its lead away keeps the acks that it gets, and publishes them again when the next
+/* kept_acks.c - a leader that gives its lead away keeps the acks that it gets, and publishes them again when the next
  * leader listens. Clients send most acks without a reply subject, so a lost one would repeat a delivery. A new leader
  * does the same until it has opened its consumers.
  *
@@ -17,7 +17,7 @@ struct held {
     uint16_t subject_len, reply_len, payload_len;
 };
 
-bool rb_js_held_acks_add(const struct rb_js_consumer *consumer, const struct rb_msg *msg,
+bool rb_js_kept_acks_add(const struct rb_js_consumer *consumer, const struct rb_msg *msg,
                          bool idempotent)
 {
     const struct rb_js_stream *const stream = consumer->stream;
@@ -69,7 +69,7 @@ bool rb_js_handover_waits(const struct rb_js_stream *stream)
            stream->lead.handover->stage == RB_JS_HANDOVER_HANDED_OVER && !leader_listens(stream);
 }
 
-bool rb_js_held_acks_forward(struct rb_js_stream *stream)
+bool rb_js_kept_acks_forward(struct rb_js_stream *stream)
 {
     struct rb_js_handover *const handover = stream->lead.handover;
     const size_t end = handover->acks.len > 0 && leader_listens(stream) ? handover->acks.len : 0;

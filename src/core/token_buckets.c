@@ -1,5 +1,5 @@
-/* buckets.c - see buckets.h. */
-#include "core/buckets.h"
+/* token_buckets.c - see token_buckets.h. */
+#include "core/token_buckets.h"
 
 #include "base/number.h"
 #include "ringbus/check.h"
@@ -9,16 +9,16 @@
 
 /* One bucket */
 
-struct rb_payment rb_bucket_pay(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t cost_ns,
-                                uint64_t turn_ns)
+struct rb_payment rb_token_bucket_pay(struct rb_token_bucket *bucket, uint64_t now_ns,
+                                      uint64_t cost_ns, uint64_t turn_ns)
 {
     uint64_t full_ns = atomic_load(&bucket->full_ns);
     for (;;) {
         const uint64_t start_ns = rb_max(full_ns, now_ns);
-        const uint64_t end_ns = start_ns + rb_min(cost_ns, RB_BUCKET_BURST_NS);
-        const bool waits = end_ns > now_ns + RB_BUCKET_BURST_NS;
+        const uint64_t end_ns = start_ns + rb_min(cost_ns, RB_TOKEN_BUCKET_BURST_NS);
+        const bool waits = end_ns > now_ns + RB_TOKEN_BUCKET_BURST_NS;
         const struct rb_payment payment = { .ready_ns =
-                                                waits ? end_ns - RB_BUCKET_BURST_NS : now_ns,
+                                                waits ? end_ns - RB_TOKEN_BUCKET_BURST_NS : now_ns,
                                             .paid_ns = waits ? rb_max(cost_ns, turn_ns) : cost_ns };
         if (atomic_compare_exchange_weak(&bucket->full_ns, &full_ns,
                                          rb_min(start_ns + payment.paid_ns, FULL_NS_MAX))) {
@@ -27,10 +27,10 @@ struct rb_payment rb_bucket_pay(struct rb_token_bucket *bucket, uint64_t now_ns,
     }
 }
 
-bool rb_bucket_try_pay(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t cost_ns)
+bool rb_token_bucket_try_pay(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t cost_ns)
 {
     uint64_t full_ns = atomic_load(&bucket->full_ns);
-    while (rb_max(full_ns, now_ns) + cost_ns <= now_ns + RB_BUCKET_BURST_NS) {
+    while (rb_max(full_ns, now_ns) + cost_ns <= now_ns + RB_TOKEN_BUCKET_BURST_NS) {
         if (atomic_compare_exchange_weak(&bucket->full_ns, &full_ns,
                                          rb_max(full_ns, now_ns) + cost_ns)) {
             return true;
@@ -39,7 +39,7 @@ bool rb_bucket_try_pay(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t
     return false;
 }
 
-void rb_bucket_refund(struct rb_token_bucket *bucket, uint64_t unused_ns)
+void rb_token_bucket_refund(struct rb_token_bucket *bucket, uint64_t unused_ns)
 {
     uint64_t full_ns = atomic_load(&bucket->full_ns);
     while (unused_ns > 0 && !atomic_compare_exchange_weak(&bucket->full_ns, &full_ns,
@@ -47,14 +47,14 @@ void rb_bucket_refund(struct rb_token_bucket *bucket, uint64_t unused_ns)
     }
 }
 
-void rb_bucket_set_rate(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t rate)
+void rb_token_bucket_set_rate(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_t rate)
 {
     const uint64_t before = atomic_exchange(&bucket->rate, rate);
     if (before == 0 || rate <= before) {
         return;
     }
     const double share = (double)before / (double)rate;
-    const uint64_t empty_ns = now_ns + RB_BUCKET_BURST_NS;
+    const uint64_t empty_ns = now_ns + RB_TOKEN_BUCKET_BURST_NS;
     uint64_t full_ns = atomic_load(&bucket->full_ns);
     while (full_ns > empty_ns && !atomic_compare_exchange_weak(
                                      &bucket->full_ns, &full_ns,
@@ -64,38 +64,38 @@ void rb_bucket_set_rate(struct rb_token_bucket *bucket, uint64_t now_ns, uint64_
 
 /* The table */
 
-static uint64_t hash_of_owner(const struct rb_bucket_owner *owner)
+static uint64_t hash_of_owner(const struct rb_token_bucket_owner *owner)
 {
     return rb_slice_hash(owner->name) ^ rb_mix64((uint64_t)owner->account << 1 | owner->is_user);
 }
 
 static uint64_t buckets_hash(const void *item)
 {
-    return hash_of_owner(&((const struct rb_buckets *)item)->owner);
+    return hash_of_owner(&((const struct rb_token_buckets *)item)->owner);
 }
 
 /* `key` is an owner. */
 static bool buckets_equal(const void *item, struct rb_slice key)
 {
-    const struct rb_bucket_owner *const own = &((const struct rb_buckets *)item)->owner;
-    const struct rb_bucket_owner *const other = (const void *)key.ptr;
+    const struct rb_token_bucket_owner *const own = &((const struct rb_token_buckets *)item)->owner;
+    const struct rb_token_bucket_owner *const other = (const void *)key.ptr;
     return own->account == other->account && own->is_user == other->is_user &&
            rb_slice_equal(own->name, other->name);
 }
 
-void rb_bucket_table_init(struct rb_bucket_table *table)
+void rb_token_bucket_table_init(struct rb_token_bucket_table *table)
 {
-    *table = (struct rb_bucket_table){ .lock = PTHREAD_MUTEX_INITIALIZER };
+    *table = (struct rb_token_bucket_table){ .lock = PTHREAD_MUTEX_INITIALIZER };
     rb_map_init(&table->owners, &table->budget, 0, RB_MAP_BY(buckets_equal, buckets_hash));
     rb_list_init(&table->idle);
 }
 
-static struct rb_buckets *first_idle(const struct rb_bucket_table *table)
+static struct rb_token_buckets *first_idle(const struct rb_token_bucket_table *table)
 {
-    return RB_CONTAINER(table->idle.next, struct rb_buckets, idle_link);
+    return RB_CONTAINER(table->idle.next, struct rb_token_buckets, idle_link);
 }
 
-static void free_idle(struct rb_bucket_table *table, struct rb_buckets *buckets)
+static void free_idle(struct rb_token_bucket_table *table, struct rb_token_buckets *buckets)
 {
     rb_list_remove(&buckets->idle_link);
     table->idle_count--;
@@ -103,7 +103,7 @@ static void free_idle(struct rb_bucket_table *table, struct rb_buckets *buckets)
     rb_free(&table->budget, buckets, sizeof(*buckets) + buckets->owner.name.len);
 }
 
-void rb_bucket_table_deinit(struct rb_bucket_table *table)
+void rb_token_bucket_table_deinit(struct rb_token_bucket_table *table)
 {
     rb_assert(table->idle_count == table->owners.count);
     while (table->idle_count > 0) {
@@ -113,11 +113,11 @@ void rb_bucket_table_deinit(struct rb_bucket_table *table)
     (void)pthread_mutex_destroy(&table->lock);
 }
 
-static struct rb_buckets *add_buckets(struct rb_bucket_table *table,
-                                      const struct rb_bucket_owner *owner)
+static struct rb_token_buckets *add_buckets(struct rb_token_bucket_table *table,
+                                            const struct rb_token_bucket_owner *owner)
 {
-    const size_t bytes = sizeof(struct rb_buckets) + owner->name.len;
-    struct rb_buckets *const buckets = rb_alloc(&table->budget, bytes);
+    const size_t bytes = sizeof(struct rb_token_buckets) + owner->name.len;
+    struct rb_token_buckets *const buckets = rb_alloc(&table->budget, bytes);
     if (buckets == NULL) {
         return NULL;
     }
@@ -134,11 +134,11 @@ static struct rb_buckets *add_buckets(struct rb_bucket_table *table,
     return buckets;
 }
 
-struct rb_buckets *rb_buckets_acquire(struct rb_bucket_table *table,
-                                      const struct rb_bucket_owner *owner)
+struct rb_token_buckets *rb_token_buckets_acquire(struct rb_token_bucket_table *table,
+                                                  const struct rb_token_bucket_owner *owner)
 {
     pthread_mutex_lock(&table->lock);
-    struct rb_buckets *buckets =
+    struct rb_token_buckets *buckets =
         rb_map_find(&table->owners, hash_of_owner(owner), rb_slice_of(owner, sizeof(*owner)));
     if (buckets == NULL) {
         buckets = add_buckets(table, owner);
@@ -154,10 +154,10 @@ struct rb_buckets *rb_buckets_acquire(struct rb_bucket_table *table,
 }
 
 /* Invariant 3. Buckets in debt go to the end of the list, so that they do not keep the others. */
-static void sweep_idle(struct rb_bucket_table *table, uint64_t now_ns)
+static void sweep_idle(struct rb_token_bucket_table *table, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < SWEPT_PER_RELEASE && table->idle_count > 0; i++) {
-        struct rb_buckets *const buckets = first_idle(table);
+        struct rb_token_buckets *const buckets = first_idle(table);
         if (table->idle_count > RB_BUCKETS_IDLE_MAX ||
             (buckets->of[RB_RATE_MSGS].full_ns <= now_ns &&
              buckets->of[RB_RATE_BYTES].full_ns <= now_ns)) {
@@ -169,7 +169,8 @@ static void sweep_idle(struct rb_bucket_table *table, uint64_t now_ns)
     }
 }
 
-void rb_buckets_release(struct rb_bucket_table *table, struct rb_buckets *buckets, uint64_t now_ns)
+void rb_token_buckets_release(struct rb_token_bucket_table *table, struct rb_token_buckets *buckets,
+                              uint64_t now_ns)
 {
     if (buckets == NULL) {
         return;

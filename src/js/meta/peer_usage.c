@@ -1,4 +1,4 @@
-/* remote_usage.c - what an account with a limit stores on other servers.
+/* peer_usage.c - what an account with a limit stores on other servers.
  *
  * 1. A home counts each stream that has a replica here times its replicas, at once. So it reports to another
  *    server only the bytes of streams that have no replica there.
@@ -18,8 +18,8 @@ struct bytes {
     int64_t in_bucket;
 };
 
-struct rb_js_remote_usage {
-    struct rb_js_remote_usage *next;
+struct rb_js_peer_usage {
+    struct rb_js_peer_usage *next;
     struct rb_home_id from;
     uint64_t heard_ns;
     struct bytes bytes;
@@ -27,7 +27,7 @@ struct rb_js_remote_usage {
 
 /* ---- reports of others ---- */
 
-static void set_bytes(struct rb_js_account *account, struct rb_js_remote_usage *usage,
+static void set_bytes(struct rb_js_account *account, struct rb_js_peer_usage *usage,
                       struct bytes bytes)
 {
     for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
@@ -40,8 +40,8 @@ static void set_bytes(struct rb_js_account *account, struct rb_js_remote_usage *
     usage->bytes = bytes;
 }
 
-void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id from, uint64_t memory,
-                             struct rb_slice rest)
+void rb_js_peer_usage_take(struct rb_js_account *account, struct rb_home_id from, uint64_t memory,
+                           struct rb_slice rest)
 {
     const uint64_t max = INT64_MAX / (RB_JS_SERVERS_MAX * RB_SHARDS_MAX);
     struct rb_reader reader = rb_reader_over(rest);
@@ -59,7 +59,7 @@ void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id fr
         bytes.of[0][i % 2] -= (int64_t)part;
     }
     bytes.in_bucket = (int64_t)rb_min(rb_read_u64(&reader), max);
-    struct rb_js_remote_usage *usage = account->remote_usage;
+    struct rb_js_peer_usage *usage = account->peer_usage;
     while (usage != NULL && (usage->from.node != from.node || usage->from.home != from.home)) {
         usage = usage->next;
     }
@@ -68,18 +68,18 @@ void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id fr
         if (usage == NULL) {
             return; /* invariant 2 */
         }
-        *usage = (struct rb_js_remote_usage){ .next = account->remote_usage, .from = from };
-        account->remote_usage = usage;
+        *usage = (struct rb_js_peer_usage){ .next = account->peer_usage, .from = from };
+        account->peer_usage = usage;
     }
     usage->heard_ns = account->js->now_ns;
     account->js->meta->usage_waits = true;
     set_bytes(account, usage, bytes);
 }
 
-void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns)
+void rb_js_peer_usage_expire(struct rb_js_account *account, uint64_t now_ns)
 {
-    for (struct rb_js_remote_usage **at = &account->remote_usage; *at != NULL;) {
-        struct rb_js_remote_usage *usage = *at;
+    for (struct rb_js_peer_usage **at = &account->peer_usage; *at != NULL;) {
+        struct rb_js_peer_usage *usage = *at;
         if (now_ns < usage->heard_ns + EXPIRY_NS) {
             at = &usage->next;
             continue;
@@ -156,13 +156,13 @@ static uint64_t server_sum(const struct rb_js *js)
     return (uint64_t)js->shared->storage * 3 + (uint64_t)js->shared->memory;
 }
 
-uint64_t rb_js_remote_usage_due(const struct rb_js_meta *meta)
+uint64_t rb_js_peer_usage_due(const struct rb_js_meta *meta)
 {
     const bool changed = meta->usage_counts && server_sum(meta->js) != meta->usage_sum;
     return changed || meta->usage_waits ? meta->usage_ns : UINT64_MAX;
 }
 
-void rb_js_remote_usage_turn(struct rb_js_meta *meta)
+void rb_js_peer_usage_turn(struct rb_js_meta *meta)
 {
     const struct rb_js *js = meta->js;
     if (js->now_ns < meta->usage_ns) {
@@ -175,12 +175,12 @@ void rb_js_remote_usage_turn(struct rb_js_meta *meta)
         bool limited = account->tiers != NULL || account->limits.max_memory >= 0 ||
                        account->limits.max_storage >= 0 || account->limits.max_remote > 0;
         bool changed = account->reported.bytes != account->bytes;
-        rb_js_remote_usage_expire(account, js->now_ns);
+        rb_js_peer_usage_expire(account, js->now_ns);
         if (limited && !account->hidden &&
             (changed || js->now_ns >= account->reported.at_ns + REPEAT_NS)) {
             report_usage(meta, account);
         }
         meta->usage_counts |= limited && !account->hidden && account->stream_count > 0;
-        meta->usage_waits |= (limited && account->reported.some) || account->remote_usage != NULL;
+        meta->usage_waits |= (limited && account->reported.some) || account->peer_usage != NULL;
     }
 }
