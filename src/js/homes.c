@@ -46,32 +46,38 @@ void rb_js_homes_wake(const struct rb_js_homes *homes, uint32_t home)
     }
 }
 
+/* Each home sets its bit. The one that sets the last wakes all shards, whose homes wait for the milestone. */
 bool rb_js_homes_reach(struct rb_js_homes *homes, uint32_t home, enum rb_js_milestone milestone)
 {
-    uint32_t count =
+    /* Homes beyond the shards only give their streams away at the start, so they have no lead to give up. */
+    const uint32_t awaited_count =
         milestone == RB_JS_HOME_FOLLOWS ? homes->options.shard_count : homes->options.home_count;
-    uint64_t all = UINT64_MAX >> (64 - count), own = (UINT64_C(1) << home) & all;
-    uint64_t before = atomic_fetch_or(&homes->reached[milestone], own);
-    for (uint32_t i = 0; before != all && (before | own) == all && i < homes->options.shard_count;
-         i++) {
-        rb_js_homes_wake(homes, i);
+    const uint64_t awaited = UINT64_MAX >> (64 - awaited_count);
+    const uint64_t own = (UINT64_C(1) << home) & awaited;
+    const uint64_t before = atomic_fetch_or(&homes->reached[milestone], own);
+    const bool all_have = (before | own) == awaited;
+    if (all_have && before != awaited) {
+        for (uint32_t shard = 0; shard < homes->options.shard_count; shard++) {
+            rb_js_homes_wake(homes, shard);
+        }
     }
-    return (before | own) == all;
+    return all_have;
 }
 
+/* The first caller chooses the home for all accounts whose names hash alike. A slot has that home plus one. */
 uint32_t rb_js_account_home(struct rb_js_homes *homes, struct rb_slice account)
 {
     if (homes->options.loads == NULL) {
         return rb_js_hashed_home(homes, account);
     }
-    _Atomic uint8_t *const bucket =
+    _Atomic uint8_t *const slot =
         &homes->account_homes[rb_slice_hash(account) % RB_JS_ACCOUNT_BUCKETS];
     uint8_t none = 0;
-    if (*bucket == none) {
+    if (*slot == none) {
         const uint32_t count = homes->chosen_count;
         const uint32_t home =
             count < TOGETHER_ACCOUNTS ? 0 : count % homes->options.loads->core_count;
-        homes->chosen_count += atomic_compare_exchange_strong(bucket, &none, (uint8_t)(home + 1));
+        homes->chosen_count += atomic_compare_exchange_strong(slot, &none, (uint8_t)(home + 1));
     }
-    return *bucket - 1u;
+    return *slot - 1u;
 }

@@ -25,19 +25,24 @@ struct rb_migrating_sub {
 /* False while the shard validates or ends clients: one that moves would escape that. */
 static bool is_settled(const struct rb_core *core)
 {
-    return core->reload.before == NULL && core->client_room->updates.done == NULL &&
-           !core->lame_duck && core->client_room->shed_visit.next == NULL &&
-           rb_budget_is_ample(core->budget);
+    const bool validates =
+        core->reload.before != nullptr || core->client_room->updates.done != nullptr;
+    const bool ends_clients = core->lame_duck || core->client_room->shed_visit.next != nullptr;
+    return !validates && !ends_clients && rb_budget_is_ample(core->budget);
 }
 
 /* The conditions that no pause brings about. */
 static bool may_leave(const struct rb_conn *conn)
 {
-    return conn->client.kind == &rb_client_kind && conn->client.state == RB_CONN_READY &&
-           rb_conn_open(conn) && !conn->done && !conn->failed && !conn->awaits_verdict &&
-           conn->pending == NULL && conn->again == NULL && conn->unchecked == 0 &&
-           conn->subs.count <= RB_MIGRATE_SUBS_MAX && !rb_admit_is_reserved(conn) &&
-           rb_account_excess(conn->account) <= 0 && is_settled(conn->core);
+    const bool is_served =
+        conn->client.state == RB_CONN_READY && rb_conn_open(conn) && !conn->done && !conn->failed;
+    if (conn->client.kind != &rb_client_kind || !is_served) {
+        return false;
+    }
+    const bool logs_in = conn->awaits_verdict || conn->pending != nullptr || conn->again != nullptr;
+    const bool subs_can_move = conn->unchecked == 0 && conn->subs.count <= RB_MIGRATE_SUBS_MAX;
+    const bool may_be_shed = rb_admit_is_reserved(conn) || rb_account_excess(conn->account) > 0;
+    return !logs_in && subs_can_move && !may_be_shed && is_settled(conn->core);
 }
 
 bool rb_migrate_is_possible(const struct rb_conn *conn)
@@ -105,7 +110,7 @@ static bool free_retired(struct rb_conn *conn, uint32_t *steps)
     return true;
 }
 
-/* Ends invariant 1. */
+/* The client's input, output and end wait no longer. */
 static void end_migration(struct rb_conn *conn)
 {
     conn->move.state = RB_CONN_STAYS;
@@ -144,6 +149,7 @@ static enum rb_err check_movable_subs(const struct rb_conn *conn)
     return RB_OK;
 }
 
+/* Lists the original's subscriptions for the target to copy. From here on the cut selects their messages. */
 static enum rb_err list_subs(struct rb_migration *migration)
 {
     const struct rb_conn *const conn = migration->original;
@@ -277,8 +283,9 @@ static void init_twin(struct rb_conn *twin, const struct rb_conn_client *client,
 static bool make_twin(struct rb_migration *migration, struct rb_core *core)
 {
     struct rb_account *const account = rb_account_get(core, migration->account);
-    if (account == NULL || account->policy == NULL || !is_settled(core) ||
-        (migration->state.client.codec != NULL && !rb_codec_need_scratch(core))) {
+    const bool takes_clients = account != nullptr && account->policy != nullptr && is_settled(core);
+    if (!takes_clients ||
+        (migration->state.client.codec != nullptr && !rb_codec_need_scratch(core))) {
         return false;
     }
     struct rb_conn *const twin = rb_pool_acquire(&core->conn_pool);

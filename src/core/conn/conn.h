@@ -336,8 +336,9 @@ static inline bool rb_conn_is_behind(const struct rb_conn *conn)
 /** True if input must be held because something else has to come first. Asked before each operation. */
 static inline bool rb_conn_must_wait(const struct rb_conn *conn)
 {
-    return conn->core->mail_tight || conn->full_turn == conn->core->turn ||
-           rb_conn_is_behind(conn) || conn->awaits_verdict || conn->again != NULL;
+    const bool yields =
+        conn->core->mail_tight || conn->full_turn == conn->core->turn || rb_conn_is_behind(conn);
+    return yields || conn->awaits_verdict || conn->again != nullptr;
 }
 /** Call for each request to JetStream: a flood of them must wait for the next turn, or at its gate. */
 void rb_conn_count_js_request(struct rb_conn *conn);
@@ -367,7 +368,7 @@ void rb_conn_cancel_login(struct rb_conn *conn);
 
 /** Queues "-ERR 'text'", unless the connection speaks MQTT. */
 void rb_conn_send_err(struct rb_conn *conn, const char *text);
-/** The same, logs the text, and ends the connection after it. */
+/** Queues that error, logs its text, and ends the connection after it. */
 void rb_conn_end_with_err(struct rb_conn *conn, const char *text, enum rb_close_reason reason);
 /** Withdraws at most `count` subscriptions, fewer when the mail is tight. True: none is left. */
 bool rb_conn_drop_subs(struct rb_conn *conn, uint32_t count);

@@ -92,6 +92,7 @@ static void floor_follows(struct rb_js_consumer_applied *applied)
     applied->ack_floor.stream_seq = applied->delivered.stream_seq;
 }
 
+/* Applies the first delivery of a message: it moves the consumer's position, and awaits an ack if the consumer takes some. */
 static void apply_new(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
                       uint64_t time_ns)
 {
@@ -145,7 +146,7 @@ static void apply_ranges(struct rb_js_consumer *consumer, struct rb_reader *read
             continue;
         }
         if (!releases && consumer_seq + range.len - 1 <= applied->delivered.consumer_seq) {
-            consumer_seq += range.len; /* invariant 1 */
+            consumer_seq += range.len; /* a delivery counts once */
             continue;
         }
         for (uint64_t i = 0; i < range.len; i++, consumer_seq++) {
@@ -164,7 +165,7 @@ static void apply_ranges(struct rb_js_consumer *consumer, struct rb_reader *read
     }
 }
 
-/* The same of a consumer with order per key. */
+/* Applies the deliveries of a consumer with order per key: where they begin, its ack floor, and their ranges. */
 static void apply_by_key(struct rb_js_consumer *consumer, struct rb_reader *reader)
 {
     struct rb_js_consumer_applied *applied = &consumer->applied;
@@ -187,7 +188,7 @@ static void release_interest(struct rb_js_consumer *consumer)
     }
 }
 
-/* The same with only the consumer's position. */
+/* Applies a DELIVERED command that has only the consumer's position, and no single deliveries. */
 static void apply_position(struct rb_js_consumer *consumer, struct rb_reader *reader)
 {
     struct rb_js_consumer_applied *applied = &consumer->applied;
@@ -200,7 +201,7 @@ static void apply_position(struct rb_js_consumer *consumer, struct rb_reader *re
     }
 }
 
-/* The same with all that a leader knew. */
+/* Applies a DELIVERED command that has the consumer's whole state, as its leader knew it. */
 static void apply_state(struct rb_js_consumer *consumer, struct rb_reader *reader)
 {
     if (!consumer->opened) {

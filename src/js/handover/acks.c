@@ -23,12 +23,13 @@ static struct rb_js_consumer *addressed(struct rb_js_stream *stream, const struc
                                         uint32_t at)
 {
     struct rb_slice domain = stream->account->js->settings->domain;
-    if (stream->phase != RB_JS_STREAM_SERVING || !rb_slice_equal(tokens[at], stream->name) ||
-        (at == 4 && (!rb_slice_equal(tokens[2], domain.len > 0 ? domain : RB_S("_")) ||
-                     !rb_slice_equal(tokens[3], rb_js_account_hash(stream->account))))) {
-        return NULL;
-    }
-    return rb_js_consumer_find(stream, tokens[at + 1]);
+    const bool is_for_account =
+        at != 4 || (rb_slice_equal(tokens[2], domain.len > 0 ? domain : RB_S("_")) &&
+                    rb_slice_equal(tokens[3], rb_js_account_hash(stream->account)));
+    const bool is_for_stream = is_for_account && rb_slice_equal(tokens[at], stream->name);
+    return is_for_stream && stream->phase == RB_JS_STREAM_SERVING
+               ? rb_js_consumer_find(stream, tokens[at + 1])
+               : nullptr;
 }
 
 /* Answers with status 503 that there is no responder, if the requester is on another shard;

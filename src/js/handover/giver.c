@@ -83,6 +83,7 @@ static bool ask_heir(struct rb_js_stream *stream)
         stream, (struct rb_js_succession_note){ RB_JS_SUCCESSION_ASK, { stream->lead.reason } });
 }
 
+/* Ends the attempt, and tells the heir unless that may have the lead. `next`: what the replica does about its move. */
 static void end_giver(struct rb_js_stream *stream, enum rb_js_prepared next)
 {
     struct rb_js_giver *const giver = stream->lead.giver;
@@ -135,6 +136,7 @@ static void resume(struct rb_js_stream *stream)
 
 /* ---------------------------------------------------------------- stages */
 
+/* Tells all servers to send the stream's messages to the heir, and withdraws the leader. */
 static void begin_diversion(struct rb_js_stream *stream)
 {
     struct rb_js_giver *const giver = stream->lead.giver;
@@ -159,6 +161,7 @@ static void begin_diversion(struct rb_js_stream *stream)
     }
 }
 
+/* Waits until the heir is ready and the state to give is small. The balancer would rather give up than pause clients. */
 static void step_asks(struct rb_js_stream *stream)
 {
     const struct rb_js_giver *const giver = stream->lead.giver;
@@ -253,6 +256,13 @@ static void transfer_lead(struct rb_js_stream *stream)
     rb_js_replica_prepared(&stream->group, RB_JS_PREPARED_TRANSFER);
 }
 
+static bool reaches_heir(const struct rb_js_stream *stream)
+{
+    const struct rb_js_succession_id *const id = &stream->lead.giver->party.id;
+    return rb_js_peers_homes(stream->account->js->peers, id->group, id->other.node) != 0;
+}
+
+/* Takes the next step of the diagram at the head of this file, or serves on if the attempt cannot succeed. */
 static void step_giver(struct rb_js_stream *stream)
 {
     struct rb_js_giver *const giver = stream->lead.giver;
@@ -260,9 +270,10 @@ static void step_giver(struct rb_js_stream *stream)
     /* After RB_REFUSING_NS other servers send to this one again, so the turn's time is too old. */
     const uint64_t diverted_ns =
         giver->stage == ASKS ? 0 : rb_env_now(js->env) - giver->diverted_ns;
-    if (stream->leader == NULL || !rb_js_may_take_part(stream) || diverted_ns >= RB_REFUSING_NS ||
-        (giver->stage != ASKS && stream->lead.handover == NULL) ||
-        rb_js_peers_homes(js->peers, giver->party.id.group, giver->party.id.other.node) == 0) {
+    const bool may_go_on = stream->leader != nullptr && rb_js_may_take_part(stream);
+    const bool has_lapsed =
+        diverted_ns >= RB_REFUSING_NS || (giver->stage != ASKS && stream->lead.handover == nullptr);
+    if (!may_go_on || has_lapsed || !reaches_heir(stream)) {
         resume(stream);
         return;
     }
@@ -337,8 +348,8 @@ bool rb_js_givers_are_many(const struct rb_js *js)
 
 static bool may_give(const struct rb_js_stream *stream)
 {
-    return stream->lead.listener != nullptr && stream->lead.giver == NULL &&
-           !stream->consumers.rests && rb_js_may_take_part(stream) &&
+    const bool is_changing = stream->lead.giver != nullptr || stream->consumers.rests;
+    return stream->lead.listener != nullptr && !is_changing && rb_js_may_take_part(stream) &&
            rb_js_may_have_heirs(stream->account->js);
 }
 

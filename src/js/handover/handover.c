@@ -42,8 +42,10 @@ static bool is_near(const struct rb_js_stream *stream)
 bool rb_js_handover_is_sure(const struct rb_js_stream *stream)
 {
     const struct rb_js_handover *const handover = stream->lead.handover;
-    return handover != NULL && handover->confirmed && !handover->doubts && is_near(stream) &&
-           stream->account->js->now_ns < handover->until_ns;
+    if (handover == nullptr || stream->account->js->now_ns >= handover->until_ns) {
+        return false;
+    }
+    return handover->confirmed && !handover->doubts && is_near(stream);
 }
 
 /* `rivals`: the flags which say that another replica claims the lead. */
@@ -138,7 +140,7 @@ static bool join_all(struct rb_js_stream *stream)
     } else if (is_new) {
         joined &= join_subjects(stream, leading);
     }
-    if (handed_over) { /* invariant 3 */
+    if (handed_over) { /* keeps the stream's interest until the next leader has its own */
         joined &= join_subjects(stream, (struct rb_internal_sub){ .take = rb_js_handover_take });
     }
     for (uint32_t form = 0; form < RB_JS_ACK_FORMS; form++) {
@@ -212,6 +214,7 @@ static struct rb_js_handover *need_handover(struct rb_js_stream *stream)
     return handover;
 }
 
+/* Begins a stage that lasts until `until_ns`; the timer does its work in the next turn. */
 static void set_stage(struct rb_js_stream *stream, enum rb_js_handover_stage stage,
                       uint64_t until_ns)
 {
@@ -318,11 +321,13 @@ void rb_js_handover_begin(struct rb_js_stream *stream)
 
 bool rb_js_handover_keeps_reads(const struct rb_js_stream *stream)
 {
-    return stream->lead.handover != NULL &&
-           stream->lead.handover->stage == RB_JS_HANDOVER_HANDED_OVER &&
-           stream->phase == RB_JS_STREAM_SERVING && !stream->account->js->closing &&
-           !rb_js_group_stopped(&stream->group) && stream->refill != RB_JS_REFILL_RUNS &&
-           !rb_js_replica_alone(&stream->group) && stream->replicated;
+    const bool has_handed_over = stream->lead.handover != nullptr &&
+                                 stream->lead.handover->stage == RB_JS_HANDOVER_HANDED_OVER;
+    const bool serves = stream->phase == RB_JS_STREAM_SERVING && !stream->account->js->closing &&
+                        stream->refill != RB_JS_REFILL_RUNS;
+    const bool follows = stream->replicated && !rb_js_group_stopped(&stream->group) &&
+                         !rb_js_replica_alone(&stream->group);
+    return has_handed_over && serves && follows;
 }
 
 /* Invariant 1. No watermark covers a former leader in another cluster. */

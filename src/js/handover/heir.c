@@ -54,6 +54,7 @@ static void advance(struct rb_js_heir *heir, enum heir_stage stage)
 
 /* ---------------------------------------------------------------- messages */
 
+/* Gives a diverted pull request to its consumer, or answers it with the status that makes the client ask again. */
 static void dispatch_pull(struct rb_js_stream *stream, const struct rb_msg *msg, bool leads)
 {
     const size_t at = PULL_PREFIX.len + stream->name.len + 1;
@@ -180,7 +181,7 @@ static bool take_diverted(struct rb_account *account, void *ctx, const struct rb
 {
     struct rb_js_stream *const stream = ctx;
     if ((msg->flags & RB_MSG_REFUSED) == 0) {
-        return false; /* invariant 1 */
+        return false; /* it was not diverted, so the leader takes it */
     }
     if (rb_js_heir_is_done(stream)) {
         dispatch(stream, msg, stream->phase == RB_JS_STREAM_SERVING);
@@ -227,6 +228,7 @@ void rb_js_heir_take_state(struct rb_js_stream *stream, const struct rb_js_succe
     }
 }
 
+/* Takes over the giver's open batches and pull requests. */
 static void use_state(struct rb_js_stream *stream)
 {
     const struct rb_js_heir *const heir = stream->lead.heir;
@@ -274,6 +276,7 @@ static void serve_held(struct rb_js_stream *stream)
     }
 }
 
+/* Takes the next step of the diagram at the head of this file. An heir that waits too long gives up. */
 static void step_heir(struct rb_js_stream *stream)
 {
     struct rb_js_heir *const heir = stream->lead.heir;
@@ -347,9 +350,11 @@ void rb_js_heir_begin(struct rb_js_stream *stream, const struct rb_js_succession
 void rb_js_heir_lead(struct rb_js_stream *stream)
 {
     struct rb_js_heir *const heir = stream->lead.heir;
-    if (heir != NULL && (heir->stage == FLUSHES || heir->stage == AWAITS) &&
-        rb_js_group_status(&stream->group).term == heir->party.id.term + 1 &&
-        stream->group.last == heir->sealed_index + 1) {
+    const bool has_state = heir != nullptr && (heir->stage == FLUSHES || heir->stage == AWAITS);
+    const bool follows_giver = has_state &&
+                               rb_js_group_status(&stream->group).term == heir->party.id.term + 1 &&
+                               stream->group.last == heir->sealed_index + 1;
+    if (follows_giver) {
         heir->has_pulls &= heir->stage == AWAITS;
         stream->lead.inherited_ns = heir->has_pulls ? heir->party.since_ns : 1;
         advance(heir, OPENS);

@@ -7,13 +7,13 @@
 #include "js/consumer/consumer.h"
 #include "js/handover/handover_inside.h"
 
-#define HELD_BYTES_MAX (4u << 20)
+#define KEPT_BYTES_MAX (4u << 20)
 #define ACK_BYTES_MAX 4096u
 #define FORWARDED_AT_ONCE 512u
 #define FORWARDED RB_S("NATS/1.0\r\n\r\n")
 
 /* Followed by subject, reply and payload. */
-struct held {
+struct kept_ack {
     uint16_t subject_len, reply_len, payload_len;
 };
 
@@ -31,17 +31,18 @@ bool rb_js_kept_acks_add(const struct rb_js_consumer *consumer, const struct rb_
                           ((msg->flags & RB_MSG_HANDOVER) != 0 || stream->lead.spans_clusters);
     const struct rb_slice reply = doubtful ? RB_S("") : msg->reply, body = rb_msg_body(msg);
     const size_t bytes = msg->subject.len + reply.len + FORWARDED.len + body.len;
-    if ((doubtful && (!idempotent || msg->header_len > 0)) || bytes > ACK_BYTES_MAX ||
-        handover->acks.len > HELD_BYTES_MAX ||
-        !rb_out_reserve(&handover->acks, sizeof(struct held) + bytes)) {
+    const bool may_harm =
+        doubtful && (!idempotent || msg->header_len > 0); /* if the next leader has it, too */
+    const bool fits = bytes <= ACK_BYTES_MAX && handover->acks.len <= KEPT_BYTES_MAX;
+    if (may_harm || !fits || !rb_out_reserve(&handover->acks, sizeof(struct kept_ack) + bytes)) {
         return handover->stage == RB_JS_HANDOVER_HANDED_OVER;
     }
-    const struct held held = { (uint16_t)msg->subject.len, (uint16_t)reply.len,
-                               (uint16_t)(FORWARDED.len + body.len) };
+    const struct kept_ack kept = { (uint16_t)msg->subject.len, (uint16_t)reply.len,
+                                   (uint16_t)(FORWARDED.len + body.len) };
     if (handover->acks.len == 0) {
         rb_wheel_arm(&js->wheel, &handover->alarm.timer, js->now_ns);
     }
-    rb_out_add(&handover->acks, &held, sizeof(held));
+    rb_out_add(&handover->acks, &kept, sizeof(kept));
     rb_out_put(&handover->acks, msg->subject);
     rb_out_put(&handover->acks, reply);
     rb_out_put(&handover->acks, FORWARDED);
@@ -79,16 +80,16 @@ bool rb_js_kept_acks_forward(struct rb_js_stream *stream)
             return true;
         }
         const uint8_t *const at = handover->acks.bytes + handover->acks_offset;
-        struct held held;
+        struct kept_ack kept;
         uint8_t copy[ACK_BYTES_MAX]; /* the delivery may add to the others */
-        memcpy(&held, at, sizeof(held));
-        const size_t bytes = (size_t)held.subject_len + held.reply_len + held.payload_len;
-        memcpy(copy, at + sizeof(held), bytes);
-        handover->acks_offset += sizeof(held) + bytes;
-        (void)rb_account_request(stream->account->account, rb_slice_of(copy, held.subject_len),
-                                 rb_slice_of(copy + held.subject_len, held.reply_len),
+        memcpy(&kept, at, sizeof(kept));
+        const size_t bytes = (size_t)kept.subject_len + kept.reply_len + kept.payload_len;
+        memcpy(copy, at + sizeof(kept), bytes);
+        handover->acks_offset += sizeof(kept) + bytes;
+        (void)rb_account_request(stream->account->account, rb_slice_of(copy, kept.subject_len),
+                                 rb_slice_of(copy + kept.subject_len, kept.reply_len),
                                  (uint32_t)FORWARDED.len,
-                                 rb_slice_of(copy + bytes - held.payload_len, held.payload_len));
+                                 rb_slice_of(copy + bytes - kept.payload_len, kept.payload_len));
     }
     rb_out_deinit(&handover->acks);
     handover->acks_offset = 0;

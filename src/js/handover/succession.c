@@ -22,7 +22,7 @@ static const char *const requests[][2] = {
     { "CONSUMER.LEADER.*", ".*" },
     { "CONSUMER.PEER.*", ".*" },
 };
-#define REQUEST_COUNT ((uint32_t)(sizeof(requests) / sizeof(requests[0])))
+#define REQUEST_COUNT ((uint32_t)(_Countof(requests)))
 
 /* Its groups would divert the requests about other streams. */
 static bool records_requests(const struct rb_js_stream *stream)
@@ -38,9 +38,9 @@ static bool records_requests(const struct rb_js_stream *stream)
 bool rb_js_may_take_part(const struct rb_js_stream *stream)
 {
     const struct rb_js_account *const account = stream->account;
-    return stream->phase == RB_JS_STREAM_SERVING && account->enabled && !account->hidden &&
-           !account->js->closing && !stream->lead.spans_clusters && !stream->unconfirmed &&
-           !records_requests(stream);
+    const bool serves = stream->phase == RB_JS_STREAM_SERVING && account->enabled &&
+                        !account->js->closing && !stream->unconfirmed;
+    return serves && !account->hidden && !stream->lead.spans_clusters && !records_requests(stream);
 }
 
 /* ---------------------------------------------------------------- subscriptions */
@@ -195,7 +195,7 @@ bool rb_js_succession_send(struct rb_js *js, const struct rb_js_succession_id *i
     rb_js_put_number(&out, id->group);
     rb_js_put_number(&out, id->term);
     rb_js_put_number(&out, id->nonce);
-    for (size_t i = 0; i < sizeof(note.numbers) / sizeof(note.numbers[0]); i++) {
+    for (size_t i = 0; i < _Countof(note.numbers); i++) {
         rb_js_put_number(&out, note.numbers[i]);
     }
     rb_js_put_text(&out, note.piece);
@@ -219,7 +219,7 @@ void rb_js_succession_note(struct rb_js *js, struct rb_home_id from, struct rb_s
     id.term = rb_read_u64(&in);
     id.nonce = rb_read_u64(&in);
     struct rb_js_succession_note note = { .kind = (enum rb_js_succession_kind)kind };
-    for (size_t i = 0; i < sizeof(note.numbers) / sizeof(note.numbers[0]); i++) {
+    for (size_t i = 0; i < _Countof(note.numbers); i++) {
         note.numbers[i] = rb_read_u64(&in);
     }
     note.piece = rb_js_get_text(&in);

@@ -1,22 +1,24 @@
-/* grow.c - a stream that is alone becomes the first of several replicas, and serves meanwhile.
+/* grow.c - the promotion of a stream that is alone: it becomes the first of several replicas, and serves meanwhile.
  *
- *   RECORD: staging ends, the record is read from the log --> SECOND, FIRST copy written with the group's number
- *   --> DRAIN: new commands wait in the queue until no write is in flight --> the group is one of
- *   several, has this member only, leads as before, and takes the queue
+ *   READ_RECORD   staging ends, and the stream reads its record from the log
+ *   WRITE_SPARE   it writes the spare copy of the record, with the group's number
+ *   WRITE_MAIN    it writes the main copy
+ *   DRAIN         new commands wait until no write is in flight; then the group opens with this one member
  *
- * A stream in memory has neither files nor a record. It begins with
+ * A stream in memory has neither files nor a record. It reaches WRITE_SPARE through
  *
- *   SPILL: spill.c --> SAVE: new commands wait in the queue, checkpoints have all others, and the log begins
- *   behind those --> SECOND
+ *   SPILL         spill.c copies its messages into files
+ *   SAVE          new commands wait, checkpoints have all others, and the log begins behind those
  *
- * A replica that is refounded gets its record in the same way; then its group takes the new number.
+ * A replica that has lost its majority for good can found a new group, of which it is the only member
+ * (rb_js_stream_refound). It takes the stages from READ_RECORD on, and its group then takes the new number.
  *
- * 1. The first copy of the record is written last. Until then a restart finds a stream that is alone,
+ * 1. The main copy of the record is written last. Until then a restart finds a stream that is alone,
  *    and the promotion begins anew; from then on it finds a replica, whose group opens with its start.
  * 2. The record keeps its configuration, with which a replay of the whole log begins.
- * 3. The log of a stream that is alone has not all that its consumers did. So a replay of it may lead to
+ * 3. The log of a stream that is alone lacks some of what its consumers did. So a replay of it may lead to
  *    another state than the one that further replicas get: they may join when a checkpoint has that.
- * 4. A replica that is refounded goes on staging. That ends only when its staged entries are applied, and
+ * 4. A replica that founds a new group goes on staging. That ends only when its staged entries are applied, and
  *    only the new group can commit them.
  */
 #include <string.h>
@@ -25,9 +27,14 @@
 #include "js/lifecycle/lifecycle_inside.h"
 #include "js/replica/replica.h"
 
-#define CHECKPOINTS_MAX 4u /* two are needed */
+static constexpr uint32_t CHECKPOINTS_MAX = 4; /* two are needed */
 
-enum promotion_stage { SPILL, SAVE, RECORD, SECOND, FIRST, DRAIN };
+/* A write that has ended begins the next of these. */
+enum promotion_stage : uint8_t { SPILL, SAVE, READ_RECORD, WRITE_SPARE, WRITE_MAIN, DRAIN };
+
+/* The keys of the record's two copies in the log. A start reads the spare one only if the main one is damaged. */
+static constexpr uint64_t MAIN_KEY = 0;
+static constexpr uint64_t SPARE_KEY = 1;
 
 struct rb_js_promotion {
     enum promotion_stage stage;
@@ -45,7 +52,7 @@ struct rb_js_promotion {
 static void forget_read(struct rb_js_promotion *promotion)
 {
     rb_disk_free(promotion->stream->account->js->disk, promotion->read.bytes, promotion->read.len);
-    promotion->read.bytes = NULL;
+    promotion->read.bytes = nullptr;
 }
 
 /* `code` 0: it has grown. */
@@ -54,11 +61,11 @@ static void end(struct rb_js_stream *stream, uint16_t code, const char *detail)
     struct rb_js_promotion *promotion = stream->life->promotion;
     struct rb_js_change *change = promotion->change;
     struct rb_js_outcome outcome = { .seq = 0 };
-    stream->life->promotion = NULL;
+    stream->life->promotion = nullptr;
     rb_js_spill_end(stream);
     if (promotion->stage == SAVE) { /* the log has nothing of it, so it goes on without */
-        rb_js_group_set_log(&stream->group, NULL, NULL);
-        stream->group.options.must_wait = NULL;
+        rb_js_group_set_log(&stream->group, nullptr, nullptr);
+        stream->group.options.must_wait = nullptr;
     }
     rb_js_group_hold(&stream->group, false);
     forget_read(promotion);
@@ -72,19 +79,20 @@ static void end(struct rb_js_stream *stream, uint16_t code, const char *detail)
 
 void rb_js_grow_free(struct rb_js_stream *stream)
 {
-    if (stream->life->promotion != NULL) {
-        end(stream, RB_JS_E_RESOURCES, NULL);
+    if (stream->life->promotion != nullptr) {
+        end(stream, RB_JS_E_RESOURCES, nullptr);
     }
 }
 
 /* ---------------------------------------------------------------- its record */
 
+/* Begins to read the next copy of the record that the log has. RB_ERR_CORRUPT: none is left. */
 static enum rb_err read_record(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_promotion *promotion = stream->life->promotion;
     struct rb_wal_read *read = &promotion->read;
-    for (; promotion->key < 2; promotion->key++) {
+    for (; promotion->key <= SPARE_KEY; promotion->key++) {
         const struct rb_wal_state_at state = rb_js_states_find(js->log, stream->group.options.id,
                                                                RB_JS_STATE_STREAM, &promotion->key);
         if (state.body_bytes == 0) {
@@ -93,7 +101,7 @@ static enum rb_err read_record(struct rb_js_stream *stream)
         forget_read(promotion);
         read->len = rb_wal_read_bytes(state.body_bytes);
         read->bytes = rb_disk_alloc(js->disk, read->len);
-        if (read->bytes == NULL) {
+        if (read->bytes == nullptr) {
             return RB_ERR_MEMORY;
         }
         read->owner = stream;
@@ -109,7 +117,7 @@ static enum rb_err read_record(struct rb_js_stream *stream)
     return RB_ERR_CORRUPT;
 }
 
-/* The same record with the replica's part. */
+/* Makes the new record from the old one in `body`, and the replica's part. False: it cannot be read, or memory refused. */
 static bool make_record(struct rb_js_promotion *promotion, struct rb_slice body)
 {
     struct rb_reader reader = rb_reader_over(body);
@@ -136,7 +144,7 @@ void rb_js_grow_was_read(struct rb_wal_read *read)
         rb_js_grow_free(stream);
     } else if (read->err == RB_OK && make_record(promotion, read->records[0].body)) {
         forget_read(promotion);
-        promotion->stage = SECOND;
+        promotion->stage = WRITE_SPARE;
     } else {
         promotion->key++;
     }
@@ -179,11 +187,11 @@ static enum rb_err save(struct rb_js_stream *stream)
     struct rb_js *js = stream->account->js;
     struct rb_js_life *const life = stream->life;
     const struct rb_js_group *group = &stream->group;
-    if (group->options.log == NULL && !rb_js_group_suspended(group)) {
+    if (group->options.log == nullptr && !rb_js_group_suspended(group)) {
         rb_js_stream_be_durable(stream);
         rb_js_group_hold(&stream->group, true);
     }
-    if (group->options.log == NULL || rb_js_stream_saves(stream)) {
+    if (group->options.log == nullptr || rb_js_stream_saves(stream)) {
         return RB_ERR_BUSY;
     }
     if (rb_msgstore_durable_index(stream->store) < group->applied) {
@@ -202,7 +210,7 @@ static enum rb_err save(struct rb_js_stream *stream)
     return err;
 }
 
-/* Goes on from SPILL to SECOND. RB_OK: it is there. */
+/* Goes on from SPILL to WRITE_SPARE. RB_OK: it is there. */
 static enum rb_err leave_memory(struct rb_js_stream *stream)
 {
     struct rb_js_promotion *promotion = stream->life->promotion;
@@ -212,13 +220,14 @@ static enum rb_err leave_memory(struct rb_js_stream *stream)
         err = save(stream);
     }
     if (err == RB_OK) {
-        promotion->stage = SECOND;
+        promotion->stage = WRITE_SPARE;
     }
     return err;
 }
 
 /* ---------------------------------------------------------------- its group */
 
+/* Gives the replica's group its new number. After an error the stream keeps the old one. */
 static enum rb_err refound_group(struct rb_js_stream *stream)
 {
     const struct rb_js_promotion *promotion = stream->life->promotion;
@@ -239,6 +248,7 @@ static enum rb_err refound_group(struct rb_js_stream *stream)
     return RB_OK;
 }
 
+/* Opens the replica once all commands are written. RB_ERR_FULL: some are still under way. */
 static enum rb_err open_group(struct rb_js_stream *stream)
 {
     const struct rb_js_promotion *promotion = stream->life->promotion;
@@ -268,25 +278,26 @@ bool rb_js_stream_may_add_replica(struct rb_js_stream *stream)
     return false;
 }
 
+/* Begins the operation of the present stage. */
 static enum rb_err step(struct rb_js_stream *stream)
 {
     switch (stream->life->promotion->stage) {
     case SPILL:
     case SAVE: {
         enum rb_err err = leave_memory(stream);
-        return err == RB_OK ? write_record(stream, 1) : err;
+        return err == RB_OK ? write_record(stream, SPARE_KEY) : err;
     }
-    case RECORD: /* invariant 4 */
-        return stream->group.replica != NULL || rb_js_staging_end(stream) ? read_record(stream)
-                                                                          : RB_ERR_BUSY;
-    case SECOND:
-        return write_record(stream, 1);
-    case FIRST:
-        return write_record(stream, 0);
+    case READ_RECORD: /* a replica goes on staging, since only its new group can commit those entries */
+        return stream->group.replica != nullptr || rb_js_staging_end(stream) ? read_record(stream)
+                                                                             : RB_ERR_BUSY;
+    case WRITE_SPARE:
+        return write_record(stream, SPARE_KEY);
+    case WRITE_MAIN:
+        return write_record(stream, MAIN_KEY);
     case DRAIN:
         break;
     }
-    return stream->group.replica != NULL ? refound_group(stream) : open_group(stream);
+    return stream->group.replica != nullptr ? refound_group(stream) : open_group(stream);
 }
 
 void rb_js_grow_step(struct rb_js_stream *stream)
@@ -296,7 +307,7 @@ void rb_js_grow_step(struct rb_js_stream *stream)
         return;
     }
     if (stream->phase != RB_JS_STREAM_SERVING || stream->account->js->closing) {
-        end(stream, RB_JS_E_RESOURCES, NULL);
+        end(stream, RB_JS_E_RESOURCES, nullptr);
         return;
     }
     bool opens = promotion->stage == DRAIN;
@@ -307,26 +318,27 @@ void rb_js_grow_step(struct rb_js_stream *stream)
         end(stream, err == RB_ERR_MEMORY ? RB_JS_E_RESOURCES : RB_JS_E_STREAM_CREATE,
             rb_err_text(err));
     } else if (opens) {
-        end(stream, 0, NULL);
+        end(stream, 0, nullptr);
         rb_js_consumers_log_more(stream);
     } else {
         stream->life->awaits = RB_JS_AWAITS_LOG;
     }
 }
 
+/* Begins at `stage`, or refuses the change. */
 static void begin_promotion(struct rb_js_stream *stream, enum promotion_stage stage,
                             uint64_t number, struct rb_js_change *change)
 {
     struct rb_js *js = stream->account->js;
     struct rb_raft_members first = { .count = 1 };
-    if (js->peers == NULL || stream->phase != RB_JS_STREAM_SERVING ||
-        stream->life->promotion != NULL) {
-        rb_js_change_refuse(change, stream, RB_JS_E_UNAVAILABLE, NULL);
+    if (js->peers == nullptr || stream->phase != RB_JS_STREAM_SERVING ||
+        stream->life->promotion != nullptr) {
+        rb_js_change_refuse(change, stream, RB_JS_E_UNAVAILABLE, nullptr);
         return;
     }
     struct rb_js_promotion *promotion = rb_alloc(js->budget, sizeof(*promotion));
-    if (promotion == NULL) {
-        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
+    if (promotion == nullptr) {
+        rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, nullptr);
         return;
     }
     promotion->stream = stream;
@@ -342,21 +354,21 @@ static void begin_promotion(struct rb_js_stream *stream, enum promotion_stage st
 void rb_js_stream_replicate(struct rb_js_stream *stream, uint64_t number,
                             struct rb_js_change *change)
 {
-    enum promotion_stage stage = stream->group.options.log == NULL ? SPILL
+    enum promotion_stage stage = stream->group.options.log == nullptr ? SPILL
                                  : stream->group_origin.len > 0
                                      ? DRAIN /* memory was refused before */
-                                     : RECORD;
+                                     : READ_RECORD;
     begin_promotion(stream, stage, number, change);
 }
 
 void rb_js_stream_refound(struct rb_js_stream *stream, uint64_t number, struct rb_js_change *change)
 {
     const struct rb_js *js = stream->account->js;
-    rb_assert(stream->group.replica != NULL);
-    if (js->api.snapshots_end != NULL) {
+    rb_assert(stream->group.replica != nullptr);
+    if (js->api.snapshots_end != nullptr) {
         js->api.snapshots_end(stream);
     }
-    begin_promotion(stream, RECORD, number, change);
+    begin_promotion(stream, READ_RECORD, number, change);
 }
 
 static bool grow_may_move(const struct rb_js_stream *stream)

@@ -85,6 +85,7 @@ static enum rb_err locate(struct rb_js_stream *stream)
     return location == NULL ? RB_ERR_MEMORY : location->home == home ? RB_OK : RB_ERR_IN_USE;
 }
 
+/* Makes the stream's group, with this server as its only voter. */
 static void init_group(struct rb_js_stream *stream, uint64_t group,
                        const struct rb_js_stream_config *config)
 {
@@ -233,6 +234,7 @@ void rb_js_stream_close_store(struct rb_js_stream *stream, struct rb_slice line)
 /* Walks few consumers only, so that a step stays cheap beside thousands. */
 #define WALKED_MAX 16u
 
+/* Checks that the counts of consumers agree with their list and their map. */
 static void check_consumers(const struct rb_js_stream *stream)
 {
     const bool counted = stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(stream);

@@ -64,6 +64,7 @@ static void shut_all(struct rb_js_stream *stream)
     }
 }
 
+/* The chore that opens or shuts the consumers, while the group applies nothing. True: it has more to do. */
 static bool change_consumers(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_life *const life = RB_CONTAINER(chore, struct rb_js_life, role_chore);
@@ -124,6 +125,7 @@ bool rb_js_stream_subscribe(struct rb_js_stream *stream)
     return true;
 }
 
+/* Makes the stream the leader, or takes it offline. It opens up to `steps` consumers at once. */
 static void lead(struct rb_js_stream *stream, uint32_t steps)
 {
     if (rb_js_remote_is_forgotten(stream)) {

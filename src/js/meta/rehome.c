@@ -26,8 +26,12 @@ bool rb_js_rehome_is_ready(const struct rb_js_stream *stream)
     if (own == NULL) {
         return stream->account->js->meta == NULL && holders == 1;
     }
-    return own->told && own->duty == NULL && own->pending == NULL && rb_list_empty(&own->drop) &&
-           !rb_js_assignment_moves(own->doc) && holders == 1u + (own->location != NULL);
+    const bool is_carried_out = own->told && own->duty == nullptr;
+    const bool will_change =
+        own->pending != nullptr || !rb_list_empty(&own->drop) || rb_js_assignment_moves(own->doc);
+    const uint32_t own_holders =
+        own->location != nullptr ? 2 : 1; /* the stream, and its assignment */
+    return is_carried_out && !will_change && holders == own_holders;
 }
 
 bool rb_js_rehome_copy(const struct rb_js_stream *stream, struct rb_js_rehoming *rehoming)

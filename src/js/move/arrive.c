@@ -33,6 +33,7 @@ static void on_move_written(struct rb_js *js, struct rb_js_call *call)
     }
 }
 
+/* Keeps the call with another home's records until the log has room for them. */
 static void on_records(struct rb_js *js, struct rb_js_call *call)
 {
     if (js->closing) {
@@ -127,6 +128,7 @@ static enum rb_err settle_group(struct rb_js *js, uint64_t group, enum rb_err fo
     return err != RB_OK || js->moving->host->recover(js, group) ? err : RB_ERR_MEMORY;
 }
 
+/* Takes one step of the diagram at the head of this file. An operation of the disk may be in flight afterwards. */
 static enum rb_err step_settling(struct rb_js *js)
 {
     struct rb_js_settling *own = &js->moving->settling;

@@ -40,6 +40,7 @@ void rb_js_hold_begin(struct rb_js_hold *hold, struct rb_js_account *account,
     rb_list_init(&hold->carried);
 }
 
+/* Copies a message for the replay after the move, and holds publishers back when many wait. */
 static void keep_message(struct rb_js_hold *hold, const struct rb_internal_sub *internal,
                          const struct rb_msg *msg, uint64_t phase)
 {
@@ -59,7 +60,7 @@ static void keep_message(struct rb_js_hold *hold, const struct rb_internal_sub *
     struct rb_writer out = rb_writer_over(held->text, len);
     struct rb_slice *const texts[] = { &held->msg.subject, &held->msg.reply, &held->msg.payload,
                                        &held->msg.sender, &held->msg.shown };
-    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+    for (size_t i = 0; i < _Countof(texts); i++) {
         *texts[i] = rb_js_copy_into(&out, *texts[i]);
     }
     held->msg.buf = NULL;
@@ -113,6 +114,7 @@ void rb_js_hold_divert(struct rb_js_hold *hold, struct rb_js_stream *stream)
 
 /* ---- subscriptions ---- */
 
+/* Subscribes in the place of `original`, so that the stream's interest lasts while it is between homes. */
 static bool add_stand_in(struct rb_js_hold *hold, struct rb_internal_sub *original)
 {
     struct rb_budget *const budget = hold->account->js->budget;

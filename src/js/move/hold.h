@@ -18,7 +18,7 @@ struct rb_js_hold {
     uint64_t bytes; /* of those, in the home's budget */
     struct rb_gate gate;
     struct rb_sub_set stand_ins;
-    struct rb_list carried; /* the same, for the other home to read */
+    struct rb_list carried; /* the stand-ins as a list, for the other home to read */
 };
 
 void rb_js_hold_begin(struct rb_js_hold *hold, struct rb_js_account *account,

@@ -26,8 +26,9 @@ void rb_js_moving_init(struct rb_js *js, const struct rb_js_move_host *host)
 bool rb_js_stream_can_move(const struct rb_js_stream *stream)
 {
     const struct rb_js *const js = stream->account->js;
-    return stream->life->migration == NULL && js->now_ns >= stream->life->stays_until_ns &&
-           stream->account->enabled && rb_js_stream_is_movable(stream) &&
+    const bool has_rested =
+        stream->life->migration == nullptr && js->now_ns >= stream->life->stays_until_ns;
+    return has_rested && stream->account->enabled && rb_js_stream_is_movable(stream) &&
            rb_js_migration_suits(js, !stream->in_memory);
 }
 
@@ -41,6 +42,7 @@ static void take_migration(struct rb_js *js, struct rb_js_call *call)
     rb_list_append(&js->moving->migrations.here, &call->link);
 }
 
+/* Frees a migration in its source, where it is counted. */
 static void free_migration(struct rb_js_migration *m)
 {
     struct rb_js *const js = m->source_account->js;
@@ -118,6 +120,7 @@ static void begin_migration(struct rb_js *js, struct rb_js_migration *m)
     rb_list_append(&own->here, &m->call.link);
 }
 
+/* Returns the home that takes a step at `place`. */
 static uint32_t home_at(const struct rb_js_migration *m, enum rb_js_migration_place place)
 {
     switch (place) {
@@ -211,6 +214,7 @@ bool rb_js_migrations_close(struct rb_js *js)
     return js->homes->migration_count == 0;
 }
 
+/* Ends a migration at once, from any step. A stream that is between homes goes back to its source. */
 static void abandon_migration(struct rb_js_migration *m)
 {
     struct rb_js_migration_work *const work = m->work;

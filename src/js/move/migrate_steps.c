@@ -27,18 +27,24 @@ struct rb_js_stream *rb_js_migration_stream(const struct rb_js_migration *m,
     return stream != NULL && stream->life->migration == m ? stream : NULL;
 }
 
-bool rb_js_migration_suits(const struct rb_js *js, bool has_files)
+static bool has_sound_disk(const struct rb_js *js)
 {
     struct rb_wal_stats log;
-    if (!js->ready_to_serve || js->homes->closes || js->core->lame_duck || js->taking != NULL ||
-        js->homes->starting_count > 0 || !rb_js_rehome_is_allowed(js) ||
-        !rb_budget_is_ample(js->budget)) {
+    rb_wal_stats(js->log, &log);
+    const bool is_whole = log.damages == 0 && !rb_js_home_was_missing(js);
+    const bool writes = !log.stopped && !log.full && log.failure == RB_OK;
+    return is_whole && writes && rb_js_space_left(js, RB_JS_ORDINARY) > SPARE_DISK_BYTES;
+}
+
+bool rb_js_migration_suits(const struct rb_js *js, bool has_files)
+{
+    const bool has_started =
+        js->ready_to_serve && js->taking == nullptr && js->homes->starting_count == 0;
+    const bool stops = js->homes->closes || js->core->lame_duck;
+    if (!has_started || stops || !rb_js_rehome_is_allowed(js)) {
         return false;
     }
-    rb_wal_stats(js->log, &log);
-    return !has_files ||
-           (log.damages == 0 && !rb_js_home_was_missing(js) && !log.stopped && !log.full &&
-            log.failure == RB_OK && rb_js_space_left(js, RB_JS_ORDINARY) > SPARE_DISK_BYTES);
+    return rb_budget_is_ample(js->budget) && (!has_files || has_sound_disk(js));
 }
 
 /* For a step that has to wait, and can be given up. */
@@ -53,11 +59,11 @@ static enum rb_err wait_in_time(const struct rb_js *js, const struct rb_js_migra
 static struct rb_js_stream *leaving_stream(const struct rb_js *js, const struct rb_js_migration *m)
 {
     struct rb_js_stream *const stream = rb_js_migration_stream(m, m->source_account);
-    return stream != NULL && stream->account->enabled && stream->in_memory != m->has_files &&
-                   rb_js_stream_is_movable(stream) && !rb_js_api_awaits_reader(stream) &&
-                   rb_js_migration_suits(js, m->has_files)
-               ? stream
-               : NULL;
+    const bool is_unchanged =
+        stream != nullptr && stream->account->enabled && stream->in_memory != m->has_files;
+    const bool is_free =
+        is_unchanged && rb_js_stream_is_movable(stream) && !rb_js_api_awaits_reader(stream);
+    return is_free && rb_js_migration_suits(js, m->has_files) ? stream : nullptr;
 }
 
 static bool log_exceeds(const struct rb_js_stream *stream, struct log_bound bound)
@@ -116,6 +122,7 @@ static enum rb_err sync_source(struct rb_js *js, struct rb_js_migration *m)
     return use_disk(js, m, false);
 }
 
+/* Writes checkpoints before the pause, so that the stream has few entries to take along. */
 static enum rb_err shorten_log(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_stream *const stream = leaving_stream(js, m);
@@ -143,6 +150,7 @@ static enum rb_err probe_shards(struct rb_js *js, struct rb_js_migration *m)
 
 /* ---- its requests wait ---- */
 
+/* Makes the account's home keep the requests about the stream. The pause and its deadline begin here. */
 static enum rb_err pause_requests(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_account *const account = rb_js_account_named(js, m->account_name);
@@ -185,6 +193,7 @@ static enum rb_err await_requests(struct rb_js *js, struct rb_js_migration *m)
 
 /* ---- its messages wait, too ---- */
 
+/* Takes the stream out of its home once it is idle. The source keeps its memory and disk space reserved for a return. */
 static enum rb_err leave_source(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_migration_work *const work = m->work;
@@ -192,9 +201,9 @@ static enum rb_err leave_source(struct rb_js *js, struct rb_js_migration *m)
     if (stream == NULL) {
         return RB_ERR_CANCELED;
     }
-    if (rb_js_api_has_reads(stream) || !rb_js_stream_drain(stream) ||
-        rb_js_api_has_requests(stream) || !rb_js_rehome_is_ready(stream) ||
-        rb_js_states_are_queued(js)) {
+    const bool is_idle = !rb_js_api_has_reads(stream) && rb_js_stream_drain(stream) &&
+                         !rb_js_api_has_requests(stream);
+    if (!is_idle || !rb_js_rehome_is_ready(stream) || rb_js_states_are_queued(js)) {
         return wait_in_time(js, m);
     }
     if (m->step_ns == 0 && log_exceeds(stream, prepared) && rb_js_checkpoint_twice(stream)) {
@@ -364,6 +373,7 @@ static enum rb_err merge_holds(struct rb_js *js, struct rb_js_migration *m)
 
 /* ---- it serves again ---- */
 
+/* Ends the pause in the home that keeps the stream, and gives it the messages that came meanwhile. */
 static enum rb_err resume_stream(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_hold *const hold = m->left_ns != 0 ? &m->work->at_end : &m->work->at_source;

@@ -48,15 +48,15 @@ struct move {
 
 /* ---- the choice ---- */
 
-/* Invariant 3. */
+/* Marks of damage cannot move (invariant 3), and a replica's log must reach its store's index. */
 static bool can_move(const struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
     uint64_t group = stream->group.options.id, applied = stream->group.applied;
     struct rb_wal_group_info info;
-    if (stream->phase != RB_JS_STREAM_OPENING || stream->life->damaged ||
-        !js->moving->host->log_is_whole(js) || rb_msgstore_lacks(stream->store) ||
-        !rb_wal_group(js->log, group, &info)) {
+    const bool is_whole = stream->phase == RB_JS_STREAM_OPENING && !stream->life->damaged &&
+                          js->moving->host->log_is_whole(js) && !rb_msgstore_lacks(stream->store);
+    if (!is_whole || !rb_wal_group(js->log, group, &info)) {
         return false;
     }
     return stream->group_origin.len == 0 || (info.base <= applied && applied <= info.last);
@@ -70,6 +70,7 @@ static int by_size(const void *a, const void *b)
                                                                                 : 1;
 }
 
+/* Lists the streams that can move. False: memory refused. */
 static bool list_streams(struct rb_js *js)
 {
     struct rb_js_moves *moves = &js->moving->moves;
@@ -131,6 +132,7 @@ static void give_up(struct rb_js *js, struct move *move, enum rb_err err)
     move->step = ENDED;
 }
 
+/* Writes checkpoints until the store has all that is applied, and then closes it. */
 static void save(struct rb_js *js, struct move *move)
 {
     struct rb_js_stream *stream = move->stream;
@@ -148,6 +150,7 @@ static void save(struct rb_js *js, struct move *move)
     move->step = CLOSES;
 }
 
+/* Frees the stream once its store is closed, and marks its group as moving. */
 static enum rb_err mark(struct rb_js *js, struct move *move)
 {
     if (move->stream != NULL) {
@@ -253,6 +256,7 @@ static void free_move(struct rb_js *js, struct move *move)
     rb_free(js->budget, move, sizeof(*move));
 }
 
+/* False: memory refused. Otherwise the move has the stream from here on. */
 static bool begin_move(struct rb_js *js, struct rb_js_leaver *leaver)
 {
     struct rb_js_stream *stream = leaver->stream;

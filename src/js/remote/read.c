@@ -105,7 +105,7 @@ static void free_block(struct rb_js *js, struct loaded_block *block)
     rb_free(js->budget, block, sizeof(*block));
 }
 
-/* Invariant 2. */
+/* Takes the block from its stream. The home's next turn frees it, since a reader may still borrow a message. */
 static void discard_block(struct rb_js *js, struct loaded_block *block)
 {
     if (block->state == CACHED_LOADS) {
@@ -115,6 +115,19 @@ static void discard_block(struct rb_js *js, struct loaded_block *block)
     rb_list_remove(&block->link);
     rb_list_remove(&block->home_link);
     rb_list_prepend(&js->remotes->blocks, &block->home_link);
+}
+
+/* True if a full cache may drop the block. It stays a moment for its reader, until that has gone on to the next. */
+static bool is_spent(const struct rb_js *js, const struct loaded_block *block)
+{
+    const bool others_wait = js->remotes->is_starved; /* for room in the cache */
+    const bool is_stale = js->now_ns >= block->used_ns + REMOTE_TICK_NS;
+    if (!block->is_read) {
+        return is_stale && others_wait;
+    }
+    const bool is_passed =
+        block->at + 1 >= block->count && block->link.prev != &block->stream->remote->blocks;
+    return is_passed || is_stale || others_wait;
 }
 
 void rb_js_blocks_trim(struct rb_js *js, bool all)
@@ -128,14 +141,8 @@ void rb_js_blocks_trim(struct rb_js *js, bool all)
             continue;
         }
         const bool is_over = remotes->block_bytes > most / 2;
-        /* A block stays a moment for its reader, until that has gone on to the next. */
-        const bool is_spent = (block->is_read && block->at + 1 >= block->count &&
-                               block->link.prev != &block->stream->remote->blocks) ||
-                              (js->now_ns >= block->used_ns + REMOTE_TICK_NS &&
-                               (block->is_read || remotes->is_starved)) ||
-                              (block->is_read && remotes->is_starved);
-        if (block->state != CACHED_LOADS &&
-            ((is_over && is_spent) || js->now_ns >= block->used_ns + IDLE_NS)) {
+        const bool is_idle = js->now_ns >= block->used_ns + IDLE_NS;
+        if (block->state != CACHED_LOADS && (is_idle || (is_over && is_spent(js, block)))) {
             free_block(js, block);
         } else if (!is_over) {
             break;
@@ -232,6 +239,7 @@ static struct loaded_block *begin_blocks(struct rb_js_stream *stream,
     return NULL;
 }
 
+/* Notes where each of the block's records begins. RB_ERR_CORRUPT: one is damaged, or out of order. */
 static enum rb_err index_records(struct rb_js *js, struct loaded_block *block)
 {
     struct rb_slice rest = block->records;
@@ -290,6 +298,7 @@ static void report_unreadable(struct rb_js_stream *stream, const struct loaded_b
                       rb_js_object_path(&object->entry.name, path), rb_js_why_unreadable(err));
 }
 
+/* Takes a download that has ended. A block that fails is requested once more at once, and then after a back-off. */
 static void take_block(struct rb_js_stream *stream, struct loaded_block *block)
 {
     struct rb_js *const js = js_of(stream);
@@ -396,7 +405,7 @@ static struct loaded_block *begin_run(struct rb_js_stream *stream, uint64_t seq,
     return begin_blocks(stream, object, places, count);
 }
 
-/* Invariant 4. */
+/* A reader has entered the block: requests those behind it, the more the faster that reader is (invariant 4). */
 static void read_on(struct rb_js_stream *stream, struct loaded_block *block)
 {
     const uint64_t now_ns = js_of(stream)->now_ns;
@@ -434,6 +443,7 @@ static uint64_t seq_at(const struct loaded_block *block, uint32_t at)
     return rb_get_le64(block->records.ptr + block->offsets[at]);
 }
 
+/* Finds the message with `seq`: as the one after the last that was read, or by a binary search. */
 static enum rb_err read_record(struct loaded_block *block, uint64_t seq,
                                struct rb_message *ret_message)
 {
@@ -535,8 +545,9 @@ enum rb_err rb_js_remote_get(void *owner, uint64_t seq, enum rb_msgstore_reading
     if (reading == RB_READS_AHEAD) {
         return RB_ERR_BUSY;
     }
-    if (block->entered_ns == 0 && (reading == RB_READS_ON || reading == RB_READS_BATCH ||
-                                   (reading == RB_READS_CACHE && block->is_ahead))) {
+    const bool reads_in_order = reading == RB_READS_ON || reading == RB_READS_BATCH ||
+                                (reading == RB_READS_CACHE && block->is_ahead);
+    if (block->entered_ns == 0 && reads_in_order) {
         read_on(stream, block);
     }
     use_block(stream, block);

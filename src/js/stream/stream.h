@@ -179,7 +179,7 @@ struct rb_js_stream {
     const struct rb_js_stream_config *next_config;
     struct rb_transform *transform, *republish; /* NULL: none */
     bool read_after_write;                      /* metadata.h */
-    struct rb_js_local_limits local;            /* likewise */
+    struct rb_js_local_limits local;            /* metadata.h */
     struct rb_slice ack_head;                   /* of a PubAck, up to the number; allocated */
 
     /* its commands and messages */

@@ -160,6 +160,7 @@ static const char *written_since(const struct rb_js_takeover *takeover)
     return path != NULL ? path : deleted ? "" : NULL;
 }
 
+/* Logs the commands that keep either store, and refuses the start. Always false. */
 static bool refuse_written(const struct rb_js_takeover *takeover, const char *path, char *error)
 {
     const struct rb_js_takeover_options *options = &takeover->options;
@@ -196,6 +197,7 @@ static void find_store(const char *given, char out[PATH_MAX])
     }
 }
 
+/* False if the copy would not fit on the disk of `directory`, and `error` says what it needs. */
 static bool has_room(struct rb_js_takeover *takeover, const char *directory, char *error)
 {
     char needed[32], free_text[32];
@@ -219,6 +221,7 @@ static bool has_room(struct rb_js_takeover *takeover, const char *directory, cha
                rb_js_takeover_size(free_bytes, free_text), takeover->store.directory);
 }
 
+/* False if the store is a cluster's, and this server is not started as one of its members. */
 static bool fits_server(struct rb_js_takeover *takeover, char *error)
 {
     const struct rb_js_takeover_options *options = &takeover->options;
@@ -247,14 +250,17 @@ static bool fits_server(struct rb_js_takeover *takeover, char *error)
 static bool survey(struct rb_js_takeover *takeover, char *error)
 {
     takeover->store.alone = !takeover->options.clustered;
-    return takeover->folders != NULL &&
-           rb_natsstore_survey(&takeover->store, takeover->folders, error) &&
-           fits_server(takeover, error) &&
-           (json_object_size(takeover->marker.streams) > 0 ||
-            takeover->marker.state > RB_JS_MARKER_BEGUN ||
-            has_room(takeover, takeover->options.directory, error));
+    if (takeover->folders == nullptr ||
+        !rb_natsstore_survey(&takeover->store, takeover->folders, error) ||
+        !fits_server(takeover, error)) {
+        return false;
+    }
+    const bool has_begun_copy = json_object_size(takeover->marker.streams) > 0 ||
+                                takeover->marker.state > RB_JS_MARKER_BEGUN;
+    return has_begun_copy || has_room(takeover, takeover->options.directory, error);
 }
 
+/* NULL: memory refused. */
 static struct rb_js_takeover *make_takeover(const struct rb_js_takeover_options *options)
 {
     struct rb_js_takeover *takeover = calloc(1, sizeof(*takeover));
@@ -337,6 +343,7 @@ static bool check_empty(const struct rb_js_takeover *takeover, char *error)
                takeover->store.directory, takeover->options.directory);
 }
 
+/* For a store that was taken over: stops if nats-server has written since. A server without homes may take it anew. */
 static bool check_taken(struct rb_js_takeover *takeover, char *error)
 {
     const struct rb_js_takeover_options *options = &takeover->options;
@@ -358,35 +365,17 @@ static bool check_taken(struct rb_js_takeover *takeover, char *error)
     return true;
 }
 
-static bool prepare(struct rb_js_takeover *takeover, bool *ret_needed, char *error)
+/* True once the streams of an earlier take-over are durable here. */
+static bool was_taken(const struct rb_js_takeover *takeover)
 {
-    const struct rb_js_takeover_options *options = &takeover->options;
-    struct rb_js_marker *marker = &takeover->marker;
-    if (!rb_js_marker_load(options->directory, marker, error) || !choose_store(takeover, error)) {
-        return false;
-    }
-    rb_js_progress_begin(takeover, "surveying nats-server's files", 0, 0);
-    list_folders(takeover);
-    if (marker->state >= RB_JS_MARKER_TAKEN && !marker->compared && options->home_count > 0) {
-        set_unseen_aside(takeover);
-    }
-    if (takeover->folders == NULL && marker->state >= RB_JS_MARKER_TAKEN) {
-        rb_log_wrn(options->log, RB_JS_TAKEOVER_PREFIX "%s", takeover->refusal);
-        return true;
-    }
-    if (takeover->folders != NULL && json_object_size(takeover->folders) == 0) {
-        if (rb_natsstore_differences(&takeover->store) > 0) {
-            (void)rb_natsstore_log_report(&takeover->store, options->log, RB_JS_TAKEOVER_PREFIX);
-        }
-        return check_empty(takeover, error);
-    }
-    *ret_needed = true;
-    if (marker->state >= RB_JS_MARKER_TAKEN && !check_taken(takeover, error)) {
-        return false;
-    }
-    if (marker->state >= RB_JS_MARKER_TAKEN) {
-        rb_js_takeover_log_leftovers(takeover);
-    }
+    return takeover->marker.state >= RB_JS_MARKER_TAKEN;
+}
+
+/* Reads what nats-server's store has, unless that is over. False: the server must not start, and `error` says why. */
+static bool survey_or_decline(struct rb_js_takeover *takeover, char *error)
+{
+    const struct rb_js_takeover_options *const options = &takeover->options;
+    const struct rb_js_marker *const marker = &takeover->marker;
     takeover->left = json_deep_copy(marker->streams);
     if (marker->state == RB_JS_MARKER_DONE || survey(takeover, takeover->refusal)) {
         takeover->refusal[0] = '\0';
@@ -394,9 +383,43 @@ static bool prepare(struct rb_js_takeover *takeover, bool *ret_needed, char *err
         return true;
     }
     /* Only the homes know whether the server has streams of its own, which it must go on serving. */
-    return (marker->state == RB_JS_MARKER_NONE && options->home_count > 0 &&
-            options->from[0] == '\0') ||
-           RB_NATSSTORE_FAIL(error, "%s", takeover->refusal);
+    const bool may_decline =
+        marker->state == RB_JS_MARKER_NONE && options->home_count > 0 && options->from[0] == '\0';
+    return may_decline || RB_NATSSTORE_FAIL(error, "%s", takeover->refusal);
+}
+
+/* Finds the row of the table at the head of this file. `*ret_needed`: nats-server's files concern this start. */
+static bool prepare(struct rb_js_takeover *takeover, bool *ret_needed, char *error)
+{
+    const struct rb_js_takeover_options *const options = &takeover->options;
+    if (!rb_js_marker_load(options->directory, &takeover->marker, error) ||
+        !choose_store(takeover, error)) {
+        return false;
+    }
+    rb_js_progress_begin(takeover, "surveying nats-server's files", 0, 0);
+    list_folders(takeover);
+    if (was_taken(takeover) && !takeover->marker.compared && options->home_count > 0) {
+        set_unseen_aside(takeover);
+    }
+    const bool is_readable = takeover->folders != nullptr;
+    if (!is_readable && was_taken(takeover)) { /* the server has the streams, so it starts */
+        rb_log_wrn(options->log, RB_JS_TAKEOVER_PREFIX "%s", takeover->refusal);
+        return true;
+    }
+    if (is_readable && json_object_size(takeover->folders) == 0) {
+        if (rb_natsstore_differences(&takeover->store) > 0) {
+            (void)rb_natsstore_log_report(&takeover->store, options->log, RB_JS_TAKEOVER_PREFIX);
+        }
+        return check_empty(takeover, error);
+    }
+    *ret_needed = true;
+    if (was_taken(takeover) && !check_taken(takeover, error)) {
+        return false;
+    }
+    if (was_taken(takeover)) { /* still: that check may have begun anew */
+        rb_js_takeover_log_leftovers(takeover);
+    }
+    return survey_or_decline(takeover, error);
 }
 
 bool rb_js_takeover_create(const struct rb_js_takeover_options *options,
@@ -421,6 +444,7 @@ uint64_t rb_js_takeover_bytes(const struct rb_js_takeover *takeover)
 
 /* ---- --check-store ---- */
 
+/* Reads the whole store as a start would, and logs what it finds. It writes nothing. */
 static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *error)
 {
     static const struct rb_natsstore_sink counts = { .wants_positions = true };
