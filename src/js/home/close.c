@@ -36,6 +36,8 @@
 static void begin_stage(struct rb_js *js, enum rb_js_close_stage stage)
 {
     struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
+    rb_assert(js->close_begun && stage >= own->stage);
+    rb_assert(rb_list_empty(&own->left));
     own->stage = stage;
     own->goes_on = true;
     RB_JS_EACH_STREAM (stream, js) {
@@ -179,6 +181,7 @@ static bool end_writes(struct rb_js *js)
 {
     struct rb_js_shutdown *const own = &rb_js_home(js)->shutdown;
     struct rb_wal_stats log;
+    rb_assert(js->closing);
     rb_wal_stats(js->log, &log);
     if (log.full && js->now_ns > own->begun_ns + ROOM_NS) {
         rb_wal_fail(js->log, RB_ERR_SPACE);
@@ -213,6 +216,7 @@ static bool is_checkpointing(const struct rb_js_stream *stream)
 
 static void close_store(struct rb_js_stream *stream)
 {
+    rb_assert(stream->account->js->closing);
     rb_js_stream_close_store(stream, RB_S("409 Server Shutdown"));
 }
 

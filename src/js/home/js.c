@@ -381,6 +381,7 @@ bool rb_js_turn(struct rb_js *js)
 {
     struct rb_js_home *const home = rb_js_home(js);
     bool reserve_open = false;
+    rb_assert_slow(!js->accounts.tally.waits);
     home->worked = false;
     js->accounts.tally.waits = true;
 #pragma GCC unroll 32 /* so that the calls are direct */

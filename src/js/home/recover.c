@@ -173,6 +173,7 @@ void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op)
 void rb_js_recover_begin(struct rb_js *js)
 {
     struct rb_wal_group_info info;
+    rb_assert(!js->ready_to_serve && rb_js_home(js)->start.log_opened);
     for (uint32_t at = 0; rb_wal_group_next(js->log, &at, &info);) {
         skip_ids(js, info.id + 1);
         if (info.id != RB_JS_HOME_GROUP &&
@@ -283,6 +284,7 @@ static void expired(struct rb_js_waiter *waiter, enum rb_err err, const void *ou
 {
     const struct rb_js_stream *const stream =
         RB_CONTAINER(waiter, struct rb_js_replier, waiter)->ctx;
+    rb_assert(rb_js_home(stream->account->js)->start.expiring > 0);
     rb_js_home(stream->account->js)->start.expiring--;
 }
 

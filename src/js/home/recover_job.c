@@ -184,6 +184,7 @@ static void begin_read(struct rb_js_recovery *job)
 void rb_js_job_begin(struct rb_js *js, const struct rb_wal_group_info *info)
 {
     struct rb_js_recovery *job = rb_alloc(js->budget, sizeof(*job));
+    rb_assert(!js->ready_to_serve);
     if (job == NULL) {
         rb_js_start_fail(js, "no memory to read the log", RB_ERR_MEMORY);
         return;
@@ -442,6 +443,7 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
 {
     struct rb_js_recovery *job = stream->recovery;
     struct rb_slice blob;
+    rb_assert(stream->recovery != nullptr);
     if (err != RB_OK) {
         end_offline(job, "its store cannot be opened: %s", rb_err_text(err));
         return;

@@ -18,6 +18,7 @@
 bool rb_js_rounds_enter(struct rb_js_recovery *job)
 {
     struct rb_js_replay_rounds *const rounds = &rb_js_home(job->js)->start.rounds;
+    rb_assert(job->pieces == nullptr);
     job->pieces = rounds->spare_count > 0 ? rounds->spares[--rounds->spare_count]
                                           : rb_alloc(job->js->budget, PIECES_BYTES);
     rounds->running_count += job->pieces != NULL;
@@ -33,6 +34,7 @@ void rb_js_rounds_leave(struct rb_js_recovery *job)
     struct rb_js_start *const start = &rb_js_home(job->js)->start;
     rb_list_remove(&job->link);
     if (job->pieces != NULL) {
+        rb_assert(start->rounds.running_count > 0 && start->rounds.spare_count < RB_JS_JOBS_MAX);
         start->rounds.spares[start->rounds.spare_count++] = job->pieces;
         start->rounds.running_count--;
         start->goes_on = true;
@@ -61,6 +63,7 @@ void rb_js_rounds_park(struct rb_js_recovery *job)
 static void next_round(struct rb_js *js, struct rb_js_replay_rounds *rounds)
 {
     struct rb_wal_stats log;
+    rb_assert(rounds->running_count == 0 && !rb_list_empty(&rounds->parked));
     rb_wal_stats(js->log, &log);
     rounds->from = UINT64_MAX;
     RB_LIST_EACH (const struct rb_js_recovery, job, &rounds->parked, link) {

@@ -52,6 +52,7 @@ static void drop_batch(struct rb_js_batch *batch)
 {
     struct rb_js_stream *stream = batch->stream;
     struct rb_js *js = stream->account->js;
+    rb_assert(stream->leader != nullptr && stream->leader->batch_count > 0);
     rb_list_remove(&batch->link);
     stream->leader->batch_count--;
     atomic_fetch_sub_explicit(&js->shared->batches, 1, memory_order_relaxed);
@@ -414,6 +415,8 @@ void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command_publish *com
                             ? rb_js_header_number(headers->value[RB_JS_H_BATCH_SEQUENCE])
                             : UINT64_MAX;
     enum commit_kind kind = commit_of(headers);
+    rb_assert_slow(stream->leader != nullptr);
+    rb_assert_slow(rb_js_headers_has(headers, RB_JS_H_BATCH_ID));
     if (id.len > ID_MAX) {
         rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_ID, NULL);
         return;

@@ -90,6 +90,7 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
 void rb_js_brake_release(struct rb_js_stream *stream)
 {
     struct rb_js_brake *brake = &stream->leader->brake;
+    rb_assert(stream->leader != nullptr);
     rb_feeders_release(stream->account->js->core, &brake->gate);
     brake->still = false;
     rb_list_remove(&brake->link);
@@ -98,6 +99,7 @@ void rb_js_brake_release(struct rb_js_stream *stream)
 static void stand_still(struct rb_js *js, struct rb_js_stream *stream)
 {
     uint64_t skipped;
+    rb_assert(!stream->leader->brake.still);
     stream->leader->brake.still = true;
     rb_feeders_release(js->core, &stream->leader->brake.gate);
     if (rb_log_limit_pass(&js->still_limit, js->now_ns, &skipped)) {

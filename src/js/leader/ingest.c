@@ -33,6 +33,8 @@ static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *
 enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream, struct rb_command_publish *command,
                                  struct rb_slice reply)
 {
+    rb_assert_slow(stream->leader != nullptr);
+    rb_assert_slow(command->subject.len <= RB_MSGSTORE_SUBJECT_MAX);
     if (rb_js_staging_pays(stream, command->payload.len, stream->group.pending_bytes)) {
         stream->wants_staging = true;
         rb_js_stream_step_later(stream);
@@ -227,6 +229,8 @@ bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg)
 {
     struct rb_slice subject = msg->subject;
     uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
+    rb_assert_slow(stream->leader != nullptr);
+    rb_assert_slow(msg->header_len <= msg->payload.len);
     if (subject.len > RB_MSGSTORE_SUBJECT_MAX || !stream->account->enabled ||
         stream->phase == RB_JS_STREAM_OFFLINE) {
         return false;

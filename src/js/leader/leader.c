@@ -13,6 +13,7 @@ enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream)
 {
     struct rb_js *const js = stream->account->js;
     struct rb_js_leader *const leader = rb_alloc(stream->budget, sizeof(*leader));
+    rb_assert(stream->leader == nullptr);
     if (leader == NULL) {
         return RB_ERR_MEMORY;
     }
@@ -52,6 +53,10 @@ void rb_js_leader_release(struct rb_js_stream *stream)
     struct rb_budget *const budget = stream->budget;
     stop_leader(stream, RB_JS_STOP_SERVING);
     if (leader != NULL) {
+        /* Nothing refers to the leader any more. */
+        rb_assert(stream->lead.listener == nullptr && leader->batch_count == 0);
+        rb_assert(rb_list_empty(&leader->brake.link) && !rb_timer_armed(&leader->alarm.timer));
+        rb_assert(!rb_js_puts_wait(leader) && leader->arming == nullptr);
         rb_free(budget, leader->passed, RB_JS_PASSED_COUNT * sizeof(*leader->passed));
         rb_free(budget, leader->refusal, sizeof(*leader->refusal));
         rb_slice_free(budget, &leader->backup_gaps);
@@ -107,6 +112,7 @@ bool rb_js_stream_is_restoring(const struct rb_js_stream *stream)
 
 void rb_js_leader_restoring(struct rb_js_stream *stream, bool restoring)
 {
+    rb_assert(stream->leader != nullptr);
     stream->leader->restoring = restoring;
     /* The messages of an archive were republished when they were new. */
     stream->state->effects.wants_stored = !restoring;

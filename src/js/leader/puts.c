@@ -83,6 +83,7 @@ static bool decide_some(struct rb_chore *chore, uint32_t steps)
     while ((first = first_due(&leader->puts)) != NULL && stream->phase == RB_JS_STREAM_SERVING &&
            rb_js_take_step(stream, &steps)) {
         rb_list_remove(&first->link); /* the answer may cause further publishes */
+        rb_assert(leader->puts.waiting_bytes >= first->bytes);
         leader->puts.waiting_bytes -= first->bytes;
         stream->lead.contested = first->put.contested;
         enum rb_err err = rb_js_stream_may_store(stream, first->put.command.shrinks);
@@ -146,6 +147,7 @@ static bool will_be_whole(const struct rb_js_leader *leader, const struct rb_js_
 enum rb_err rb_js_puts_propose(struct rb_js_leader *leader, struct rb_js_put *put)
 {
     const struct rb_js_puts *const puts = &leader->puts;
+    rb_assert(leader->stream->traits.objects);
     if (rb_js_puts_wait(leader)) {
         return let_wait(leader, put);
     }

@@ -90,6 +90,7 @@ void rb_js_schedules_open(struct rb_js_stream *stream)
     struct rb_js *js = stream->account->js;
     struct rb_js_leader *const leader = stream->leader;
     struct rb_map *map = &stream->state->schedules.map;
+    rb_assert(stream->leader != nullptr);
     rb_js_schedules_stop(stream);
     leader->opening = ++stream->lead.opening_count;
     bool many = map->count > js->core->chores.slice_steps;

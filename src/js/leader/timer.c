@@ -37,6 +37,7 @@ static void propose_expire(struct rb_js_stream *stream, uint64_t count)
 {
     struct rb_js_leader *const leader = stream->leader;
     const struct rb_command command = expire_command(stream, RB_JS_EXPIRE_MAX);
+    rb_assert(leader != nullptr && count > 0 && count <= EXPIRE_COMMANDS);
     leader->expire_ns = stream->account->js->now_ns;
     leader->expiring = !stream->account->js->closing;
     for (; leader->expiring && count > 0; count--) {

@@ -74,6 +74,7 @@ static const struct rb_doc_type info_type = RB_DOC_TYPE("ObjectInfo", DOC, info_
 static void count_hashed(struct rb_js_upload *upload, uint64_t bytes)
 {
     const uint64_t counted = rb_min(bytes, upload->unhashed_bytes);
+    rb_assert(upload->leader->unhashed_bytes >= counted);
     upload->unhashed_bytes -= counted;
     upload->leader->unhashed_bytes -= counted;
 }
@@ -391,6 +392,7 @@ enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command
     struct rb_js_stream *const stream = leader->stream;
     const bool checked = may_be_repeat(stream, msg);
     const struct rb_slice body = rb_msg_body(msg);
+    rb_assert(leader->stream->traits.objects);
     if (!rb_subject_match(RB_S("$O.*.M.>"), command->subject)) {
         const enum rb_err err = rb_js_ingest_propose(stream, command, msg->reply);
         if (err == RB_OK && checked && rb_subject_match(RB_S("$O.*.C.*"), command->subject) &&
