@@ -80,10 +80,11 @@ def test_damage_and_refusals(binary, folder, mock):
     lost_server(binary, folder, mock)
     manifest = names(mock, "manifests")[-1]
     mock.objects[manifest[:-34] + "f" * 16 + manifest[-17:]] = mock.objects[manifest][:60]
-    first, = holding(mock, "<1>")
-    del mock.objects[first]
+    holders = holding(mock, "<1>")  # also an object that a larger one has replaced, or whose checksums have these bytes
+    for name in holders:
+        del mock.objects[name]
     said = export(binary, folder, mock, code=1)
-    assert "is damaged" in said and 'object "%s" with messages 1 to' % first in said and "is saved without" in said, said
+    assert "is damaged" in said and any('object "%s" with messages 1 to' % name in said for name in holders) and "is saved without" in said, said
     with plain_server(binary, folder) as server, Js(server) as js:
         assert restore(js, folder / "out/$G/S")["last_seq"] == 3000
     assert "no manifest" in export(binary, folder, mock, code=1, prefix="other")
