@@ -1,4 +1,4 @@
-/* bench_parse.c - nanoseconds per operation of the parser and of the MSG line encoder.
+/* bench_parse.c - nanoseconds per operation of the parser.
  *
  * The input is a 32 KiB block of equal operations, as a receive buffer would hold; best of 7 runs.
  */
@@ -6,7 +6,6 @@
 #include <time.h>
 
 #include "ringbus/buf.h"
-#include "proto/encode.h"
 #include "proto/parse.h"
 
 #define BLOCK_BYTES 32768
@@ -68,25 +67,6 @@ static void bench_parse(const char *name, struct rb_slice text, size_t piece)
     rb_bufpool_deinit(&pool);
 }
 
-static void bench_encode(const char *name, struct rb_slice reply, uint32_t header_len,
-                         uint32_t total_len)
-{
-    const struct rb_slice subjects[] = { RB_S("orders.eu.created"), RB_S("foo"), RB_S("a.b.c.d") };
-    const int count = 1000000;
-    double best = 1e18;
-    for (int run = 0; run < RUNS; run++) {
-        uint64_t sum = 0;
-        double begin = now_ns();
-        for (int i = 0; i < count; i++) {
-            sum += rb_encode_msg(block, subjects[i % 3], RB_S("17"), reply, header_len, total_len);
-        }
-        double each = (now_ns() - begin) / count;
-        best = each < best ? each : best;
-        sink = sink + sum;
-    }
-    printf("encode %-28s %7.1f ns/op\n", name, best);
-}
-
 int main(void)
 {
     const struct rb_slice pub = RB_S("PUB orders.eu.created 16\r\n0123456789abcdef\r\n");
@@ -103,8 +83,5 @@ int main(void)
     bench_parse("PUB 16 B in pieces of 7", pub, 7);
     bench_parse("SUB", RB_S("SUB orders.*.created 17\r\n"), sizeof(block));
     bench_parse("PING", RB_S("PING\r\n"), sizeof(block));
-    bench_encode("MSG", (struct rb_slice){ NULL, 0 }, 0, 16);
-    bench_encode("MSG with reply", RB_S("_INBOX.Zc8fKq2vWmYtR1.7"), 0, 128);
-    bench_encode("HMSG", (struct rb_slice){ NULL, 0 }, 18, 1234);
     return 0;
 }

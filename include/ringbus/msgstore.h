@@ -439,9 +439,6 @@ struct rb_msgstore_scan;
 void rb_msgstore_scan_destroy(struct rb_msgstore_scan *scan);
 /** Does about *steps steps at most, and takes off what it did. True: *ret_answer is there. */
 bool rb_msgstore_scan(struct rb_msgstore_scan *scan, uint32_t *steps, uint64_t *ret_answer);
-/** Removes matching messages below `below` (0: no limit) but the newest `keep`. Number removed. */
-uint64_t rb_msgstore_purge(struct rb_msgstore *store, struct rb_slice filter, uint64_t below,
-                           uint64_t keep);
 
 /** A consumer's position in the messages that match its filters (copied). Without filters it costs
  * nothing. */

@@ -1,37 +1,5 @@
-/* encode.c - the lines that the server sends, written by hand.
- *
- * 1. rb_encode_msg runs once per delivery: no format strings, no calls for short texts. Pieces of
- *    up to 32 bytes are copied by two overlapping moves, which stay inside the piece.
- * 2. All other lines are rare; they go through an rb_writer that refuses to overrun.
- */
+/* encode.c - rare lines that the server sends. They go through an rb_writer, which refuses to overrun. */
 #include "proto/encode.h"
-
-#include "proto/line.h"
-
-size_t rb_encode_msg(uint8_t *out, struct rb_slice subject, struct rb_slice sid,
-                     struct rb_slice reply, uint32_t header_len, uint32_t total_len)
-{
-    uint8_t *at = out;
-    if (header_len != 0) {
-        *at++ = 'H';
-    }
-    memcpy(at, "MSG ", 4);
-    at = rb_line_put(at + 4, subject);
-    *at++ = ' ';
-    at = rb_line_put(at, sid);
-    *at++ = ' ';
-    if (reply.len != 0) {
-        at = rb_line_put(at, reply);
-        *at++ = ' ';
-    }
-    if (header_len != 0) {
-        at = rb_line_put_u32(at, header_len);
-        *at++ = ' ';
-    }
-    at = rb_line_put_u32(at, total_len);
-    memcpy(at, "\r\n", 2);
-    return (size_t)(at + 2 - out);
-}
 
 size_t rb_encode_err(uint8_t *out, size_t cap, const char *text)
 {

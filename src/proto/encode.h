@@ -1,4 +1,4 @@
-/* encode.h - lines that the server sends: MSG, HMSG, -ERR and the fixed words. */
+/* encode.h - lines that the server sends: -ERR and the fixed words. line.h has the pieces of MSG and HMSG. */
 #pragma once
 
 #include <stddef.h>
@@ -13,12 +13,6 @@
 /** Bytes a MSG or HMSG line may need beside subject, sid and reply. */
 #define RB_MSG_LINE_EXTRA 48
 
-/**
- * "MSG subject sid [reply] size\r\n" (header_len 0) or "HMSG subject sid [reply] header total\r\n".
- * `out` has room: RB_MSG_LINE_EXTRA beside the texts. Returns the length.
- */
-size_t rb_encode_msg(uint8_t *out, struct rb_slice subject, struct rb_slice sid,
-                     struct rb_slice reply, uint32_t header_len, uint32_t total_len);
 /** "-ERR 'text'\r\n"; returns 0 when it does not fit. */
 size_t rb_encode_err(uint8_t *out, size_t cap, const char *text);
 /**

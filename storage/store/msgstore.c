@@ -157,36 +157,6 @@ uint64_t rb_msgstore_purge_below(struct rb_msgstore *store, uint64_t seq)
     return count;
 }
 
-uint64_t rb_msgstore_purge(struct rb_msgstore *store, struct rb_slice filter, uint64_t below,
-                           uint64_t keep)
-{
-    struct rb_index_cursor *cursor = NULL;
-    bool all = filter.len == 0 || rb_slice_equal(filter, RB_S(">"));
-    uint32_t filters = all ? 0 : 1;
-    uint64_t left = rb_index_count(store->index, &filter, filters, 1);
-    if (below > 0) {
-        left -= rb_index_count(store->index, &filter, filters, below);
-    }
-    left = left > keep ? left - keep : 0;
-    if (!all && left > 1 && rb_index_cursor_create(store->index, &filter, 1, &cursor) != RB_OK) {
-        cursor = NULL; /* works without a cursor, but slower */
-    }
-    uint64_t count = 0;
-    for (uint64_t at = 0; count < left; count++) {
-        rb_steps_take(1);
-        at = all              ? rb_index_next(store->index, at + 1)
-             : cursor != NULL ? rb_index_cursor_next(cursor, at + 1)
-                              : rb_index_first(store->index, &filter, 1, at + 1);
-        if (at == 0 || !rb_msgstore_remove(store, at, false)) {
-            break;
-        }
-    }
-    if (cursor != NULL) {
-        rb_index_cursor_destroy(cursor);
-    }
-    return count;
-}
-
 /* ---- one message ---- */
 
 /* True if a caller seems to read in order: it begins with the block's first message, or had the one

@@ -132,7 +132,7 @@ static void look(struct store_rig *rig, struct rb_msgstore *store)
         enum rb_err err = append(store, state.last_seq + 1);
         rb_assert(err != RB_ERR_BUSY);
     }
-    rb_msgstore_purge(store, RB_S("a.3.c"), 0, 0);
+    store_rig_purge(store, RB_S("a.3.c"), 0, 0);
     rb_msgstore_purge_below(store, 20);
     struct rb_slice blob;
     uint64_t index = rb_msgstore_restored(store, &blob);

@@ -277,7 +277,7 @@ void rig_purge(struct rig *rig, const char *filter, uint64_t below, uint64_t kee
         rb_msgstore_state(rig->stream.store, &state);
         (void)rb_msgstore_purge_below(rig->stream.store, below == 0 ? state.last_seq + 1 : below);
     } else {
-        (void)rb_msgstore_purge(rig->stream.store, rb_slice_text(filter), below, keep);
+        (void)store_rig_purge(rig->stream.store, rb_slice_text(filter), below, keep);
     }
     rig->stream.consumers.removals.gone_all = rig->stream.consumers.removals.purged = true;
     while (!rb_js_consumers_look_over(&rig->stream, 3)) {

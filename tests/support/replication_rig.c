@@ -12,6 +12,7 @@
 #include "server/collect/report.h"
 #include "server/system/events.h"
 #include "test.h"
+#include "node_rig.h"
 
 static struct lane_server *starting; /* one at a time */
 static _Thread_local struct rb_shard *making;
@@ -63,7 +64,7 @@ void lane_server_start(struct lane_server *server, const char *name, uint32_t ho
     struct rb_node_options options = { .config = &server->config,
                                        .log = &server->log,
                                        .system = &server->hooks };
-    if (rb_node_start(&options, &server->node, error) != RB_OK) {
+    if (node_rig_start(&options, &server->node, error) != RB_OK) {
         fail_msg("%s", error);
     }
     memcpy(&server->number, rb_shard_core(server->homes[0].shard)->cluster.node_hash,

@@ -278,3 +278,20 @@ bool store_rig_on_disk(const struct store_rig *rig, const char *text)
     }
     return false;
 }
+
+uint64_t store_rig_purge(struct rb_msgstore *store, struct rb_slice filter, uint64_t below,
+                         uint64_t keep)
+{
+    const uint32_t filter_count = filter.len == 0 || rb_slice_equal(filter, RB_S(">")) ? 0 : 1;
+    const uint64_t matching =
+        rb_msgstore_count(store, &filter, filter_count, 1) -
+        (below == 0 ? 0 : rb_msgstore_count(store, &filter, filter_count, below));
+    uint64_t count = 0;
+    for (uint64_t seq = 0; count + keep < matching; count++) {
+        seq = rb_msgstore_first(store, &filter, filter_count, seq + 1);
+        if (seq == 0 || !rb_msgstore_remove(store, seq, false)) {
+            break;
+        }
+    }
+    return count;
+}

@@ -65,3 +65,7 @@ void store_rig_encrypt(struct store_rig *rig, enum rb_seal_cipher cipher);
 void store_rig_join(struct store_rig *rig, uint32_t shard_count);
 /** The same with a pool of which others hold so much that changed pages of indexes are spilled. */
 void store_rig_crowd(struct store_rig *rig);
+
+/** Removes the messages that match `filter` below `below` (0: no limit), but the newest `keep`. Returns how many. */
+uint64_t store_rig_purge(struct rb_msgstore *store, struct rb_slice filter, uint64_t below,
+                         uint64_t keep);

@@ -191,26 +191,6 @@ enum rb_err rb_mappings_add(struct rb_mappings *made, const struct rb_mapping *f
     return err;
 }
 
-enum rb_err rb_mappings_create(const struct rb_mapping *mappings, uint32_t count,
-                               struct rb_slice cluster, struct rb_mappings **ret_mappings,
-                               char error[RB_MAPPINGS_ERROR_MAX])
-{
-    struct rb_mappings *made = NULL;
-    enum rb_err err = rb_mappings_begin(count, &made);
-    for (uint32_t i = 0; i < count && err == RB_OK; i++) {
-        err = rb_mappings_add(made, &mappings[i], cluster, error);
-    }
-    if (err != RB_OK) {
-        if (err == RB_ERR_MEMORY) {
-            snprintf(error, RB_MAPPINGS_ERROR_MAX, "%s", rb_err_text(err));
-        }
-        rb_mappings_destroy(made);
-        return err;
-    }
-    *ret_mappings = made;
-    return RB_OK;
-}
-
 uint32_t rb_mappings_count(const struct rb_mappings *mappings)
 {
     return mappings == NULL ? 0 : mappings->count;

@@ -13,22 +13,15 @@ struct rb_mappings;
 #define RB_MAPPINGS_ERROR_MAX 512
 #define RB_MAPPING_TARGETS_MAX 1024 /* of one mapping; more are refused */
 
-/**
- * Compiles an account's mappings; they are copied. `cluster` is the own cluster's name, or empty: a
- * mapping's targets for this cluster replace those without a cluster. RB_ERR_INVALID with
- * nats-server's words in `error`, after "Error adding mapping for ". Immutable afterwards, so all
- * shards may share the result; destroy it when no shard uses it any more.
- */
-[[nodiscard]] enum rb_err rb_mappings_create(const struct rb_mapping *mappings, uint32_t count,
-                                             struct rb_slice cluster,
-                                             struct rb_mappings **ret_mappings,
-                                             char error[RB_MAPPINGS_ERROR_MAX]);
-void rb_mappings_destroy(struct rb_mappings *mappings); /* NULL is allowed */
-/**
- * The same, one mapping at a time: room for `count`, then rb_mappings_add for each. Errors as
- * above; then destroy `mappings`.
- */
+/** Makes room for an account's mappings. Once all are added they are immutable, so all shards may share them. */
 [[nodiscard]] enum rb_err rb_mappings_begin(uint32_t count, struct rb_mappings **ret_mappings);
+/** Call when no shard uses them any more. NULL is allowed. */
+void rb_mappings_destroy(struct rb_mappings *mappings);
+/**
+ * Compiles one mapping, which is copied. `cluster` is the own cluster's name, or empty: a mapping's targets for this
+ * cluster replace those without a cluster. RB_ERR_INVALID with nats-server's words in `error`, after "Error adding
+ * mapping for "; then destroy `mappings`.
+ */
 [[nodiscard]] enum rb_err rb_mappings_add(struct rb_mappings *mappings,
                                           const struct rb_mapping *mapping, struct rb_slice cluster,
                                           char error[RB_MAPPINGS_ERROR_MAX]);

@@ -467,19 +467,6 @@ enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
     return err;
 }
 
-enum rb_err rb_node_start(const struct rb_node_options *options, struct rb_node **ret_node,
-                          char error[RB_NODE_ERROR_MAX])
-{
-    enum rb_err err = rb_node_create(options, ret_node, error);
-    if (err == RB_OK) {
-        err = rb_node_open(*ret_node, error);
-        if (err != RB_OK) {
-            rb_node_stop(*ret_node);
-        }
-    }
-    return err;
-}
-
 void rb_node_end(struct rb_node *node)
 {
     if (node->jetstream != NULL && atomic_load(&node->shared.stopping) == 0) {

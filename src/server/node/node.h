@@ -90,9 +90,6 @@ struct rb_node_options {
  * RB_ERR_CANCELED.
  */
 [[nodiscard]] enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX]);
-/** Creates and opens a node; after a failure nothing is left behind. */
-[[nodiscard]] enum rb_err rb_node_start(const struct rb_node_options *options,
-                                        struct rb_node **ret_node, char error[RB_NODE_ERROR_MAX]);
 /** Posts `task` to a shard and wakes it; false when the node stops or has ended. Thread: any. */
 bool rb_node_post(struct rb_node *node, uint32_t shard, struct rb_task *task);
 

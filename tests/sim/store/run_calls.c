@@ -358,12 +358,12 @@ void run_purge_some(struct run *r, struct subject_store *s)
         count = purge_below(r, s, seq);
         model_skip(&s->model, seq - 1);
     } else if (seed_chance(&r->seed, 50)) {
-        count = rb_msgstore_purge(s->store, RB_S(">"), 0, 0);
+        count = store_rig_purge(s->store, RB_S(">"), 0, 0);
     } else {
         uint64_t keep = seed_chance(&r->seed, 500) ? seed_below(&r->seed, 20) : 0;
         uint64_t limit =
             seed_chance(&r->seed, 500) ? 1 + seed_below(&r->seed, (uint32_t)s->model.last + 2) : 0;
-        count = rb_msgstore_purge(
+        count = store_rig_purge(
             s->store, seed_chance(&r->seed, 500) ? RB_S("orders.a.>") : RB_S("orders.*.7"), limit,
             keep);
     }

@@ -9,7 +9,7 @@
 #include "core/deliver/repeats.h"
 #include "core/deliver/service.h"
 #include "limit.h"
-#include "server/node/node.h"
+#include "node_rig.h"
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
 #include "server/system/events.h"
@@ -119,7 +119,7 @@ static int setup(void **state)
     struct rb_node_options options = {
         .config = &f.config, .log = &f.log, .system = &rb_system_account, .in_process = true
     };
-    assert_int_equal(rb_node_start(&options, &f.node, error), RB_OK);
+    assert_int_equal(node_rig_start(&options, &f.node, error), RB_OK);
     for (int i = 0; i < CLIENTS; i++) {
         assert_int_equal(rb_node_connect(f.node, &f.pipes[i]), RB_OK);
         login(f.pipes[i], "a");

@@ -6,7 +6,7 @@
 #include "core/account/account.h"
 #include "core/deliver/deliver.h"
 #include "limit.h"
-#include "server/node/node.h"
+#include "node_rig.h"
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
 #include "server/system/events.h"
@@ -85,7 +85,7 @@ TEST(shards_share_a_payload)
     struct rb_node_options options = {
         .config = &config, .log = &log, .system = &rb_system_account, .in_process = true
     };
-    assert_int_equal(rb_node_start(&options, &node, error), RB_OK);
+    assert_int_equal(node_rig_start(&options, &node, error), RB_OK);
     for (uint32_t i = 0; i < SHARDS; i++) {
         assert_int_equal(rb_node_ask(node, i, listen_here, &listeners[i], NULL, LIMIT_NS), RB_OK);
     }

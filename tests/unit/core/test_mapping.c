@@ -8,13 +8,33 @@
 
 #define T(name, percent, of) { rb_slice_text(name), percent, rb_slice_text(of) }
 
+static enum rb_err create_mappings(const struct rb_mapping *mappings, uint32_t count,
+                                   struct rb_slice cluster, struct rb_mappings **ret_mappings,
+                                   char error[RB_MAPPINGS_ERROR_MAX])
+{
+    struct rb_mappings *made = NULL;
+    enum rb_err err = rb_mappings_begin(count, &made);
+    for (uint32_t i = 0; i < count && err == RB_OK; i++) {
+        err = rb_mappings_add(made, &mappings[i], cluster, error);
+    }
+    if (err != RB_OK) {
+        if (err == RB_ERR_MEMORY) {
+            snprintf(error, RB_MAPPINGS_ERROR_MAX, "%s", rb_err_text(err));
+        }
+        rb_mappings_destroy(made);
+        return err;
+    }
+    *ret_mappings = made;
+    return RB_OK;
+}
+
 static struct rb_mappings *make(const char *source, const struct rb_mapping_target *targets,
                                 uint32_t count, const char *cluster)
 {
     struct rb_mapping mapping = { rb_slice_text(source), targets, count };
     struct rb_mappings *mappings = NULL;
     char error[RB_MAPPINGS_ERROR_MAX] = "";
-    if (rb_mappings_create(&mapping, 1, rb_slice_text(cluster), &mappings, error) != RB_OK) {
+    if (create_mappings(&mapping, 1, rb_slice_text(cluster), &mappings, error) != RB_OK) {
         fail_msg("%s", error);
     }
     return mappings;
@@ -141,7 +161,7 @@ TEST(configuration_order_decides)
     char error[RB_MAPPINGS_ERROR_MAX];
     uint8_t out[8];
     size_t len = 7;
-    assert_int_equal(rb_mappings_create(rows, 6, RB_S(""), &m, error), RB_OK);
+    assert_int_equal(create_mappings(rows, 6, RB_S(""), &m, error), RB_OK);
     expect_one(m, "a.b", 0, "one");
     expect_one(m, "a.c", 0, "two");
     expect_one(m, "b", 0, "a.b");
@@ -169,7 +189,7 @@ TEST(thousands_of_literals_are_found)
         targets[i] = (struct rb_mapping_target)T(names[i][1], 100, "");
         rows[i] = (struct rb_mapping){ rb_slice_text(names[i][0]), &targets[i], 1 };
     }
-    assert_int_equal(rb_mappings_create(rows, COUNT, RB_S(""), &m, error), RB_OK);
+    assert_int_equal(create_mappings(rows, COUNT, RB_S(""), &m, error), RB_OK);
     free(targets);
     free(rows);
     for (int i = 0; i < COUNT; i++) {
@@ -201,7 +221,7 @@ TEST(refusals_read_as_in_nats_server)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct rb_mappings *m = NULL;
         char error[RB_MAPPINGS_ERROR_MAX] = "";
-        assert_int_equal(rb_mappings_create(&rows[i].mapping, 1, RB_S("Y"), &m, error),
+        assert_int_equal(create_mappings(&rows[i].mapping, 1, RB_S("Y"), &m, error),
                          RB_ERR_INVALID);
         assert_string_equal(error, rows[i].error);
         assert_null(m);

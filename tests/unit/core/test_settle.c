@@ -8,7 +8,7 @@
 
 #include "base/steps.h"
 #include "limit.h"
-#include "server/node/node.h"
+#include "node_rig.h"
 #include "server/collect/report.h"
 #include "server/system/events.h"
 #include "test.h"
@@ -166,7 +166,7 @@ TEST(large_account_changes_in_slices)
     struct rb_node_options options = {
         .config = &config, .log = &f.log, .system = &rb_system_account, .in_process = true
     };
-    assert_int_equal(rb_node_start(&options, &f.node, error), RB_OK);
+    assert_int_equal(node_rig_start(&options, &f.node, error), RB_OK);
     f.importer = login(&f, "b");
     f.exporter = login(&f, "a");
     for (uint32_t i = 0; i < SUBS; i++) {

@@ -6,7 +6,7 @@
 #include "core/conn/state.h"
 #include "core/conn/visit.h"
 #include "limit.h"
-#include "server/node/node.h"
+#include "node_rig.h"
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
 #include "server/system/events.h"
@@ -68,7 +68,7 @@ static int setup(void **state)
     struct rb_node_options options = {
         .config = &f.config, .log = &f.log, .system = &rb_system_account, .in_process = true
     };
-    assert_int_equal(rb_node_start(&options, &f.node, error), RB_OK);
+    assert_int_equal(node_rig_start(&options, &f.node, error), RB_OK);
     for (int i = 0; i < 4; i++) {
         join(&f, SUBS);
     }

@@ -7,7 +7,7 @@
 #include "limit.h"
 #include "ringbus/check.h"
 #include "ringbus/ringbus.h"
-#include "server/node/node.h"
+#include "node_rig.h"
 #include "server/collect/report.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"
@@ -55,7 +55,7 @@ static int setup(void **state)
     struct rb_node_options options = {
         .config = &f.config, .log = &f.log, .system = &rb_system_account, .in_process = true
     };
-    assert_int_equal(rb_node_start(&options, &f.node, error), RB_OK);
+    assert_int_equal(node_rig_start(&options, &f.node, error), RB_OK);
     assert_int_equal(rb_node_connect(f.node, &f.pipe), RB_OK);
     assert_true(hears(f.pipe, " \r\n"));
     *state = &f;

@@ -8,7 +8,7 @@
 #include "limit.h"
 #include "ringbus/check.h"
 #include "server/monitor/count_subs.h"
-#include "server/node/node.h"
+#include "node_rig.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"
 #include "test.h"
@@ -169,7 +169,7 @@ TEST_WITH(clients_notice_no_move, make_certs, remove_certs)
     const struct rb_node_options options = { .config = &config,
                                              .log = &log,
                                              .system = &rb_system_account };
-    assert_int_equal(rb_node_start(&options, &node, error), RB_OK);
+    assert_int_equal(node_rig_start(&options, &node, error), RB_OK);
     (void)alarm(2 * LIMIT_S); /* with SO_RCVTIMEO an interrupted read would fail */
     last_round = UINT32_MAX;
     for (uint32_t i = 0; i < CLIENTS; i++) {

@@ -13,7 +13,7 @@
 
 #include "base/list.h"
 #include "limit.h"
-#include "server/node/node.h"
+#include "node_rig.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"
 #include "test.h"
@@ -41,7 +41,7 @@ static int set_up(void **state)
     struct rb_node_options options = { .config = &f.config,
                                        .log = &f.log,
                                        .system = &rb_system_account };
-    assert_int_equal(rb_node_start(&options, &f.node, error), RB_OK);
+    assert_int_equal(node_rig_start(&options, &f.node, error), RB_OK);
     (void)snprintf(f.dir, sizeof(f.dir), "/tmp/watchdog.XXXXXX");
     assert_non_null(mkdtemp(f.dir));
     (void)snprintf(f.path, sizeof(f.path), "%s/socket", f.dir);

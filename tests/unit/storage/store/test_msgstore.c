@@ -52,7 +52,7 @@ TEST(memory_follows_what_lives)
     for (uint64_t seq = 16; seq <= 20000; seq += 16) {
         check(f, seq, 400);
     }
-    assert_int_equal(rb_msgstore_purge(f->store, RB_S(">"), 0, 0), 1250);
+    assert_int_equal(store_rig_purge(f->store, RB_S(">"), 0, 0), 1250);
     store_rig_turn(&f->rig);
     store_rig_turn(&f->rig);
 }
@@ -468,10 +468,10 @@ TEST(who_owns_it_hears_what_goes)
     assert_int_equal(gone.bytes, 3 + 10 + 16);
     assert_string_equal(gone.subject, "");
     rb_msgstore_want_subjects(f->store, true);
-    assert_int_equal(rb_msgstore_purge(f->store, RB_S("s.3"), 0, 1), 3); /* 3, 13, 23 of 3..33 */
+    assert_int_equal(store_rig_purge(f->store, RB_S("s.3"), 0, 1), 3); /* 3, 13, 23 of 3..33 */
     assert_int_equal(gone.seq, 23);
     assert_string_equal(gone.subject, "s.3");
-    assert_int_equal(rb_msgstore_purge(f->store, RB_S("*.4"), 20, 0), 2);
+    assert_int_equal(store_rig_purge(f->store, RB_S("*.4"), 20, 0), 2);
     assert_int_equal(rb_msgstore_purge_below(f->store, 100), 34);
     assert_int_equal(gone.count, 40);
     struct rb_msgstore_state s;

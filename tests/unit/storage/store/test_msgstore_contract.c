@@ -71,7 +71,7 @@ TEST(questions_are_answered)
     assert_true(rb_slice_equal(subject.subject, RB_S("a.y")));
     assert_int_equal(rb_msgstore_walk_subjects(f.store, filters[0], &at, NULL, &subject),
                      RB_MSGSTORE_END);
-    assert_int_equal(rb_msgstore_purge(f.store, RB_S("a.x"), 0, 1), 1);
+    assert_int_equal(store_rig_purge(f.store, RB_S("a.x"), 0, 1), 1);
     assert_false(rb_msgstore_remove(f.store, 1, false));
     assert_int_equal(rb_msgstore_purge_below(f.store, 9), 3);
     assert_int_equal(f.gone_count, 4);

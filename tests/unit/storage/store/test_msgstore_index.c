@@ -351,7 +351,7 @@ TEST(a_lost_page_ends_one_store)
     assert_int_equal(append(f, COUNT + 1), RB_ERR_IO);
     assert_int_equal(rb_msgstore_get(f->store, 1, NULL, &message), RB_ERR_CORRUPT);
     assert_false(rb_msgstore_remove(f->store, 1, false));
-    assert_int_equal(rb_msgstore_purge(f->store, RB_S(">"), 0, 0), 0);
+    assert_int_equal(store_rig_purge(f->store, RB_S(">"), 0, 0), 0);
     assert_int_equal(rb_msgstore_checkpoint(f->store, 9, RB_S("")), RB_ERR_IO);
     store_rig_settle(&f->rig);
     assert_true(f->rig.lost);
