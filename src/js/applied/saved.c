@@ -127,7 +127,7 @@ void rb_js_consumer_put_view(const struct rb_js_consumer *consumer, struct rb_ou
     put_number(out, applied->replay_until);
     put_unacked(out, consumer, own);
     put_starts(out, &applied->starts, own);
-    if (!own && rb_js_consumer_has_settings(consumer)) {
+    if (!own) {
         put_held(out, applied->held);
         put_letters(out, applied->letters);
     }

@@ -20,7 +20,7 @@ void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *o
 {
     size_t begin = out->len;
     put_fixed(out, 0, 4);
-    put_fixed(out, rb_js_consumer_has_settings(consumer) ? VERSION_WITH_SETTINGS : VERSION, 1);
+    put_fixed(out, VERSION_WITH_SETTINGS, 1);
     put_fixed(out, consumer->name.len, 1);
     rb_out_put(out, consumer->name);
     put_fixed(out, consumer->id, 4);
