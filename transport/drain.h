@@ -6,7 +6,6 @@
  * if it was refused for lack of descriptors. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,8 +6,6 @@
  */
 #pragma once
 
-#include <stdbool.h>
-
 #include "ringbus/auth.h"
 
 #include "auth/auth.h"

@@ -2,7 +2,6 @@
  * 2253, RFC 4514). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/slice.h"

@@ -2,7 +2,6 @@
  * hash. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

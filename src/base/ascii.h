@@ -1,7 +1,6 @@
 /* ascii.h - classes of ASCII characters, whatever the locale says. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 static inline bool rb_is_digit(int c)

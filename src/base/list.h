@@ -1,7 +1,6 @@
 /* list.h - intrusive doubly linked list with a sentinel. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct rb_list {

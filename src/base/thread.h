@@ -3,7 +3,6 @@
 
 #include <pthread.h>
 #include <signal.h>
-#include <stdbool.h>
 
 #include "ringbus/env.h"
 #include "ringbus/shortage.h"

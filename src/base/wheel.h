@@ -2,7 +2,6 @@
  * apart. Arming and disarming are a few stores; a timer moves down at most once per level. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/list.h"

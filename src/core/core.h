@@ -2,7 +2,6 @@
  * and the calls to other shards. Uses no thread, clock or descriptor (docs/ARCHITECTURE.md). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "auth/auth.h"

@@ -1,7 +1,6 @@
 /* msg.h - one message on its way from a publisher to its receivers. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/slice.h"

@@ -1,8 +1,6 @@
 /* rate_limit.h - the four rate limits that can hold a connection back, as the monitor shows them. */
 #pragma once
 
-#include <stdbool.h>
-
 #include "auth/rates.h"
 
 /** In the order in which a message pays them. */

@@ -2,7 +2,6 @@
  * room to carry out what was accepted, and to remove what is stored (docs/internals/jetstream.md#limits). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "js/group/pace.h"

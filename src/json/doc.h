@@ -2,7 +2,6 @@
  * with its error texts), writing (with its order and omissions), comparing and copying. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

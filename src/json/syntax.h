@@ -1,7 +1,6 @@
 /* syntax.h - checks JSON as Go does, with the error texts of its encoding/json, which clients of nats-server know. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "ringbus/slice.h"

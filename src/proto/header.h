@@ -1,7 +1,6 @@
 /* header.h - NATS/1.0 message header blocks. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

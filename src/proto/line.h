@@ -1,7 +1,6 @@
 /* line.h - the texts and numbers of protocol lines, found and written without calls: for what runs once per message. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

@@ -1,7 +1,6 @@
 /* origin.h - the origin of a web page (RFC 6454), and the host that a request is for. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "proto/http.h"

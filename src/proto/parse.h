@@ -1,7 +1,6 @@
 /* parse.h - resumable zero-copy parser of the client protocol (docs/internals/connections.md). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/buf.h"

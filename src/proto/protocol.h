@@ -5,7 +5,6 @@
  * that its log has applied. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /** Named after the release that has brought it. A nats-server or an older ringbus tells none, and has version 0. Never renumbered. */

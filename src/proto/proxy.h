@@ -1,7 +1,6 @@
 /* proxy.h - the PROXY protocol header, versions 1 and 2, in front of a client's bytes. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "ringbus/slice.h"

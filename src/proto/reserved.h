@@ -4,8 +4,6 @@
  */
 #pragma once
 
-#include <stdbool.h>
-
 #include "ringbus/slice.h"
 
 /** Of gateways between clusters: no client may publish there. */

@@ -1,7 +1,6 @@
 /* s2.h - S2 streams (framed Snappy with repeats). */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,7 +1,6 @@
 /* subject.h - tokens, wildcards and validity of subjects. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/slice.h"

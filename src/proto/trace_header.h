@@ -1,7 +1,6 @@
 /* trace_header.h - the headers that ask for a trace of their message (docs/monitoring.md). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/out.h"

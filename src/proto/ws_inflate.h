@@ -1,7 +1,6 @@
 /* ws_inflate.h - the inflater of one compressed WebSocket message; for ws.c only. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/buf.h"

@@ -27,7 +27,6 @@
  * - bound what it proposes, and trim its log only below what is committed and applied. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,7 +1,6 @@
 /* names.h - Go's and OpenSSL's names of suites, curves and alerts (docs/internals/connections.md). */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

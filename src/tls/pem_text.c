@@ -1,6 +1,5 @@
 /* pem_text.c - tidies PEM files from editors, shells and templates, so that OpenSSL reads them. */
 #include <ctype.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include "tls/inside.h"

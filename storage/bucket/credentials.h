@@ -1,8 +1,6 @@
 /* credentials.h - the keys that sign requests, and where they come from (docs/configuration.md#object-storage). */
 #pragma once
 
-#include <stdbool.h>
-
 #include "ringbus/slice.h"
 
 #define RB_S3_ERROR_MAX 512

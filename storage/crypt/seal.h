@@ -2,7 +2,6 @@
  * (docs/internals/ondisk.md has the bytes). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/env.h"

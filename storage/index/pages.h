@@ -13,7 +13,6 @@
 #pragma once
 
 #include <setjmp.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/check.h"

@@ -2,7 +2,6 @@
  * steps) and store_slot.c (its pages and table). */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -16,7 +16,6 @@
 #pragma once
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { RB_BELL_IDLE, RB_BELL_WORK, RB_BELL_SLEEPING };

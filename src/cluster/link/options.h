@@ -1,7 +1,6 @@
 /* options.h - the part of a configuration that every kind of link has. Times are in ns. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum rb_compression {

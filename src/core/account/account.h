@@ -2,7 +2,6 @@
  * (docs/internals/connections.md). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/map.h"

@@ -1,7 +1,6 @@
 /* mapping.h - an account's compiled subject mappings. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
  * on the thread of their shard. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/core.h"

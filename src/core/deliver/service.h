@@ -1,7 +1,6 @@
 /* service.h - service imports: requests from one account to another, and their answers. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/account/account.h"

@@ -2,7 +2,6 @@
  * (docs/monitoring.md). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/account/account.h"

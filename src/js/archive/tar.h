@@ -2,7 +2,6 @@
  * Unix. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/slice.h"

@@ -2,7 +2,6 @@
  * month weekday) or "@daily" and its like. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/zone.h"

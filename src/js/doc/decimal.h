@@ -1,7 +1,6 @@
 /* decimal.h - integers of any size as text (sign and digits), for message counters. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,7 +1,6 @@
 /* errors.h - errors of the $JS.API by err_code, with nats-server's texts. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "js/doc/error_codes.h"

@@ -2,7 +2,6 @@
  * changes of a header block. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
  * waits long. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /** The pace of one log, shared by its groups. Zeroed at first. */

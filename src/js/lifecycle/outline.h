@@ -2,7 +2,6 @@
  * checkpoints goes on (docs/internals/storage.md). A replica has none: it gets a snapshot. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "js/stream/stream.h"

@@ -2,7 +2,6 @@
  * them over a configuration). */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,7 +1,6 @@
 /* config.h - makes a struct rb_config from configuration text and command line. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
  * embedding program, defaults. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/errors.h"

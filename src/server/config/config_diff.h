@@ -2,7 +2,6 @@
  * (docs/configuration.md). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/bounds.h"

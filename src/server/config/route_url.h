@@ -1,7 +1,6 @@
 /* route_url.h - addresses of other servers and of the route listener: "nats://user:password@host:port". */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/mem.h"

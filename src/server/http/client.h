@@ -1,7 +1,6 @@
 /* client.h - the HTTP/1.1 client of OCSP and of the URL resolver (docs/internals/connections.md). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/out.h"

@@ -2,7 +2,6 @@
  * ($SYS.DEBUG.SUBSCRIBERS). */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "auth/policy.h"

@@ -2,7 +2,6 @@
  * start.h. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "ringbus/errors.h"

@@ -2,7 +2,6 @@
  * reload. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "core/core.h"

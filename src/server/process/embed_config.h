@@ -1,8 +1,6 @@
 /* embed_config.h - turns the options of an embedding program into a configuration. */
 #pragma once
 
-#include <stdbool.h>
-
 #include "ringbus/ringbus.h"
 #include "server/config/config.h"
 

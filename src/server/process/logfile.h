@@ -2,7 +2,6 @@
  * at a time: logout.c. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

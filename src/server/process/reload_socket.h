@@ -4,8 +4,6 @@
  * The answer is the error's text with its NUL, and empty for success. */
 #pragma once
 
-#include <stdbool.h>
-
 #include "server/config/config.h"
 
 /* `directories` is the value of RUNTIME_DIRECTORY, of which the first counts, or NULL. */

@@ -1,7 +1,6 @@
 /* signal_target.h - "--signal cmd[=target]": finds the process and sends the signal. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /** The command's view of the machine; tests have their own. */

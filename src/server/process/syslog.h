@@ -1,7 +1,6 @@
 /* syslog.h - log lines to the local syslog or to a remote one. One thread at a time: logout.c. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "ringbus/errors.h"

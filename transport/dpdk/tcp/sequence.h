@@ -1,7 +1,6 @@
 /* sequence.h - compares TCP's sequence numbers and timestamps, which wrap around. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 static inline bool rb_tcp_before(uint32_t a, uint32_t b)
