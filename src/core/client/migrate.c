@@ -15,7 +15,7 @@
 #include "core/conn/stall.h"
 #include "core/conn/throttle.h"
 
-#define MIGRATE_PENDING_MAX (4u << 20)
+static constexpr uint32_t MIGRATE_PENDING_MAX = 4u << 20;
 
 struct rb_migrating_sub {
     struct rb_sub *original, *twin;
@@ -61,8 +61,8 @@ static void count_belongings(struct rb_conn *conn, bool counts)
 {
     rb_conn_count_bytes(conn, counts,
                         conn->client.identity.len + conn->client.proxy_key.len +
-                            (conn->client.label == NULL ? 0 : strlen(conn->client.label) + 1) +
-                            (conn->client.about == NULL ? 0 : conn->client.about->bytes));
+                            (conn->client.label == nullptr ? 0 : strlen(conn->client.label) + 1) +
+                            (conn->client.about == nullptr ? 0 : conn->client.about->bytes));
     rb_codec_count(conn, counts);
     rb_refusals_count(conn, counts);
     rb_throttle_count(conn, counts);
@@ -130,7 +130,8 @@ void rb_migrate_pause(struct rb_migration *migration, struct rb_conn *conn)
     rb_conn_stall(conn);
     rb_list_remove(&conn->stalled_link);
     /* Releases the block of a finished operation, to which receivers may refer. */
-    (void)rb_parse_next(&conn->client.parser, &(struct rb_slice){ NULL, 0 }, &(struct rb_op){ 0 });
+    (void)rb_parse_next(&conn->client.parser, &(struct rb_slice){ nullptr, 0 },
+                        &(struct rb_op){ 0 });
 }
 
 /* Two shards cannot count towards one maximum. The inbox of a single request is worth waiting for.
@@ -138,7 +139,7 @@ void rb_migrate_pause(struct rb_migration *migration, struct rb_conn *conn)
 static enum rb_err check_movable_subs(const struct rb_conn *conn)
 {
     uint32_t at = 0;
-    for (const struct rb_sub *sub; (sub = rb_map_next(&conn->subs, &at)) != NULL;) {
+    for (const struct rb_sub *sub; (sub = rb_map_next(&conn->subs, &at)) != nullptr;) {
         if (sub->max != 0) {
             return sub->max == 1 ? RB_ERR_BUSY : RB_ERR_LIMIT;
         }
@@ -157,11 +158,11 @@ static enum rb_err list_subs(struct rb_migration *migration)
         return RB_OK;
     }
     migration->subs = rb_alloc(conn->core->budget, conn->subs.count * sizeof(*migration->subs));
-    if (migration->subs == NULL) {
+    if (migration->subs == nullptr) {
         return RB_ERR_MEMORY;
     }
     uint32_t at = 0;
-    for (struct rb_sub *sub; (sub = rb_map_next(&conn->subs, &at)) != NULL;) {
+    for (struct rb_sub *sub; (sub = rb_map_next(&conn->subs, &at)) != nullptr;) {
         sub->flags |= RB_SUB_SELECTS;
         migration->subs[migration->sub_count++] =
             (struct rb_migrating_sub){ .original = sub,
@@ -182,7 +183,7 @@ enum rb_err rb_migrate_offer(struct rb_migration *migration)
     }
     /* An answer that passes through this shard could be overtaken by a later one. */
     if (!rb_list_empty(&conn->awaited) ||
-        (conn->client.codec != NULL && rb_codec_wire(conn->client.codec) != NULL)) {
+        (conn->client.codec != nullptr && rb_codec_wire(conn->client.codec) != nullptr)) {
         return RB_ERR_BUSY;
     }
     enum rb_err err = rb_transport_offer(conn->core->transport, conn->id, &migration->stream);
@@ -204,7 +205,7 @@ enum rb_err rb_migrate_offer(struct rb_migration *migration)
 static void forget_original(struct rb_migration *migration, struct rb_core *core)
 {
     rb_free(core->budget, migration->subs, migration->sub_count * sizeof(*migration->subs));
-    migration->original = NULL;
+    migration->original = nullptr;
 }
 
 void rb_migrate_stay(struct rb_migration *migration)
@@ -220,23 +221,23 @@ void rb_migrate_depart(struct rb_migration *migration)
 {
     struct rb_conn *const conn = migration->original;
     count_belongings(conn, false);
-    for (struct rb_buf *buf = conn->held_head; buf != NULL; buf = buf->next) {
+    for (struct rb_buf *buf = conn->held_head; buf != nullptr; buf = buf->next) {
         rb_buf_export(buf);
     }
-    if (conn->client.parser.hold != NULL) {
+    if (conn->client.parser.hold != nullptr) {
         rb_buf_export(conn->client.parser.hold);
     }
-    for (const struct rb_seg *seg = conn->seg_head; seg != NULL; seg = seg->next) {
+    for (const struct rb_seg *seg = conn->seg_head; seg != nullptr; seg = seg->next) {
         if (seg->buf->ref_count == 1) { /* the target copies the others */
             rb_buf_export(seg->buf);
         }
     }
     migration->state = *conn;
-    migration->owes_info = conn->core->client_room->tell_visit.next != NULL;
-    conn->held_head = conn->held_tail = conn->client.parser.hold = NULL;
-    conn->seg_head = conn->seg_tail = NULL;
+    migration->owes_info = conn->core->client_room->tell_visit.next != nullptr;
+    conn->held_head = conn->held_tail = conn->client.parser.hold = nullptr;
+    conn->seg_head = conn->seg_tail = nullptr;
     conn->pending_bytes = 0;
-    conn->responses = NULL;
+    conn->responses = nullptr;
     retire(conn);
 }
 
@@ -244,9 +245,9 @@ bool rb_migrate_clear(struct rb_migration *migration, uint32_t *steps)
 {
     struct rb_core *const core = migration->original->core;
     struct rb_conn *const state = &migration->state;
-    while (state->seg_head != NULL) {
+    while (state->seg_head != nullptr) {
         struct rb_seg *const seg = rb_segs_pop(&state->seg_head, &state->seg_tail);
-        if (seg->buf != NULL) {
+        if (seg->buf != nullptr) {
             rb_buf_release(seg->buf);
         }
         rb_pool_release(&core->seg_pool, seg);
@@ -289,7 +290,7 @@ static bool make_twin(struct rb_migration *migration, struct rb_core *core)
         return false;
     }
     struct rb_conn *const twin = rb_pool_acquire(&core->conn_pool);
-    if (twin == NULL) {
+    if (twin == nullptr) {
         return false;
     }
     struct rb_conn_id id;
@@ -318,7 +319,7 @@ static bool copy_sub(struct rb_conn *twin, struct rb_migrating_sub *sub)
 
 bool rb_migrate_prepare(struct rb_migration *migration, struct rb_core *core, uint32_t *steps)
 {
-    if (!migration->refused && migration->twin == NULL) {
+    if (!migration->refused && migration->twin == nullptr) {
         migration->refused = !make_twin(migration, core);
     }
     struct rb_conn *const twin = migration->twin;
@@ -328,14 +329,14 @@ bool rb_migrate_prepare(struct rb_migration *migration, struct rb_core *core, ui
         }
         migration->refused = !copy_sub(twin, &migration->subs[twin->subs.count]);
     }
-    if (migration->refused && twin != NULL) {
+    if (migration->refused && twin != nullptr) {
         if (twin->client.state != RB_CONN_CLOSING) {
             retire(twin);
         }
         if (!free_retired(twin, steps)) {
             return false;
         }
-        migration->twin = NULL;
+        migration->twin = nullptr;
     }
     return true;
 }
@@ -345,9 +346,9 @@ static uint64_t take_output(struct rb_conn *twin, struct rb_seg *first)
 {
     struct rb_seg *const head = twin->seg_head, *const tail = twin->seg_tail;
     uint64_t copied_bytes = 0;
-    twin->seg_head = twin->seg_tail = NULL;
-    for (struct rb_seg *seg = first; seg != NULL; seg = seg->next) {
-        if (seg->buf->pool != NULL) {
+    twin->seg_head = twin->seg_tail = nullptr;
+    for (struct rb_seg *seg = first; seg != nullptr; seg = seg->next) {
+        if (seg->buf->pool != nullptr) {
             rb_conn_write(twin, rb_slice_of(seg->buf->data + seg->offset, seg->len));
             copied_bytes += seg->len;
             continue;
@@ -357,9 +358,9 @@ static uint64_t take_output(struct rb_conn *twin, struct rb_seg *first)
             rb_conn_want_end(twin, RB_CLOSE_MEMORY, true);
         }
         rb_buf_release(seg->buf);
-        seg->buf = NULL;
+        seg->buf = nullptr;
     }
-    if (head != NULL) {
+    if (head != nullptr) {
         rb_segs_append(&twin->seg_head, &twin->seg_tail, head);
         twin->seg_tail = tail;
     }
@@ -371,10 +372,10 @@ static void take_input(struct rb_conn *twin, const struct rb_conn *state)
     twin->held_head = state->held_head;
     twin->held_tail = state->held_tail;
     twin->client.parser.hold = state->client.parser.hold;
-    for (struct rb_buf *buf = twin->held_head; buf != NULL; buf = buf->next) {
+    for (struct rb_buf *buf = twin->held_head; buf != nullptr; buf = buf->next) {
         rb_buf_adopt(&twin->core->bufs, buf);
     }
-    if (twin->client.parser.hold != NULL) {
+    if (twin->client.parser.hold != nullptr) {
         rb_buf_adopt(&twin->core->bufs, twin->client.parser.hold);
     }
 }

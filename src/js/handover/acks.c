@@ -4,8 +4,8 @@
 #include "js/handover/handover_inside.h"
 #include "proto/subject.h"
 
-#define TOKENS_MAX 13u
-#define TIME_DIGITS 19
+static constexpr uint32_t TOKENS_MAX = 13u;
+static constexpr uint32_t TIME_DIGITS = 19;
 
 static uint32_t split(struct rb_slice subject, struct rb_slice out[TOKENS_MAX])
 {
@@ -38,7 +38,7 @@ static struct rb_js_consumer *addressed(struct rb_js_stream *stream, const struc
 static bool not_taken(struct rb_js_stream *stream, const struct rb_msg *msg)
 {
     struct rb_out fields;
-    if (msg->from != NULL || msg->reply.len == 0 || stream->account->js->core->beyond_cluster ||
+    if (msg->from != nullptr || msg->reply.len == 0 || stream->account->js->core->beyond_cluster ||
         !rb_js_stream_leads(stream)) {
         return false;
     }
@@ -62,8 +62,8 @@ bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg 
     uint64_t delivered, stream_seq, consumer_seq, time_ns;
     rb_js_stream_works(stream, 0, msg->from);
     struct rb_js_consumer *consumer =
-        count == 9 || count >= 11 ? addressed(stream, tokens, at) : NULL;
-    if (consumer == NULL || !rb_js_consumer_hears_acks(consumer)) {
+        count == 9 || count >= 11 ? addressed(stream, tokens, at) : nullptr;
+    if (consumer == nullptr || !rb_js_consumer_hears_acks(consumer)) {
         return not_taken(stream, msg);
     }
     if (!rb_slice_decimal(tokens[at + 2], 18, &delivered) ||
@@ -88,8 +88,8 @@ bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg
     struct rb_js_stream *stream = ctx;
     struct rb_slice tokens[TOKENS_MAX];
     uint32_t count = split(msg->subject, tokens), at = count >= 7 ? 4 : 2;
-    struct rb_js_consumer *consumer = count < 5 ? NULL : addressed(stream, tokens, at);
-    if (consumer == NULL || !consumer->config->flow_control) {
+    struct rb_js_consumer *consumer = count < 5 ? nullptr : addressed(stream, tokens, at);
+    if (consumer == nullptr || !consumer->config->flow_control) {
         return not_taken(stream, msg);
     }
     if (!rb_slice_equal(tokens[count - 1], RB_S(RB_JS_HANDOVER_TOKEN)) ||

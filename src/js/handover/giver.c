@@ -15,18 +15,22 @@
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
 
-#define ASK_NS RB_SECOND_NS
-#define CLOSING_ASK_NS (RB_SECOND_NS / 2)
-#define BALANCING_ASK_NS (RB_SECOND_NS / 5) /* the pause would be about three times as long */
-#define DRAIN_NS (3 * RB_REFUSING_NS / 4)   /* this and the next count from the diversion */
-#define LAST_NS (7 * RB_REFUSING_NS / 8)
-#define ASK_AGAIN_NS (RB_SECOND_NS / 20) /* a replica that moves between shards gets no note */
-#define GIVERS_MAX 64u
-#define STOP_NS (4 * RB_SECOND_NS) /* then a stop moves the remaining leads with refusals */
-#define STALL_NS (CLOSING_ASK_NS * 3 / 4)
-#define PIECE_BYTES (256u << 10)
+static constexpr uint64_t ASK_NS = RB_SECOND_NS;
+static constexpr uint64_t CLOSING_ASK_NS = RB_SECOND_NS / 2;
+static constexpr uint64_t BALANCING_ASK_NS =
+    RB_SECOND_NS / 5; /* the pause would be about three times as long */
+static constexpr uint64_t DRAIN_NS =
+    3 * RB_REFUSING_NS / 4; /* this and the next count from the diversion */
+static constexpr uint64_t LAST_NS = 7 * RB_REFUSING_NS / 8;
+static constexpr uint64_t ASK_AGAIN_NS =
+    RB_SECOND_NS / 20; /* a replica that moves between shards gets no note */
+static constexpr uint32_t GIVERS_MAX = 64u;
+static constexpr uint64_t STOP_NS =
+    4 * RB_SECOND_NS; /* then a stop moves the remaining leads with refusals */
+static constexpr uint64_t STALL_NS = CLOSING_ASK_NS * 3 / 4;
+static constexpr uint32_t PIECE_BYTES = 256u << 10;
 
-enum giver_stage { ASKS, DIVERTS, DRAINS, SEALED, TRANSFERS };
+enum giver_stage : uint8_t { ASKS, DIVERTS, DRAINS, SEALED, TRANSFERS };
 
 struct rb_js_giver {
     struct rb_js_party party;
@@ -42,7 +46,7 @@ struct rb_js_giver {
 
 struct rb_js_party *rb_js_giver_party(const struct rb_js_stream *stream)
 {
-    return stream->lead.giver == NULL ? NULL : &stream->lead.giver->party;
+    return stream->lead.giver == nullptr ? nullptr : &stream->lead.giver->party;
 }
 
 static bool is_optional(enum rb_js_lead_reason reason)
@@ -67,8 +71,8 @@ static bool tell_heir(const struct rb_js_stream *stream, struct rb_js_succession
     struct rb_js *const js = stream->account->js;
     struct rb_js_succession_id id = stream->lead.giver->party.id;
     bool sent = false;
-    for (uint64_t homes = js->peers == NULL ? 0
-                                            : rb_js_peers_homes(js->peers, id.group, id.other.node);
+    for (uint64_t homes =
+             js->peers == nullptr ? 0 : rb_js_peers_homes(js->peers, id.group, id.other.node);
          homes != 0; homes &= homes - 1) {
         id.other.home = (uint32_t)__builtin_ctzll(homes);
         sent |= rb_js_succession_send(js, &id, note);
@@ -88,7 +92,7 @@ static void end_giver(struct rb_js_stream *stream, enum rb_js_prepared next)
 {
     struct rb_js_giver *const giver = stream->lead.giver;
     const enum giver_stage stage = giver->stage;
-    const bool leads = rb_js_stream_leads(stream) && stream->leader != NULL;
+    const bool leads = rb_js_stream_leads(stream) && stream->leader != nullptr;
     if (leads || stage < SEALED) {
         (void)tell_heir(stream, (struct rb_js_succession_note){ RB_JS_SUCCESSION_CANCEL });
     }
@@ -97,7 +101,7 @@ static void end_giver(struct rb_js_stream *stream, enum rb_js_prepared next)
     }
     rb_js_party_deinit(&giver->party);
     rb_free(stream->account->js->budget, giver, sizeof(*giver));
-    stream->lead.giver = NULL;
+    stream->lead.giver = nullptr;
     if (leads && stage >= DIVERTS) {
         rb_js_consumers_end_given(stream);
     }
@@ -112,7 +116,7 @@ static void end_giver(struct rb_js_stream *stream, enum rb_js_prepared next)
 
 void rb_js_giver_end(struct rb_js_stream *stream)
 {
-    if (stream->lead.giver != NULL) {
+    if (stream->lead.giver != nullptr) {
         end_giver(stream, RB_JS_PREPARED_STAY);
     }
 }
@@ -128,7 +132,8 @@ static void resume(struct rb_js_stream *stream)
 {
     struct rb_js *const js = stream->account->js;
     rb_js_giver_end(stream);
-    if (stream->lead.handover != NULL && stream->lead.handover->stage == RB_JS_HANDOVER_WITHDRAWN) {
+    if (stream->lead.handover != nullptr &&
+        stream->lead.handover->stage == RB_JS_HANDOVER_WITHDRAWN) {
         stream->lead.handover->until_ns = js->now_ns;
         rb_wheel_arm(&js->wheel, &stream->lead.handover->alarm.timer, js->now_ns);
     }
@@ -154,7 +159,7 @@ static void begin_diversion(struct rb_js_stream *stream)
     giver->peers = js->core->cluster.live;
     stream->lead.inherited_ns = 0;
     enter(giver, DIVERTS);
-    if (rb_js_handover_withdraw(stream) == RB_OK && stream->lead.handover != NULL) {
+    if (rb_js_handover_withdraw(stream) == RB_OK && stream->lead.handover != nullptr) {
         stream->lead.handover->until_ns = js->now_ns + RB_REFUSING_NS;
     } else {
         resume(stream);
@@ -171,8 +176,8 @@ static void step_asks(struct rb_js_stream *stream)
                               : js->close_begun ? CLOSING_ASK_NS
                                                 : ASK_NS;
     const bool is_late = js->now_ns >= giver->party.since_ns + limit_ns;
-    const bool is_ready = giver->heir_is_ready && stream->subs.divert == NULL &&
-                          (stream->lead.heir == NULL || rb_js_heir_is_done(stream));
+    const bool is_ready = giver->heir_is_ready && stream->subs.divert == nullptr &&
+                          (stream->lead.heir == nullptr || rb_js_heir_is_done(stream));
     const bool is_light =
         rb_js_batches_bytes(stream) <= RB_JS_GIVEN_BYTES / 8 && !rb_js_uploads_wait(stream->leader);
     if (is_ready && (is_late ? !optional : is_light)) {
@@ -311,7 +316,7 @@ void rb_js_giver_note(struct rb_js_stream *stream, struct rb_home_id from,
                       enum rb_js_succession_kind kind)
 {
     struct rb_js_giver *const giver = stream->lead.giver;
-    if (stream->leader == NULL) {
+    if (stream->leader == nullptr) {
         return;
     }
     if (kind == RB_JS_SUCCESSION_READY) {
@@ -332,7 +337,7 @@ bool rb_js_giver_may_overtake(const struct rb_js_stream *stream, const struct rb
 
 void rb_js_giver_follow_subjects(struct rb_js_stream *stream)
 {
-    if (stream->lead.giver != NULL && !rb_js_party_join(&stream->lead.giver->party)) {
+    if (stream->lead.giver != nullptr && !rb_js_party_join(&stream->lead.giver->party)) {
         resume(stream);
     }
 }
@@ -366,8 +371,8 @@ bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir)
     const bool has_time = !js->close_begun || js->now_ns < js->successions->stop_ns + STOP_NS;
     struct rb_js_giver *const giver = has_time && may_give(stream) && !rb_js_givers_are_many(js)
                                           ? rb_alloc(js->budget, sizeof(*giver))
-                                          : NULL;
-    if (giver == NULL) {
+                                          : nullptr;
+    if (giver == nullptr) {
         return false;
     }
     struct rb_reader origin = rb_reader_over(stream->group_origin);
@@ -386,7 +391,7 @@ bool rb_js_giver_begin(struct rb_js_stream *stream, uint64_t heir)
         /* The replica has no heir yet, so the caller withdraws. */
         end_giver(stream, RB_JS_PREPARED_WITHDRAW);
     }
-    return stream->lead.giver != NULL;
+    return stream->lead.giver != nullptr;
 }
 
 enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
@@ -399,7 +404,7 @@ enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
                                  rb_watermark_all_divert(stream->account->js->core))) {
         return RB_ERR_BUSY;
     }
-    if (stream->lead.giver != NULL && stream->lead.giver->stage == ASKS &&
+    if (stream->lead.giver != nullptr && stream->lead.giver->stage == ASKS &&
         is_optional(stream->lead.reason)) {
         rb_js_giver_end(stream); /* a person goes first */
     }
@@ -413,6 +418,6 @@ enum rb_err rb_js_stream_give_lead(struct rb_js_stream *stream, uint64_t node,
 enum rb_js_lead_reason rb_js_stream_lead_reason(const struct rb_js_stream *stream)
 {
     return rb_js_leaves(stream->account->js) ? RB_JS_LEAD_LEAVING
-           : stream->leader != NULL          ? stream->lead.reason
+           : stream->leader != nullptr       ? stream->lead.reason
                                              : RB_JS_LEAD_FORCED;
 }

@@ -26,10 +26,12 @@
 #include "js/handover/handover_inside.h"
 #include "js/replica/replica.h"
 
-#define RIVAL_NS (5 * RB_SECOND_NS) /* so long a former leader may still refuse messages */
-#define LOOK_MAX_NS (30 * RB_SECOND_NS)
-#define TRANSFER_NS UINT64_C(1100000000) /* a transfer that has not ended by then has failed */
-#define FORWARD_NS UINT64_C(2000000)
+static constexpr uint64_t RIVAL_NS =
+    5 * RB_SECOND_NS; /* so long a former leader may still refuse messages */
+static constexpr uint64_t LOOK_MAX_NS = 30 * RB_SECOND_NS;
+static constexpr uint64_t TRANSFER_NS =
+    UINT64_C(1100000000); /* a transfer that has not ended by then has failed */
+static constexpr uint64_t FORWARD_NS = UINT64_C(2000000);
 
 /* ---------------------------------------------------------------- messages */
 
@@ -56,23 +58,23 @@ static bool on_handover_message(struct rb_js_stream *stream, const struct rb_msg
     const bool doubtful = (msg->flags & (rivals | RB_MSG_UNCHECKED)) != 0;
     /* A stream that records the API's requests also takes those that go to the heir of another. */
     if (((msg->flags & RB_MSG_REFUSED) != 0 && !rb_msg_is_js_request(msg)) ||
-        (stream->lead.giver != NULL && rb_js_giver_may_overtake(stream, msg))) {
+        (stream->lead.giver != nullptr && rb_js_giver_may_overtake(stream, msg))) {
         return true;
     }
-    if (handover != NULL && handover->stage >= RB_JS_HANDOVER_HANDED_OVER) {
+    if (handover != nullptr && handover->stage >= RB_JS_HANDOVER_HANDED_OVER) {
         if (!doubtful) {
             rb_js_stream_refuse(stream, msg->reply, RB_ERR_LEADER);
         }
         return true;
     }
-    if (handover != NULL && handover->stage == RB_JS_HANDOVER_WITHDRAWN && doubtful &&
+    if (handover != nullptr && handover->stage == RB_JS_HANDOVER_WITHDRAWN && doubtful &&
         msg->reply.len > 0) {
         handover->doubts = true;
     }
     /* A deposed leader may not know it yet, and must not refuse for lack of room what the next one stores. */
-    stream->lead.contested = (msg->flags & rivals) != 0 && (handover == NULL || is_near(stream));
-    const bool taken =
-        (stream->lead.heir != NULL && rb_js_heir_queues(stream, msg)) || rb_js_ingest(stream, msg);
+    stream->lead.contested = (msg->flags & rivals) != 0 && (handover == nullptr || is_near(stream));
+    const bool taken = (stream->lead.heir != nullptr && rb_js_heir_queues(stream, msg)) ||
+                       rb_js_ingest(stream, msg);
     stream->lead.contested = false;
     return taken;
 }
@@ -88,7 +90,7 @@ bool rb_js_handover_take(struct rb_account *account, void *ctx, const struct rb_
     struct rb_js_stream *const stream = ctx;
     rb_js_stream_works(stream, msg->payload.len, msg->from);
     account->core->delivered += account->core->publish_weight;
-    return (stream->lead.handover != NULL && stream->lead.handover->queue[0] != '\0' &&
+    return (stream->lead.handover != nullptr && stream->lead.handover->queue[0] != '\0' &&
             (msg->flags & RB_MSG_OF_SYSTEM) == 0) ||
            on_handover_message(stream, msg, RB_MSG_CONTESTED | RB_MSG_NEW_LEADER);
 }
@@ -171,7 +173,7 @@ bool rb_js_handover_listen(struct rb_js_stream *stream)
     struct rb_js_handover *const handover = stream->lead.handover;
     rb_js_giver_follow_subjects(stream);
     rb_js_heir_follow_subjects(stream);
-    if (handover == NULL) {
+    if (handover == nullptr) {
         return true;
     }
     struct rb_importer *const former = handover->subs;
@@ -179,10 +181,10 @@ bool rb_js_handover_listen(struct rb_js_stream *stream)
     const uint32_t wanted = 3 * stream->config->subjects.count + RB_JS_ACK_FORMS;
     rb_js_reserve_open(stream->account->js, true); /* else the leader would leave its group early */
     handover->subs = rb_alloc(stream->account->js->budget, wanted * sizeof(*handover->subs));
-    handover->sub_cap = handover->subs == NULL ? 0 : wanted;
+    handover->sub_cap = handover->subs == nullptr ? 0 : wanted;
     handover->sub_count = 0;
-    const bool joined =
-        handover->subs != NULL && (handover->stage == RB_JS_HANDOVER_FORWARDS || join_all(stream));
+    const bool joined = handover->subs != nullptr &&
+                        (handover->stage == RB_JS_HANDOVER_FORWARDS || join_all(stream));
     rb_js_reserve_open(stream->account->js, false);
     leave(stream, former, count, cap);
     if (!joined) {
@@ -203,7 +205,7 @@ static struct rb_js_handover *need_handover(struct rb_js_stream *stream)
 {
     struct rb_budget *const budget = stream->account->js->budget;
     struct rb_js_handover *handover = stream->lead.handover;
-    if (handover == NULL && (handover = rb_alloc(budget, sizeof(*handover))) != NULL) {
+    if (handover == nullptr && (handover = rb_alloc(budget, sizeof(*handover))) != nullptr) {
         rb_timer_init(&handover->alarm.timer, RB_JS_TIMER_HANDOVER);
         handover->alarm.owner = stream;
         rb_list_init(&handover->read.link);
@@ -223,7 +225,7 @@ static void set_stage(struct rb_js_stream *stream, enum rb_js_handover_stage sta
     if (rb_js_leaves(js)) {
         atomic_store(&js->core->account_table->leaves, true);
     }
-    if (stream->leader != NULL && stage == RB_JS_HANDOVER_LEADS) {
+    if (stream->leader != nullptr && stage == RB_JS_HANDOVER_LEADS) {
         stream->lead.reason = RB_JS_LEAD_FORCED;
     }
     handover->stage = stage;
@@ -244,7 +246,7 @@ enum rb_err rb_js_handover_lead(struct rb_js_stream *stream)
                           rb_js_group_status(&stream->group).term > 1;
     struct rb_js_handover *const handover =
         succeeds ? need_handover(stream) : stream->lead.handover;
-    if (handover == NULL) {
+    if (handover == nullptr) {
         return succeeds ? RB_ERR_MEMORY : RB_OK;
     }
     if (succeeds) {
@@ -263,13 +265,13 @@ enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream)
     if (stream->account->hidden) { /* only rb_js_giver_begin() withdraws the meta leader */
         return js->shared->meta_lead.withdrawn_ns == js->now_ns ? RB_OK : RB_ERR_MISSING;
     }
-    if (stream->consumers.rests || (stream->lead.giver == NULL && rb_js_givers_are_many(js))) {
+    if (stream->consumers.rests || (stream->lead.giver == nullptr && rb_js_givers_are_many(js))) {
         return RB_ERR_BUSY;
     }
     rb_js_stream_log_all(stream);
     struct rb_js_handover *const handover =
-        stream->lead.listener != nullptr ? need_handover(stream) : NULL;
-    if (handover == NULL) {
+        stream->lead.listener != nullptr ? need_handover(stream) : nullptr;
+    if (handover == nullptr) {
         return RB_ERR_MISSING;
     }
     set_stage(stream, RB_JS_HANDOVER_WITHDRAWN, stream->account->js->now_ns + TRANSFER_NS);
@@ -286,13 +288,14 @@ bool rb_js_handover_is_ready(const struct rb_js_stream *stream)
     if (stream->account->hidden) {
         return stream->account->js->shared->meta_lead.request_count == 0;
     }
-    return handover == NULL || (handover->confirmed && stream->group.applied >= handover->index);
+    return handover == nullptr || (handover->confirmed && stream->group.applied >= handover->index);
 }
 
 void rb_js_handover_transfer(struct rb_js_stream *stream)
 {
     rb_js_stream_log_all(stream);
-    if (stream->lead.handover != NULL && stream->lead.handover->stage == RB_JS_HANDOVER_WITHDRAWN) {
+    if (stream->lead.handover != nullptr &&
+        stream->lead.handover->stage == RB_JS_HANDOVER_WITHDRAWN) {
         stream->lead.handover->until_ns = stream->account->js->now_ns + TRANSFER_NS;
     }
 }
@@ -300,18 +303,18 @@ void rb_js_handover_transfer(struct rb_js_stream *stream)
 void rb_js_handover_begin(struct rb_js_stream *stream)
 {
     const struct rb_js *const js = stream->account->js;
-    if (stream->lead.listener == nullptr || js->peers == NULL || js->closing) {
+    if (stream->lead.listener == nullptr || js->peers == nullptr || js->closing) {
         return;
     }
     const bool alone = !stream->replicated || rb_js_replica_alone(&stream->group);
-    const bool planned = stream->lead.handover != NULL &&
+    const bool planned = stream->lead.handover != nullptr &&
                          stream->lead.handover->stage == RB_JS_HANDOVER_WITHDRAWN &&
                          js->now_ns < stream->lead.handover->until_ns;
     if (planned) {
         js->shared->lead_moved_ns = js->now_ns;
         js->shared->lead_moves[rb_js_stream_lead_reason(stream)]++;
     }
-    if ((alone || planned) && need_handover(stream) != NULL) {
+    if ((alone || planned) && need_handover(stream) != nullptr) {
         stream->consumers.rests = false;
         stream->lead.handover->confirmed |= alone;
         set_stage(stream, RB_JS_HANDOVER_HANDED_OVER, js->now_ns + TRANSFER_NS);
@@ -375,10 +378,10 @@ void rb_js_handover_end(struct rb_js_stream *stream)
 {
     struct rb_js *const js = stream->account->js;
     struct rb_js_handover *const handover = stream->lead.handover;
-    if (handover == NULL) {
+    if (handover == nullptr) {
         return;
     }
-    stream->lead.handover = NULL;
+    stream->lead.handover = nullptr;
     rb_js_consumers_rest(stream, false);
     leave(stream, handover->subs, handover->sub_count, handover->sub_cap);
     rb_list_remove(&handover->read.link);

@@ -15,7 +15,7 @@
  *                                           `--loses the lead--> HANDED_OVER --1 s--> FORWARDS --> (none)
  *   the only voter closes --> HANDED_OVER
  *   loses the lead otherwise --> (none)                                                                  */
-enum rb_js_handover_stage {
+enum rb_js_handover_stage : uint8_t {
     RB_JS_HANDOVER_LEADS,
     RB_JS_HANDOVER_WITHDRAWN,
     RB_JS_HANDOVER_HANDED_OVER,

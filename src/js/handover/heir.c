@@ -13,14 +13,14 @@
 #include "js/consumer/consumer.h"
 #include "js/handover/handover_inside.h"
 
-#define STAGE_NS (2 * RB_REFUSING_NS) /* by then no server diverts any more */
-#define REST_NS (1800 * RB_SECOND_NS)
-#define HEIR_BYTES_MAX (256u << 20)
-#define BEHIND_BYTES (1u << 20)
-#define CLIENT_INFO_MAX 4096
+static constexpr uint64_t STAGE_NS = 2 * RB_REFUSING_NS; /* by then no server diverts any more */
+static constexpr uint64_t REST_NS = 1800 * RB_SECOND_NS;
+static constexpr uint32_t HEIR_BYTES_MAX = 256u << 20;
+static constexpr uint32_t BEHIND_BYTES = 1u << 20;
+static constexpr uint32_t CLIENT_INFO_MAX = 4096;
 #define PULL_PREFIX RB_S("$JS.API.CONSUMER.MSG.NEXT.")
 
-enum heir_stage { JOINS, HOLDS, FLUSHES, AWAITS, OPENS, SERVES };
+enum heir_stage : uint8_t { JOINS, HOLDS, FLUSHES, AWAITS, OPENS, SERVES };
 
 struct heir_message {
     struct rb_list link;
@@ -43,7 +43,7 @@ struct rb_js_heir {
 
 struct rb_js_party *rb_js_heir_party(const struct rb_js_stream *stream)
 {
-    return stream->lead.heir == NULL ? NULL : &stream->lead.heir->party;
+    return stream->lead.heir == nullptr ? nullptr : &stream->lead.heir->party;
 }
 
 static void advance(struct rb_js_heir *heir, enum heir_stage stage)
@@ -60,14 +60,14 @@ static void dispatch_pull(struct rb_js_stream *stream, const struct rb_msg *msg,
     const size_t at = PULL_PREFIX.len + stream->name.len + 1;
     struct rb_js_consumer *const consumer =
         rb_js_consumer_find(stream, rb_slice_of(msg->subject.ptr + at, msg->subject.len - at));
-    if (leads && consumer == NULL) {
+    if (leads && consumer == nullptr) {
         char fields[RB_JS_STATUS_MAX];
         (void)snprintf(fields, sizeof(fields), "Nats-Subject: %.*s\r\n", RB_S_ARG(msg->subject));
         rb_js_send_status(stream->account, msg->reply, RB_S(""), RB_S("503"),
                           rb_slice_text(fields));
     } else if (leads && rb_js_consumer_is_open(consumer)) {
         rb_js_consumer_take_diverted(consumer, msg);
-    } else if (consumer != NULL) {
+    } else if (consumer != nullptr) {
         rb_js_consumer_refuse_diverted(consumer, msg);
     } else {
         rb_js_send_status(stream->account, msg->reply, RB_S(""), RB_S("409 Leadership Change"),
@@ -88,7 +88,7 @@ static void dispatch(struct rb_js_stream *stream, const struct rb_msg *msg, bool
     } else if (leads) {
         (void)rb_js_ingest(stream, msg);
     } else if ((msg->flags & RB_MSG_UNCHECKED) == 0) {
-        rb_js_stream_reject(stream, msg->reply, RB_JS_E_UNAVAILABLE, NULL);
+        rb_js_stream_reject(stream, msg->reply, RB_JS_E_UNAVAILABLE, nullptr);
     }
 }
 
@@ -106,14 +106,14 @@ static bool hold_copy(struct rb_js_stream *stream, const struct rb_msg *msg)
     struct rb_budget *const budget = stream->account->js->budget;
     uint8_t info[CLIENT_INFO_MAX];
     const struct rb_slice sender =
-        msg->from != NULL && rb_msg_is_js_request(msg)
+        msg->from != nullptr && rb_msg_is_js_request(msg)
             ? rb_slice_of(info, rb_conn_client_info(msg->from, true, info, sizeof(info)))
             : msg->sender;
     const size_t len = msg->subject.len + msg->reply.len + msg->payload.len + sender.len;
     const bool fits = heir->held_bytes < BEHIND_BYTES ||
                       (heir->held_bytes < HEIR_BYTES_MAX && rb_budget_has_room(budget, 4));
-    struct heir_message *const held = fits ? rb_alloc(budget, sizeof(*held) + len) : NULL;
-    if (held == NULL) {
+    struct heir_message *const held = fits ? rb_alloc(budget, sizeof(*held) + len) : nullptr;
+    if (held == nullptr) {
         return false;
     }
     struct rb_writer out = rb_writer_over(held + 1, len);
@@ -136,15 +136,15 @@ static void hold(struct rb_js_stream *stream, const struct rb_msg *msg)
 {
     struct rb_msg plain = *msg;
     struct rb_buf *const buf =
-        msg->trace == NULL
-            ? NULL
+        msg->trace == nullptr
+            ? nullptr
             : rb_trace_redirect(stream->account->js->core, msg, RB_TRACE_DISABLED, &plain);
-    if ((msg->trace != NULL && buf == NULL) || !hold_copy(stream, &plain)) {
+    if ((msg->trace != nullptr && buf == nullptr) || !hold_copy(stream, &plain)) {
         dispatch(stream, msg, false);
-    } else if (stream->lead.heir->stage >= OPENS && stream->leader != NULL) {
+    } else if (stream->lead.heir->stage >= OPENS && stream->leader != nullptr) {
         rb_js_brake_publisher(stream, msg);
     }
-    if (buf != NULL) {
+    if (buf != nullptr) {
         rb_buf_release(buf);
     }
 }
@@ -170,7 +170,7 @@ bool rb_js_heir_is_done(const struct rb_js_stream *stream)
 bool rb_js_heir_queues(struct rb_js_stream *stream, const struct rb_msg *msg)
 {
     const bool waits =
-        !rb_js_heir_is_done(stream) && (msg->trace == NULL || !rb_trace_only(msg->trace));
+        !rb_js_heir_is_done(stream) && (msg->trace == nullptr || !rb_trace_only(msg->trace));
     if (waits) {
         hold(stream, msg);
     }
@@ -207,15 +207,15 @@ void rb_js_heir_take_state(struct rb_js_stream *stream, const struct rb_js_succe
     struct rb_js_heir *const heir = stream->lead.heir;
     const struct rb_js *const js = stream->account->js;
     const uint64_t bytes = note->numbers[2], offset = note->numbers[3];
-    if (heir->stage == HOLDS && heir->state == NULL && bytes > 0 && bytes <= HEIR_BYTES_MAX) {
+    if (heir->stage == HOLDS && heir->state == nullptr && bytes > 0 && bytes <= HEIR_BYTES_MAX) {
         heir->state = rb_alloc(js->budget, bytes);
-        heir->state_bytes = heir->state == NULL ? 0 : bytes;
+        heir->state_bytes = heir->state == nullptr ? 0 : bytes;
     }
     if (heir->stage != HOLDS || bytes != heir->state_bytes || offset > bytes ||
         note->piece.len > bytes - offset) {
         return;
     }
-    if (heir->state != NULL) {
+    if (heir->state != nullptr) {
         memcpy(heir->state + offset, note->piece.ptr, note->piece.len);
     }
     heir->received_bytes += note->piece.len;
@@ -243,7 +243,7 @@ static void use_state(struct rb_js_stream *stream)
         } else {
             const struct rb_slice pulls = rb_js_get_text(&in);
             struct rb_js_consumer *const consumer = rb_js_consumer_find(stream, name);
-            if (heir->has_pulls && consumer != NULL && !rb_js_consumer_is_push(consumer)) {
+            if (heir->has_pulls && consumer != nullptr && !rb_js_consumer_is_push(consumer)) {
                 rb_js_pulls_take(consumer, pulls, heir->given_ns);
             }
         }
@@ -259,14 +259,14 @@ static bool has_opened(const struct rb_js_stream *stream)
             return false;
         }
     }
-    return stream->consumers.uncounted == NULL;
+    return stream->consumers.uncounted == nullptr;
 }
 
 static void serve_held(struct rb_js_stream *stream)
 {
     struct rb_js *const js = stream->account->js;
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
-    while (stream->lead.heir != NULL && !rb_list_empty(&stream->lead.heir->held)) {
+    while (stream->lead.heir != nullptr && !rb_list_empty(&stream->lead.heir->held)) {
         if (js->core->mail_tight || rb_js_group_waits(&stream->group, 1) ||
             !rb_pass_goes_on(&pass)) {
             rb_js_party_restart(&stream->lead.heir->party);
@@ -332,15 +332,15 @@ void rb_js_heir_begin(struct rb_js_stream *stream, const struct rb_js_succession
     stream->lead.balance.rests_until_ns = reason == RB_JS_LEAD_LOAD ? js->now_ns + REST_NS : 0;
     struct rb_js_heir *const heir = rb_js_may_take_part(stream) && !js->close_begun
                                         ? rb_alloc(js->budget, sizeof(*heir))
-                                        : NULL;
-    if (heir != NULL) {
+                                        : nullptr;
+    if (heir != nullptr) {
         stream->lead.heir = heir;
         rb_list_init(&heir->held);
         heir->party = (struct rb_js_party){ .step = step_heir, .take = take_diverted, .id = *id };
         rb_js_party_init(&heir->party, stream, RB_HEIR_QUEUE_PREFIX);
         rb_js_heir_follow_subjects(stream);
     }
-    if (stream->lead.heir == NULL) {
+    if (stream->lead.heir == nullptr) {
         (void)rb_js_succession_send(js, id,
                                     (struct rb_js_succession_note){ RB_JS_SUCCESSION_DECLINE });
     }
@@ -365,7 +365,7 @@ void rb_js_heir_lead(struct rb_js_stream *stream)
 
 void rb_js_heir_follow_subjects(struct rb_js_stream *stream)
 {
-    if (stream->lead.heir != NULL && !rb_js_party_join(&stream->lead.heir->party)) {
+    if (stream->lead.heir != nullptr && !rb_js_party_join(&stream->lead.heir->party)) {
         rb_js_heir_end(stream);
     }
 }
@@ -374,10 +374,10 @@ void rb_js_heir_end(struct rb_js_stream *stream)
 {
     struct rb_js_heir *const heir = stream->lead.heir;
     struct rb_budget *const budget = stream->account->js->budget;
-    if (heir == NULL) {
+    if (heir == nullptr) {
         return;
     }
-    stream->lead.heir = NULL;
+    stream->lead.heir = nullptr;
     stream->lead.inherited_ns = 0;
     rb_js_party_deinit(&heir->party);
     while (!rb_list_empty(&heir->held)) {

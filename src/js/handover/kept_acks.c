@@ -7,9 +7,9 @@
 #include "js/consumer/consumer.h"
 #include "js/handover/handover_inside.h"
 
-#define KEPT_BYTES_MAX (4u << 20)
-#define ACK_BYTES_MAX 4096u
-#define FORWARDED_AT_ONCE 512u
+static constexpr uint32_t KEPT_BYTES_MAX = 4u << 20;
+static constexpr uint32_t ACK_BYTES_MAX = 4096u;
+static constexpr uint32_t FORWARDED_AT_ONCE = 512u;
 #define FORWARDED RB_S("NATS/1.0\r\n\r\n")
 
 /* Followed by subject, reply and payload. */
@@ -23,7 +23,7 @@ bool rb_js_kept_acks_add(const struct rb_js_consumer *consumer, const struct rb_
     const struct rb_js_stream *const stream = consumer->stream;
     struct rb_js_handover *const handover = stream->lead.handover;
     struct rb_js *const js = stream->account->js;
-    if (handover == NULL ||
+    if (handover == nullptr ||
         (handover->stage == RB_JS_HANDOVER_LEADS && rb_js_consumer_is_open(consumer))) {
         return false;
     }
@@ -66,7 +66,7 @@ static bool leader_listens(const struct rb_js_stream *stream)
 
 bool rb_js_handover_waits(const struct rb_js_stream *stream)
 {
-    return stream->lead.handover != NULL &&
+    return stream->lead.handover != nullptr &&
            stream->lead.handover->stage == RB_JS_HANDOVER_HANDED_OVER && !leader_listens(stream);
 }
 

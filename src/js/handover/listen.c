@@ -27,16 +27,16 @@ static enum rb_err listen_one(struct rb_js_stream *stream, struct rb_slice subje
     internal->set = &stream->subs;
     const enum rb_err err = rb_js_listen(stream->account, subject, internal);
     if (err != RB_OK) {
-        internal->take = NULL;
+        internal->take = nullptr;
     }
     return err;
 }
 
 static void unlisten_one(struct rb_js_stream *stream, struct rb_internal_sub *internal)
 {
-    if (internal->take != NULL) {
+    if (internal->take != nullptr) {
         rb_account_unlisten(stream->account->account, internal);
-        internal->take = NULL;
+        internal->take = nullptr;
     }
 }
 
@@ -58,8 +58,9 @@ static enum rb_err listen_subjects(struct rb_js_stream *stream)
 {
     const struct rb_doc_strings *const subjects = &stream->config->subjects;
     struct rb_importer *const captures =
-        subjects->count == 0 ? NULL : rb_alloc(stream->budget, subjects->count * sizeof(*captures));
-    if (captures == NULL && subjects->count > 0) {
+        subjects->count == 0 ? nullptr
+                             : rb_alloc(stream->budget, subjects->count * sizeof(*captures));
+    if (captures == nullptr && subjects->count > 0) {
         return RB_ERR_MEMORY;
     }
     enum rb_err err = RB_OK;
@@ -113,7 +114,7 @@ void rb_js_stream_unlisten(struct rb_js_stream *stream)
     }
     rb_js_brake_release(stream);
     rb_js_heir_end(stream);
-    if (stream->lead.handover == NULL ||
+    if (stream->lead.handover == nullptr ||
         stream->lead.handover->stage < RB_JS_HANDOVER_HANDED_OVER) {
         rb_js_giver_end(stream);
         rb_js_handover_end(stream);

@@ -8,7 +8,8 @@
 #include "js/replica/peers.h"
 #include "proto/subject.h"
 
-#define HAND_OFF_NS (RB_SECOND_NS / 10) /* requests about other streams may never pause */
+static constexpr uint64_t HAND_OFF_NS =
+    RB_SECOND_NS / 10; /* requests about other streams may never pause */
 
 /* The requests that a stream's leader answers: before and behind its name. None matches that of another stream. */
 static const char *const requests[][2] = {
@@ -22,7 +23,7 @@ static const char *const requests[][2] = {
     { "CONSUMER.LEADER.*", ".*" },
     { "CONSUMER.PEER.*", ".*" },
 };
-#define REQUEST_COUNT ((uint32_t)(_Countof(requests)))
+static constexpr uint32_t REQUEST_COUNT = (uint32_t)(_Countof(requests));
 
 /* Its groups would divert the requests about other streams. */
 static bool records_requests(const struct rb_js_stream *stream)
@@ -97,7 +98,7 @@ bool rb_js_party_join(struct rb_js_party *party)
     party->sub_count = 0;
     party->sub_cap = subjects->count + REQUEST_COUNT;
     party->subs = rb_alloc(stream->account->js->budget, party->sub_cap * sizeof(*party->subs));
-    bool joined = party->subs != NULL && !records_requests(stream);
+    bool joined = party->subs != nullptr && !records_requests(stream);
     for (uint32_t i = 0; i < subjects->count && joined; i++) {
         joined = join_on(party, subjects->items[i]);
     }
@@ -141,10 +142,10 @@ void rb_js_succession_timer(struct rb_timer *timer)
 static void take_echo(struct rb_js *js, struct rb_js_call *call)
 {
     const struct rb_js_stream *const stream = rb_js_stream_find(call->account, call->body);
-    for (uint32_t i = 0; i < 2 && stream != NULL; i++) {
+    for (uint32_t i = 0; i < 2 && stream != nullptr; i++) {
         struct rb_js_party *const party =
             i == 0 ? rb_js_giver_party(stream) : rb_js_heir_party(stream);
-        if (party != NULL && party->fence.ticket == call->number) {
+        if (party != nullptr && party->fence.ticket == call->number) {
             party->fence.ticket = 0;
         }
     }
@@ -165,7 +166,7 @@ bool rb_js_party_fence(struct rb_js_party *party)
 {
     const struct rb_js_stream *const stream = party->alarm.owner;
     struct rb_js *const js = home_of(party);
-    if (stream->subs.divert != NULL) {
+    if (stream->subs.divert != nullptr) {
         return false; /* a move to another shard holds its messages, and is about to end */
     }
     if (party->fence.called_ns != 0) {
@@ -208,7 +209,7 @@ bool rb_js_succession_send(struct rb_js *js, const struct rb_js_succession_id *i
 
 static bool has_nonce(const struct rb_js_party *party, uint64_t nonce)
 {
-    return party != NULL && party->id.nonce == nonce;
+    return party != nullptr && party->id.nonce == nonce;
 }
 
 void rb_js_succession_note(struct rb_js *js, struct rb_home_id from, struct rb_slice body)
@@ -224,7 +225,7 @@ void rb_js_succession_note(struct rb_js *js, struct rb_home_id from, struct rb_s
     }
     note.piece = rb_js_get_text(&in);
     const struct rb_js_group *const group = rb_js_peers_group(js->peers, id.group);
-    if (!rb_reader_ok(&in) || kind > RB_JS_SUCCESSION_DECLINE || group == NULL) {
+    if (!rb_reader_ok(&in) || kind > RB_JS_SUCCESSION_DECLINE || group == nullptr) {
         return;
     }
     struct rb_js_stream *const stream = group->options.owner;

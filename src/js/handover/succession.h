@@ -20,7 +20,7 @@
 #include "js/group/saved.h"
 #include "js/stream/stream.h"
 
-enum rb_js_succession_kind {
+enum rb_js_succession_kind : uint8_t {
     RB_JS_SUCCESSION_ASK, /* number: enum rb_js_lead_reason */
     RB_JS_SUCCESSION_STATE, /* numbers: the sealed index, 1 if it has all pulls, its length, the offset of this piece */
     RB_JS_SUCCESSION_CANCEL,

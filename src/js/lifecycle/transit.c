@@ -5,7 +5,7 @@
 #include "js/replica/replica.h"
 
 /* Consumers, subjects, sources and schedules: each has a subscription or a timer. */
-#define MOVED_PARTS_MAX 4096u
+static constexpr uint32_t MOVED_PARTS_MAX = 4096u;
 
 bool rb_js_stream_is_bulky(const struct rb_js_stream *stream)
 {
@@ -38,7 +38,7 @@ void rb_js_stream_leave(struct rb_js_stream *stream, struct rb_js_transit *trans
     transit->memory_bytes += used_bytes - js->budget->used_bytes;
     rb_survey_forget(js->core->survey, stream);
     rb_js_account_release(account);
-    stream->account = NULL;
+    stream->account = nullptr;
 }
 
 bool rb_js_transit_reserve(struct rb_js_account *account)
@@ -51,7 +51,7 @@ void rb_js_stream_arrive(struct rb_js_transit *transit, struct rb_js_account *ac
 {
     struct rb_js_stream *const stream = transit->stream;
     struct rb_js *const js = account->js;
-    transit->stream = NULL;
+    transit->stream = nullptr;
     stream->account = account;
     rb_js_account_hold(account);
     rb_js_stream_link(stream);

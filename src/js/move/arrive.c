@@ -40,7 +40,7 @@ static void on_records(struct rb_js *js, struct rb_js_call *call)
         return;
     }
     struct rb_js_moved_records *arrival = rb_alloc(js->budget, sizeof(*arrival));
-    if (arrival == NULL) {
+    if (arrival == nullptr) {
         js->moving->host->fail(js, "no memory for its streams", RB_ERR_MEMORY);
         return;
     }

@@ -5,9 +5,9 @@
 #include "js/lifecycle/lifecycle.h"
 #include "js/replica/replica.h"
 
-#define COPY_READ_BYTES (128u << 10)
-#define READ_BYTES_MAX (48u << 20)
-#define WRITTEN_MAX 4096u /* records in one call */
+static constexpr uint32_t COPY_READ_BYTES = 128u << 10;
+static constexpr uint32_t READ_BYTES_MAX = 48u << 20;
+static constexpr uint32_t WRITTEN_MAX = 4096u; /* records in one call */
 
 static void put_record(struct rb_js_copy *copy, struct rb_wal_record record)
 {
@@ -72,15 +72,15 @@ enum rb_err rb_js_copy_read(struct rb_js *js, struct rb_js_copy *copy, size_t by
         return copy->records.failed ? RB_ERR_MEMORY : RB_OK;
     }
     for (;;) {
-        read->bytes = read->bytes != NULL ? read->bytes : rb_disk_alloc(js->disk, read->len);
-        enum rb_err err = read->bytes == NULL ? RB_ERR_MEMORY
+        read->bytes = read->bytes != nullptr ? read->bytes : rb_disk_alloc(js->disk, read->len);
+        enum rb_err err = read->bytes == nullptr ? RB_ERR_MEMORY
                           : state ? rb_wal_read_state(js->log, read, copy->group, at.type, at.key)
                                   : rb_wal_read_entries(js->log, read, copy->group, copy->next);
         if (err != RB_ERR_INVALID || read->len >= READ_BYTES_MAX) {
             return err == RB_OK ? RB_ERR_BUSY : err;
         }
         rb_disk_free(js->disk, read->bytes, read->len);
-        read->bytes = NULL;
+        read->bytes = nullptr;
         read->len *= 2;
     }
 }

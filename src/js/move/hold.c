@@ -7,9 +7,9 @@
 #include "core/deliver/trace.h"
 #include "js/move/move.h"
 
-#define GATE_BYTES (1u << 20)
-#define REPLAYED_MAX 8192u /* messages in a turn */
-#define CLOCK_COUNT 64u
+static constexpr uint32_t GATE_BYTES = 1u << 20;
+static constexpr uint32_t REPLAYED_MAX = 8192u; /* messages in a turn */
+static constexpr uint32_t CLOCK_COUNT = 64u;
 
 struct held_message {
     struct rb_list link;
@@ -48,7 +48,7 @@ static void keep_message(struct rb_js_hold *hold, const struct rb_internal_sub *
     const size_t len =
         msg->subject.len + msg->reply.len + msg->payload.len + msg->sender.len + msg->shown.len;
     struct held_message *const held = malloc(sizeof(*held) + len);
-    if (held == NULL) {
+    if (held == nullptr) {
         rb_counter_add(&js->core->stats.mail_dropped, 1);
         return;
     }
@@ -63,9 +63,9 @@ static void keep_message(struct rb_js_hold *hold, const struct rb_internal_sub *
     for (size_t i = 0; i < _Countof(texts); i++) {
         *texts[i] = rb_js_copy_into(&out, *texts[i]);
     }
-    held->msg.buf = NULL;
-    held->msg.from = NULL;
-    held->msg.trace = NULL;
+    held->msg.buf = nullptr;
+    held->msg.from = nullptr;
+    held->msg.trace = nullptr;
     rb_list_append(&hold->messages, &held->link);
     hold->bytes += held->bytes;
     rb_budget_adopt(js->budget, held->bytes);
@@ -83,16 +83,16 @@ static void take_diverted(void *ctx, const struct rb_internal_sub *internal,
 {
     struct rb_js_hold *const hold = ctx;
     struct rb_msg plain;
-    if (msg->trace == NULL || !internal->traces) {
+    if (msg->trace == nullptr || !internal->traces) {
         keep_message(hold, internal, msg, phase);
         return;
     }
     rb_trace_stream(msg->trace, hold->stream, msg->subject, false, RB_S(""));
     struct rb_buf *const buf =
         rb_trace_only(msg->trace)
-            ? NULL
+            ? nullptr
             : rb_trace_redirect(hold->account->js->core, msg, RB_TRACE_DISABLED, &plain);
-    if (buf != NULL) {
+    if (buf != nullptr) {
         keep_message(hold, internal, &plain, phase);
         rb_buf_release(buf);
     }
@@ -102,7 +102,7 @@ static void drop_message(struct rb_js_hold *hold, struct held_message *held)
 {
     rb_list_remove(&held->link);
     hold->bytes -= held->bytes;
-    rb_budget_give(hold->account == NULL ? NULL : hold->account->js->budget, held->bytes);
+    rb_budget_give(hold->account == nullptr ? nullptr : hold->account->js->budget, held->bytes);
     free(held);
 }
 
@@ -120,7 +120,7 @@ static bool add_stand_in(struct rb_js_hold *hold, struct rb_internal_sub *origin
     struct rb_budget *const budget = hold->account->js->budget;
     const struct rb_slice subject = rb_sublist_subject(&original->sub.ref);
     struct stand_in *const one = rb_alloc(budget, sizeof(*one) + subject.len);
-    if (one == NULL) {
+    if (one == nullptr) {
         return false;
     }
     one->own.internal = (struct rb_internal_sub){ .take = original->take,
@@ -143,7 +143,7 @@ static bool add_stand_in(struct rb_js_hold *hold, struct rb_internal_sub *origin
 
 static void end_stand_ins(struct rb_js_hold *hold)
 {
-    for (struct rb_list *link; (link = rb_list_pop(&hold->carried)) != NULL;) {
+    for (struct rb_list *link; (link = rb_list_pop(&hold->carried)) != nullptr;) {
         struct stand_in *const one = RB_CONTAINER(link, struct stand_in, link);
         rb_account_unlisten(hold->account->account, &one->own.internal);
         rb_free(hold->account->js->budget, one, sizeof(*one) + one->subject_len);
@@ -164,7 +164,7 @@ bool rb_js_hold_stand_in(struct rb_js_hold *hold, struct rb_js_stream *stream)
             rb_account_unlisten(hold->account->account, one->original);
             one->original->lost = true; /* until it listens again */
         } else {
-            one->original = NULL;
+            one->original = nullptr;
         }
     }
     return true;
@@ -175,7 +175,7 @@ bool rb_js_hold_subscribe(const struct rb_js_hold *former, struct rb_js_stream *
     struct rb_js_account *const account = stream->account;
     bool whole = !stream->gets.is_open || account->js->api.direct_open(stream) == RB_OK;
     RB_LIST_EACH (const struct stand_in, one, &former->carried, link) {
-        if (one->original != NULL) {
+        if (one->original != nullptr) {
             const enum rb_err err =
                 rb_js_listen(account, rb_slice_of(one->subject, one->subject_len), one->original);
             rb_inbox_moved(one->original, account->account);
@@ -191,12 +191,12 @@ bool rb_js_hold_subscribe(const struct rb_js_hold *former, struct rb_js_stream *
 
 void rb_js_hold_end(struct rb_js_hold *hold)
 {
-    if (hold->account != NULL) {
+    if (hold->account != nullptr) {
         end_stand_ins(hold);
         rb_feeders_release(hold->account->js->core, &hold->gate);
         rb_budget_give(hold->account->js->budget, hold->bytes);
         rb_js_account_release(hold->account);
-        hold->account = NULL;
+        hold->account = nullptr;
     }
 }
 
@@ -238,20 +238,20 @@ static const struct rb_internal_sub *find_among(struct rb_sub_ref *const *refs, 
             }
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void give_message(struct rb_js_stream *stream, const struct held_message *held)
 {
     struct rb_account *const account = stream->account->account;
-    const struct rb_match *const match = rb_account_match(account, held->msg.subject, NULL);
+    const struct rb_match *const match = rb_account_match(account, held->msg.subject, nullptr);
     const struct rb_internal_sub *internal =
         find_among(match->plain, match->plain_count, stream, held->take);
-    for (uint32_t i = 0; internal == NULL && i < match->group_count; i++) {
+    for (uint32_t i = 0; internal == nullptr && i < match->group_count; i++) {
         internal =
             find_among(match->groups[i].subs, match->groups[i].sub_count, stream, held->take);
     }
-    if (internal != NULL) {
+    if (internal != nullptr) {
         (void)internal->take(account, internal->ctx, &held->msg);
     }
 }
@@ -270,7 +270,7 @@ bool rb_js_hold_replay(struct rb_js_hold *hold, struct rb_js_stream *stream)
         give_message(stream, held);
         drop_message(hold, held);
     }
-    stream->subs.divert = NULL;
+    stream->subs.divert = nullptr;
     return true;
 }
 

@@ -6,10 +6,11 @@
 #include "js/move/move.h"
 #include "js/lifecycle/lifecycle.h"
 
-#define MIGRATIONS_MAX 16u /* that a home has begun */
-#define PREPARATION_NS (10 * RB_SECOND_NS)
-#define LOOK_NS UINT64_C(2000000) /* at a step that waits, although most waits end with an event */
-#define HURRIED_LOOK_NS UINT64_C(50000)
+static constexpr uint32_t MIGRATIONS_MAX = 16u; /* that a home has begun */
+static constexpr uint64_t PREPARATION_NS = 10 * RB_SECOND_NS;
+static constexpr uint64_t LOOK_NS =
+    UINT64_C(2000000); /* at a step that waits, although most waits end with an event */
+static constexpr uint64_t HURRIED_LOOK_NS = UINT64_C(50000);
 
 void rb_js_moving_init(struct rb_js *js, const struct rb_js_move_host *host)
 {
@@ -47,7 +48,7 @@ static void free_migration(struct rb_js_migration *m)
 {
     struct rb_js *const js = m->source_account->js;
     struct rb_js_migrations *const own = &js->moving->migrations;
-    if (m->work != NULL) {
+    if (m->work != nullptr) {
         rb_js_hold_deinit(&m->work->at_source);
         rb_js_hold_deinit(&m->work->at_end);
         rb_js_copy_end(js, &m->work->copy);
@@ -56,8 +57,8 @@ static void free_migration(struct rb_js_migration *m)
         own->begun_count--;
     }
     struct rb_js_stream *const stream = rb_js_migration_stream(m, m->source_account);
-    if (stream != NULL) {
-        stream->life->migration = NULL;
+    if (stream != nullptr) {
+        stream->life->migration = nullptr;
     }
     rb_list_remove(&m->link);
     rb_js_account_release(m->source_account);
@@ -73,8 +74,8 @@ bool rb_js_stream_move(struct rb_js_stream *stream, uint32_t home, enum rb_move_
     const bool able = home != js->options.home && !rb_js_home_retires(js->homes, home) &&
                       rb_js_stream_can_move(stream);
     struct rb_js_migration *const m =
-        able ? rb_alloc(js->budget, sizeof(*m) + stream->name.len) : NULL;
-    if (m == NULL) {
+        able ? rb_alloc(js->budget, sizeof(*m) + stream->name.len) : nullptr;
+    if (m == nullptr) {
         return false;
     }
     struct rb_writer name = rb_writer_over(m + 1, stream->name.len);
@@ -110,7 +111,7 @@ static void end_migration(struct rb_js *js, struct rb_js_migration *m)
 static void begin_migration(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_migrations *const own = &js->moving->migrations;
-    if (js->homes->closes || (m->work = rb_alloc(js->budget, sizeof(*m->work))) == NULL) {
+    if (js->homes->closes || (m->work = rb_alloc(js->budget, sizeof(*m->work))) == nullptr) {
         end_migration(js, m);
         return;
     }
@@ -144,7 +145,7 @@ static bool run_steps(struct rb_js *js, struct rb_js_migration *m)
     struct rb_js_migrations *const own = &js->moving->migrations;
     for (const uint32_t first = m->step;;) {
         const struct rb_js_migration_step *const step = &rb_js_migration_steps[m->step];
-        if (step->is_due != NULL ? !step->is_due(m) : m->err != RB_OK) {
+        if (step->is_due != nullptr ? !step->is_due(m) : m->err != RB_OK) {
             m->step++;
             continue;
         }
@@ -154,7 +155,7 @@ static bool run_steps(struct rb_js *js, struct rb_js_migration *m)
             rb_js_call_lend(js, &m->call);
             return true;
         }
-        if (step->run == NULL) {
+        if (step->run == nullptr) {
             end_migration(js, m);
             return true;
         }
@@ -219,7 +220,7 @@ static void abandon_migration(struct rb_js_migration *m)
 {
     struct rb_js_migration_work *const work = m->work;
     rb_list_remove(&m->call.link);
-    if (work->transit.stream != NULL) {
+    if (work->transit.stream != nullptr) {
         rb_js_migration_uncount(m);
         const bool reserved = rb_js_transit_reserve(m->source_account);
         rb_assert(reserved);
@@ -227,15 +228,15 @@ static void abandon_migration(struct rb_js_migration *m)
         rb_js_stream_arrive(&work->transit, m->source_account, m->source_stores);
     }
     struct rb_js_account *const account =
-        work->at_end.account != NULL ? work->at_end.account : m->source_account;
+        work->at_end.account != nullptr ? work->at_end.account : m->source_account;
     struct rb_js_stream *const stream = rb_js_migration_stream(m, account);
-    if (stream != NULL) {
-        stream->subs.divert = NULL;
+    if (stream != nullptr) {
+        stream->subs.divert = nullptr;
     }
-    if (work->pause.account != NULL) {
+    if (work->pause.account != nullptr) {
         rb_js_pause_abandon(&work->pause);
     }
-    if (m->target_account != NULL) {
+    if (m->target_account != nullptr) {
         rb_js_account_release(m->target_account);
     }
     free_migration(m);
@@ -244,7 +245,7 @@ static void abandon_migration(struct rb_js_migration *m)
 void rb_js_migrations_abandon(struct rb_js *js)
 {
     for (uint32_t i = 0; js->homes->migration_count > 0; i++) {
-        if (js->homes->givers[i] != NULL) {
+        if (js->homes->givers[i] != nullptr) {
             struct rb_js_migrations *const own = &js->homes->givers[i]->moving->migrations;
             RB_LIST_EACH_SAFE (struct rb_js_migration, m, &own->begun, link) {
                 abandon_migration(m);

@@ -49,7 +49,7 @@ struct rb_js_migration {
     struct rb_slice name, account_name; /* of the stream */
 };
 
-enum rb_js_migration_place {
+enum rb_js_migration_place : uint8_t {
     RB_JS_AT_SOURCE,
     RB_JS_AT_TARGET,
     RB_JS_AT_END, /* the one of these two that keeps the stream */

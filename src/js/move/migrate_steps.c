@@ -9,10 +9,11 @@
 #include "ringbus/budget.h"
 #include "ringbus/msgmove.h"
 
-#define STREAM_PAUSE_NS (RB_SECOND_NS / 2) /* until the rename; well below an election's time */
-#define STAY_NS (2 * RB_SECOND_NS)
-#define SLOW_STAY_NS (30 * RB_SECOND_NS)
-#define SPARE_DISK_BYTES (UINT64_C(32) << 20)
+static constexpr uint64_t STREAM_PAUSE_NS =
+    RB_SECOND_NS / 2; /* until the rename; well below an election's time */
+static constexpr uint64_t STAY_NS = 2 * RB_SECOND_NS;
+static constexpr uint64_t SLOW_STAY_NS = 30 * RB_SECOND_NS;
+static constexpr uint64_t SPARE_DISK_BYTES = UINT64_C(32) << 20;
 
 /* How much of its log a stream takes along. Beyond the first two it writes checkpoints instead. */
 static const struct log_bound {
@@ -24,7 +25,7 @@ struct rb_js_stream *rb_js_migration_stream(const struct rb_js_migration *m,
                                             struct rb_js_account *account)
 {
     struct rb_js_stream *const stream = rb_js_stream_any(account, m->name);
-    return stream != NULL && stream->life->migration == m ? stream : NULL;
+    return stream != nullptr && stream->life->migration == m ? stream : nullptr;
 }
 
 static bool has_sound_disk(const struct rb_js *js)
@@ -70,7 +71,7 @@ static bool log_exceeds(const struct rb_js_stream *stream, struct log_bound boun
 {
     struct rb_wal *const log = stream->group.options.log;
     struct rb_wal_group_info info;
-    return log != NULL && rb_wal_group(log, stream->group.options.id, &info) &&
+    return log != nullptr && rb_wal_group(log, stream->group.options.id, &info) &&
            (info.last - info.base > bound.count ||
             rb_wal_body_bytes(log, info.id, info.base + 1, info.last + 1) > bound.bytes);
 }
@@ -98,7 +99,7 @@ static enum rb_err admit_stream(struct rb_js *js, struct rb_js_migration *m)
         return RB_ERR_DENIED;
     }
     struct rb_js_account *const account = rb_js_account_named(js, m->account_name);
-    if (account == NULL || (m->has_files && rb_msgmove_prepare(js->store_home) != RB_OK)) {
+    if (account == nullptr || (m->has_files && rb_msgmove_prepare(js->store_home) != RB_OK)) {
         return RB_ERR_MEMORY;
     }
     m->target_account = account;
@@ -111,7 +112,7 @@ static enum rb_err admit_stream(struct rb_js *js, struct rb_js_migration *m)
 static enum rb_err await_record(struct rb_js *js, struct rb_js_migration *m)
 {
     const struct rb_js_stream *const stream = leaving_stream(js, m);
-    return stream == NULL                  ? RB_ERR_CANCELED
+    return stream == nullptr               ? RB_ERR_CANCELED
            : rb_js_rehome_is_ready(stream) ? RB_OK
                                            : wait_in_time(js, m);
 }
@@ -126,7 +127,7 @@ static enum rb_err sync_source(struct rb_js *js, struct rb_js_migration *m)
 static enum rb_err shorten_log(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_stream *const stream = leaving_stream(js, m);
-    if (stream == NULL) {
+    if (stream == nullptr) {
         return RB_ERR_CANCELED;
     }
     if (m->step_ns == 0 && log_exceeds(stream, unprepared)) {
@@ -154,7 +155,7 @@ static enum rb_err probe_shards(struct rb_js *js, struct rb_js_migration *m)
 static enum rb_err pause_requests(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_account *const account = rb_js_account_named(js, m->account_name);
-    if (account == NULL) {
+    if (account == nullptr) {
         return RB_ERR_MEMORY;
     }
     js->homes->pause_count++; /* first, as a report counts itself before it looks */
@@ -178,7 +179,7 @@ static enum rb_err follow_requests(struct rb_js *js, struct rb_js_migration *m)
 static enum rb_err await_requests(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_stream *const stream = leaving_stream(js, m);
-    if (stream == NULL) {
+    if (stream == nullptr) {
         return RB_ERR_CANCELED;
     }
     if (rb_js_api_has_requests(stream) || !rb_js_rehome_is_ready(stream)) {
@@ -198,7 +199,7 @@ static enum rb_err leave_source(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_migration_work *const work = m->work;
     struct rb_js_stream *const stream = leaving_stream(js, m);
-    if (stream == NULL) {
+    if (stream == nullptr) {
         return RB_ERR_CANCELED;
     }
     const bool is_idle = !rb_js_api_has_reads(stream) && rb_js_stream_drain(stream) &&
@@ -378,10 +379,10 @@ static enum rb_err resume_stream(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_hold *const hold = m->left_ns != 0 ? &m->work->at_end : &m->work->at_source;
     struct rb_js_stream *const stream = rb_js_migration_stream(m, account_at_end(m));
-    if (stream != NULL && stream->paused) {
+    if (stream != nullptr && stream->paused) {
         rb_js_stream_pause(stream, false);
     }
-    if (stream != NULL && hold->account != NULL) {
+    if (stream != nullptr && hold->account != nullptr) {
         if (!rb_js_hold_replay(hold, stream)) {
             return RB_ERR_BUSY;
         }
@@ -426,18 +427,18 @@ static enum rb_err settle_target(struct rb_js *js, struct rb_js_migration *m)
         return RB_ERR_BUSY;
     }
     struct rb_js_stream *const stream = rb_js_migration_stream(m, m->target_account);
-    if (stream != NULL) {
-        stream->life->migration = NULL;
+    if (stream != nullptr) {
+        stream->life->migration = nullptr;
     }
     rb_js_account_release(m->target_account);
-    m->target_account = NULL;
+    m->target_account = nullptr;
     return RB_OK;
 }
 
 static enum rb_err settle_source(struct rb_js *js, struct rb_js_migration *m)
 {
     struct rb_js_stream *const stream = rb_js_migration_stream(m, m->source_account);
-    if (stream != NULL) {
+    if (stream != nullptr) {
         stream->life->stays_until_ns =
             js->now_ns + (m->err == RB_ERR_TIMEOUT ? SLOW_STAY_NS : STAY_NS);
     }
@@ -469,7 +470,7 @@ static bool has_paused(const struct rb_js_migration *m)
 
 static bool was_admitted(const struct rb_js_migration *m)
 {
-    return m->target_account != NULL;
+    return m->target_account != nullptr;
 }
 
 static bool in_any_case(const struct rb_js_migration *m)
@@ -502,5 +503,5 @@ const struct rb_js_migration_step rb_js_migration_steps[] = {
     { RB_JS_AT_ACCOUNT, resume_requests, has_paused, .hurries = true },
     { RB_JS_AT_TARGET, settle_target, was_admitted },
     { RB_JS_AT_SOURCE, settle_source, in_any_case },
-    { RB_JS_AT_SOURCE, NULL, in_any_case },
+    { RB_JS_AT_SOURCE, nullptr, in_any_case },
 };

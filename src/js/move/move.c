@@ -19,12 +19,12 @@
 #include "js/stream/stream.h"
 #include "ringbus/msgmove.h"
 
-#define MOVES_MAX 32u /* under way at once */
-#define LARGE_MESSAGES 100000u
-#define CHECKPOINTS_MAX 2u
-#define SEND_BYTES (256u << 10)
+static constexpr uint32_t MOVES_MAX = 32u; /* under way at once */
+static constexpr uint32_t LARGE_MESSAGES = 100000u;
+static constexpr uint32_t CHECKPOINTS_MAX = 2u;
+static constexpr uint32_t SEND_BYTES = 256u << 10;
 
-enum move_step { SAVES, CLOSES, READS, SENDS, RENAMES, ENDED };
+enum move_step : uint8_t { SAVES, CLOSES, READS, SENDS, RENAMES, ENDED };
 
 /** A stream that is to move. */
 struct rb_js_leaver {
@@ -83,7 +83,7 @@ static bool list_streams(struct rb_js *js)
             return false;
         }
         rb_msgstore_state(stream->store, &state);
-        moves->leavers[moves->count++] = (struct rb_js_leaver){ stream, NULL, state.last_seq };
+        moves->leavers[moves->count++] = (struct rb_js_leaver){ stream, nullptr, state.last_seq };
     }
     return true;
 }
@@ -146,20 +146,20 @@ static void save(struct rb_js *js, struct move *move)
         return;
     }
     rb_js_copy_begin(&move->copy, stream, rb_msgstore_durable_index(stream->store));
-    rb_js_stream_close_store(stream, rb_slice_of(NULL, 0));
+    rb_js_stream_close_store(stream, rb_slice_of(nullptr, 0));
     move->step = CLOSES;
 }
 
 /* Frees the stream once its store is closed, and marks its group as moving. */
 static enum rb_err mark(struct rb_js *js, struct move *move)
 {
-    if (move->stream != NULL) {
+    if (move->stream != nullptr) {
         if (move->stream->life->step != RB_JS_LIFE_STORE_GONE ||
             move->stream->life->prefix_write.in_flight) {
             return RB_ERR_BUSY;
         }
         rb_js_stream_free(move->stream);
-        move->stream = NULL;
+        move->stream = nullptr;
     }
     enum rb_err err = rb_js_states_put(js, move->group, RB_JS_STATE_MOVING, 0, RB_S("m"));
     if (err != RB_OK && err != RB_ERR_FULL &&
@@ -261,10 +261,10 @@ static bool begin_move(struct rb_js *js, struct rb_js_leaver *leaver)
 {
     struct rb_js_stream *stream = leaver->stream;
     struct move *move = rb_alloc(js->budget, sizeof(*move));
-    if (move == NULL) {
+    if (move == nullptr) {
         return false;
     }
-    leaver->stream = NULL;
+    leaver->stream = nullptr;
     stream->life->moving_out = true;
     move->stream = stream;
     move->to = leaver->location->home;
@@ -295,11 +295,11 @@ bool rb_js_moves_turn(struct rb_js *js)
     for (size_t count = rb_list_count(&moves->begun);
          count < MOVES_MAX && moves->next < moves->count; moves->next++) {
         struct rb_js_leaver *leaver = &moves->leavers[moves->next];
-        if (leaver->location != NULL && !begin_move(js, leaver)) {
+        if (leaver->location != nullptr && !begin_move(js, leaver)) {
             js->moving->host->fail(js, "no memory for its streams", RB_ERR_MEMORY);
             return false;
         }
-        count += leaver->location != NULL;
+        count += leaver->location != nullptr;
     }
     RB_LIST_EACH_SAFE (struct move, move, &moves->begun, link) {
         enum rb_err err = RB_OK;
@@ -337,6 +337,6 @@ void rb_js_moves_end(struct rb_js *js)
         rb_js_location_release(moves->leavers[i].location);
     }
     rb_free(js->budget, moves->leavers, moves->cap * sizeof(*moves->leavers));
-    moves->leavers = NULL;
+    moves->leavers = nullptr;
     moves->count = moves->cap = moves->next = 0;
 }
