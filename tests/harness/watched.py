@@ -82,6 +82,9 @@ class Watched:
         assert timing.until(lambda: all(js.state(name).get("messages") == 20 for name in ("COPY", "ALL"))), "no copies"
         # A follower that has not heard of its stream yet is healthy, too.
         assert timing.until(lambda: sum(node.page("/jsz")["messages"] for node in self.nodes) == 20 * (len(self.nodes) + 2)), "a replica is behind"
+        # The meta leader calls a server that has just joined current once that has answered it.
+        assert timing.until(lambda: all(peer["current"] for node in self.nodes for peer in node.page("/jsz").get("meta_cluster", {}).get("replicas", []))), \
+            "a member of the meta group is not current"
         self.wait_healthy()
 
     def leader(self):
