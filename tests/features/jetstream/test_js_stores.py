@@ -368,6 +368,7 @@ def test_an_only_replica_without_the_end_of_its_log_is_unhealthy(binary, folder)
 
 
 def stores_of_earlier_releases_are_exported(binary, top):
+    """tests/compat/check_store.py exports those that need their bucket."""
     archives = sorted(COMPAT.glob("*-*.tar.gz"))
     assert archives, "no archives in %s" % COMPAT
     (top / "key.conf").write_text('jetstream { key: "no secret" }')
@@ -375,6 +376,8 @@ def stores_of_earlier_releases_are_exported(binary, top):
         keys = ("-c", top / "key.conf") if re.search("keys|aes|chacha", archive.name) else ()
         with tarfile.open(archive) as packed:
             packed.extractall(top / archive.name)
+        if any((top / archive.name).rglob("bucket")):
+            continue
         for lock in (top / archive.name).rglob("jetstream/lock"):
             out = pathlib.Path(tempfile.mkdtemp(dir=top))
             said = read_only(binary, lock.parent, *keys, "--export-store", lock.parent, out)
