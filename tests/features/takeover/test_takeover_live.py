@@ -309,7 +309,6 @@ def test_places(binary, nats):
             ack(js, pull(js, "ORIGIN", "delayed", 1), "-NAK 1h")
             js.consumer("JOBS", "worker", filter_subject="jobs.*")
             js.consumer("JOBS", "other", filter_subject="jobs.c.c")
-            js.consumer("JOBS", "other", filter_subject="")
             until("a confirmed copy", lambda: js.state("QUEUE")["messages"] == 0)
             kill_quiet(old, store)
         with node(binary, store, more=SHARDS) as new, client(new) as js:
