@@ -325,7 +325,8 @@ void rb_members_adopt_name(struct rb_members *members, struct rb_slice server_id
 bool rb_members_same_cluster(struct rb_members *members, struct rb_slice server_id,
                              struct rb_slice theirs, bool dynamic);
 
-/** That server (empty: not known) has refused a route, since another one has this server's name. */
+/** That server (empty: not known) has refused a route, since another one has this server's name.
+ * The other one's own refusal does not count, since the two refuse each other. */
 void rb_members_set_refuser(struct rb_members *members, const char *name);
 /** Copies its name. False, without the lock: there was no such refusal since the last call. */
 bool rb_members_take_refuser(struct rb_members *members, char out[RB_MEMBER_TEXT_MAX]);

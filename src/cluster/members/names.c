@@ -95,6 +95,9 @@ bool rb_members_same_cluster(struct rb_members *members, struct rb_slice server_
 
 void rb_members_set_refuser(struct rb_members *members, const char *name)
 {
+    if (strcmp(name, members->options.server_name) == 0) {
+        return;
+    }
     pthread_mutex_lock(&members->lock);
     rb_copy_text(members->refuser, rb_slice_text(name));
     atomic_store(&members->refused, true);

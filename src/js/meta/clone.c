@@ -23,8 +23,7 @@ void rb_js_meta_refused(struct rb_js *js, struct rb_slice server)
 {
     struct rb_js_meta *meta = js->meta;
     struct rb_js_doubt *doubt = &meta->form->doubt;
-    uint64_t node = rb_js_server_number(server);
-    if (meta->group.current || node == js->node) { /* invariant 1 */
+    if (meta->group.current) { /* invariant 1 */
         return;
     }
     if (!meta->doubted) {
@@ -34,7 +33,7 @@ void rb_js_meta_refused(struct rb_js *js, struct rb_slice server)
         meta->form->due_ns = 0;
         rb_js_peers_mute(js->peers, true);
     }
-    doubt->refuser = server.len > 0 ? node : doubt->refuser;
+    doubt->refuser = server.len > 0 ? rb_js_server_number(server) : doubt->refuser;
     doubt->refused_ns = js->now_ns;
     doubt->accepted_ns = 0;
 }

@@ -272,6 +272,19 @@ TEST(lets_a_restarted_server_in)
     refused(members, &after, RB_JOIN_NAME);
 }
 
+/* A clone dials all servers at once, and its original may be the last to refuse it. */
+TEST(keeps_a_refusal_behind_that_of_its_namesake)
+{
+    struct rb_members *members = *state;
+    char refuser[RB_MEMBER_TEXT_MAX];
+    rb_members_set_refuser(members, "Z");
+    rb_members_set_refuser(members, "own");
+    assert_true(rb_members_take_refuser(members, refuser));
+    assert_string_equal(refuser, "Z");
+    rb_members_set_refuser(members, "own");
+    assert_false(rb_members_take_refuser(members, refuser));
+}
+
 TEST(tells_of_those_that_came_later)
 {
     struct rb_members *members = *state;
