@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "js/meta/meta_inside.h"
+#include "js/meta/place.h"
 #include "js/replica/peers.h"
 
 #define MOVE_NS UINT64_C(5000000000)
@@ -18,7 +19,6 @@
 #define VOTER_GONE_NS UINT64_C(600000000000)
 #define RECORD_BYTES 17
 #define VOTERS_ENOUGH 5u /* beside so many, a server is ready without a vote */
-#define LAG_MAX 256u     /* entries on their way */
 
 /* ---- records about servers ---- */
 
@@ -308,8 +308,8 @@ static void describe(const struct rb_js_meta *meta, const struct rb_js_group_sta
                                : other->facts.log_index;
     server->member = true;
     server->lag = status->commit_index > match ? status->commit_index - match : 0;
-    server->current =
-        server->online && (self ? meta->group.ready : match > 0 && server->lag <= LAG_MAX);
+    server->current = server->online &&
+                      (self ? meta->group.ready : match > 0 && server->lag <= RB_JS_META_LAG_MAX);
 }
 
 void rb_js_members_describe(const struct rb_js_meta *meta, const struct rb_js_stream *stream,

@@ -212,9 +212,12 @@ static bool serves(const struct candidate *candidate)
     return candidate->server->online && !candidate->server->lame_duck && !candidate->faulty;
 }
 
+/* A server that has just joined is not current until the next view, but must get its share of a burst of streams. */
 static int rank(const struct candidate *candidate)
 {
-    return !serves(candidate) ? 2 : !candidate->server->current;
+    const struct rb_js_server *const server = candidate->server;
+    const bool keeps_up = server->current || (server->lag > 0 && server->lag <= RB_JS_META_LAG_MAX);
+    return !serves(candidate) ? 2 : !keeps_up;
 }
 
 static bool is_better(const struct candidate *a, const struct candidate *b, bool several)

@@ -3,6 +3,9 @@
 
 #include "js/meta/meta.h"
 
+/** So many records of the meta group may be on their way to a server that keeps up. */
+static constexpr uint64_t RB_JS_META_LAG_MAX = 256;
+
 struct rb_js_placement_request {
     const struct rb_js_stream_config *config;
     const struct rb_js_account *account;

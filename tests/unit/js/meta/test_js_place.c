@@ -83,6 +83,10 @@ TEST(best_first)
     expect(&f, "b");
     f.servers[1].current = false;
     expect(&f, "c");
+    f.servers[1].lag = 3; /* it has just joined, and has not answered yet */
+    expect(&f, "b");
+    f.servers[1].lag = RB_JS_META_LAG_MAX + 1;
+    expect(&f, "c");
     f.servers[2].online = false;
     expect(&f, "d");
     f.config.storage = RB_JS_MEMORY;
