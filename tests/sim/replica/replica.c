@@ -157,11 +157,12 @@ static void pass(struct world *w, uint64_t ns)
     }
 }
 
-/* The end of a request that came before the replica lost the lead. */
+/* The end of a request that came before the replica lost the lead. The pull of an ephemeral consumer ends with 408. */
 static bool is_goodbye(const struct js_rig_message *message)
 {
     return (strcmp(message->to, "in.r") == 0 && strstr(message->body, "\"error\"") != NULL) ||
            strncmp((const char *)message->payload, "NATS/1.0 409", 12) == 0 ||
+           strncmp((const char *)message->payload, "NATS/1.0 408", 12) == 0 ||
            strncmp((const char *)message->payload, "NATS/1.0 503", 12) == 0;
 }
 
