@@ -126,6 +126,7 @@ struct rb_mqtt_call {
     uint32_t number_offset;    /* where the payload has the digits of its number; 0: nowhere */
     uint32_t mark_offset;      /* the same for the sequence of its lane's mark */
     bool once;                 /* it is not repeated */
+    bool probes;               /* "stream not found" is no failure, so `why` stays */
 };
 
 struct rb_mqtt_js {

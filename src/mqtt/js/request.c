@@ -240,7 +240,9 @@ static void take_document(struct rb_mqtt_request *request, struct rb_slice body,
             answer.result = conflicts(answer.error) ? RB_MQTT_RETRY : RB_MQTT_REFUSED;
             request->js->ready &= answer.error != RB_MQTT_E_NO_STREAM ||
                                   request->call.wait == &request->js->checking_optional;
-            explain(request->js, request->stream, description);
+            if (answer.error != RB_MQTT_E_NO_STREAM || !request->call.probes) {
+                explain(request->js, request->stream, description);
+            }
         }
         finish(request, &answer, attempt, 0);
     }

@@ -183,7 +183,8 @@ void rb_mqtt_js_check(struct rb_mqtt_js *js)
         }
         rb_mqtt_js_ask(
             js, "STREAM.INFO", check->stream, NULL, &(struct rb_out){ 0 },
-            &(struct rb_mqtt_call){ .wait = wait_of(check), .item = check, .answered = described });
+            &(struct rb_mqtt_call){
+                .wait = wait_of(check), .item = check, .answered = described, .probes = true });
     }
     rb_mqtt_wait_release(&js->checking, RB_MQTT_DONE);
 }

@@ -569,6 +569,30 @@ def test_reloaded_replicas(stage):
     node.wait_log("replicas > 1 not supported")
 
 
+def test_cause_of_refusal(stage):
+    """The log names the stream that JetStream refuses, also if it hears later that other streams are not there yet."""
+    stage.only_ringbus("the words of its log")
+    node, api, client = stage.serve(mqtt="js_domain: far"), stage.nats(), stage.raw()
+    api.subscribe("$JS.far.API.>")
+    api.flush()
+    client.send(V4.connect("c"))
+
+    def answer(request, error):
+        asked = api.take(lambda one: getattr(one, "subject", "") == "$JS.far.API.STREAM." + request, timing.LIMIT)
+        api.publish(asked.reply, json.dumps({"error": error} if error else {}))
+
+    missing = {"err_code": 10059, "description": "stream not found"}
+    answer("INFO.$MQTT_sess", missing)
+    answer("CREATE.$MQTT_sess", {"err_code": 10047, "description": "no room"})
+    answer("INFO.$MQTT_out", missing)
+    for name in ("msgs", "qos2in", "rmsgs"):
+        answer("INFO.$MQTT_" + name, missing)
+        answer("CREATE.$MQTT_" + name, None)
+    assert client.take(CONNACK).code != 0
+    node.wait_log("MQTT session not stored")
+    assert "MQTT session not stored: stream $MQTT_sess: no room" in node.log()
+
+
 def test_reloaded_timeout(stage):
     """Somebody listens for the other domain's API, and does not answer."""
     stage.only_ringbus("the words of its log")
