@@ -213,6 +213,16 @@ static void before_loaded(struct rb_js_body_wait *wait)
     delete_message(RB_CONTAINER(wait, struct rb_js_request, wait));
 }
 
+/* True if a proposed command may yet store that message; the delete's own command then finds out. Not among counters,
+ * whose delete must know the subject. */
+static bool may_be_under_way(const struct rb_js_stream *stream, uint64_t seq)
+{
+    struct rb_msgstore_state state;
+    rb_msgstore_state(stream->store, &state);
+    return seq > state.last_seq && rb_js_group_busy(&stream->group) &&
+           !stream->config->allow_msg_counter;
+}
+
 void rb_js_api_message_delete(struct rb_js_request *request)
 {
     struct delete_request doc;
@@ -224,7 +234,7 @@ void rb_js_api_message_delete(struct rb_js_request *request)
         return;
     }
     struct rb_js_error error;
-    if (!rb_js_delete_check(stream, doc.seq, &error)) {
+    if (!may_be_under_way(stream, doc.seq) && !rb_js_delete_check(stream, doc.seq, &error)) {
         rb_js_answer_error(request, &error);
     } else {
         struct delete_request *left = rb_js_request_take(request, sizeof(*left));

@@ -26,10 +26,10 @@ const struct rb_js_endpoint rb_js_endpoints[] = {
       rb_js_api_stream_info },
     { "STREAM.DELETE.*", "stream_delete", "", RB_JS_OF_META | RB_JS_FREES,
       rb_js_api_stream_delete },
-    { "STREAM.PURGE.*", "stream_purge", "\"purged\":0", 0, rb_js_api_stream_purge },
+    { "STREAM.PURGE.*", "stream_purge", "\"purged\":0", RB_JS_REMOVES, rb_js_api_stream_purge },
     { "STREAM.MSG.GET.*", "stream_msg_get", "", RB_JS_NO_AUDIT | RB_JS_AUDIT_ERRORS | RB_JS_QUERY,
       rb_js_api_message_get },
-    { "STREAM.MSG.DELETE.*", "stream_msg_delete", "", 0, rb_js_api_message_delete },
+    { "STREAM.MSG.DELETE.*", "stream_msg_delete", "", RB_JS_REMOVES, rb_js_api_message_delete },
     /* As a query it does not wait for the one before, and may be carried out twice, which does no harm. */
     { RB_JS_LETTER_PATH "*", "stream_dead_letter", "", RB_JS_NO_AUDIT | RB_JS_QUERY,
       rb_js_api_dead_letter },

@@ -134,7 +134,8 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
             rb_js_checkpoint(stream, false);
         }
     }
-    stream->group.yields = rb_js_growth_stalls(stream);
+    /* Many purges may share a write, and each may take a whole slice. */
+    stream->group.yields = command->type == RB_COMMAND_PURGE || rb_js_growth_stalls(stream);
     rb_js_check_stream(stream);
 }
 

@@ -146,6 +146,7 @@ struct rb_js_request *rb_js_request_create(struct rb_js_account *account,
     request->barrier = (struct rb_js_barrier){ .account = account,
                                                .stream = request->name,
                                                .changes = (endpoint->flags & RB_JS_QUERY) == 0,
+                                               .removes = (endpoint->flags & RB_JS_REMOVES) != 0,
                                                .slot_count = slot_count_of(endpoint),
                                                .run = dispatch };
     rb_list_init(&request->barrier.link);

@@ -123,6 +123,7 @@ enum rb_js_endpoint_flags {
     RB_JS_MAKES = 4096,        /* a stream */
     RB_JS_FREES = 8192,        /* may free subjects or room for other streams */
     RB_JS_GATHERS = 16384,     /* asks homes and servers for a page of infos */
+    RB_JS_REMOVES = 32768,     /* messages, by one command that checks the request again */
 };
 /** js->api.endpoints is a table of these; its last one has no `run`. */
 struct rb_js_endpoint {

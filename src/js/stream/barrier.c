@@ -146,11 +146,22 @@ static uint64_t oldest_of(struct oldest *oldest, const struct rb_js_account *acc
     return oldest->ns;
 }
 
-static bool waits(const struct rb_js_barrier *barrier, struct oldest *oldest, uint64_t now_ns)
+/* Rules 8 and 1. `stream` may be NULL. */
+static bool is_ordered_by_log(const struct rb_js_barrier *barrier,
+                              const struct rb_js_stream *stream)
+{
+    if (!barrier->removes || stream == NULL || stream->phase != RB_JS_STREAM_SERVING) {
+        return false;
+    }
+    const bool is_first = stream->barred_pass != barrier->account->js->barriers->pass;
+    return is_first && !stream->config->allow_msg_counter && !stream->traits.objects;
+}
+
+/* True if the request needs a command that is not applied yet. `stream` is the one that it names, or NULL. */
+static bool waits(const struct rb_js_barrier *barrier, const struct rb_js_stream *stream,
+                  struct oldest *oldest, uint64_t now_ns)
 {
     struct rb_js_account *account = barrier->account;
-    const struct rb_js_stream *stream =
-        barrier->stream.len == 0 ? NULL : rb_js_stream_any(account, barrier->stream);
     if (stream != NULL && rb_js_group_suspended(&stream->group)) {
         return true; /* that ends without the disk's help */
     }
@@ -162,8 +173,9 @@ static bool waits(const struct rb_js_barrier *barrier, struct oldest *oldest, ui
     if (barrier->stream.len == 0) {
         return account->admitting.count > 0 || oldest_of(oldest, account) <= since_ns;
     }
+    const bool follows_commands = stream != NULL && begun_ns(stream) <= since_ns;
     return rb_js_is_admitting(account, barrier->stream) ||
-           (stream != NULL && begun_ns(stream) <= since_ns);
+           (follows_commands && !is_ordered_by_log(barrier, stream));
 }
 
 uint64_t rb_js_barriers_due(const struct rb_js *js)
@@ -202,10 +214,16 @@ static bool run_queue(struct rb_js_account *account, struct run *run)
     rb_list_splice(&all, waiting);
     while (!run->is_over && !rb_list_empty(&all)) {
         struct rb_js_barrier *barrier = RB_CONTAINER(rb_list_pop(&all), struct rb_js_barrier, link);
-        bool changes = barrier->changes;
+        struct rb_js_stream *const stream =
+            barrier->stream.len == 0 ? NULL : rb_js_stream_any(account, barrier->stream);
+        const bool changes = barrier->changes;
+        const bool is_new_removal = barrier->removes && barrier->since_ns == 0;
         uint64_t now_ns = rb_env_now(js->env);
         barrier->since_ns = barrier->since_ns == 0 ? now_ns : barrier->since_ns;
-        if (waits(barrier, &oldest, now_ns)) {
+        if (waits(barrier, stream, &oldest, now_ns)) {
+            if (stream != NULL) {
+                stream->barred_pass = js->barriers->pass;
+            }
             rb_list_append(waiting, &barrier->link);
             continue;
         }
@@ -214,7 +232,9 @@ static bool run_queue(struct rb_js_account *account, struct run *run)
         now_ns = rb_env_now(js->env);
         run->is_over = run->count == RUN_MAX || now_ns >= run->end_ns || js->core->mail_tight;
         if (changes) {
-            account->asked_ns = now_ns;
+            /* All requests behind a new one are new, too, and wait for its command anyway. A steady flow of
+             * removals must not keep an earlier request waiting. */
+            account->asked_ns = is_new_removal ? account->asked_ns : now_ns;
             oldest.account = NULL;
         }
     }
@@ -232,6 +252,7 @@ bool rb_js_barriers_turn(struct rb_js *js, bool worked)
         return false;
     }
     barriers->more = false;
+    barriers->pass++;
     rb_list_init(&queues);
     rb_list_splice(&queues, &barriers->queues);
     while (!run.is_over && !rb_list_empty(&queues)) {

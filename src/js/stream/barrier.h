@@ -18,6 +18,9 @@
  *    While it waits for them, the account's later requests are held behind it.
  * 7. If requests keep all slots for RB_JS_SLOTS_FULL_NS, they lose them: the queue begins a new epoch, and counts only
  *    the slots taken in it. So requests that wait for an offline server do not block their account.
+ * 8. A removal of messages does not wait for commands, so that many share one write: the log keeps the order, and
+ *    the command is checked when it is applied. It does wait in a stream of counters, where a delete reads the total
+ *    before, and in an object store, where metadata that came earlier may still wait for its chunks.
  */
 #pragma once
 
@@ -40,6 +43,7 @@ struct rb_js_barrier {
     struct rb_slice stream; /* borrowed; empty: every stream of the account */
     uint64_t since_ns;      /* arrival, env's clock; 0: the turn of the arrival is not over */
     bool changes;           /* the request proposes a command, for which later requests wait, too */
+    bool removes;           /* it deletes a message or purges (rule 8) */
     uint8_t slot_count;     /* that it needs (rule 6) */
     uint64_t epoch;         /* of its slot; 0: it has got none */
     uint64_t added_ns, held_ns; /* when it was queued; how long it has waited for its slot since */
@@ -48,6 +52,7 @@ struct rb_js_barrier {
 
 struct rb_js_barriers {
     struct rb_list queues; /* struct rb_js_barrier_queue.link, in the order of their turns */
+    uint64_t pass;         /* counts the passes over the queues */
     bool more;             /* more requests could run than one turn takes */
 };
 void rb_js_barriers_init(struct rb_js_barriers *barriers);

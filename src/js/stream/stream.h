@@ -186,7 +186,8 @@ struct rb_js_stream {
     struct rb_js_group group;
     struct rb_slice group_origin; /* the group's number and first members; empty: it is alone */
     struct rb_js_work work;
-    uint64_t clock_ns; /* latest time of an applied command; the same on each replay */
+    uint64_t barred_pass; /* barrier.c: the last pass in which a request about it has waited */
+    uint64_t clock_ns;    /* latest time of an applied command; the same on each replay */
     struct rb_msgstore *store;
     struct rb_js_stream_usage usage;
     uint8_t tier; /* in which its bytes and consumers are counted (tiers.h) */

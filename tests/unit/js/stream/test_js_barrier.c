@@ -136,6 +136,68 @@ TEST(later_publishes_are_not_waited_for)
     }
 }
 
+static uint64_t batches_of(struct js_rig *rig)
+{
+    struct rb_wal_stats stats;
+    rb_wal_stats(rig->js->log, &stats);
+    return stats.batches;
+}
+
+static void delete_message(struct js_rig *rig, uint32_t seq)
+{
+    char json[64];
+    (void)snprintf(json, sizeof(json), "{\"seq\":%u,\"no_erase\":true}", seq);
+    js_rig_publish(rig, "$JS.API.STREAM.MSG.DELETE.S", "in", NULL, json);
+}
+
+/* Each is answered as if it had waited for the one before. */
+TEST(removals_share_the_write_of_their_messages)
+{
+    static const char *const wanted[] = { "\"success\":true", "sequence 2 not found",
+                                          "stream store EOF", "\"success\":true",
+                                          "\"purged\":1",     "\"purged\":5" };
+    struct js_rig *rig = *state;
+    const uint64_t batches = batches_of(rig);
+    js_rig_begin(rig);
+    for (uint32_t i = 0; i < 8; i++) {
+        js_rig_publish(rig, "s", NULL, NULL, "new");
+    }
+    delete_message(rig, 2);
+    delete_message(rig, 2);
+    delete_message(rig, 9);
+    delete_message(rig, 8);
+    js_rig_publish(rig, "$JS.API.STREAM.PURGE.S", "in", NULL, "{\"filter\":\"s\",\"seq\":2}");
+    js_rig_publish(rig, "$JS.API.STREAM.PURGE.S", "in", NULL, "{\"filter\":\"s\"}");
+    for (uint32_t turns = 0; js_rig_heard(rig, "in") < 6 && turns < 1000; turns++) {
+        (void)js_rig_turn(rig);
+        rig->now_ns += 1000;
+    }
+    assert_int_equal(batches_of(rig), batches + 1);
+    for (uint32_t i = 0; i < 6; i++) {
+        if (strstr(answer(rig, i), wanted[i]) == NULL) {
+            fail_msg("answer %u: %s", i, answer(rig, i));
+        }
+    }
+}
+
+/* Somebody deletes in every turn. */
+TEST(later_removals_are_not_waited_for)
+{
+    struct js_rig *rig = *state;
+    uint32_t turns = 0;
+    js_rig_listen(rig, "list");
+    js_rig_begin(rig);
+    js_rig_publish(rig, "s", NULL, NULL, "before");
+    js_rig_publish(rig, "$JS.API.STREAM.LIST", "list", NULL, "");
+    for (; js_rig_heard(rig, "list") == 0 && turns < 1000; turns++) {
+        (void)js_rig_turn(rig);
+        delete_message(rig, 1);
+        rig->now_ns += 1000;
+    }
+    assert_true(turns < 1000);
+    js_rig_settle(rig);
+}
+
 /* What waits for a stream that is deleted before its turn comes is told that. */
 TEST(streams_may_go_meanwhile)
 {
