@@ -404,7 +404,7 @@ void rb_raft_lead_turn(struct step *step)
         struct slot *slot = &raft->slots[i];
         if (!is_self(raft, slot)) {
             feed(step, slot);
-            if (lacks_commit(raft, slot)) {
+            if (lacks_commit(raft, slot) && !step->event->more_soon) {
                 send_heartbeat(step, slot, false, 0); /* it needs no answer */
             }
         }

@@ -154,6 +154,7 @@ struct rb_raft_event {
     uint32_t random; /* any number: the ns that an election waits longer, modulo their most */
     bool passive;    /* the member follows and votes, but does not campaign */
     bool alone;      /* a promotion does not wait for the other learners */
+    bool more_soon;  /* entries will follow, so no heartbeat is sent only to tell the commit */
     const struct rb_raft_message *message;
     struct rb_raft_entry *entries;
     uint32_t entry_count;

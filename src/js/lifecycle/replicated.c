@@ -96,6 +96,14 @@ static const struct rb_msgstore *store_of(const void *owner)
     return ((const struct rb_js_stream *)owner)->store;
 }
 
+/* Followers answer direct gets, and each server acts on the records of the meta group. */
+static bool may_lag(const void *owner)
+{
+    const struct rb_js_stream *const stream = owner;
+    return !stream->account->hidden && !stream->config->allow_direct &&
+           !stream->config->mirror_direct;
+}
+
 uint64_t rb_js_stream_group_number(const struct rb_js_stream *stream)
 {
     struct rb_reader reader = rb_reader_over(stream->group_origin);
@@ -150,7 +158,8 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
         .leads = rb_js_stream_leads(stream),
         .passive = stream->unconfirmed,
         .hooks = { on_lead_change, want_snapshot, failed, withdraw, is_ready, hand_over, leaderless,
-                   received, store_of, stream->account->hidden ? NULL : admit_entries, prepare },
+                   received, store_of, stream->account->hidden ? NULL : admit_entries, prepare,
+                   may_lag },
     };
     struct rb_slice members = rb_reader_rest(&reader);
     if (options.peers == NULL) {

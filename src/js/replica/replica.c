@@ -328,6 +328,9 @@ static uint64_t next_due(const struct rb_js_replica *r)
         r->change_ns < due) {
         due = r->change_ns;
     }
+    if (r->announce_ns > p->now_ns && r->announce_ns < due) {
+        due = r->announce_ns;
+    }
     if (r->heir != 0 && r->heir_ns < due) {
         due = r->heir_ns;
     }
@@ -362,7 +365,9 @@ static void advance(struct rb_js_replica *r, bool more)
  * has more. */
 static bool get_ready(struct rb_js_replica *r)
 {
-    if (rb_js_replica_decide(r, (struct rb_raft_event){ .kind = RB_RAFT_TURN }) != RB_OK) {
+    const struct rb_raft_event event = { .kind = RB_RAFT_TURN,
+                                         .more_soon = r->peers->now_ns < r->announce_ns };
+    if (rb_js_replica_decide(r, event) != RB_OK) {
         r->peers->effects.message_count = 0;
         return false;
     }

@@ -56,6 +56,8 @@ struct rb_js_replica_hooks {
     enum rb_err (*admit)(void *owner, enum rb_growth growth, uint32_t count, uint64_t bytes);
     /** Asked before withdraw(), while the disk works. True: the owner prepares `heir`, and ends with rb_js_replica_prepared(). May be NULL. */
     bool (*prepare)(void *owner, uint64_t heir);
+    /** True: followers answer no reads, so they may hear of a commit a moment late. May be NULL. */
+    bool (*may_lag)(const void *owner);
 };
 
 struct rb_js_replica_options {

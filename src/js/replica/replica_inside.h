@@ -167,9 +167,11 @@ struct rb_js_replica {
     struct rb_js_damage damage;
     struct rb_slice term_ends; /* terms.c; from the budget */
     struct rb_timer timer;
-    uint64_t timer_ns;  /* raft's */
-    uint64_t retry_ns;  /* memory was refused: when it tries again; 0: none was */
-    uint64_t change_ns; /* when it promotes a learner, or offers the lead, again */
+    uint64_t timer_ns;     /* raft's */
+    uint64_t committed_ns; /* when the commit index of its lead last rose */
+    uint64_t announce_ns;  /* until then only entries tell the followers of that */
+    uint64_t retry_ns;     /* memory was refused: when it tries again; 0: none was */
+    uint64_t change_ns;    /* when it promotes a learner, or offers the lead, again */
 
     struct rb_raft_id self, leader, vote;
     enum rb_raft_role role;

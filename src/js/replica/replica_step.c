@@ -5,6 +5,8 @@
 #include "js/replica/replica_inside.h"
 
 #define BEHIND_MAX 4096u /* entries that the log has not accepted: then further ones are dropped */
+/* Commits that follow each other within this time are a burst. */
+static constexpr uint64_t BURST_NS = 2'000'000;
 
 /* ---------------------------------------------------------------- memory */
 
@@ -145,6 +147,15 @@ static void confirm_follower_read(struct rb_js_replica *r, const struct rb_raft_
     }
 }
 
+/* In a burst the next entries tell the followers of a commit, which saves each of them a frame and a turn. */
+static void note_commit(struct rb_js_replica *r)
+{
+    const uint64_t now_ns = r->peers->now_ns;
+    const bool may_lag = r->hooks.may_lag != nullptr && r->hooks.may_lag(r->group->options.owner);
+    r->announce_ns = may_lag && now_ns < r->committed_ns + BURST_NS ? now_ns + BURST_NS : 0;
+    r->committed_ns = now_ns;
+}
+
 /* When, within `span_ns`, a voter asks for the place of a leader that is gone or silent. Requests wait in the relay, so two at random times would
  * often cross and split the votes. Each voter therefore has a part of the time, in an order that differs by group. */
 static uint32_t take_turns(const struct rb_js_replica *r, uint32_t random, uint64_t span_ns)
@@ -200,6 +211,9 @@ enum rb_err rb_js_replica_decide(struct rb_js_replica *r, struct rb_raft_event e
     }
     r->term = r->group->term = effects->term;
     r->vote = effects->vote;
+    if (effects->role == RB_RAFT_LEADER && effects->commit_index > r->commit) {
+        note_commit(r);
+    }
     r->commit = effects->commit_index;
     r->timer_ns = effects->timer_ns;
     if (effects->write) {

@@ -102,6 +102,11 @@ static void want_snapshot(void *owner, struct rb_raft_id from, uint64_t index)
     }
 }
 
+static bool may_lag(const void *owner)
+{
+    return ((const struct group *)owner)->number % 2 == 0;
+}
+
 static void failed(void *owner, const char *why)
 {
     struct group *group = owner;
@@ -138,7 +143,10 @@ static void open_voters(struct group *group)
         .peers = group->home->peers,
         .number = group->number + 1000,
         .first = &members,
-        .hooks = { .lead = lead, .want_snapshot = want_snapshot, .failed = failed },
+        .hooks = { .lead = lead,
+                   .want_snapshot = want_snapshot,
+                   .failed = failed,
+                   .may_lag = may_lag },
     };
     enum rb_err err = rb_js_replica_open(&group->group, &voters);
     rb_assert(err == RB_OK);

@@ -111,6 +111,27 @@ TEST(a_majority_must_have_it_on_disk)
     end(world);
 }
 
+/* A command takes two appends and two answers. Two heartbeats follow only where the burst has a gap. */
+TEST(a_burst_tells_its_commits_with_its_entries)
+{
+    struct world *world = make(3, false);
+    struct group *leader = leader_of(world);
+    const uint64_t frames = totals.frames;
+    for (uint32_t i = 0; i < 50; i++) {
+        assert_int_equal(publish(leader), RB_OK);
+        for (uint32_t ms = 0; ms < 10 && rb_js_group_busy(&leader->group); ms++) {
+            run_for(world, 1);
+        }
+    }
+    run_for(world, 3);
+    assert_in_range(totals.frames - frames, 4 * 50, 5 * 50);
+    for (uint32_t i = 0; i < 2; i++) {
+        assert_int_equal(other_home(world, leader, i)->groups[0].group.applied,
+                         leader->group.applied);
+    }
+    end(world);
+}
+
 TEST(a_follower_counts_a_command_that_waits_for_its_disk)
 {
     struct world *world = make(3, false);
