@@ -4,7 +4,7 @@
  * 2. Owners keep two copies of a state under the keys 0 and 1. These stay in different blocks.
  * 3. Files that are needed for the states themselves are left alone, or the copying would never end.
  * 4. Copies that only save space wait for the first period (sizes.c), and leave the disk to the owner's start,
- *    unless the disk is small.
+ *    unless the disk is small, or the log is longer than its largest file.
  */
 #include "storage/log/wal_inside.h"
 
@@ -112,7 +112,9 @@ static bool is_worthwhile(const struct wal *w, const struct wal_file *oldest)
     const uint64_t older_bytes = rb_wal_older_bytes(w);
     const bool crowds = w->space != NULL && w->space->known &&
                         older_bytes > w->space->space->free_bytes / CROWDED_PARTS;
-    return (w->sizes.has_settled || crowds) && older_bytes > 3 * live_bytes; /* invariants 3, 4 */
+    const bool is_long = older_bytes >= w->options.file_bytes;
+    const bool is_due = w->sizes.has_settled || crowds || is_long; /* invariant 4 */
+    return is_due && older_bytes > 3 * live_bytes;                 /* invariant 3 */
 }
 
 void rb_wal_carry_step(struct wal *w)

@@ -5,7 +5,8 @@
  * - when that is log_bytes_max (js/space.h), but not before it is 1 / COST_PARTS of what the checkpoint writes: that
  *   bounds the writing;
  * - when its entries keep the log's oldest file from being reused: from the size of
- *   PINNED_FILES_CHEAP large files on when that costs little, from PINNED_FILES on in any case;
+ *   PINNED_FILES_CHEAP large files on when that costs little, from PINNED_FILES on in any case, and from one
+ *   on when the log is mostly padding;
  * - when the log has more than ENTRIES_MAX entries, many of them its own, and the writing stays
  *   within that bound: each entry takes memory in the log and in a store's index until two
  *   checkpoints have it;
@@ -40,6 +41,7 @@
 #define CHANGED_PERIOD_NS UINT64_C(30000000000)
 #define PAUSE_NS UINT64_C(5000000000)
 #define PINNED_MAX 64u
+#define PINNED_FEW 8u
 #define RETRY_NS UINT64_C(5000000000) /* wait after a failed checkpoint */
 
 /* The store has taken the blob. */
@@ -493,14 +495,33 @@ static void release_pages(struct rb_js *js)
     }
 }
 
+/* True if few streams keep the log's oldest file, and their entries and checkpoints are small beside the log. Clients
+ * that wait make such a log, since each batch is padded to a block. Each further file would be filled with zeroes first.
+ * A replicated stream keeps its entries, since a replica that is away would else need a snapshot. */
+static bool is_mostly_padding(struct rb_js *js, uint64_t older_bytes)
+{
+    uint64_t groups[PINNED_FEW + 1], own_bytes = 0;
+    const uint32_t count = rb_wal_pinned_by(js->log, groups, _Countof(groups));
+    for (uint32_t i = 0; i < count; i++) {
+        const struct rb_js_stream *const stream = stream_of_group(js, groups[i]);
+        if (stream == nullptr || stream->store == nullptr || stream->replicated) {
+            return false;
+        }
+        own_bytes += stream->group.log_bytes + rb_msgstore_checkpoint_bytes(stream->store);
+    }
+    return count <= PINNED_FEW && own_bytes < older_bytes / 2;
+}
+
 void rb_js_checkpoints_review(struct rb_js *js)
 {
     struct rb_wal_stats stats;
     rb_wal_stats(js->log, &stats);
     const uint64_t file_count = stats.file_bytes / stats.file_bytes_max;
     const bool tight = stats.full || stats.older_bytes > rb_js_space_left(js, RB_JS_ORDINARY) / 2;
-    if (file_count >= PINNED_FILES_CHEAP || tight) {
-        unpin(js, file_count < PINNED_FILES && !tight);
+    const bool is_sparse =
+        stats.older_bytes >= stats.file_bytes_max && is_mostly_padding(js, stats.older_bytes);
+    if (file_count >= PINNED_FILES_CHEAP || tight || is_sparse) {
+        unpin(js, file_count < PINNED_FILES && !tight && !is_sparse);
     }
     if (stats.entry_count > ENTRIES_MAX) {
         shorten_log(js);

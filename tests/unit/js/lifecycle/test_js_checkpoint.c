@@ -49,6 +49,29 @@ TEST(many_streams_keep_the_log_short_together)
     free(rig);
 }
 
+/* Each publish takes a block of the log, and a new file would be filled with zeroes first. */
+TEST(a_client_that_waits_reuses_a_few_files)
+{
+    struct js_rig *rig = calloc(1, sizeof(*rig));
+    struct rb_wal_stats stats;
+    assert_non_null(rig);
+    js_rig_init(rig, 1);
+    rig->wal_file_bytes_min = 1u << 20;
+    js_rig_open(rig);
+    js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"s\"]}");
+    for (uint32_t i = 0; i < 8000; i++) {
+        js_rig_publish(rig, "s", "in", NULL, "x");
+        js_rig_advance(rig, SECOND_NS / 2000);
+    }
+    rb_wal_stats(rig->js->log, &stats);
+    assert_true(stats.bytes >= 30u << 20);
+    assert_true(stats.recycled > 0);
+    assert_in_range(stats.older_bytes, 0, stats.bytes / 2);
+    js_rig_close(rig);
+    js_rig_deinit(rig);
+    free(rig);
+}
+
 /* A filtered purge logs one short entry, and changes pages all over the index. */
 TEST(a_pause_frees_the_pages_that_a_purge_changed)
 {
