@@ -42,7 +42,9 @@ static void set_bucket_endpoint(struct rb_load *load, const struct rb_conf_entry
     }
     block->tls = strncmp(url, "https://", 8) == 0;
     const uint64_t usual_port = block->tls ? 443 : 80;
-    const char *const host = block->tls ? url + 8 : strncmp(url, "http://", 7) == 0 ? url + 7 : "";
+    const char *const host = block->tls                        ? url + 8
+                             : strncmp(url, "http://", 7) == 0 ? url + 7
+                                                               : strchr(url, '\0');
     const size_t host_len = endpoint_host_len(host);
     struct rb_slice rest = rb_slice_text(host + host_len);
     rest.len -= rb_slice_ends(rest, RB_S("/"));
