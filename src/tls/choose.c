@@ -1,4 +1,4 @@
-/* choose.c - the server's decisions after a ClientHello: the common version and the certificate.
+/* choose.c - the server's decisions after a ClientHello: the common version, the curve and the certificate.
  *
  * A certificate is ranked by how its names meet the client's SNI, and among equals the first in the
  * configuration wins:
@@ -16,6 +16,37 @@
 
 #define VERSION_OLDEST 0x0301
 #define EXTENSION_SUPPORTED_VERSIONS 43
+
+/* ---------------------------------------------------------------- curves */
+
+/* As on the wire. */
+enum curve_id : uint16_t { CURVE_P256 = 23, CURVE_P384 = 24, CURVE_P521 = 25, CURVE_X25519 = 29 };
+
+/* True if the client lists a slow curve before a fast one, as Go does. */
+static bool prefers_slow_curve(SSL *ssl)
+{
+    const unsigned char *list = nullptr;
+    size_t len = 0;
+    bool saw_slow = false;
+    (void)SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_supported_groups, &list, &len);
+    for (size_t i = 2; i + 1 < len; i += 2) {
+        const uint16_t curve = (uint16_t)(list[i] << 8 | list[i + 1]);
+        if (curve == CURVE_X25519 || curve == CURVE_P256) {
+            return saw_slow;
+        }
+        saw_slow |= curve == CURVE_P384 || curve == CURVE_P521;
+    }
+    return false;
+}
+
+/* In TLS 1.3 OpenSSL takes any key share that it knows, and its P-384 can take 30 times as long as X25519. Without
+ * the slow curves it asks the client for another share, which costs a round trip. */
+static void avoid_slow_curves(SSL *ssl, const struct rb_tls_context *context)
+{
+    if (context->fast_curves[0] != '\0' && prefers_slow_curve(ssl)) {
+        (void)SSL_set1_groups_list(ssl, context->fast_curves); /* else the slow one serves */
+    }
+}
 
 /* ---------------------------------------------------------------- versions */
 
@@ -51,6 +82,9 @@ int rb_tls_check_hello(SSL *ssl, int *alert, void *context)
     size_t count = read_versions(ssl, versions, sizeof(versions) / sizeof(versions[0]));
     for (size_t i = 0; i < count; i++) {
         if (version_fits(context, versions[i])) {
+            if (versions[i] == TLS1_3_VERSION) {
+                avoid_slow_curves(ssl, context);
+            }
             return SSL_CLIENT_HELLO_SUCCESS;
         }
     }

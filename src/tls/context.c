@@ -466,6 +466,10 @@ static enum rb_err set_protocol(struct rb_tls_context *context,
     if (err != RB_OK) {
         return err;
     }
+    if (options->curve_count == 0) { /* the slow ones end the list */
+        (void)snprintf(context->fast_curves, sizeof(context->fast_curves), "%.*s",
+                       (int)(strstr(curves, ":P-384") - curves), curves);
+    }
     if (suites.older[0] == '\0') {
         context->min_version =
             TLS1_3_VERSION; /* only suites of 1.3 are named: 1.2 has none to agree on */

@@ -5,6 +5,7 @@
 
 #include <openssl/ssl.h>
 
+#include "tls/names.h"
 #include "tls/record.h"
 #include "tls/tls.h"
 
@@ -31,6 +32,8 @@ struct rb_tls_context {
     char *server_name;            /* NULL: that of each connection */
     int min_version;              /* as on the wire */
     struct rb_tls_status *status; /* NULL: no OCSP */
+    /* The default curves without the slow ones. Empty: the configuration names its own. */
+    char fast_curves[RB_TLS_LIST_CAP];
 };
 
 enum rb_tls_state {

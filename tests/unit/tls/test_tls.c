@@ -79,6 +79,7 @@ TEST(data_behind_the_handshake_is_kept)
     for (size_t v = 0; v < 2; v++) {
         struct raw raw;
         raw_init(&raw, server, both_versions[v]);
+        assert_int_equal(SSL_set1_groups_list(raw.ssl, "P-256"), 1); /* one hello is enough */
         (void)SSL_do_handshake(raw.ssl);
         struct rb_slice hello = raw_output(&raw), in = hello;
         assert_int_equal(rb_tls_handshake(raw.server, &in, wire_sink, &raw.to_client), RB_TLS_MORE);
@@ -202,6 +203,40 @@ TEST(ml_kem_is_preferred_where_openssl_has_it)
     assert_string_equal(SSL_group_to_name(raw.ssl, (int)SSL_get_negotiated_group(raw.ssl)),
                         has ? "X25519MLKEM768" : "x25519");
     raw_deinit(&raw);
+    rb_tls_context_release(server);
+}
+
+/* The size of the key for the exchange with a client that offers these curves. */
+static int exchange_bits(struct rb_tls_context *server, int version, const char *curves)
+{
+    struct raw raw;
+    EVP_PKEY *key = NULL;
+    raw_init(&raw, server, version);
+    assert_int_equal(SSL_set1_groups_list(raw.ssl, curves), 1);
+    raw_shake(&raw);
+    assert_int_equal(raw.result, RB_TLS_DONE);
+    assert_int_equal(SSL_get_peer_tmp_key(raw.ssl, &key), 1);
+    const int bits = EVP_PKEY_get_bits(key);
+    EVP_PKEY_free(key);
+    raw_deinit(&raw);
+    return bits;
+}
+
+TEST(slow_curves_serve_only_clients_without_a_fast_one)
+{
+    static const char *const names[] = { "CurveP384", "X25519" };
+    struct rb_tls_options options = with_cert("server-rsa");
+    struct rb_tls_context *server = create_context(&options);
+    for (size_t v = 0; v < 2; v++) {
+        assert_int_equal(exchange_bits(server, both_versions[v], "P-384:P-521:X25519:P-256"), 253);
+        assert_int_equal(exchange_bits(server, both_versions[v], "P-521:P-256"), 256);
+        assert_int_equal(exchange_bits(server, both_versions[v], "P-384:P-521"), 384);
+    }
+    rb_tls_context_release(server);
+    options.curves = names;
+    options.curve_count = 2;
+    server = create_context(&options);
+    assert_int_equal(exchange_bits(server, TLS1_3_VERSION, "P-384:X25519"), 384);
     rb_tls_context_release(server);
 }
 
