@@ -51,7 +51,7 @@ class Server:
             if self._logins is not None:
                 self._logins.start()
             # A signal's exception comes between a call and the assignment of its result, but not inside extend().
-            started.extend(map(library().rb_server_start, [native], [error], [len(error)], strict=True))
+            started.extend(map(library().rb_server_start, [native], [error], [len(error)]))
             self._handle = started[-1]
             if self._handle is None:
                 raise Error(decode(error.value))
