@@ -193,7 +193,10 @@ static bool frees_more(const struct rb_core *core)
 static uint64_t weigh_input(const struct rb_conn *conn, struct backlog input)
 {
     struct rb_buffers *const buffers = &conn->core->buffers;
-    if (waits_for_shard(conn)) { /* invariant 4 */
+    if (waits_for_shard(conn)) { /* invariants 4 and 6 */
+        if (conn->client.vital) {
+            return 0;
+        }
         buffers->waiting_bytes += input.bytes;
         if (buffers->waiting_bytes <= buffers->waiting_bytes_max) {
             return 0;

@@ -11,8 +11,9 @@
  *    shard closes such clients only while many of them wait, on all shards together.
  * 5. While buffers are a small part of the budget, others have used it up. A message may then take
  *    as long to arrive as under RB_PRESSURE_CLOSES, since closing its client would free little.
- * 6. A vital link carries the messages of strangers, so a flood must not close it (rb_stall_spares). When the budget
- *    refuses it a block, it gets one from a reserve beside the budget, since a debt would take the reserve for applying.
+ * 6. A vital link carries the messages of strangers, so a flood must not close it: neither for its output
+ *    (rb_stall_spares), nor for input that waits for the shard. When the budget refuses it a block, it gets one
+ *    from a reserve beside the budget, since a debt would take the reserve for applying.
  */
 #pragma once
 

@@ -232,19 +232,21 @@ TEST(receive_window_is_limited_only_while_it_is_too_large)
 }
 
 static struct rb_conn_id stranger;
+static uint32_t stranger_bytes;
 
 static struct rb_socket_usage stranger_has_input(struct rb_transport *t, struct rb_conn_id conn)
 {
-    return (struct rb_socket_usage){ .receive_bytes = conn.slot == stranger.slot ? 2000 : 0 };
+    return (struct rb_socket_usage){ .receive_bytes =
+                                         conn.slot == stranger.slot ? stranger_bytes : 0 };
 }
 
 /* Its unfinished message is the oldest by far, and takes more than one shard's part of what may
- * wait. But the rest is in its socket. */
-TEST(a_client_that_waits_for_the_shard_is_not_closed)
+ * wait. But the rest is in its socket, among `socket_bytes`. */
+static bool outlasts_crowd(struct fixture *f, uint32_t socket_bytes)
 {
     static const uint8_t body[120000];
     static struct rb_transport_ops ops;
-    struct fixture *const f = *state;
+    stranger_bytes = socket_bytes;
     ops = *f->transports[0]->ops;
     ops.usage = stranger_has_input;
     ops.limit = fake_limit;
@@ -261,5 +263,21 @@ TEST(a_client_that_waits_for_the_shard_is_not_closed)
         pass(f, 5 * MILLISECOND_NS);
     }
     assert_true(reported(RB_GROWTH_CONNECTIONS) > 0);
-    assert_false(rb_sim_peer_ended(f->peers[0]));
+    return !rb_sim_peer_ended(f->peers[0]);
+}
+
+TEST(a_client_that_waits_for_the_shard_is_not_closed)
+{
+    assert_true(outlasts_crowd(*state, 2000));
+}
+
+TEST(a_client_is_closed_when_too_much_waits_for_the_shard)
+{
+    assert_false(outlasts_crowd(*state, RB_SOCKET_WINDOW_MIN));
+}
+
+TEST(a_vital_link_stays_however_much_waits_for_the_shard)
+{
+    conn_of(*state, 0)->client.vital = true;
+    assert_true(outlasts_crowd(*state, RB_SOCKET_WINDOW_MIN));
 }
