@@ -214,10 +214,12 @@ static void batch_complete(struct wal *w, struct wal_batch *batch)
         return;
     }
     batch->state = BATCH_DONE;
+    const uint64_t took_ns = rb_wal_now(w) - batch->started_ns;
+    rb_wal_overlap_count(w, batch, took_ns);
     if (batch->op.err != RB_OK) {
         rb_wal_stop(w, batch->op.err);
     } else if (w->options.metrics != NULL) {
-        rb_histogram_add(&w->options.metrics->write_ns, rb_wal_now(w) - batch->started_ns);
+        rb_histogram_add(&w->options.metrics->write_ns, took_ns);
         rb_histogram_add(&w->options.metrics->batch_records, batch->record_count);
     }
     release(w);
@@ -252,6 +254,7 @@ static void open_batch(struct wal *w)
     batch->failure = RB_OK;
     batch->used = WAL_HEADER_BYTES;
     batch->record_count = 0;
+    batch->is_awaited = false;
     batch->flags = w->next_flags;
     batch->slot = w->order[w->order_count - 1];
     batch->offset = w->write_offset;
@@ -327,6 +330,7 @@ bool rb_wal_submit(struct wal *w)
         return false;
     }
     batch->state = BATCH_FLYING;
+    batch->overlaps = w->flying_count > 0;
     batch->started_ns = rb_wal_now(w);
     w->last_write_ns = batch->started_ns;
     w->flying[(w->flying_head + w->flying_count) % RB_WAL_WRITES_MAX] = batch;
@@ -356,7 +360,7 @@ static void wal_flush(struct rb_wal *log, bool all)
     if (has_queued(w) && w->open->waits_ns != 0 && (all || rb_wal_now(w) >= w->open->waits_ns)) {
         w->open->waits_ns = 0;
     }
-    if (has_queued(w) && w->open->waits_ns == 0 &&
+    if (has_queued(w) && w->open->waits_ns == 0 && !rb_wal_overlap_holds(w) &&
         (w->open->first != NULL || !w->carry_read.in_flight)) { /* carry.c, invariant 1 */
         (void)rb_wal_submit(w);
     }
@@ -573,6 +577,7 @@ enum rb_err rb_wal_put(struct wal *w, struct rb_wal_write *write,
     batch->record_count++;
     rb_wal_index_apply(w, record, wal_place_of(batch->slot, offset, record->body.len));
     if (write != NULL) {
+        batch->is_awaited |= !write->may_wait;
         write->next = NULL;
         write->in_flight = true;
         write->err = RB_OK;

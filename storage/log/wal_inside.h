@@ -1,5 +1,5 @@
 /* wal_inside.h - declarations shared by the files of the log: wal.c (writes), wal_index.c (places
- * of records), files.c (use of files), supply.c, sizes.c, read.c, cache.c, carry.c, recover.c. Only storage/log includes it. */
+ * of records), files.c (use of files), supply.c, sizes.c, overlap.c, read.c, cache.c, carry.c, recover.c. Only storage/log includes it. */
 #pragma once
 
 #include "base/list.h"
@@ -127,6 +127,8 @@ struct wal_batch {
     uint32_t cap;   /* of `bytes`; above batch_bytes only while it has a long record */
     uint32_t used, record_count, flags;
     uint16_t slot;
+    bool is_awaited;     /* it has a write that may not wait */
+    bool overlaps;       /* it started while another was in flight */
     enum rb_err failure; /* of its last write, which is repeated; not for lack of room */
     uint64_t offset, sequence, oldest, started_ns;
     uint64_t waits_ns;                 /* until then, if all its writes may wait; else 0 */
@@ -181,6 +183,11 @@ struct wal_sizes {
     uint64_t period_bytes, peak_bytes; /* of all its spans, and of the fullest */
 };
 
+/* overlap.c: the mean time of a small batch that started alone, and beside another */
+struct wal_overlap {
+    uint64_t alone_ns, beside_ns;
+};
+
 struct wal_recover; /* recover.c */
 
 struct wal {
@@ -230,6 +237,7 @@ struct wal {
     char files_from[NAME_BYTES], files_to[NAME_BYTES];
 
     struct wal_sizes sizes;
+    struct wal_overlap overlap;
 
     /* wal.c */
     struct wal_batch batches[RB_WAL_WRITES_MAX + 1];
@@ -364,6 +372,11 @@ void rb_wal_sizes_step(struct wal *w, uint64_t now_ns);
 uint64_t rb_wal_sizes_due(struct wal *w);
 /** The disk has no room for files of another size; no change is tried before a period has ended. */
 void rb_wal_sizes_refused(struct wal *w);
+
+/* overlap.c */
+void rb_wal_overlap_count(struct wal *w, const struct wal_batch *batch, uint64_t took_ns);
+/** True if the open batch should wait for the end of a write in flight. */
+bool rb_wal_overlap_holds(const struct wal *w);
 
 /* newest.c */
 /** True while the marker has to change before a file is used, reused or removed. */

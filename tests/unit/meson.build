@@ -6,7 +6,7 @@ unit_files = {
     'work'],
   'json': ['gojson', 'json_write'],
   'storage': ['convert', 'crypt', 'disk', 's3'],
-  'storage/log': ['wal', 'wal_cache', 'wal_damage', 'wal_repeat', 'wal_room', 'wal_sizes'],
+  'storage/log': ['wal', 'wal_cache', 'wal_damage', 'wal_overlap', 'wal_repeat', 'wal_room', 'wal_sizes'],
   'storage/index': ['index', 'index_edges', 'index_images', 'postings'],
   'storage/store': ['frames', 'msgstore', 'msgstore_blob', 'msgstore_cache', 'msgstore_clear', 'msgstore_contract',
     'msgstore_damage', 'msgstore_grow', 'msgstore_index', 'msgstore_index_cache', 'msgstore_mark', 'msgstore_mend',

@@ -251,6 +251,7 @@ TEST(writes_that_may_wait_share_a_batch)
         rb_wal_flush_awaited(log);
         assert_int_equal(stats_of(f).batches, batches + (writes[i].may_wait ? 1 : 2));
     }
+    rig_settle(&f->rig);
     assert_int_equal(rb_wal_append(log, &writes[4], 1, 1, 5, 3, RB_S("ack")), RB_OK);
     rb_wal_flush(log);
     assert_int_equal(stats_of(f).batches, batches + 3);
