@@ -46,6 +46,8 @@ void rb_ring_register(struct rb_ring *ring, uint8_t kind, rb_ring_handler handle
 /** A zeroed entry whose completion goes to `kind` with `data` (56 bits). Submits when the queue is
  *  full. */
 struct io_uring_sqe *rb_ring_sqe(struct rb_ring *ring, uint8_t kind, uint64_t data);
+/** The newest entry is a write that somebody waits for, so it must not wait for the sends that follow it. */
+void rb_ring_hurry(struct rb_ring *ring);
 /** user_data that rb_ring_sqe sets; for MSG_RING to another ring. */
 uint64_t rb_ring_user_data(uint8_t kind, uint64_t data);
 /**

@@ -16,6 +16,8 @@
  *    kernel's. `ring_fd`, for which it has no function, is the one field that this file reads.
  * 6. Since Linux 6.13 one io_uring_enter runs only TASK_WORK_MAX items of deferred work. A wait asks
  *    for more, or an event behind thousands of others would wait for hundreds of turns.
+ * 7. The kernel gives the disk the operations of a call with more than PLUG_ENTRIES entries only after
+ *    all its other entries, such as sends. So an urgent one is submitted before that many follow.
  */
 #include "ringbus/ring.h"
 
@@ -33,6 +35,7 @@
 #define DATA_MASK ((UINT64_C(1) << KIND_SHIFT) - 1)
 #define TASK_WORK_MAX 20
 #define PUSH_TRIES_MAX 1000
+#define PLUG_ENTRIES 2
 
 struct handler {
     rb_ring_handler call;
@@ -43,6 +46,7 @@ struct rb_ring {
     struct io_uring raw;
     struct rb_ring_features features;
     bool taskrun_flag; /* the kernel tells in sq flags that task work is pending */
+    bool hurries;      /* a queued entry is urgent (invariant 7) */
     struct handler handlers[KIND_COUNT];
 };
 
@@ -226,6 +230,10 @@ static void check_entered(int result)
 struct io_uring_sqe *rb_ring_sqe(struct rb_ring *ring, uint8_t kind, uint64_t data)
 {
     struct io_uring_sqe *sqe;
+    if (ring->hurries && io_uring_sq_ready(&ring->raw) >= PLUG_ENTRIES) {
+        ring->hurries = false;
+        check_entered(io_uring_submit(&ring->raw));
+    }
     for (int tries = 0; (sqe = io_uring_get_sqe(&ring->raw)) == NULL; tries++) {
         /* The queue is full in the middle of a turn: hand it over without waiting for anything. */
         rb_assert(tries < PUSH_TRIES_MAX);
@@ -235,6 +243,11 @@ struct io_uring_sqe *rb_ring_sqe(struct rb_ring *ring, uint8_t kind, uint64_t da
     memset(sqe, 0, sizeof(*sqe));
     sqe->user_data = rb_ring_user_data(kind, data);
     return sqe;
+}
+
+void rb_ring_hurry(struct rb_ring *ring)
+{
+    ring->hurries = true;
 }
 
 /* Enters the kernel only if no completion is ready and the kernel has raised one of its flags. */
@@ -280,6 +293,7 @@ static uint32_t hand_out(struct rb_ring *ring, uint32_t max)
 
 uint32_t rb_ring_wait(struct rb_ring *ring, int64_t timeout_ns, uint32_t max)
 {
+    ring->hurries = false;
     submit_and_wait(ring, timeout_ns);
     uint32_t part = hand_out(ring, max), count = part;
     while (part >= TASK_WORK_MAX && count < max && has_completion(ring)) { /* invariant 6 */

@@ -199,6 +199,9 @@ static void uring_run(struct disk_base *base, struct rb_disk_op *op)
     } else {
         queue_transfer(d, op);
     }
+    if (op->kind == RB_DISK_WRITE && op->file->durable) {
+        rb_ring_hurry(d->ring);
+    }
 }
 
 /* ---- registered memory ---- */
