@@ -2,7 +2,7 @@
 
 # FOLDER/test_NAME.c. The test "listed" fails if a file is missing here.
 unit_files = {
-  'base': ['addr', 'budget', 'chore', 'encodings', 'env', 'folders', 'log', 'machine', 'map', 'mem', 'metric', 'slice', 'wheel',
+  'base': ['addr', 'budget', 'chore', 'encodings', 'env', 'folders', 'log', 'machine', 'map', 'mem', 'metric', 'ordered', 'slice', 'wheel',
     'work'],
   'json': ['gojson', 'json_write'],
   'storage': ['convert', 'crypt', 'disk', 's3'],

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "base/steps.h"
+#include "base/ordered.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
 #include "js/meta/claims.h"
@@ -127,14 +127,27 @@ struct rb_slice rb_js_drop_item(char out[RB_JS_DROP_MAX], struct rb_slice server
     return rb_slice_of(out, (size_t)len);
 }
 
+static struct rb_slice name_of_assignment(const void *item)
+{
+    return ((const struct rb_js_assignment *)item)->doc->config.name;
+}
+
 static bool same_name(const void *item, struct rb_slice key)
 {
-    return rb_slice_equal(((const struct rb_js_assignment *)item)->doc->config.name, key);
+    return rb_slice_equal(name_of_assignment(item), key);
 }
 
 static uint64_t hash_name(const void *item)
 {
-    return rb_slice_hash(((const struct rb_js_assignment *)item)->doc->config.name);
+    return rb_slice_hash(name_of_assignment(item));
+}
+
+static struct rb_list *link_after(const struct rb_js_account *account, struct rb_slice name)
+{
+    return rb_ordered_after((struct rb_ordered){ &account->assignments, &account->assignment_map,
+                                                 offsetof(struct rb_js_assignment, link),
+                                                 name_of_assignment },
+                            name);
 }
 
 static struct rb_js_assignment *make_assignment(struct rb_js_account *account,
@@ -158,13 +171,7 @@ static struct rb_js_assignment *make_assignment(struct rb_js_account *account,
         rb_free(js->budget, assignment, sizeof(*assignment));
         return NULL;
     }
-    struct rb_list *at = account->assignments.prev;
-    while (at != &account->assignments &&
-           rb_slice_order(RB_CONTAINER(at, struct rb_js_assignment, link)->doc->config.name,
-                          doc->config.name) > 0) {
-        at = at->prev;
-    }
-    rb_list_append(at->next, &assignment->link); /* before the one that follows */
+    rb_list_append(link_after(account, doc->config.name), &assignment->link);
     rb_js_account_hold(account);
     return assignment;
 }
@@ -247,14 +254,7 @@ const struct rb_js_assignment *rb_js_assignment_after(const struct rb_js_account
                                                       struct rb_slice name)
 {
     const struct rb_js_assignment *last = rb_js_assignment_any(account, name);
-    const struct rb_list *at = last == NULL ? account->assignments.next : last->link.next;
-    for (; at != &account->assignments; at = at->next) {
-        const struct rb_js_assignment *assignment =
-            RB_CONTAINER(at, const struct rb_js_assignment, link);
-        if (rb_slice_order(assignment->doc->config.name, name) > 0) {
-            return assignment;
-        }
-        rb_steps_take(1);
-    }
-    return NULL;
+    return rb_list_item(&account->assignments,
+                        last != nullptr ? last->link.next : link_after(account, name),
+                        offsetof(struct rb_js_assignment, link));
 }

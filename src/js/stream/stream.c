@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "base/ordered.h"
 #include "js/replica/replica.h"
 #include "js/stream/work.h"
 #include "ringbus/check.h"
@@ -21,14 +22,23 @@ struct rb_js_stream *rb_js_stream_find(struct rb_js_account *account, struct rb_
     return made ? stream : NULL;
 }
 
+static struct rb_slice name_of_stream(const void *stream)
+{
+    return ((const struct rb_js_stream *)stream)->name;
+}
+
+static struct rb_list *link_after(const struct rb_js_account *account, struct rb_slice name)
+{
+    return rb_ordered_after((struct rb_ordered){ &account->streams, &account->stream_map,
+                                                 offsetof(struct rb_js_stream, link),
+                                                 name_of_stream },
+                            name);
+}
+
 struct rb_js_stream *rb_js_stream_after(struct rb_js_account *account, struct rb_slice name)
 {
     const struct rb_js_stream *there = rb_js_stream_any(account, name);
-    struct rb_list *at = there != NULL ? there->link.next : account->streams.next;
-    while (there == NULL && at != &account->streams &&
-           rb_slice_order(RB_CONTAINER(at, struct rb_js_stream, link)->name, name) <= 0) {
-        at = at->next; /* the stream was deleted */
-    }
+    struct rb_list *const at = there != nullptr ? there->link.next : link_after(account, name);
     return at == &account->streams ? NULL : RB_CONTAINER(at, struct rb_js_stream, link);
 }
 
@@ -47,12 +57,7 @@ void rb_js_stream_link(struct rb_js_stream *stream)
     const enum rb_err err =
         rb_map_insert(&account->stream_map, rb_slice_hash(stream->name), stream);
     rb_assert(err == RB_OK);
-    struct rb_list *at = account->streams.prev;
-    while (at != &account->streams &&
-           rb_slice_order(RB_CONTAINER(at, struct rb_js_stream, link)->name, stream->name) > 0) {
-        at = at->prev;
-    }
-    rb_list_append(at->next, &stream->link); /* before the one that follows */
+    rb_list_append(link_after(account, stream->name), &stream->link);
     account->stream_count++;
 }
 
