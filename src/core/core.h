@@ -231,6 +231,7 @@ struct rb_core {
 };
 
 #define RB_TURN_DELIVERIES 65536 /* of `delivered`: a few ms */
+#define RB_TURN_SENDS 256        /* likewise (conn/conn.c, invariant 6) */
 
 /**
  * True if a line about a client may be printed: some per second, so that clients cannot fill the

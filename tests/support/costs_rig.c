@@ -16,7 +16,7 @@ static bool has_own_work(const struct world *w, const struct node *node, uint32_
 {
     struct rb_core *core = rb_shard_core(node->shards[i]);
     return rb_sim_transport_ready(node->transports[i]) || rb_chores_wait(&core->chores) ||
-           !rb_list_empty(&core->effects.wanted) || !rb_list_empty(&core->stalled) ||
+           rb_effects_wait(&core->effects) || !rb_list_empty(&core->stalled) ||
            core->interest_behind != 0 || rb_wheel_wait_ns(&core->wheel, w->now_ns) == 0 ||
            (node->parts[i] != NULL && (rb_jetstream_part_due(node->parts[i]) <= w->now_ns ||
                                        rb_sim_disk_due(node->disks[i]) <= w->now_ns));

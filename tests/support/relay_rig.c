@@ -35,7 +35,7 @@ static void set_due(struct world *w, struct node *node, uint32_t shard)
     uint64_t due_ns = wait_ns < 0 ? UINT64_MAX : w->now_ns + (uint64_t)wait_ns;
     due_ns = earlier(due_ns, rb_jetstream_part_due(node->parts[shard]));
     due_ns = earlier(due_ns, rb_sim_disk_due(node->disks[shard]));
-    if (!rb_list_empty(&core->effects.wanted) || rb_chores_wait(&core->chores) ||
+    if (rb_effects_wait(&core->effects) || rb_chores_wait(&core->chores) ||
         !rb_list_empty(&core->stalled) || !rb_mail_sleep(&node->mail, shard)) {
         due_ns = 0;
     }

@@ -18,7 +18,7 @@ unit_files = {
   'tls': ['tls', 'tls_context', 'tls_data', 'tls_resumed', 'tls_verify'],
   'raft': ['raft', 'raft_members', 'raft_search'],
   'cluster': ['dedicated', 'dialer', 'discovery', 'members', 'renewal', 'replication', 'replication_frame', 'replication_login'],
-  'core': ['accounts', 'buckets', 'churn', 'deliver', 'gates', 'interest', 'kinds', 'large', 'link', 'loads', 'mapping',
+  'core': ['accounts', 'buckets', 'churn', 'crowd', 'deliver', 'gates', 'interest', 'kinds', 'large', 'link', 'loads', 'mapping',
     'memory', 'perms', 'settle', 'stall', 'sublist', 'sublist_cache', 'sublist_memory', 'sublist_walk', 'throttle', 'trace', 'visit',
     'watermark'],
   'transport': ['dpdk_sender', 'mux', 'outgoing', 'pipe_mux', 'pipe_threads', 'sim_net', 'transport_epoll', 'transport_pipe', 'transport_sim',

@@ -12,9 +12,12 @@
  *    held in the same way. Output continues.
  * 5. Differences between clients and routes are in their struct rb_conn_kind; everything here is
  *    the same for both.
+ * 6. A send costs far more than a delivery, so a turn begins only so many. The others are deferred to the next turns,
+ *    where new ones go first. A wide message's receivers are deferred at once (RB_TURN_SENDS).
  */
 #include "core/conn/conn.h"
 
+#include "base/number.h"
 #include "base/steps.h"
 #include "core/conn/buffers.h"
 #include "core/conn/codec.h"
@@ -33,6 +36,7 @@
 #define LARGE_OUTPUT_BYTES 4096       /* of one connection: less is sent at once */
 #define MUCH_OUTPUT_BYTES (640 << 10) /* more than the shared blocks of a turn */
 #define END_STEPS 10                  /* for the last output of a connection and its removal */
+#define SEND_DELIVERIES 64            /* of a turn allow one more send, so that sends keep up */
 #define TURN_ENDS 32                  /* connections whose end begins in one turn */
 #define LEAVE_STEPS 64 /* subscriptions of one ended connection before the next has its turn */
 
@@ -379,34 +383,62 @@ static void discard_output(struct rb_conn *conn)
     }
 }
 
+struct effects_turn {
+    uint64_t bytes;
+    uint32_t send_bytes_max, send_count, end_count;
+};
+
+static void carry_out(struct rb_conn *conn, uint32_t bits, struct effects_turn *turn)
+{
+    struct rb_core *const core = conn->core;
+    const bool ends = (bits & RB_CONN_WANT_END) != 0 && !rb_conn_is_moving(conn);
+    if (ends && conn->client.state < RB_CONN_ENDING && ++turn->end_count > TURN_ENDS) {
+        rb_effects_want(&core->effects, &conn->effect, bits); /* others' events go first */
+    } else if (ends) {
+        step_end(conn);
+    } else if (conn->failed && !conn->sending && rb_conn_open(conn)) {
+        discard_output(conn);
+    } else if (!conn->sending && sends_later(conn, turn->send_bytes_max, &turn->bytes)) {
+        rb_effects_want(&core->effects, &conn->effect, bits);
+        core->conn_room->postponed_count++;
+    } else {
+        turn->send_count += !conn->sending;
+        rb_conn_flush(conn, turn->send_bytes_max);
+    }
+}
+
+/* Invariant 6. A link, or a client that has just asked, is never deferred for the sends of others. */
+static bool may_defer(const struct rb_conn *conn, uint32_t bits)
+{
+    return bits == RB_CONN_WANT_FLUSH && !conn->client.vital &&
+           conn->client.last_in_ns != conn->core->now_ns;
+}
+
 void rb_conn_effects(struct rb_core *core)
 {
-    uint64_t turn_bytes = 0;
-    uint32_t end_count = 0;
-    uint32_t send_bytes =
-        core->conn_room->postponed_count >= CROWD_COUNT ? SEND_CROWDED_BYTES : RB_CONN_SEND_BYTES;
-    core->conn_room->postponed_count = 0;
-    struct rb_effects now; /* requests made meanwhile wait for the next turn */
-    rb_effects_init(&now);
-    for (struct rb_list *link; (link = rb_list_pop(&core->effects.wanted)) != NULL;) {
-        rb_list_append(&now.wanted, link);
-    }
+    const bool is_crowded = core->conn_room->postponed_count >= CROWD_COUNT;
+    const uint32_t send_count_max = RB_TURN_SENDS + core->delivered / SEND_DELIVERIES;
+    struct effects_turn turn = { .send_bytes_max =
+                                     is_crowded ? SEND_CROWDED_BYTES : RB_CONN_SEND_BYTES };
+    struct rb_list now; /* requests made meanwhile wait for the next turn */
+    struct rb_effect *effect;
     uint32_t bits;
-    for (struct rb_effect *effect; (effect = rb_effects_next(&now, &bits)) != NULL;) {
-        struct rb_conn *conn = RB_CONTAINER(effect, struct rb_conn, effect);
-        bool ends = (bits & RB_CONN_WANT_END) != 0 && !rb_conn_is_moving(conn);
-        if (ends && conn->client.state < RB_CONN_ENDING && ++end_count > TURN_ENDS) {
-            rb_effects_want(&core->effects, effect, bits); /* others' events go first */
-        } else if (ends) {
-            step_end(conn);
-        } else if (conn->failed && !conn->sending && rb_conn_open(conn)) {
-            discard_output(conn);
-        } else if (!conn->sending && sends_later(conn, send_bytes, &turn_bytes)) {
-            rb_effects_want(&core->effects, effect, bits);
-            core->conn_room->postponed_count++;
+    core->conn_room->postponed_count = 0;
+    rb_list_init(&now);
+    rb_list_splice(&now, &core->effects.wanted);
+    while ((effect = rb_effects_next(&now, &bits)) != nullptr) {
+        struct rb_conn *const conn = RB_CONTAINER(effect, struct rb_conn, effect);
+        if (turn.send_count >= send_count_max && may_defer(conn, bits)) {
+            rb_effects_defer(&core->effects, effect, bits);
         } else {
-            rb_conn_flush(conn, send_bytes);
+            carry_out(conn, bits, &turn);
         }
+    }
+    turn.send_count =
+        rb_min(turn.send_count, send_count_max / 2); /* the deferred ones go on in any case */
+    while (turn.send_count < send_count_max &&
+           (effect = rb_effects_next(&core->effects.deferred, &bits)) != nullptr) {
+        carry_out(RB_CONTAINER(effect, struct rb_conn, effect), bits, &turn);
     }
     if (rb_buffers_are_watched(core)) {
         rb_buffers_end_turn(core);

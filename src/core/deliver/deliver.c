@@ -130,6 +130,9 @@ static bool deliver_to(struct rb_delivery *d, struct rb_sub *sub)
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
         return false;
     }
+    if (d->out_msgs >= RB_TURN_SENDS) {
+        rb_effects_defer(&d->core->effects, &conn->effect, RB_CONN_WANT_FLUSH);
+    }
     rb_conn_written_msg(conn, msg, sub);
     count_delivery(d, conn, sub);
     if (msg->reply.len > 0 && conn->perms != NULL && !rb_perms_publish(conn->perms, msg->reply)) {

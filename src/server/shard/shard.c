@@ -122,8 +122,7 @@ static int64_t earlier(int64_t a_ns, int64_t b_ns)
 int64_t rb_shard_wait_ns(struct rb_shard *shard, int64_t max_ns)
 {
     struct rb_core *core = &shard->core;
-    if (!rb_list_empty(&core->effects.wanted) ||
-        (!core->mail_tight && !rb_list_empty(&core->stalled)) ||
+    if (rb_effects_wait(&core->effects) || (!core->mail_tight && !rb_list_empty(&core->stalled)) ||
         (!shard->stopping && atomic_load(&shard->options.shared->stopping) != 0) ||
         (atomic_load(&shard->tasks_wait) && !shard->moves.defers_tasks)) {
         return 0;
@@ -421,7 +420,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
         rb_core_drop_shared_blocks(
             core); /* idle: keep nothing that only speeds up the next burst */
     }
-    worked |= !rb_list_empty(&core->effects.wanted);
+    worked |= rb_effects_wait(&core->effects);
     rb_shard_publish_mail(shard); /* invariant 2: epoll and pipes send at once */
     rb_conn_effects(core);
     rb_shard_publish_mail(shard); /* interest withdrawn by ended connections */
