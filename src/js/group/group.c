@@ -237,6 +237,7 @@ static enum rb_err enqueue(struct rb_js_group *group, struct rb_js_entry *entry)
     count_pending(group, entry->body_bytes);
     if (group->unsent_count++ == 0) {
         group->unsent = entry;
+        group->hurries = false;
     }
     if (group->engine->submit != NULL) {
         err = group->engine->submit(group, entry);
@@ -570,6 +571,14 @@ uint64_t rb_js_group_oldest(const struct rb_js_group *group)
         return group_entry_of(group->pending.next)->proposed_ns;
     }
     return group->engine->oldest_other == NULL ? UINT64_MAX : group->engine->oldest_other(group);
+}
+
+void rb_js_group_hurry(struct rb_js_group *group)
+{
+    if (group->unsent != nullptr && !group->hurries) {
+        group->hurries = true;
+        group_want_turn(group);
+    }
 }
 
 struct rb_js_group_status rb_js_group_status(const struct rb_js_group *group)

@@ -111,6 +111,7 @@ struct rb_js_group {
     bool no_space;    /* the log has refused an entry for lack of space */
     bool log_busy;    /* a turn can do nothing before the disk's writes go on */
     bool yields;      /* apply() sets it: further commands wait for the group's next turn */
+    bool hurries;     /* rb_js_group_hurry(), until the queue is empty */
     uint32_t version; /* of the last VERSION command that its owner has applied; 0: there is none */
     uint64_t term;
     uint64_t last;      /* index of the newest command that has one */
@@ -211,6 +212,8 @@ static inline bool rb_js_group_busy(const struct rb_js_group *group)
  * commit_ns.
  */
 uint64_t rb_js_group_oldest(const struct rb_js_group *group);
+/** A request waits for the queued commands, so they must not wait for others to share their round. */
+void rb_js_group_hurry(struct rb_js_group *group);
 /** Ends the group: no further command is applied, and waiters get `err`. */
 void rb_js_group_stop(struct rb_js_group *group, enum rb_err err);
 /**

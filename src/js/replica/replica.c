@@ -15,6 +15,7 @@
 
 #define TURNS_MAX 64u              /* of raft, per turn */
 #define AHEAD_BYTES_MAX (8u << 20) /* proposed while entries wait for their segment */
+#define LINGERING_MAX 32u          /* commands; more are worth a round of their own */
 #define BATCHES_MAX 16u            /* proposals of RB_JS_MESSAGE_ENTRIES_MAX commands per turn */
 
 /* ---------------------------------------------------------------- states */
@@ -185,6 +186,24 @@ bool rb_js_replica_propose(struct rb_js_replica *r)
     return true;
 }
 
+/* Acks that nobody waits for share the round of the next command, which is mostly the worker's next delivery.
+ * Returns until when the queue waits for one; 0: it does not. */
+static uint64_t lingers_until(const struct rb_js_replica *r)
+{
+    const struct rb_js_group *const group = r->group;
+    if (group->unsent == nullptr || group->hurries || group->unsent_count > LINGERING_MAX) {
+        return 0;
+    }
+    for (const struct rb_js_entry *entry = group->unsent; entry != nullptr;
+         entry = group_next(group, entry)) {
+        if (entry->type != RB_COMMAND_ACKED || !entry->may_wait) {
+            return 0;
+        }
+    }
+    const uint64_t until_ns = group->unsent->proposed_ns + RB_WAL_WAIT_NS;
+    return until_ns > r->peers->now_ns ? until_ns : 0;
+}
+
 /* Tells raft what became durable, and what the owner wants. False: commands wait for the log's writes. */
 static bool feed(struct rb_js_replica *r)
 {
@@ -196,7 +215,7 @@ static bool feed(struct rb_js_replica *r)
     if (rb_js_tail_durable(r, &durable.mark)) {
         (void)rb_js_replica_step(r, durable);
     }
-    bool proposed = rb_js_replica_propose(r);
+    bool proposed = lingers_until(r) != 0 || rb_js_replica_propose(r);
     rb_js_replica_tend_members(r);
     return proposed;
 }
@@ -330,6 +349,10 @@ static uint64_t next_due(const struct rb_js_replica *r)
     }
     if (r->announce_ns > p->now_ns && r->announce_ns < due) {
         due = r->announce_ns;
+    }
+    const uint64_t lingers_ns = lingers_until(r);
+    if (lingers_ns != 0 && lingers_ns < due) {
+        due = lingers_ns;
     }
     if (r->heir != 0 && r->heir_ns < due) {
         due = r->heir_ns;

@@ -119,12 +119,13 @@ bool rb_js_barrier_has(const struct rb_js_stream *stream)
     return names_stream(&queue->waiting, stream->name) || names_stream(&queue->held, stream->name);
 }
 
-/* When the oldest operation under way for `stream` began; UINT64_MAX: none is. */
-static uint64_t begun_ns(const struct rb_js_stream *stream)
+/* Hurries the operations under way for `stream`, and returns when the oldest began; UINT64_MAX: there is none. */
+static uint64_t hurry_stream(struct rb_js_stream *stream)
 {
     if (stream->phase == RB_JS_STREAM_OPENING) {
         return stream->recovery != NULL ? UINT64_MAX : stream->made_ns;
     }
+    rb_js_group_hurry(&stream->group);
     return rb_js_group_oldest(&stream->group);
 }
 
@@ -134,12 +135,12 @@ struct oldest {
     uint64_t ns;
 };
 
-static uint64_t oldest_of(struct oldest *oldest, const struct rb_js_account *account)
+static uint64_t hurry_account(struct oldest *oldest, const struct rb_js_account *account)
 {
     if (oldest->account != account) {
         *oldest = (struct oldest){ account, UINT64_MAX };
-        RB_LIST_EACH (const struct rb_js_stream, stream, &account->streams, link) {
-            uint64_t ns = begun_ns(stream);
+        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
+            uint64_t ns = hurry_stream(stream);
             oldest->ns = ns < oldest->ns ? ns : oldest->ns;
         }
     }
@@ -158,7 +159,7 @@ static bool is_ordered_by_log(const struct rb_js_barrier *barrier,
 }
 
 /* True if the request needs a command that is not applied yet. `stream` is the one that it names, or NULL. */
-static bool waits(const struct rb_js_barrier *barrier, const struct rb_js_stream *stream,
+static bool waits(const struct rb_js_barrier *barrier, struct rb_js_stream *stream,
                   struct oldest *oldest, uint64_t now_ns)
 {
     struct rb_js_account *account = barrier->account;
@@ -171,9 +172,9 @@ static bool waits(const struct rb_js_barrier *barrier, const struct rb_js_stream
     uint64_t since_ns =
         account->asked_ns > barrier->since_ns ? account->asked_ns : barrier->since_ns;
     if (barrier->stream.len == 0) {
-        return account->admitting.count > 0 || oldest_of(oldest, account) <= since_ns;
+        return account->admitting.count > 0 || hurry_account(oldest, account) <= since_ns;
     }
-    const bool follows_commands = stream != NULL && begun_ns(stream) <= since_ns;
+    const bool follows_commands = stream != NULL && hurry_stream(stream) <= since_ns;
     return rb_js_is_admitting(account, barrier->stream) ||
            (follows_commands && !is_ordered_by_log(barrier, stream));
 }

@@ -166,3 +166,51 @@ TEST(with_a_stream)
         costs_end(w);
     }
 }
+
+/* Its pull reaches the leader some turns after its ack. */
+static void work(struct world *w, uint32_t number)
+{
+    char ack[256];
+    costs_say(&w->clients[0], "PUB $JS.API.CONSUMER.MSG.NEXT.S.W in 1\r\n1\r\n");
+    assert_int_equal(sscanf(costs_await(w, &w->clients[0], "$JS.ACK."), "%255s", ack), 1);
+    costs_say(&w->clients[0], "PUB %s 0\r\n\r\n", ack);
+}
+
+/* Returns how long the answer took. */
+static uint64_t ask(struct world *w, const char *subject, const char *body, const char *wanted)
+{
+    const uint64_t begin_ns = w->now_ns;
+    costs_say(&w->clients[0], "PUB %s in %zu\r\n%s\r\n", subject, strlen(body), body);
+    (void)costs_await(w, &w->clients[0], wanted);
+    return w->now_ns - begin_ns;
+}
+
+TEST(an_ack_shares_the_round_of_the_next_delivery)
+{
+    static const char config[] = "jetstream { max_memory_store: 1GB, max_file_store: 1GB }\n"
+                                 "cluster { name: c, port: 6222, routes ['nats://10.0.0.1:6222', "
+                                 "'nats://10.0.0.2:6222', 'nats://10.0.0.3:6222'] }";
+    struct world *const w = costs_begin(1, 3, config, config);
+    costs_pass(w, 5 * SECOND);
+    costs_say(costs_join(w, 0, ""), "SUB in 1\r\n");
+    (void)ask(w, "$JS.API.STREAM.CREATE.S", "{\"name\":\"S\",\"num_replicas\":3}", "\"created\"");
+    (void)ask(
+        w, "$JS.API.CONSUMER.CREATE.S.W",
+        "{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"W\",\"ack_policy\":\"explicit\"}}",
+        "\"created\"");
+    for (uint32_t i = 0; i < REPEATS + 3; i++) {
+        (void)ask(w, "S", "job", "\"seq\"");
+    }
+    costs_pass(w, 2 * SECOND);
+    expect_counts(w, "three replicas, fetch and ack", work, (struct counts){ 0, 0, 30, 3 });
+    /* A request does not wait for a round that may never come. */
+    work(w, 0);
+    assert_in_range(ask(w, "$JS.API.CONSUMER.INFO.S.W", "", "\"num_ack_pending\":0"), 0,
+                    RB_WAL_WAIT_NS - 1);
+    /* Nor does the last ack stay in the queue. */
+    work(w, 0);
+    w->counts.disk_ops = 0;
+    costs_pass(w, 3 * RB_WAL_WAIT_NS);
+    assert_true(w->counts.disk_ops >= 3);
+    costs_end(w);
+}
