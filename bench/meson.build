@@ -7,6 +7,8 @@ executable('ringbus_load',
   'load/mqtt.c', 'load/js_space.c',
   dependencies: [dep_threads, dep_zlib, lib_tls, lib_auth])
 
+executable('ringbus_floor', 'floor.c')
+
 if dep_dpdk.found()
   executable('ringbus_bypass', 'bypass/load.c', include_directories: inc_public, dependencies: lib_transport)
 endif

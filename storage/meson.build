@@ -7,7 +7,7 @@ libraries += {'storage': {
     'bucket': ['check.c', 'credentials.c', 'libcurl.c', 'reply.c', 'request.c', 's3.c', 'sign.c', 'xml.c'],
     'log': ['cache.c', 'carry.c', 'files.c', 'format.c', 'newest.c', 'read.c', 'recover.c', 'recover_find.c', 'recover_scan.c', 'recover_window.c',
       'overlap.c', 'sizes.c', 'supply.c', 'wal.c', 'wal_index.c', 'wal_info.c', 'wal_options.c', 'wipe.c'],
-    'index': ['chunks.c', 'columns.c', 'cursor.c', 'filter.c', 'index.c', 'index_clear.c', 'index_load.c', 'index_query.c', 'pages.c',
+    'index': ['ahead.c', 'chunks.c', 'columns.c', 'cursor.c', 'filter.c', 'index.c', 'index_clear.c', 'index_load.c', 'index_query.c', 'pages.c',
       'pages_cache.c', 'pages_load.c', 'pages_memory.c', 'pages_spill.c', 'pages_wipe.c', 'postings.c', 'rest.c', 'runs.c', 'scan.c',
       'sequences.c', 'subjects.c'],
     'store': ['checkpoint.c', 'compact.c', 'frames.c', 'msgstore.c', 'packed.c', 'segment.c', 'store_cache.c', 'store_checkpoint.c',

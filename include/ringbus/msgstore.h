@@ -396,14 +396,15 @@ enum rb_msgstore_walk rb_msgstore_walk_subjects(const struct rb_msgstore *store,
                                                 struct rb_msgstore_subjects *at, uint32_t *steps,
                                                 struct rb_msgstore_subject *ret_subject);
 /**
- * The same for many subjects at a time, which takes a fifth of the time: up to `max` of them, without their text. END: these were the last
- * ones. FOUND, PAUSED: the next call goes on behind them.
+ * The same for many subjects at a time, which takes a fifth of the time: up to `max` of them. END: these were the last
+ * ones. FOUND, PAUSED: the next call goes on behind them. Their text goes to names[RB_MSGSTORE_NAMES_BYTES], unless that is NULL.
  */
+#define RB_MSGSTORE_NAMES_BYTES (2 * RB_MSGSTORE_SUBJECT_MAX)
 enum rb_msgstore_walk rb_msgstore_list_subjects(const struct rb_msgstore *store,
                                                 struct rb_slice filter,
                                                 struct rb_msgstore_subjects *at, uint32_t *steps,
                                                 struct rb_msgstore_subject *ret_subjects,
-                                                uint32_t max, uint32_t *ret_count);
+                                                uint32_t max, uint32_t *ret_count, uint8_t *names);
 /** Messages matching any of the filters (none given: all) with from <= sequence. Exact. */
 uint64_t rb_msgstore_count(const struct rb_msgstore *store, const struct rb_slice *filters,
                            uint32_t filter_count, uint64_t from);

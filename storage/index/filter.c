@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/steps.h"
+#include "storage/index/ahead.h"
 
 bool rb_filter_everything(struct rb_slice filter)
 {
@@ -148,7 +149,7 @@ static void push(struct rb_filter_walk *walk, uint32_t node, uint32_t at, rb_fil
     rb_assert(walk->depth < RB_FILTER_WALK_MAX);
     walk->places[walk->depth++] =
         (struct rb_filter_place){ .node = node, .at = (uint16_t)at, .state = state };
-    const struct rb_subjects_node *n = rb_pages_at(walk->pages, node);
+    const struct rb_subjects_node *n = rb_ahead_peek(walk->pages, node);
     if (n->kind < RB_SUBJECTS_DIRECT && wildcard_at(walk->filter, state / 2) != 0) {
         /* all children will be visited soon */
         for (uint32_t i = 0; i < rb_subjects_key_count(n); i++) {
@@ -177,7 +178,7 @@ void rb_filter_walk_seek(struct rb_filter_walk *walk, struct rb_slice to, bool i
     size_t pos = 0;
     while (walk->depth > 0) {
         struct rb_filter_place *place = &walk->places[walk->depth - 1];
-        const struct rb_subjects_node *node = rb_pages_at(walk->pages, place->node);
+        const struct rb_subjects_node *node = rb_ahead_peek(walk->pages, place->node);
         if (pos == to.len) {
             place->at = inclusive ? 0 : 1;
             return;
@@ -188,7 +189,7 @@ void rb_filter_walk_seek(struct rb_filter_walk *walk, struct rb_slice to, bool i
         if (child == 0) {
             return;
         }
-        const struct rb_subjects_head *head = rb_pages_at(walk->pages, child);
+        const struct rb_subjects_head *head = rb_ahead_peek(walk->pages, child);
         const uint8_t *prefix = rb_subjects_prefix(head);
         size_t len = head->prefix_len < to.len - pos ? head->prefix_len : to.len - pos;
         int order = memcmp(prefix, to.ptr + pos, len);
@@ -210,17 +211,15 @@ void rb_filter_walk_seek(struct rb_filter_walk *walk, struct rb_slice to, bool i
     }
 }
 
-/* The next child that could match; 0: none. */
-static uint32_t next_child(const struct rb_filter_walk *walk, struct rb_filter_place *place,
-                           const struct rb_subjects_node *node)
+uint32_t rb_filter_next_child(struct rb_slice filter, struct rb_filter_place *place,
+                              const struct rb_subjects_node *node)
 {
     size_t pos = place->state / 2;
     uint32_t at = place->at - 1u;
-    if (wildcard_at(walk->filter, pos) == 0) { /* invariant 2 */
+    if (wildcard_at(filter, pos) == 0) { /* invariant 2 */
         place->at = UINT16_MAX;
         uint32_t found;
-        uint32_t child =
-            pos < walk->filter.len ? rb_subjects_child(node, walk->filter.ptr[pos], &found) : 0;
+        uint32_t child = pos < filter.len ? rb_subjects_child(node, filter.ptr[pos], &found) : 0;
         return child != 0 && found >= at ? child : 0;
     }
     uint32_t child = rb_subjects_child_from(node, &at);
@@ -230,7 +229,7 @@ static uint32_t next_child(const struct rb_filter_walk *walk, struct rb_filter_p
 
 static uint64_t messages_of(const struct rb_pages *pages, uint32_t handle)
 {
-    const struct rb_subjects_head *head = rb_pages_at(pages, handle);
+    const struct rb_subjects_head *head = rb_ahead_peek(pages, handle);
     if (!rb_subjects_is_leaf(head)) {
         return ((const struct rb_subjects_node *)head)->messages;
     }
@@ -263,7 +262,7 @@ static bool must_pause(struct rb_filter_walk *walk)
         uint32_t at = place->at - 1u;
         if (place->at == 0 ||
             (place->at != UINT16_MAX &&
-             rb_subjects_child_from(rb_pages_at(walk->pages, place->node), &at) != 0)) {
+             rb_subjects_child_from(rb_ahead_peek(walk->pages, place->node), &at) != 0)) {
             walk->paused = true;
             return true;
         }
@@ -278,7 +277,7 @@ struct rb_slice rb_filter_walk_place(const struct rb_filter_walk *walk, uint8_t 
     if (place->at == 0) {
         return name;
     }
-    const struct rb_subjects_node *node = rb_pages_at(walk->pages, place->node);
+    const struct rb_subjects_node *node = rb_ahead_peek(walk->pages, place->node);
     uint32_t at = place->at - 1u;
     (void)rb_subjects_child_from(node, &at);
     rb_assert(name.len < RB_MSGSTORE_SUBJECT_MAX);
@@ -291,7 +290,7 @@ uint32_t rb_filter_walk_next(struct rb_filter_walk *walk, uint64_t *ret_messages
     while (!must_pause(walk) && walk->depth > 0) {
         rb_pages_breathe(walk->pages); /* the walk has only handles */
         struct rb_filter_place *place = &walk->places[walk->depth - 1];
-        const struct rb_subjects_node *node = rb_pages_at(walk->pages, place->node);
+        const struct rb_subjects_node *node = rb_ahead_peek(walk->pages, place->node);
         uint32_t child;
         if (place->at == 0) {
             if (ret_messages != NULL && rb_filter_open(walk->filter, place->state)) {
@@ -305,12 +304,18 @@ uint32_t rb_filter_walk_next(struct rb_filter_walk *walk, uint64_t *ret_messages
                 continue;
             }
         } else {
-            child = next_child(walk, place, node);
+            struct rb_filter_place next = *place;
+            child = rb_filter_next_child(walk->filter, &next, node);
             if (child == 0) {
                 walk->depth--;
                 continue;
             }
-            const struct rb_subjects_head *head = rb_pages_at(walk->pages, child);
+            if (rb_pages_away(walk->pages, child) && walk->steps != NULL &&
+                rb_ahead_step(walk, child, ret_messages != NULL)) {
+                continue;
+            }
+            *place = next;
+            const struct rb_subjects_head *head = rb_ahead_peek(walk->pages, child);
             rb_filter_state state = rb_filter_step(walk->filter, place->state,
                                                    rb_subjects_prefix(head), head->prefix_len);
             if (state == RB_FILTER_DEAD) {

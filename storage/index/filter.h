@@ -50,6 +50,9 @@ struct rb_filter_walk {
     } places[RB_FILTER_WALK_MAX];
 };
 
+/** Moves `place` behind the next child of its node that could match, and returns that; 0: none. */
+uint32_t rb_filter_next_child(struct rb_slice filter, struct rb_filter_place *place,
+                              const struct rb_subjects_node *node);
 void rb_filter_walk_begin(struct rb_filter_walk *walk, const struct rb_pages *pages, uint32_t root,
                           struct rb_slice filter);
 /** Moves behind the subject `to`, or (inclusive) to it; `to` need not exist. */

@@ -196,7 +196,7 @@ enum rb_msgstore_walk rb_index_walk_subjects(const struct rb_index *index, struc
 enum rb_msgstore_walk rb_index_list_subjects(const struct rb_index *index, struct rb_slice filter,
                                              struct rb_msgstore_subjects *at, uint32_t *steps,
                                              struct rb_msgstore_subject *ret_subjects, uint32_t max,
-                                             uint32_t *ret_count);
+                                             uint32_t *ret_count, uint8_t *names);
 uint64_t rb_index_count(const struct rb_index *index, const struct rb_slice *filters,
                         uint32_t count, uint64_t from);
 uint64_t rb_index_subject_count(const struct rb_index *index, struct rb_slice filter);

@@ -182,7 +182,7 @@ bool rb_index_subject(const struct rb_index *index, struct rb_slice subject,
 static enum rb_msgstore_walk list_subjects(const struct rb_index *index, struct rb_slice filter,
                                            struct rb_msgstore_subjects *at, uint32_t *steps,
                                            struct rb_msgstore_subject *ret_subjects, uint32_t max,
-                                           uint32_t *ret_count)
+                                           uint32_t *ret_count, uint8_t *names)
 {
     struct rb_filter_walk walk;
     rb_filter_walk_begin(&walk, &index->pages, index->subjects.root, filter);
@@ -191,6 +191,7 @@ static enum rb_msgstore_walk list_subjects(const struct rb_index *index, struct 
     }
     walk.steps = steps;
     uint32_t count = 0, last = 0;
+    size_t names_len = 0;
     for (uint32_t leaf; count < max && (leaf = rb_filter_walk_next(&walk, NULL)) != 0; count++) {
         struct rb_subjects_leaf l;
         rb_subjects_leaf(&index->pages, leaf, &l);
@@ -198,6 +199,11 @@ static enum rb_msgstore_walk list_subjects(const struct rb_index *index, struct 
                                                             .first_seq = l.first,
                                                             .last_seq = l.last };
         last = leaf;
+        if (names != NULL) {
+            ret_subjects[count].subject = rb_subjects_name(&index->pages, leaf, names + names_len);
+            names_len += ret_subjects[count].subject.len;
+            max = names_len + RB_MSGSTORE_SUBJECT_MAX > RB_MSGSTORE_NAMES_BYTES ? count + 1 : max;
+        }
     }
     *ret_count = count;
     if (count < max && !walk.paused) {
@@ -214,11 +220,11 @@ static enum rb_msgstore_walk list_subjects(const struct rb_index *index, struct 
 enum rb_msgstore_walk rb_index_list_subjects(const struct rb_index *index, struct rb_slice filter,
                                              struct rb_msgstore_subjects *at, uint32_t *steps,
                                              struct rb_msgstore_subject *ret_subjects, uint32_t max,
-                                             uint32_t *ret_count)
+                                             uint32_t *ret_count, uint8_t *names)
 {
     *ret_count = 0;
     RB_PAGES_ENTER(&index->pages, RB_MSGSTORE_END)
-    return list_subjects(index, filter, at, steps, ret_subjects, max, ret_count);
+    return list_subjects(index, filter, at, steps, ret_subjects, max, ret_count, names);
 }
 
 enum rb_msgstore_walk rb_index_walk_subjects(const struct rb_index *index, struct rb_slice filter,
@@ -227,7 +233,7 @@ enum rb_msgstore_walk rb_index_walk_subjects(const struct rb_index *index, struc
 {
     uint32_t count;
     enum rb_msgstore_walk found =
-        rb_index_list_subjects(index, filter, at, steps, ret_subject, 1, &count);
+        rb_index_list_subjects(index, filter, at, steps, ret_subject, 1, &count, NULL);
     if (found == RB_MSGSTORE_FOUND) {
         ret_subject->subject = rb_slice_of(at->last, at->last_len);
     }

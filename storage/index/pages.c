@@ -14,6 +14,7 @@
  */
 #include <string.h>
 
+#include "storage/index/ahead.h"
 #include "storage/index/pages_inside.h"
 
 _Static_assert(sizeof(struct rb_pages_frame) == 16, "the frame's header is part of the format");
@@ -173,6 +174,7 @@ enum rb_err rb_pages_init(struct rb_pages *pages, struct rb_budget *budget)
 
 void rb_pages_deinit(struct rb_pages *pages)
 {
+    rb_ahead_end(pages);
     rb_pages_thaw(pages);
     if (pages->home != NULL) {
         rb_pages_cache_forget(pages);

@@ -95,7 +95,9 @@ struct rb_pages {
     /* dropping pages from memory (pages_memory.c) */
     bool entered, lost; /* a call that may have to be aborted is running; one was aborted */
     uint32_t away_count, fetched, hand;
-    uint64_t durable; /* pages with a stamp up to this are unchanged on disk; 0: none */
+    uint64_t durable;       /* pages with a stamp up to this are unchanged on disk; 0: none */
+    struct rb_ahead *ahead; /* ahead.c; NULL: nothing is read ahead */
+    uint32_t miss_count;    /* blocks in a row that walks have read without its help */
     /* a region of one page that is not used (rb_pages_rest) */
     uint8_t *drowsy;      /* the page's memory, while page[0].bytes is NULL to notice a use */
     struct rb_rest *rest; /* NULL: the memory has its content */

@@ -27,6 +27,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
+#include "storage/index/ahead.h"
 #include "storage/index/pages_inside.h"
 
 #define HUGE_BYTES ((size_t)RB_PAGES_HUGE * RB_PAGE_BYTES)
@@ -91,6 +92,7 @@ void rb_pages_join(struct rb_pages *pages, struct rb_pages_home *home, rb_pages_
 
 void rb_pages_quit(struct rb_pages *pages)
 {
+    rb_ahead_end(pages);
     rb_pages_cache_forget(pages);
     for (uint32_t page = 0; page < pages->use_cap; page++) {
         pages->use[page].queued = false;
@@ -268,6 +270,7 @@ static void count_rest(struct rb_pages *pages, int64_t more)
 
 bool rb_pages_rest(struct rb_pages *pages)
 {
+    rb_ahead_age(pages);
     if (pages->page_count != 1 || pages->frozen || pages->rest != NULL || pages->restless) {
         return false;
     }
@@ -405,6 +408,7 @@ bool rb_pages_pass(struct rb_pages *pages, uint32_t page)
         if (changed && use->block == 0) {
             return false;
         }
+        rb_ahead_keep(pages, page, bytes);
         use->idle = NULL;
         use->away = true;
         count_away(pages, 1);

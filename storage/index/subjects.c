@@ -15,6 +15,7 @@
 
 #include <string.h>
 
+#include "storage/index/ahead.h"
 #include "storage/index/postings.h"
 
 _Static_assert(sizeof(struct rb_subjects_one) == 16 && sizeof(struct rb_subjects_many) == 32,
@@ -146,7 +147,7 @@ struct rb_slice rb_subjects_name(const struct rb_pages *pages, uint32_t leaf, ui
 {
     uint8_t *at = out + RB_MSGSTORE_SUBJECT_MAX;
     for (uint32_t handle = leaf; handle != 0;) {
-        const struct rb_subjects_head *head = rb_pages_at(pages, handle);
+        const struct rb_subjects_head *head = rb_ahead_peek(pages, handle);
         rb_assert(head->prefix_len <= (size_t)(at - out));
         at -= head->prefix_len;
         memcpy(at, rb_subjects_prefix(head), head->prefix_len);
@@ -160,7 +161,7 @@ struct rb_slice rb_subjects_name(const struct rb_pages *pages, uint32_t leaf, ui
 void rb_subjects_leaf(const struct rb_pages *pages, uint32_t leaf,
                       struct rb_subjects_leaf *ret_leaf)
 {
-    const struct rb_subjects_head *head = rb_pages_at(pages, leaf);
+    const struct rb_subjects_head *head = rb_ahead_peek(pages, leaf);
     if (head->kind == RB_SUBJECTS_LEAF_ONE) {
         const struct rb_subjects_one *one = (const struct rb_subjects_one *)head;
         *ret_leaf = (struct rb_subjects_leaf){ one->seq, one->seq, 1, 0 };

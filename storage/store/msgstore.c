@@ -400,9 +400,10 @@ enum rb_msgstore_walk rb_msgstore_list_subjects(const struct rb_msgstore *store,
                                                 struct rb_slice filter,
                                                 struct rb_msgstore_subjects *at, uint32_t *steps,
                                                 struct rb_msgstore_subject *ret_subjects,
-                                                uint32_t max, uint32_t *ret_count)
+                                                uint32_t max, uint32_t *ret_count, uint8_t *names)
 {
-    return rb_index_list_subjects(store->index, filter, at, steps, ret_subjects, max, ret_count);
+    return rb_index_list_subjects(store->index, filter, at, steps, ret_subjects, max, ret_count,
+                                  names);
 }
 
 uint64_t rb_msgstore_count(const struct rb_msgstore *store, const struct rb_slice *filters,

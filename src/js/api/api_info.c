@@ -8,13 +8,15 @@
  * may or may not appear. The figures of the state are those at the end.
  */
 #include <inttypes.h>
+#include <string.h>
 
+#include "base/number.h"
 #include "base/steps.h"
 #include "js/api/api_inside.h"
 #include "js/leader/mqtt_fence.h"
 #include "proto/subject.h"
 
-#define COUNTED_MAX 64u /* subjects counted at a time */
+#define COUNTED_MAX 64u /* subjects listed at a time */
 
 struct info_request {
     struct rb_js_paged paged;
@@ -40,33 +42,39 @@ struct lists {
     uint64_t seq;
 };
 
-static bool in_page(const struct lists *lists)
+/* True if the filter matches each subject of the store. That takes no walk unless it has a `*`. */
+static bool matches_all(const struct rb_msgstore *store, struct rb_slice filter)
 {
-    return lists->total >= lists->offset && lists->total - lists->offset < RB_JS_PAGE_SUBJECTS;
+    return memchr(filter.ptr, '*', filter.len) == nullptr &&
+           rb_msgstore_count(store, &filter, 1, 0) == rb_msgstore_count(store, nullptr, 0, 0);
 }
 
-/* Writes the next subject of the page; counts subjects of other pages, many at a time. */
+/* Writes some subjects of the page, or counts some of other pages. */
 static enum rb_msgstore_walk next_subjects(struct lists *lists, struct rb_out *out, uint32_t *steps)
 {
-    const struct rb_msgstore *store = lists->stream->store;
+    const struct rb_msgstore *const store = lists->stream->store;
+    const bool is_before = lists->total < lists->offset;
+    const bool is_in_page = !is_before && lists->total - lists->offset < RB_JS_PAGE_SUBJECTS;
+    if (!is_before && lists->total - lists->offset == RB_JS_PAGE_SUBJECTS &&
+        matches_all(store, lists->filter)) {
+        lists->total = rb_max(lists->total, rb_msgstore_subject_count(store, RB_S(">")));
+        return RB_MSGSTORE_END;
+    }
+    const uint64_t wanted = is_before    ? lists->offset - lists->total
+                            : is_in_page ? RB_JS_PAGE_SUBJECTS - (lists->total - lists->offset)
+                                         : COUNTED_MAX;
     struct rb_msgstore_subject some[COUNTED_MAX];
-    enum rb_msgstore_walk found;
     uint32_t count;
-    if (!in_page(lists)) {
-        uint64_t before = lists->total < lists->offset ? lists->offset - lists->total : COUNTED_MAX;
-        found = rb_msgstore_list_subjects(store, lists->filter, &lists->at, steps, some,
-                                          before < COUNTED_MAX ? (uint32_t)before : COUNTED_MAX,
-                                          &count);
-        lists->total += count;
-        return found;
-    }
-    found = rb_msgstore_walk_subjects(store, lists->filter, &lists->at, steps, some);
-    if (found == RB_MSGSTORE_FOUND) {
+    uint8_t names[RB_MSGSTORE_NAMES_BYTES];
+    const enum rb_msgstore_walk found = rb_msgstore_list_subjects(
+        store, lists->filter, &lists->at, steps, some, (uint32_t)rb_min(wanted, COUNTED_MAX),
+        &count, is_in_page ? names : nullptr);
+    for (uint32_t i = 0; is_in_page && i < count; i++) {
         rb_out_puts(out, out->len == 0 ? "{" : "");
-        rb_json_key_slice(out, some[0].subject);
-        rb_json_uint(out, some[0].count);
-        lists->total++;
+        rb_json_key_slice(out, some[i].subject);
+        rb_json_uint(out, some[i].count);
     }
+    lists->total += count;
     return found;
 }
 

@@ -31,7 +31,7 @@ static enum rb_js_starts_sorted list_some(struct rb_js_consumer *consumer, uint3
         uint32_t count, before = steps;
         enum rb_msgstore_walk found =
             rb_msgstore_list_subjects(consumer->stream->store, consumer->subjects[listing->filter],
-                                      &listing->at, &steps, subjects, LISTED_MAX, &count);
+                                      &listing->at, &steps, subjects, LISTED_MAX, &count, NULL);
         rb_js_steps_take(consumer->stream, 1 + before - steps);
         for (uint32_t i = 0; i < count; i++) {
             if (subjects[i].last_seq >= listing->from &&

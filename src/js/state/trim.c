@@ -157,7 +157,7 @@ static bool shorten_each(struct rb_js_stream *stream, struct rb_js_trim *trim,
         walk->done = 0;
         walk->ended =
             rb_msgstore_list_subjects(stream->store, filter, &walk->at, steps, walk->subjects,
-                                      RB_JS_TRIM_SUBJECTS, &walk->count) == RB_MSGSTORE_END;
+                                      RB_JS_TRIM_SUBJECTS, &walk->count, NULL) == RB_MSGSTORE_END;
         rb_steps_take(rb_js_stream_recovers(stream) ? 0 : before - *steps);
     }
 }

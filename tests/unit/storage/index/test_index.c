@@ -235,8 +235,8 @@ static void compare_subjects(struct index_rig *r)
     for (uint32_t i = 0; listed != RB_MSGSTORE_END;) { /* the same, many at a time */
         struct rb_msgstore_subject some[7], one;
         uint32_t count, steps = 1 + (uint32_t)random_below(40), max = 1 + (uint32_t)random_below(7);
-        listed =
-            rb_index_list_subjects(r->index, rb_slice_text(filter), at, &steps, some, max, &count);
+        listed = rb_index_list_subjects(r->index, rb_slice_text(filter), at, &steps, some, max,
+                                        &count, NULL);
         assert_true(count <= max && count <= want - i);
         for (uint32_t n = 0; n < count; n++, i++) {
             assert_true(rb_index_subject(r->index, rb_slice_text(names[i]), &one));

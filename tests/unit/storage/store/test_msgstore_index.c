@@ -131,6 +131,62 @@ TEST(pages_leave_and_come_back)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
+static uint64_t sequence_in(struct rb_slice subject)
+{
+    char text[64];
+    (void)snprintf(text, sizeof(text), "%.*s", (int)subject.len, (const char *)subject.ptr);
+    return strtoull(strrchr(text, '.') + 1, NULL, 10);
+}
+
+/* Lists all subjects in slices, and checks each. `changes`: between slices the odd ones go, and new ones come. Returns how
+ * many of the even ones it has seen. */
+static uint32_t list_in_slices(struct fixture *f, bool changes)
+{
+    struct rb_msgstore_subjects at = { 0 };
+    struct rb_msgstore_subject some[64];
+    uint8_t names[RB_MSGSTORE_NAMES_BYTES];
+    uint32_t seen = 0, count;
+    uint64_t removed = 1;
+    for (enum rb_msgstore_walk walk = RB_MSGSTORE_FOUND; walk != RB_MSGSTORE_END;) {
+        uint32_t steps = 2000;
+        walk = rb_msgstore_list_subjects(f->store, RB_S("own.*.*"), &at, &steps, some, 64, &count,
+                                         names);
+        for (uint32_t i = 0; i < count; i++) {
+            assert_int_equal(some[i].last_seq, sequence_in(some[i].subject));
+            assert_true(some[i].last_seq % 2 == 0 || some[i].last_seq >= removed);
+            seen += some[i].last_seq % 2 == 0 && some[i].last_seq <= COUNT;
+        }
+        for (uint32_t i = 0; changes && i < 20 && removed < COUNT; i++, removed += 2) {
+            assert_true(rb_msgstore_remove(f->store, removed, false));
+            assert_int_equal(append(f, COUNT + removed), RB_OK);
+        }
+        if (changes && removed % 2000 == 1 && removed < COUNT) {
+            checkpoint(f, 2 + removed); /* so that changed pages leave again */
+            checkpoint(f, 3 + removed);
+        }
+    }
+    return seen;
+}
+
+TEST(a_long_walk_reads_pages_in_their_order)
+{
+    struct fixture *f = *state;
+    fill(f);
+    const uint64_t before = stats_of(f).index_loads;
+    assert_int_equal(rb_msgstore_subject_count(f->store, RB_S("own.*.*")),
+                     COUNT); /* not in slices */
+    const uint64_t plain_loads = stats_of(f).index_loads - before;
+    assert_int_equal(list_in_slices(f, false), COUNT / 2);
+    assert_in_range(stats_of(f).index_loads - before - plain_loads, 1, plain_loads / 10);
+}
+
+TEST(blocks_that_were_read_ahead_follow_changes)
+{
+    struct fixture *f = *state;
+    fill(f);
+    assert_int_equal(list_in_slices(f, true), COUNT / 2);
+}
+
 /* One question brings back all of a small index, and the next one walks over it: nothing may leave under its feet. */
 TEST(a_small_index_leaves_too)
 {
