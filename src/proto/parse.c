@@ -75,11 +75,12 @@ void rb_parser_deinit(struct rb_parser *parser)
 __attribute__((cold, noinline)) static enum parse_step
 fail(struct rb_parser *parser, enum rb_parse_fail kind, const char *what, struct rb_slice snippet)
 {
+    static thread_local char text[96]; /* no connection needs room for it */
     uint8_t quoted[44];
     snippet.len = snippet.len < SNIPPET_MAX ? snippet.len : SNIPPET_MAX;
     size_t len = rb_format_quoted(quoted, sizeof(quoted), snippet);
-    snprintf(parser->fail_text, sizeof(parser->fail_text), "%s: \"%.*s\"", what, (int)len,
-             (const char *)quoted);
+    parser->fail_text = text;
+    snprintf(text, sizeof(text), "%s: \"%.*s\"", what, (int)len, (const char *)quoted);
     parser->fail = kind;
     parser->state = STATE_FAILED;
     if (kind != RB_FAIL_PAYLOAD) {
@@ -112,19 +113,6 @@ __attribute__((cold, noinline)) static enum parse_step fail_verb(struct rb_parse
 
 /* ---- the block that keeps what is split ----------------------------------------------------- */
 
-static const uint8_t *moved(const uint8_t *ptr, const uint8_t *from, const uint8_t *to)
-{
-    return ptr == NULL ? NULL : to + (ptr - from);
-}
-
-/* The pending slices lie in the arguments, which now begin at `to`. */
-static void rebase_pending(struct rb_parser *parser, const uint8_t *from, const uint8_t *to)
-{
-    struct rb_op *op = &parser->pending;
-    op->subject.ptr = moved(op->subject.ptr, from, to);
-    op->reply.ptr = moved(op->reply.ptr, from, to);
-}
-
 /* Makes room for `len` bytes in `hold`, preferably `cap`; keeps what it has. */
 static bool reserve_hold(struct rb_parser *parser, size_t len, size_t cap)
 {
@@ -142,9 +130,6 @@ static bool reserve_hold(struct rb_parser *parser, size_t len, size_t cap)
     if (old != NULL) {
         memcpy(buf->data, old->data, old->len);
         buf->len = old->len;
-        if (parser->state == STATE_PAYLOAD) {
-            rebase_pending(parser, old->data, buf->data);
-        }
         rb_buf_release(old);
     }
     parser->hold = buf;
@@ -221,6 +206,12 @@ static enum parse_step fail_payload_end(struct rb_parser *parser, const uint8_t 
                 rb_slice_of(at, (size_t)(end - at)));
 }
 
+static struct rb_slice pending_subject(const struct rb_parser *parser)
+{
+    return rb_slice_of(parser->hold->data + parser->pending.subject_offset,
+                       parser->pending.subject_len);
+}
+
 static enum parse_step step_payload(struct rb_parser *parser, struct cursor *cursor,
                                     struct rb_op *op)
 {
@@ -233,7 +224,7 @@ static enum parse_step step_payload(struct rb_parser *parser, struct cursor *cur
     size_t len = parser->hold->len + take;
     size_t cap = len * 4 > HOLD_PAYLOAD_BYTES ? len * 4 : HOLD_PAYLOAD_BYTES;
     if (!reserve_hold(parser, len, cap < whole ? cap : whole)) {
-        return fail(parser, RB_FAIL_MEMORY, "no memory for payload to", parser->pending.subject);
+        return fail(parser, RB_FAIL_MEMORY, "no memory for payload to", pending_subject(parser));
     }
     append_hold(parser, cursor->at, take);
     cursor->at += take;
@@ -244,7 +235,14 @@ static enum parse_step step_payload(struct rb_parser *parser, struct cursor *cur
     if (len < whole) {
         return STEP_MORE;
     }
-    *op = parser->pending;
+    clear_op(op, RB_OP_PUB);
+    op->subject = pending_subject(parser);
+    if (parser->pending.reply_len > 0) {
+        op->reply = rb_slice_of(data + parser->pending.reply_offset, parser->pending.reply_len);
+    }
+    op->has_header = parser->pending.header_len > 0;
+    op->header_len = parser->pending.header_len;
+    op->total_len = parser->pending.total_len;
     op->payload = rb_slice_of(data + line_len, op->total_len);
     op->buf = parser->hold;
     parser->state = STATE_START;
@@ -267,7 +265,13 @@ static enum parse_step begin_payload(struct rb_parser *parser, struct rb_slice l
         parser->state = STATE_START;
         return STEP_OP;
     }
-    parser->pending = *op;
+    const uint8_t *const names = parser->hold == NULL ? line.ptr : parser->hold->data;
+    parser->pending.subject_offset = (uint32_t)(op->subject.ptr - names);
+    parser->pending.subject_len = (uint32_t)op->subject.len;
+    parser->pending.reply_offset = op->reply.len == 0 ? 0 : (uint32_t)(op->reply.ptr - names);
+    parser->pending.reply_len = (uint32_t)op->reply.len;
+    parser->pending.header_len = op->header_len;
+    parser->pending.total_len = op->total_len;
     if (parser->hold == NULL) {
         size_t len = line.len + left;
         size_t cap = len * 4 > HOLD_PAYLOAD_BYTES ? len * 4 : HOLD_PAYLOAD_BYTES;
@@ -276,7 +280,6 @@ static enum parse_step begin_payload(struct rb_parser *parser, struct rb_slice l
             return fail(parser, RB_FAIL_MEMORY, "no memory for payload to", op->subject);
         }
         append_hold(parser, line.ptr, line.len);
-        rebase_pending(parser, line.ptr, parser->hold->data);
     }
     parser->hold_line_len = parser->hold->len;
     parser->state = STATE_PAYLOAD;
@@ -323,7 +326,6 @@ static enum parse_step finish_pub(struct rb_parser *parser, struct rb_slice line
     op->total_len = (uint32_t)total;
     if (total > parser->max_payload) {
         char text[48];
-        parser->pending = *op;
         snprintf(text, sizeof(text), "payload above %u bytes", parser->max_payload);
         return fail(parser, RB_FAIL_PAYLOAD, text, line);
     }

@@ -57,13 +57,14 @@ struct rb_parser {
     enum rb_parse_state state; /* private: which part of an operation comes next */
     uint8_t verb, verb_len;    /* private: the verb in hand, and how many of its letters came */
     enum rb_parse_fail fail;
-    char fail_text[96];     /* for the log: what was wrong and the first bytes of it */
+    /* For the log: what was wrong and the first bytes of it. Valid until the thread's next parser fails. */
+    const char *fail_text;
     struct rb_buf *hold;    /* partial arguments, or arguments and partial payload */
     uint32_t hold_line_len; /* private: bytes of arguments before the payload in `hold` */
-    /* private: the PUB whose payload is coming; slices lie in `hold`. After RB_FAIL_PAYLOAD the one
-     * that is too big, for its owner: what came of its payload is left in *input, with which the
-     * slices end. */
-    struct rb_op pending;
+    /* The PUB whose payload is coming; its names lie in `hold`. */
+    struct {
+        uint32_t subject_offset, subject_len, reply_offset, reply_len, header_len, total_len;
+    } pending;
 };
 
 /** Default limits, headers and require_connect off. `pool` gives blocks when bytes must be kept. */
@@ -77,7 +78,8 @@ void rb_parser_deinit(struct rb_parser *parser);
  * (never more than the control line limit plus the announced payload).
  * After an op that was assembled in `hold`, its bytes stay valid until the next call;
  * a call that finds nothing more (RB_PARSE_MORE) gives the block back.
- * After RB_PARSE_FAIL every further call fails the same way.
+ * After RB_PARSE_FAIL every further call fails the same way. With the first RB_FAIL_PAYLOAD, *op is the PUB that is
+ * too big, and what came of its payload is left in *input.
  */
 enum rb_parse_result rb_parse_next(struct rb_parser *parser, struct rb_slice *input,
                                    struct rb_op *op);

@@ -25,7 +25,7 @@
 #include "storage/index/postings.h"
 
 #define BATCH 4096u           /* sequences kept of one walk; twice as many while it runs */
-#define VERDICTS 64u          /* a power of two */
+#define VERDICTS 64u          /* the bits of a word */
 #define CURSOR_LOOK_MIN 8u    /* messages checked before the leaves are walked */
 #define CURSOR_LOOK_MAX 4096u /* at most */
 #define LOOK_FIRST 128u /* while the cost of a walk is unknown; a slice must have more steps */
@@ -34,10 +34,11 @@
 #define PAUSED UINT64_MAX
 #define LOOK_COST 4u /* checking a message costs as much as walking so many leaves */
 
-struct leaf_match {
+/* Invariant 3. */
+struct leaf_verdicts {
     uint64_t epoch;
-    uint32_t leaf;
-    bool matches;
+    uint64_t matches; /* a bit for each of `leaves` */
+    uint32_t leaves[VERDICTS];
 };
 
 struct rb_index_cursor {
@@ -63,7 +64,7 @@ struct rb_index_cursor {
     /* before the first walk: from rb_index_estimate, which checks each filter */
     uint64_t guess_leaves, guess_messages;
     uint32_t guess_uses; /* how often this estimate is still used */
-    struct leaf_match verdicts[VERDICTS];
+    struct leaf_verdicts verdicts;
 };
 
 enum rb_err rb_index_cursor_create(struct rb_index *index, const struct rb_slice *filters,
@@ -117,20 +118,30 @@ void rb_index_cursor_destroy(struct rb_index_cursor *cursor)
     rb_free(budget, cursor, sizeof(*cursor));
 }
 
-static struct leaf_match *verdict_of(struct rb_index_cursor *cursor, uint32_t leaf)
+static uint32_t verdict_place(uint32_t leaf)
 {
-    return &cursor->verdicts[(leaf * 2654435761u >> 16) & (VERDICTS - 1)];
+    return (leaf * 2654435761u >> 16) % VERDICTS;
+}
+
+static void note_verdict(struct rb_index_cursor *cursor, uint32_t leaf, bool matches)
+{
+    struct leaf_verdicts *const verdicts = &cursor->verdicts;
+    const uint32_t at = verdict_place(leaf);
+    if (verdicts->epoch != cursor->index->epoch) {
+        *verdicts = (struct leaf_verdicts){ .epoch = cursor->index->epoch };
+    }
+    verdicts->leaves[at] = leaf;
+    verdicts->matches = (verdicts->matches & ~(UINT64_C(1) << at)) | (uint64_t)matches << at;
 }
 
 static bool leaf_matches(struct rb_index_cursor *cursor, uint32_t leaf)
 {
-    const struct rb_index *index = cursor->index;
-    struct leaf_match *verdict = verdict_of(cursor, leaf);
-    if (verdict->leaf != leaf || verdict->epoch != index->epoch) {
-        bool matches = rb_index_leaf_matches(index, &cursor->all, leaf);
-        *verdict = (struct leaf_match){ index->epoch, leaf, matches };
+    const struct leaf_verdicts *const verdicts = &cursor->verdicts;
+    const uint32_t at = verdict_place(leaf);
+    if (verdicts->leaves[at] != leaf || verdicts->epoch != cursor->index->epoch) {
+        note_verdict(cursor, leaf, rb_index_leaf_matches(cursor->index, &cursor->all, leaf));
     }
-    return verdict->matches;
+    return (verdicts->matches >> at & 1) != 0;
 }
 
 void rb_index_cursor_hint(struct rb_index_cursor *cursor, uint64_t seq)
@@ -142,7 +153,7 @@ void rb_index_cursor_hint(struct rb_index_cursor *cursor, uint64_t seq)
     RB_PAGES_ENTER(&index->pages)
     const struct rb_sequences_entry *entry = rb_sequences_find(&index->pages, &index->table, seq);
     if (entry != NULL) {
-        *verdict_of(cursor, entry->leaf) = (struct leaf_match){ index->epoch, entry->leaf, true };
+        note_verdict(cursor, entry->leaf, true);
     }
 }
 

@@ -205,9 +205,8 @@ static void open_client(struct rb_conn *conn, bool send_info)
 }
 
 /* Traces a message above the size limit, if its headers came with its size and ask for a trace. */
-static void trace_oversize(struct rb_conn *conn, struct rb_slice input)
+static void trace_oversize(struct rb_conn *conn, const struct rb_op *op, struct rb_slice input)
 {
-    const struct rb_op *op = &conn->client.parser.pending;
     struct rb_trace *trace;
     struct rb_slice header =
         rb_slice_of(input.ptr, input.len < op->header_len ? input.len : (size_t)op->header_len);
@@ -219,7 +218,7 @@ static void trace_oversize(struct rb_conn *conn, struct rb_slice input)
     }
 }
 
-static void fail_parse(struct rb_conn *conn, struct rb_slice input)
+static void fail_parse(struct rb_conn *conn, const struct rb_op *op, struct rb_slice input)
 {
     struct rb_core *core = conn->core;
     enum rb_close_reason reason = RB_CLOSE_PROTOCOL;
@@ -236,8 +235,8 @@ static void fail_parse(struct rb_conn *conn, struct rb_slice input)
         reason = RB_CLOSE_MAX_CONTROL_LINE;
         break;
     case RB_FAIL_PAYLOAD:
-        rb_wire_log_op(conn, &conn->client.parser.pending);
-        trace_oversize(conn, input);
+        rb_wire_log_op(conn, op);
+        trace_oversize(conn, op, input);
         rb_conn_send_err(conn, "Maximum Payload Violation");
         reason = RB_CLOSE_MAX_PAYLOAD;
         break;
@@ -284,7 +283,7 @@ static struct rb_slice parse_client(struct rb_conn *conn, struct rb_slice input)
         case RB_PARSE_MORE:
             return (struct rb_slice){ NULL, 0 };
         case RB_PARSE_FAIL:
-            fail_parse(conn, input);
+            fail_parse(conn, &op, input);
             break;
         }
     }
