@@ -96,12 +96,14 @@ static bool on_direct_get(struct rb_account *account, void *ctx, const struct rb
         return true;
     }
     rb_js_stream_works(stream, 0, msg->from);
+    const struct rb_slice subject = subject_behind(direct, msg->subject);
     const bool is_deputy =
         stream->config->allow_direct && !answers(stream) && direct->key.len == stream->name.len;
     if ((stream->read_after_write || is_deputy) && stream->group.replica != NULL) {
         rb_js_confirm_get(&direct->confirm, stream, direct->key, msg, take_deferred);
-    } else if (!rb_js_defer(stream, direct->key, msg, take_deferred)) {
-        rb_js_direct_request(stream, subject_behind(direct, msg->subject), msg);
+    } else if (rb_js_is_settled(stream, subject) ||
+               !rb_js_defer(stream, direct->key, msg, take_deferred)) {
+        rb_js_direct_request(stream, subject, msg);
     }
     return true;
 }

@@ -57,6 +57,8 @@ struct rb_js_engine {
     bool (*apply_other)(struct rb_js_group *group);
     /** rb_js_group_oldest() when no own command waits. Optional. */
     uint64_t (*oldest_other)(const struct rb_js_group *group);
+    /** The entry at an index behind `applied`; NULL: it is not in memory. Optional if all are own. */
+    const struct rb_js_entry *(*entry_at)(const struct rb_js_group *group, uint64_t index);
     /** The group has stopped and told its waiters. Optional. */
     void (*stopped)(struct rb_js_group *group, enum rb_err err, bool power_lost);
     /** Frees the engine's state. Optional. */

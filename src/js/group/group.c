@@ -19,6 +19,7 @@
 #define PENDING_BYTES_MAX (640u << 20)
 #define TERM 1u
 #define RECORD_BYTES 40u /* that the log adds to a command */
+#define TESTED_MAX 32u   /* commands that rb_js_group_all_pass() looks at */
 #define CHECKED_MAX 8u   /* entries that check_group() looks at; a queue may have 100,000 */
 
 /* ---------------------------------------------------------------- states */
@@ -571,6 +572,31 @@ uint64_t rb_js_group_oldest(const struct rb_js_group *group)
         return group_entry_of(group->pending.next)->proposed_ns;
     }
     return group->engine->oldest_other == NULL ? UINT64_MAX : group->engine->oldest_other(group);
+}
+
+static bool entry_passes(const struct rb_js_entry *entry, rb_js_command_test test, const void *ctx)
+{
+    struct rb_command command;
+    return entry != nullptr && entry->staged == nullptr &&
+           rb_command_decode(entry->type, group_body(entry), &command) == RB_OK &&
+           test(&command, ctx);
+}
+
+bool rb_js_group_all_pass(const struct rb_js_group *group, rb_js_command_test test, const void *ctx)
+{
+    const struct rb_js_engine *const engine = group->engine;
+    bool pass = group->state == RB_JS_GROUP_READY &&
+                rb_js_group_newest(group) - group->applied <= TESTED_MAX;
+    for (struct rb_list *link = group->pending.next; pass && link != &group->pending;
+         link = link->next) {
+        pass = entry_passes(group_entry_of(link), test, ctx);
+    }
+    for (uint64_t index = group->applied + 1;
+         pass && engine->entry_at != nullptr && index <= group->last; index++) {
+        const struct rb_js_entry *const entry = engine->entry_at(group, index);
+        pass = (entry != nullptr && entry->own) || entry_passes(entry, test, ctx);
+    }
+    return pass;
 }
 
 void rb_js_group_hurry(struct rb_js_group *group)

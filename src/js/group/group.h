@@ -212,6 +212,10 @@ static inline bool rb_js_group_busy(const struct rb_js_group *group)
  * commit_ns.
  */
 uint64_t rb_js_group_oldest(const struct rb_js_group *group);
+typedef bool (*rb_js_command_test)(const struct rb_command *command, const void *ctx);
+/** True if few commands are under way, also from another leader, and all of them pass the test. */
+bool rb_js_group_all_pass(const struct rb_js_group *group, rb_js_command_test test,
+                          const void *ctx);
 /** A request waits for the queued commands, so they must not wait for others to share their round. */
 void rb_js_group_hurry(struct rb_js_group *group);
 /** Ends the group: no further command is applied, and waiters get `err`. */

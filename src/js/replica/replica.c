@@ -261,6 +261,12 @@ static bool apply_other(struct rb_js_group *group)
     return entry != NULL;
 }
 
+static const struct rb_js_entry *entry_at(const struct rb_js_group *group, uint64_t index)
+{
+    const struct rb_js_replica *const r = group->replica;
+    return replica_runs(r) && index >= r->tail.first ? rb_js_tail_entry(r, index) : nullptr;
+}
+
 /* Invariant 1. */
 static void apply(struct rb_js_replica *r)
 {
@@ -503,6 +509,7 @@ const struct rb_js_engine rb_js_replica_engine = {
     .turn = turn,
     .apply_other = apply_other,
     .oldest_other = rb_js_replica_oldest,
+    .entry_at = entry_at,
     .stopped = stopped,
     .deinit = deinit,
     .check = rb_js_check_replica,

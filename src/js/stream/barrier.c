@@ -9,6 +9,8 @@
 #include <string.h>
 
 #include "base/number.h"
+#include "js/doc/msg_headers.h"
+#include "proto/subject.h"
 
 #define WAIT_MAX_NS UINT64_C(2000000000)
 #define HOME_SLOTS 2 /* that a home may take, whatever the others have taken */
@@ -296,6 +298,29 @@ static bool is_behind(const struct rb_js_stream *stream)
     const struct rb_js *js = stream->account->js;
     return rb_js_group_busy(&stream->group) || !is_empty(&stream->account->queue) ||
            (stream->config->retention != RB_JS_LIMITS && !rb_list_empty(&js->ready));
+}
+
+static bool spares_subject(const struct rb_command *command, const void *subject)
+{
+    struct rb_js_headers headers;
+    if (command->type != RB_COMMAND_PUBLISH) {
+        return false;
+    }
+    rb_js_headers_scan(rb_slice_of(command->publish.payload.ptr, command->publish.header_len),
+                       &headers);
+    return !rb_slice_equal(command->publish.subject, *(const struct rb_slice *)subject) &&
+           !rb_js_headers_has(&headers, RB_JS_H_ROLLUP);
+}
+
+bool rb_js_is_settled(const struct rb_js_stream *stream, struct rb_slice subject)
+{
+    const struct rb_js_stream_config *const config = stream->config;
+    const bool discards =
+        config->discard == RB_JS_DISCARD_OLD && (config->max_msgs > 0 || config->max_bytes > 0);
+    return rb_js_group_busy(&stream->group) && config->retention == RB_JS_LIMITS && !discards &&
+           !config->allow_msg_schedules && is_empty(&stream->account->queue) &&
+           rb_subject_valid_literal(subject) &&
+           rb_js_group_all_pass(&stream->group, spares_subject, &subject);
 }
 
 struct rb_js_barrier *rb_js_deferred_create(struct rb_js_stream *stream, struct rb_slice name,

@@ -87,6 +87,8 @@ typedef void (*rb_js_deferred_take)(struct rb_js_account *account, struct rb_js_
  */
 bool rb_js_defer(struct rb_js_stream *stream, struct rb_slice name, const struct rb_msg *msg,
                  rb_js_deferred_take take);
+/** True if commands are under way, but none of them can change the subject's last message. Its get need not be deferred. */
+bool rb_js_is_settled(const struct rb_js_stream *stream, struct rb_slice subject);
 /**
  * Only makes the copy. The caller keeps it in a list until rb_js_barrier_add() or rb_js_deferred_refuse(). NULL: there
  * is no room.

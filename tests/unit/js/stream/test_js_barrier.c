@@ -80,6 +80,35 @@ TEST_WITH(requests_see_what_was_published_before_in_memory, setup_memory, js_rig
 }
 
 /* None of these waits for the one before. */
+/* The get of "k.a" follows a publish to `subject` in the same turn. True: it has waited for that write. */
+static bool get_waits(struct js_rig *rig, const char *config, const char *subject,
+                      const char *header)
+{
+    char json[256];
+    (void)snprintf(json, sizeof(json),
+                   "{\"name\":\"K\",\"subjects\":[\"k.*\"],\"allow_direct\":true,%s}", config);
+    js_rig_make(rig, json);
+    js_rig_publish(rig, "k.a", NULL, NULL, "old");
+    js_rig_settle(rig);
+    js_rig_forget(rig);
+    js_rig_begin(rig);
+    js_rig_publish(rig, subject, NULL, header, "new");
+    js_rig_publish(rig, "$JS.API.DIRECT.GET.K.k.a", "in", NULL, "");
+    const bool waits = js_rig_heard(rig, "in") == 0;
+    js_rig_settle(rig);
+    assert_int_equal(strstr(answer(rig, 0), "old") == NULL, waits);
+    assert_non_null(js_rig_request(rig, "$JS.API.STREAM.DELETE.K", NULL, ""));
+    return waits;
+}
+
+TEST(a_get_waits_only_for_publishes_that_change_its_answer)
+{
+    assert_false(get_waits(*state, "\"max_msgs_per_subject\":1", "k.b", NULL));
+    assert_true(get_waits(*state, "\"max_msgs_per_subject\":1", "k.a", NULL));
+    assert_true(get_waits(*state, "\"max_msgs\":1", "k.b", NULL));
+    assert_true(get_waits(*state, "\"allow_rollup_hdrs\":true", "k.b", "Nats-Rollup: all\r\n"));
+}
+
 TEST(requests_see_each_other_in_order)
 {
     static const char *const sent[][3] = {
