@@ -19,7 +19,7 @@ for file; do
     has "a stack that cannot be executed" 'GNU_STACK.* RW ' readelf -lW
     # Functions of our own, since a static program has the C library's, too.
     has "a stack protector" __stack_chk_fail objdump --disassemble=rb_ring_create
-    # With Clang, glibc 2.40 and later make the checked call in a function of its own.
+    # With Clang, the C library of Debian 13 makes the checked call in a function of its own.
     has "fortified calls" 'printf_chk|printf.*pass_dynamic_object_size' objdump --disassemble=rb_ring_create
     has "branch targets" 'endbr64|bti|paciasp' objdump --disassemble=rb_ring_create
     has "stack probes" 'or[bq] +.0x0,\(%rsp\)|movq +.0x0,\(%rsp\)|str.xzr, \[sp' objdump --disassemble=rb_conn_violation
