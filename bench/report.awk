@@ -143,12 +143,26 @@ function link_target(scenario, key) {
     return key == "cpu_ns_per_msg" ? 0.3333 : 1.0
 }
 
+# As ratio_target, of waiting publishers beside the floor.
+function floor_target(scenario, key) {
+    if (scenario ~ /^cluster_/) {
+        return key == "time_ms" ? 1.25 : 1.6
+    }
+    if (key == "time_ms") {
+        return scenario ~ /_used$/ ? 1.15 : 1.3
+    }
+    return scenario ~ /_lone/ ? 1.25 : 1.5
+}
+
 # As ratio_target, of applications.
 function app_target(scenario, key) {
+    if (beside == "floor") {
+        return floor_target(scenario, key)
+    }
     if (key == "time_ms") {
         return 1.0
     }
-    return scenario == "app_subscribe" && beside != baseline ? 0.5 : key == "cpu_ms" ? 0.6 : 0
+    return key == "cpu_ms" || (scenario == "app_subscribe" && beside != baseline) ? 0.5 : 0
 }
 
 # Returns what `server` is compared with: in place of nats-server as it comes, one with as many threads, if that ran.
@@ -384,7 +398,11 @@ function print_rows(server, scenario) {
         }
     } else if (scenario ~ /app_/) {
         print_row(server, scenario, "cpu_ms", "CPU, ms")
-        print_row(server, scenario, "time_ms", "time, ms")
+        print_row(server, scenario, "time_ms", "time, ms", rounds["floor", scenario] > 0 ? PLAIN : "")
+        if (rounds["floor", scenario] > 0) {
+            print_row(server, scenario, "cpu_ms", "CPU beside the floor, ms", "", "floor")
+            print_row(server, scenario, "time_ms", "time beside the floor, ms", "", "floor")
+        }
         print_row(server, scenario, "rss_mib", "RSS afterwards, MiB")
         print_row(server, scenario, "read_mib", "read from the disk, MiB", scenario ~ /entity|object|_kv_(get|keys)/ ? PLAIN : CONTEXT)
         print_row(server, scenario, "written_mib", "written, MiB", CONTEXT)

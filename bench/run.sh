@@ -45,8 +45,9 @@ gateway_1to1_16 gateway_1to1_128 gateway_1to1_16k gateway_latency"
 operator="jwt_directory jwt_preload login_jwt"
 mqtt="mqtt_qos0_128 mqtt_qos1_128 mqtt_mem_clean_qos0 mqtt_mem_kept_qos1"
 apps="app_subscribe app_service app_inboxes app_js_sync app_js_jobs app_js_entity app_js_object app_kv_get app_kv_keys
-app_js_lone app_js_shared app_js_confirm app_js_stages app_js_tenants app_kv_update
-cluster_app_js_sync cluster_app_js_jobs cluster_app_js_lone cluster_app_js_stages cluster_app_kv_update"
+app_js_lone app_js_shared app_js_lone_used app_js_shared_used app_js_sync_used app_js_delete app_js_purge
+app_js_confirm app_js_stages app_js_tenants app_js_subjects app_kv_update
+cluster_app_js_memory cluster_app_js_sync cluster_app_js_jobs cluster_app_js_lone cluster_app_js_stages cluster_app_kv_update"
 slow="app_js_sync_slow app_js_shared_slow app_js_stages_slow app_js_tenants_slow"
 slow_writes=3000
 neighbours="$(for one in '' cluster_ leaf_ gateway_ hops_; do
@@ -81,8 +82,8 @@ usage: bench/run.sh [options]
   -q, --quick           one short round, for a look
   -n, --name NAME       results go to bench/results/<date>-NAME.md (default: <cores>cores, or quick)
       --record          also writes the project's figures, bench/results/README.md
-environment: RINGBUS, RINGBUS_LOAD, RINGBUS_APPS, NATS_SERVER, NATS_TOOL (nats), MOSQUITTO: the programs, when not in
-  build/, PATH, build-tools/bin, ~/go/bin or /usr/sbin
+environment: RINGBUS, RINGBUS_LOAD, RINGBUS_FLOOR, RINGBUS_APPS, NATS_SERVER, NATS_TOOL (nats), MOSQUITTO: the programs,
+  when not in build/, PATH, build-tools/bin, ~/go/bin or /usr/sbin
 END
 }
 
@@ -162,6 +163,7 @@ esac
 
 ringbus=${RINGBUS:-$root/build/ringbus}
 load=${RINGBUS_LOAD:-$root/build/bench/ringbus_load}
+floor=${RINGBUS_FLOOR:-$root/build/bench/ringbus_floor}
 PATH=$PATH:$root/build-tools/bin:$HOME/go/bin:/usr/sbin
 nats=${NATS_SERVER:-$(command -v nats-server)}
 tool=${NATS_TOOL:-$(command -v nats)}
@@ -403,6 +405,17 @@ make_cluster() {
     done
 }
 
+# Runs the scenario through nats.go on the servers that have started, and ends them.
+run_apps() {
+    case $scenario in
+    *_slow) for pid in $server_pid $peer_pids; do echo "$pid" >"$slow_group/cgroup.procs" || fail "cannot throttle $label"; done ;;
+    esac
+    # shellcheck disable=SC2086 # several words
+    run_generator "$apps_tool" -N "$port:$server_pid" $peers -l "$label" ${count:+-n "$count"} "$scenario"
+    stop_server
+    drop_store
+}
+
 # One scenario on one fresh server: nothing a former scenario left behind is measured.
 run_one() {
     label=$1
@@ -485,15 +498,10 @@ run_one() {
         done ;;
     esac
     unset GOMAXPROCS
-    case $scenario in
-    *_slow) for pid in $server_pid $peer_pids; do echo "$pid" >"$slow_group/cgroup.procs" || fail "cannot throttle $label"; done ;;
-    esac
     # shellcheck disable=SC2086 # several words
     case $scenario in
     *app_*|*neighbour_*)
-        run_generator "$apps_tool" -N "$port:$server_pid" $peers -l "$label" ${count:+-n "$count"} "$scenario"
-        stop_server
-        drop_store
+        run_apps
         return ;;
     *cli_*) set -- "$scenario" -- "$tool" ;;
     hub_all) set -- $hub_all ;;
@@ -520,6 +528,32 @@ run_relay() {
     esac
     # shellcheck disable=SC2086 # several words
     run_load -R -p 1 $peers -l "$label" -d "$seconds" -w "$warmup" $quick "$scenario"
+}
+
+# Clients that only publish and wait: the same work on processes that only write and answer.
+run_floor() {
+    label=floor
+    case $scenario in
+    app_js_lone*|app_js_shared*|app_js_sync*) numbers= ;;
+    cluster_app_js_lone*) numbers="2 3" ;;
+    *) return ;;
+    esac
+    ! lacks "$floor" "the comparison with the floor needs $floor" || return
+    mkdir "$store/js"
+    peers=
+    peer_ports=
+    for number in $numbers; do
+        port=$("$load" free-port)
+        "$floor" "$store/js/$number" "$port" &
+        peer_pids="$peer_pids $!"
+        peers="$peers -N $port:$!"
+        peer_ports="$peer_ports $port"
+    done
+    port=$("$load" free-port)
+    # shellcheck disable=SC2086 # several words
+    "$floor" "$store/js/1" "$port" $peer_ports >"$work/server.log" 2>&1 &
+    server_pid=$!
+    run_apps
 }
 
 # Notes for the report that the scenario does not run, with the reason $1.
@@ -593,6 +627,7 @@ while [ $round -lt "$rounds" ]; do
         mqtt_*) lacks "$mosquitto" "the comparison with mosquitto needs that program" || run_one mosquitto "$scenario" ;;
         esac
         run_relay
+        run_floor
     done
 done
 

@@ -4,20 +4,74 @@ package main
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-func publishOneByOne(s *session, clients, streams, each int) {
+// usedWrites come before the measurement of a used store. A log without replicas reuses its files by then.
+const usedWrites = 8000
+
+func publishOneByOne(s *session, storage jetstream.StorageType, clients, streams, each int) {
 	js, data := s.admin(), noise(300)
 	for i := range streams {
-		s.addStream(js, fmt.Sprint("events", i), jetstream.LimitsPolicy)
+		_, err := js.CreateStream(s.ctx, jetstream.StreamConfig{
+			Name: fmt.Sprint("events", i), Subjects: []string{fmt.Sprint("events", i, ".*")}, Storage: storage, Replicas: len(s.servers)})
+		s.need(err)
+	}
+	if clients == 1 {
+		s.useLeaderOf(js, "events0")
+	}
+	publish := func(js jetstream.JetStream, stream int) {
+		_, err := js.Publish(s.ctx, fmt.Sprintf("events%d.new", stream), data)
+		s.need(err)
+	}
+	if strings.HasSuffix(s.scenario, "_used") {
+		for i := range s.scaled(usedWrites) {
+			publish(js, i%streams)
+		}
 	}
 	s.measure(clients, func(number int, js jetstream.JetStream) {
 		for range s.scaled(each) {
-			_, err := js.Publish(s.ctx, fmt.Sprintf("events%d.new", number%streams), data)
-			s.need(err)
+			publish(js, number%streams)
 		}
+	})
+}
+
+// useLeaderOf makes further clients connect to the stream's leader. The floor names none, and leads on the first server.
+func (s *session) useLeaderOf(js jetstream.JetStream, name string) {
+	stream, err := js.Stream(s.ctx, name)
+	s.need(err)
+	number := 1
+	if cluster := stream.CachedInfo().Cluster; cluster != nil && len(s.servers) > 1 {
+		_, err = fmt.Sscanf(cluster.Leader, "bench%d", &number)
+		s.need(err)
+	}
+	s.onlyPort = s.servers[number-1].port
+}
+
+// removeOneByOne has eight clients remove messages, each of which has a subject of its own, and wait for each answer.
+func removeOneByOne(s *session, remove func(stream jetstream.Stream, number int) error) {
+	const clients = 8
+	js, each := s.admin(), s.scaled(1500)
+	s.addStream(js, "events", jetstream.LimitsPolicy)
+	s.store(js, "events.", clients*each, 1, 300)
+	s.measure(clients, func(number int, js jetstream.JetStream) {
+		stream, err := js.Stream(s.ctx, "events")
+		s.need(err)
+		for i := range each {
+			s.need(remove(stream, number*each+i))
+		}
+	})
+}
+
+func deleteMessages(s *session) {
+	removeOneByOne(s, func(stream jetstream.Stream, number int) error { return stream.DeleteMsg(s.ctx, uint64(number+1)) })
+}
+
+func purgeSubjects(s *session) {
+	removeOneByOne(s, func(stream jetstream.Stream, number int) error {
+		return stream.Purge(s.ctx, jetstream.WithPurgeSubject(fmt.Sprint("events.", number)))
 	})
 }
 

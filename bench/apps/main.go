@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,8 +21,8 @@ import (
 
 const patience = 5 * time.Minute
 
-// affixes are the parts of a scenario's name that only say how run.sh starts the servers.
-var affixes = regexp.MustCompile(`^(cluster|leaf|gateway|hops)_|_slow$`)
+// affixes are the parts of a scenario's name that only say how its servers are prepared.
+var affixes = regexp.MustCompile(`^(cluster|leaf|gateway|hops)_|_slow$|_used$`)
 
 type server struct{ port, pid string }
 
@@ -31,6 +32,7 @@ type session struct {
 	label     string
 	scenario  string
 	servers   []server
+	onlyPort  string // of all further connections; empty: they go to each server in turn
 	percent   int
 	connected int
 	reported  sync.Once
@@ -74,10 +76,9 @@ func (s *session) retry(try func() error) {
 	}
 }
 
-// connect opens a connection to each of the servers in turn.
 func (s *session) connect(options ...nats.Option) jetstream.JetStream {
 	var conn *nats.Conn
-	url := "127.0.0.1:" + s.servers[s.connected%len(s.servers)].port
+	url := "127.0.0.1:" + cmp.Or(s.onlyPort, s.servers[s.connected%len(s.servers)].port)
 	s.connected++
 	s.retry(func() (err error) {
 		conn, err = nats.Connect(url, append(options, nats.NoReconnect())...)

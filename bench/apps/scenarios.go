@@ -13,21 +13,25 @@ import (
 )
 
 var scenarios = map[string]func(*session){
-	"app_subscribe":  subscribe,
-	"app_service":    func(s *session) { callService(s) },
-	"app_inboxes":    func(s *session) { callService(s, nats.UseOldRequestStyle()) },
-	"app_js_sync":    func(s *session) { publishOneByOne(s, 32, 16, 600) },
-	"app_js_lone":    func(s *session) { publishOneByOne(s, 1, 1, 3000) },
-	"app_js_shared":  func(s *session) { publishOneByOne(s, 8, 1, 1500) },
-	"app_js_confirm": confirmJobs,
-	"app_js_stages":  passThroughStages,
-	"app_js_tenants": writeToTenants,
-	"app_kv_update":  countUp,
-	"app_js_jobs":    workOneByOne,
-	"app_js_entity":  loadEntities,
-	"app_js_object":  getObject,
-	"app_kv_get":     getKeys,
-	"app_kv_keys":    listKeys,
+	"app_subscribe":   subscribe,
+	"app_service":     func(s *session) { callService(s) },
+	"app_inboxes":     func(s *session) { callService(s, nats.UseOldRequestStyle()) },
+	"app_js_sync":     func(s *session) { publishOneByOne(s, jetstream.FileStorage, 32, 16, 600) },
+	"app_js_lone":     func(s *session) { publishOneByOne(s, jetstream.FileStorage, 1, 1, 3000) },
+	"app_js_shared":   func(s *session) { publishOneByOne(s, jetstream.FileStorage, 8, 1, 1500) },
+	"app_js_memory":   func(s *session) { publishOneByOne(s, jetstream.MemoryStorage, 8, 1, 1500) },
+	"app_js_delete":   deleteMessages,
+	"app_js_purge":    purgeSubjects,
+	"app_js_subjects": countSubjects,
+	"app_js_confirm":  confirmJobs,
+	"app_js_stages":   passThroughStages,
+	"app_js_tenants":  writeToTenants,
+	"app_kv_update":   countUp,
+	"app_js_jobs":     workOneByOne,
+	"app_js_entity":   loadEntities,
+	"app_js_object":   getObject,
+	"app_kv_get":      getKeys,
+	"app_kv_keys":     listKeys,
 
 	"neighbour_fast_sub":    func(s *session) { floodSubscriber(s, "quiet", fast) },
 	"neighbour_slow_sub":    func(s *session) { floodSubscriber(s, "quiet", slow) },
@@ -156,6 +160,21 @@ func loadEntities(s *session) {
 			}
 			s.expect("events", count, events)
 			s.need(js.DeleteConsumer(s.ctx, "entities", name))
+		}
+	})
+}
+
+func countSubjects(s *session) {
+	js, subjects := s.admin(), s.scaled(50000)
+	s.addStream(js, "users", jetstream.LimitsPolicy)
+	s.store(js, "users.", subjects, 4, 50)
+	s.measure(1, func(_ int, js jetstream.JetStream) {
+		stream, err := js.Stream(s.ctx, "users")
+		s.need(err)
+		for range 10 {
+			info, err := stream.Info(s.ctx, jetstream.WithSubjectFilter("users.*"))
+			s.need(err)
+			s.expect("subjects", len(info.State.Subjects), subjects)
 		}
 	})
 }
