@@ -15,7 +15,7 @@ cluster_js_pub_always_500 cluster_js_pull cluster_js_failover
 leaf_1to1_128 gateway_1to1_128 mqtt_qos0_128 mqtt_qos1_128 mqtt_mem_kept_qos1
 cli_pubsub cli_request cli_js_pub_sync cli_js_pub_async cli_js_consume cluster_cli_js_pub_sync cluster_cli_js_pub_async
 app_subscribe app_service app_js_sync app_js_jobs app_js_lone app_js_shared app_js_lone_used app_js_shared_used
-app_js_delete app_kv_update cluster_app_js_sync cluster_app_js_lone cluster_app_js_jobs cluster_app_js_memory
+app_js_delete app_js_purge app_js_confirm app_js_subjects app_kv_update cluster_app_js_sync cluster_app_js_lone cluster_app_js_memory
 neighbour_slow_sub cluster_neighbour_slow_sub neighbour_rate neighbour_js_api"
 
 # Appends the section $1, with the sentence $2 and the table of the command that follows.
