@@ -95,6 +95,5 @@ def stored_bytes(mock, prefix="prod"):
 def wait_manifest(mock, js, prefix="prod"):
     """Until the bucket has just one manifest, of a time after this call."""
     now = "%016x" % time.time_ns()
-    js.consumer("S", "change", ack_policy="none")
-    assert js.raw("CONSUMER.DELETE.S.change")["success"]
+    assert js.raw("STREAM.PURGE.S", {"filter": "s.none"})["purged"] == 0  # makes a manifest due, and leaves no trace in it
     return until("a manifest", lambda: len(found := names(mock, "manifests", prefix)) == 1 and found[0].split("/")[-1] > now and found[0])

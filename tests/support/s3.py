@@ -211,6 +211,12 @@ class Mock(Endpoint):
             self._released.set()
             self._released = threading.Event()
 
+    def drain(self) -> None:
+        """Returns when all connections so far have ended, since a client that was killed may have left requests in them."""
+        self.request("GET", "none")  # the server accepts connections in their order
+        for thread in list(self._server.handlers):
+            thread.join(LIMIT_S)
+
     def damage(self, name: str, offset: int) -> None:
         """Changes one byte of an object."""
         changed = bytearray(self.objects[name])
@@ -302,10 +308,16 @@ class _Server(http.server.ThreadingHTTPServer):
     def __init__(self, mock: Mock, tls: tuple[str, str] | None) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.mock = mock
+        self.handlers: list[threading.Thread] = []
         if tls:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(*tls)
             self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        thread = threading.Thread(target=self.process_request_thread, args=(request, client_address), daemon=True)
+        self.handlers = [*filter(threading.Thread.is_alive, self.handlers), thread]
+        thread.start()
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):

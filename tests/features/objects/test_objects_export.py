@@ -44,6 +44,7 @@ def lost_server(binary, folder, mock, **options):
             assert js.request(one.reply, "+ACK") is not None
         wait_manifest(mock, js)
         server.stop(signal.SIGKILL)
+    mock.drain()
     return seqs
 
 
