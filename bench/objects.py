@@ -132,13 +132,15 @@ def publication(subject: bytes, size: int) -> bytes:
 class Client:
     """Counts what it receives instead of parsing it, so that it is not the limit."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, user: str | None = None) -> None:
+        """A user's password is its name."""
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.lines = self.socket.makefile("rb")
         self.lines.readline()
         self.inbox = b"r%d" % self.socket.getsockname()[1]
-        self.socket.sendall(b'CONNECT {"verbose":false}\r\nSUB %s 1\r\n' % self.inbox)
+        login = {"verbose": False} | ({"user": user, "pass": user} if user else {})
+        self.socket.sendall(b"CONNECT %s\r\nSUB %s 1\r\n" % (json.dumps(login).encode(), self.inbox))
 
     def __enter__(self) -> Self:
         return self
@@ -210,10 +212,15 @@ class Server:
             line = self.process.stderr.readline()
             assert line, "the server has ended"
             awaited = {text for text in awaited if text not in line}
+        threading.Thread(target=self.process.stderr.read, daemon=True).start()
 
     def stop(self) -> None:
         self.process.terminate()
-        self.process.communicate()
+        self.process.wait()
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
 
     def cpu_s(self) -> float:
         return sum(int(path.read_text().split()[0]) for path in pathlib.Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")) / 1e9

@@ -35,6 +35,8 @@ append "A server for each test" "Each cell has the ratio, then the times of ring
     bench/embedded.py -r 21
 append "Object storage" "Ratios are to the same stream without a bucket, since nats-server has none." \
     bench/objects.py -r 3 --mib 128
+append "Recovery from a bucket" "Three new servers have volumes of 512 MiB." \
+    bench/recovery.py
 append "Long streams in a bucket" "The restart is a median, and the rest is measured once." \
     bench/objects_index.py --messages 200000
 append "DPDK" "Compare within this table only: it has a generator of its own." \

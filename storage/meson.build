@@ -1,10 +1,10 @@
 libraries += {'storage': {
   'uses': ['base'],
-  'dependencies': [dep_lz4, dep_crypto, dep_curl_headers],
+  'dependencies': [dep_lz4, dep_crypto, dep_curl_headers, dep_jansson],
   'rooms': {
     'disk': ['choose.c', 'file.c', 'handles.c', 'posix.c', 'shadow.c', 'uring.c'],
     'crypt': ['convert.c', 'crypt.c', 'crypt_file.c', 'crypt_pages.c', 'crypt_scratch.c', 'seal.c'],
-    'bucket': ['check.c', 'credentials.c', 'libcurl.c', 'reply.c', 'request.c', 's3.c', 'sign.c', 'xml.c'],
+    'bucket': ['check.c', 'credentials.c', 'fetch.c', 'libcurl.c', 'renew.c', 'reply.c', 'request.c', 's3.c', 'sign.c', 'source.c', 'xml.c'],
     'log': ['cache.c', 'carry.c', 'files.c', 'format.c', 'newest.c', 'read.c', 'recover.c', 'recover_find.c', 'recover_scan.c', 'recover_window.c',
       'overlap.c', 'sizes.c', 'supply.c', 'wal.c', 'wal_index.c', 'wal_info.c', 'wal_options.c', 'wipe.c'],
     'index': ['ahead.c', 'chunks.c', 'columns.c', 'cursor.c', 'filter.c', 'index.c', 'index_clear.c', 'index_load.c', 'index_query.c', 'pages.c',

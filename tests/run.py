@@ -261,7 +261,8 @@ def upgrade(release):
 
 
 def rolling():
-    return [*map(upgrade, RELEASES), pytest("mqtt", "migration", RELEASE, "features/mqtt/test_mqtt_old_leader.py", workers=2,
+    files = ("features/mqtt/test_mqtt_old_leader.py", "features/objects/test_objects_recovery.py")
+    return [*map(upgrade, RELEASES), pytest("previous", "migration", RELEASE, *files, workers=2,
                                             env=with_nats_server() | {"PREVIOUS_SERVER": old_server(RELEASES[0])})]
 
 

@@ -4,8 +4,8 @@
  *    results, sets `ended`, and wakes the request's shard. Until then it borrows the request and its bytes.
  * 2. No call waits for the network. Any thread may call.
  * 3. The driver repeats a request that may succeed later, with back-off, and begins no attempt after RB_BUCKET_TRY_NS.
- * 4. A write or a deletion that has failed or was cancelled may have taken effect, or may do so within RB_BUCKET_LATE_NS.
- *    So may an earlier attempt of a write that has succeeded with `may_recur`.
+ * 4. A write or a deletion that has failed or was cancelled may have taken effect. It may still do so within
+ *    RB_BUCKET_LATE_NS, except for a write that has ended without `may_recur`. With that, a write that has succeeded may, too.
  */
 #pragma once
 
@@ -42,11 +42,15 @@ struct rb_bucket_request {
     uint64_t offset;
     uint32_t len;
     uint32_t shard;
+    bool
+        is_lasting; /* of a PUT: the object is likely to stay, and gets the configured storage class */
 
+    _Atomic uint32_t sent_len; /* of a PUT under way */
     _Atomic bool ended;
     /**
      * RB_ERR_MISSING: the bucket is there, and says that it has no such object. RB_ERR_DENIED: it refuses the credentials,
-     * or this request. RB_ERR_IO: anything else.
+     * or this request. RB_ERR_ARCHIVED: of a GET. RB_ERR_FULL: earlier requests have kept it from beginning, so it
+     * has no effect. RB_ERR_IO: anything else.
      */
     enum rb_err err;
     uint32_t done_len;           /* of a GET or LIST */

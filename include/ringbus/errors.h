@@ -23,6 +23,7 @@ enum rb_err {
     RB_ERR_LEADER,      /* only the leader of the group can do this, and it is not here */
     RB_ERR_DENIED,      /* the process lacks the permission for a file */
     RB_ERR_READ_ONLY,   /* the file system takes no writes */
+    RB_ERR_ARCHIVED,    /* the object must be restored before anybody can read it */
     RB_ERR_COUNT
 };
 

@@ -17,6 +17,11 @@
  * rb_msgstore_get() returns RB_ERR_CORRUPT for them. Each offer includes those that were given up.
  */
 void rb_msgmend_offer(struct rb_msgstore *store, bool offered);
+/**
+ * For a scrub: drops what the cache has of the segment with message `seq`, so that gets read it from the disk. Returns the
+ * first sequence of the next segment, or UINT64_MAX.
+ */
+uint64_t rb_msgmend_uncache(struct rb_msgstore *store, uint64_t seq);
 /** The next damaged message from `seq` on whose text is looked for; 0: there is none. */
 uint64_t rb_msgmend_next(const struct rb_msgstore *store, uint64_t seq);
 /**

@@ -30,6 +30,10 @@ uint64_t rb_msgremote_next_local(struct rb_msgstore *store, uint64_t seq);
 /** True if the index was built from the segments, so that it lacks the remote messages. */
 bool rb_msgremote_forgot(const struct rb_msgstore *store);
 
+/** Appends a message that is remote from the start. It counts as `bytes`; its payload is not used. Errors as of rb_msgstore_append(). */
+[[nodiscard]] enum rb_err rb_msgremote_append(struct rb_msgstore *store,
+                                              const struct rb_message *message, uint32_t bytes);
+
 /** LOADED follows for all that wait for a remote message. */
 void rb_msgremote_wake(struct rb_msgstore *store);
 

@@ -141,6 +141,7 @@ struct rb_wal_state_at {
 };
 
 struct rb_wal_stats {
+    uint64_t identity; /* random; it stays from the first write on, also in copies of the log */
     uint64_t batches, records, bytes; /* written since open, bytes with padding */
     uint64_t torn_batches;            /* cut from the tail when it was opened: never acknowledged */
     uint64_t damages;                 /* damaged places found since open */

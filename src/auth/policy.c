@@ -150,10 +150,12 @@ static void scan_users(struct rb_policy *policy)
         const struct rb_policy_user *user = &policy->users[i];
         rb_assert(user->account < policy->account_count);
         policy->nkey_count += user->nkey.len > 0;
-        uint32_t cost = rb_password_cost(user->pass);
-        if (cost > cost_max) {
-            cost_max = cost;
-            policy->slow_secret = user->pass;
+        const struct rb_slice secret =
+            rb_password_cost(user->pass) >= rb_password_cost(user->second_pass) ? user->pass
+                                                                                : user->second_pass;
+        if (rb_password_cost(secret) > cost_max) {
+            cost_max = rb_password_cost(secret);
+            policy->slow_secret = secret;
         }
     }
 }
@@ -292,5 +294,6 @@ const struct rb_policy_jetstream *rb_policy_jetstream_of(const struct rb_policy 
     }
     bool alone = index == 0 && policy->account_count == fixed && policy->trust == NULL &&
                  policy->accounts[0].claims == NULL;
-    return alone ? &unlimited : policy->accounts[index].jetstream;
+    return alone && policy->accounts[0].jetstream == NULL ? &unlimited
+                                                          : policy->accounts[index].jetstream;
 }

@@ -67,9 +67,10 @@ struct rb_permissions {
 struct rb_policy_user {
     struct rb_slice name; /* empty for an nkey user */
     struct rb_slice pass; /* plain, or bcrypt ($2a$, $2b$, $2x$, $2y$); empty: only by TLS map */
-    struct rb_slice nkey; /* "U..." public key; empty for a named user */
-    uint32_t account;     /* index in policy->accounts */
-    uint32_t types;       /* RB_TYPE_*; RB_TYPE_ALL when not restricted */
+    struct rb_slice second_pass; /* valid beside it; empty: none */
+    struct rb_slice nkey;        /* "U..." public key; empty for a named user */
+    uint32_t account;            /* index in policy->accounts */
+    uint32_t types;              /* RB_TYPE_*; RB_TYPE_ALL when not restricted */
     const struct rb_permissions
         *permissions; /* NULL: everything; default_permissions are filled in */
     struct rb_rates rates;
@@ -122,6 +123,18 @@ struct rb_mapping {
     uint32_t target_count;
 };
 
+/** What the streams of an account get unless their metadata has it. Zeroed: nothing. */
+struct rb_policy_bucket {
+    bool backup, has_local_bytes;
+    int64_t local_bytes;
+    uint64_t local_age_ns; /* 0: none */
+};
+#define RB_POLICY_LOCAL_BYTES_MAX (INT64_C(1) << 59)
+static inline bool rb_policy_bucket_is_set(const struct rb_policy_bucket *bucket)
+{
+    return bucket->backup || bucket->has_local_bytes || bucket->local_age_ns != 0;
+}
+
 /** JetStream of an account; -1: no limit. */
 struct rb_policy_jetstream {
     int64_t max_memory, max_storage, max_streams, max_consumers, max_ack_pending;
@@ -130,6 +143,7 @@ struct rb_policy_jetstream {
     uint8_t tier_mask;                       /* bit n: streams with n + 1 replicas have a tier */
     const struct rb_policy_jetstream *tiers; /* [RB_POLICY_TIERS], in place of the above; or NULL */
     int64_t max_remote; /* bytes in object storage, of all tiers together; 0: none */
+    struct rb_policy_bucket bucket;
 };
 #define RB_POLICY_TIERS 5
 #define RB_POLICY_JETSTREAM_UNLIMITED { -1, -1, -1, -1, -1, -1, -1, .max_remote = -1 }
@@ -151,6 +165,7 @@ struct rb_policy_account {
 /** Credentials of one listener: the global ones, or those of a websocket or mqtt block that has its own. */
 struct rb_policy_login {
     struct rb_slice user, pass, token; /* single user, or token; pass and token plain or bcrypt */
+    struct rb_slice second_pass;       /* valid beside `pass`; empty: none */
     int32_t no_auth_user;              /* index in policy->users; -1: none */
     int64_t timeout_ns;
     bool invented;  /* no_auth_user is none of the file's; INFO asks for a login all the same */

@@ -67,6 +67,8 @@ const char *rb_err_text(enum rb_err err)
         return "no leader here";
     case RB_ERR_DENIED:
         return "permission denied";
+    case RB_ERR_ARCHIVED:
+        return "archived";
     case RB_ERR_READ_ONLY:
         return "read-only file system";
     case RB_ERR_COUNT:

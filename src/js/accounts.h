@@ -1,6 +1,7 @@
 /* accounts.h - a home's state for each account. */
 #pragma once
 
+#include "auth/policy.h"
 #include "base/chore.h"
 #include "base/list.h"
 #include "base/map.h"
@@ -17,7 +18,8 @@ struct rb_js_limits {
     bool max_bytes_required;
     uint8_t
         tier_mask; /* of an account's: bit n is set if the tier of n + 1 replicas holds instead */
-    int64_t max_remote; /* bytes in object storage, the same in each tier; 0: none */
+    int64_t max_remote;             /* bytes in object storage, the same in each tier; 0: none */
+    struct rb_policy_bucket bucket; /* the same in each tier */
 };
 
 /** What an account's API requests have under way. */

@@ -111,6 +111,7 @@ static struct rb_js_ledger *add_ledger(struct rb_js_catalog *catalog, struct rb_
     ledger->counts = (uint32_t *)(ledger + 1);
     ledger->name = rb_slice_of(
         memcpy(ledger->counts + catalog->home_count, account.ptr, account.len), account.len);
+    rb_list_init(&ledger->keeps);
     rb_map_init(&ledger->locations, NULL, 0, RB_MAP_SLICE(struct rb_js_location, name));
     if (rb_map_insert(&catalog->ledgers, rb_map_hash_of(&catalog->ledgers, ledger), ledger) !=
         RB_OK) {
@@ -158,6 +159,56 @@ uint64_t rb_js_ledger_homes(struct rb_js_ledger *ledger)
     }
     (void)pthread_mutex_unlock(&ledger->catalog->lock);
     return homes;
+}
+
+static void unlist_keep(struct rb_js_ledger *ledger, struct rb_js_keep *keep)
+{
+    if (keep->bytes > 0 && !keep->is_due) {
+        rb_list_remove(&keep->link);
+        ledger->kept_bytes -= keep->bytes;
+    }
+}
+
+void rb_js_ledger_keep(struct rb_js_ledger *ledger, struct rb_js_keep *keep, uint64_t time_ns,
+                       uint64_t bytes, int64_t limit)
+{
+    (void)pthread_mutex_lock(&ledger->catalog->lock);
+    unlist_keep(ledger, keep);
+    keep->time_ns = time_ns;
+    keep->bytes = bytes;
+    keep->is_due = false;
+    struct rb_list *before = ledger->keeps.prev;
+    while (before != &ledger->keeps &&
+           RB_CONTAINER(before, struct rb_js_keep, link)->time_ns > time_ns) {
+        before = before->prev;
+    }
+    if (bytes > 0) {
+        rb_list_prepend(before, &keep->link);
+        ledger->kept_bytes += bytes;
+    }
+    while (limit > 0 && ledger->kept_bytes > (uint64_t)limit) {
+        struct rb_js_keep *const oldest = RB_CONTAINER(ledger->keeps.next, struct rb_js_keep, link);
+        unlist_keep(ledger, oldest);
+        oldest->is_due = true;
+    }
+    (void)pthread_mutex_unlock(&ledger->catalog->lock);
+}
+
+void rb_js_ledger_unkeep(struct rb_js_ledger *ledger, struct rb_js_keep *keep)
+{
+    if (keep->bytes > 0) {
+        rb_js_ledger_keep(ledger, keep, 0, 0, 0);
+    }
+}
+
+bool rb_js_ledger_is_reserved(struct rb_js_ledger *ledger, struct rb_slice stream)
+{
+    (void)pthread_mutex_lock(&ledger->catalog->lock);
+    const struct rb_js_location *const location =
+        rb_map_find(&ledger->locations, rb_slice_hash(stream), stream);
+    const bool is_reserved = location != nullptr && location->is_reserved;
+    (void)pthread_mutex_unlock(&ledger->catalog->lock);
+    return is_reserved;
 }
 
 uint32_t rb_js_ledger_find(struct rb_js_ledger *ledger, struct rb_slice stream)

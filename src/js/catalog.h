@@ -7,6 +7,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/list.h"
 #include "base/map.h"
 #include "core/loads.h"
 #include "ringbus/bounds.h"
@@ -45,7 +46,16 @@ struct rb_js_ledger {
     struct rb_js_catalog *catalog;
     struct rb_map locations;
     uint32_t hold_count;
-    uint32_t *counts; /* locations of each home */
+    uint32_t *counts;     /* locations of each home */
+    struct rb_list keeps; /* oldest first */
+    uint64_t kept_bytes;  /* of those */
+};
+
+/** What a deletion or the purges of a stream keep in the bucket. Zeroed at first. */
+struct rb_js_keep {
+    struct rb_list link;
+    uint64_t time_ns, bytes; /* only its owner writes these; 0 bytes: it is not entered */
+    _Atomic bool is_due;     /* newer ones need its room */
 };
 
 /** The home of a stream. It stays while anybody holds it, but for rb_js_location_move(). */
@@ -53,6 +63,8 @@ struct rb_js_location {
     uint32_t home;
     /** Its stream moves to another home. Whoever finds that after rb_js_location_hold() comes back later. */
     _Atomic bool moving;
+    _Atomic bool
+        is_reserved; /* for a recovery from the bucket: no client makes a stream of this name */
     /* the rest is the catalog's */
     uint32_t hold_count;
     struct rb_js_ledger *ledger;
@@ -88,6 +100,13 @@ void rb_js_ledger_release(struct rb_js_ledger *ledger);
 /** The homes that have a location of the account, as bits. */
 uint64_t rb_js_ledger_homes(struct rb_js_ledger *ledger);
 
+/** Enters or changes a keep. Beyond `limit`, which is none if it is not positive, the oldest become due. */
+void rb_js_ledger_keep(struct rb_js_ledger *ledger, struct rb_js_keep *keep, uint64_t time_ns,
+                       uint64_t bytes, int64_t limit);
+/** Zeroes the keep. Harmless if it is not entered. */
+void rb_js_ledger_unkeep(struct rb_js_ledger *ledger, struct rb_js_keep *keep);
+
+bool rb_js_ledger_is_reserved(struct rb_js_ledger *ledger, struct rb_slice stream);
 /** The home of a stream, or RB_JS_NO_HOME. */
 uint32_t rb_js_ledger_find(struct rb_js_ledger *ledger, struct rb_slice stream);
 /**

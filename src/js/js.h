@@ -88,6 +88,8 @@ struct rb_js_settings {
     uint32_t segment_bytes;        /* 0: 32 MiB */
     struct rb_bucket *bucket;      /* NULL: the server has no object storage */
     uint64_t upload_interval_ns;   /* 0: 30 s */
+    uint64_t keep_deleted_ns;
+    uint64_t scrub_interval_ns; /* 0: no scrub */
     /* These four are for simulators, whose streams are small. */
     uint32_t stream_index_bytes;  /* at which a stream refuses messages; 0: 30 GiB */
     uint32_t object_bytes;        /* of a full object's records; 0: 14 MiB */
@@ -127,6 +129,23 @@ struct rb_js_lead_log {
 /** With a home's number: a file in the store directory, which says that the home was missing. */
 #define RB_JS_MISSING_HOME "missing-home-"
 
+/** Whether this server may delete in the bucket (remote/owners.c). Times are of the wall clock. */
+struct rb_js_ownership {
+    _Atomic uint32_t user_count; /* streams, deleted ones and recoveries that use the bucket */
+    _Atomic uint64_t store, run, cluster; /* as in struct rb_js_owner_mark */
+    _Atomic uint64_t begun_ns;            /* of this run */
+    _Atomic uint64_t sole_ns; /* no copy of the store ran at this time; 0: one may run now */
+    _Atomic uint32_t twin_change_count; /* odd while a copy is known to run */
+    _Atomic bool hurries;               /* the next mark is wanted soon */
+    _Atomic bool lacks_access;          /* in a cluster; meta/bucket_leads.c sets it */
+};
+
+/** home/scrub.c */
+struct rb_js_scrub_totals {
+    _Atomic uint64_t read_bytes, objects, faults, passes;
+    _Atomic uint64_t left_bytes; /* of the passes under way */
+};
+
 /** Counters that all shards of a node share; any thread reads and adds. */
 struct rb_js_shared {
     _Atomic int64_t memory, storage;                   /* bytes in use, whole server */
@@ -138,6 +157,8 @@ struct rb_js_shared {
     struct rb_js_meta_lead meta_lead;
     struct rb_js_lead_log lead_log;
     struct rb_js_resources resources;
+    struct rb_js_ownership ownership;
+    struct rb_js_scrub_totals scrub;
     _Atomic uint64_t first_account; /* hash of the first name that has had JetStream here */
     _Atomic bool has_neighbours;    /* another one has, too */
     _Atomic bool replicates; /* a stream of a client has had other replicas since the start */
@@ -296,6 +317,7 @@ struct rb_js {
     struct rb_js_assigning *assigning;     /* meta/assignment.h */
 
     struct rb_js_taking *taking;       /* takeover/home.c; NULL: no take-over is under way */
+    struct rb_js_inplace *inplace;     /* inplace/turn.c; NULL: no recovery is under way */
     struct rb_js_peers *peers;         /* others.c; NULL: none, or the log is not open yet */
     struct rb_js_snapshots *snapshots; /* others.c; NULL: none */
     struct rb_js_meta *meta;           /* NULL: the server is in no cluster */

@@ -32,6 +32,10 @@ enum rb_js_state_type {
     RB_JS_STATE_MISSED =
         22, /* of RB_JS_HOME_GROUP, key: a missing file of the log, which was noted */
     RB_JS_STATE_GARBAGE = 23, /* of RB_JS_HOME_GROUP, key: a deleted group; remote/garbage.c */
+    /* These are of RB_JS_HOME_GROUP, and their keys say all. */
+    RB_JS_STATE_OWNER = 24,      /* remote/owners.c */
+    RB_JS_STATE_SCRUB_PASS = 25, /* this and the next: home/scrub.c */
+    RB_JS_STATE_SCRUB_SEQ = 26,
 };
 
 /** The group with states that concern all streams of the log. */

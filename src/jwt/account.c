@@ -241,7 +241,8 @@ static bool read_tiers(struct rb_jwt_reader *reader, json_t *tiers,
 static const struct rb_policy_jetstream *read_jetstream(struct rb_jwt_reader *reader,
                                                         const struct rb_jwt *jwt, json_t *limits)
 {
-    struct rb_policy_jetstream read = { .max_remote = rb_jwt_read_max_remote(reader, jwt) };
+    struct rb_policy_jetstream read = {};
+    rb_jwt_read_bucket_tags(reader, jwt, &read);
     json_t *tiers = rb_jwt_object(reader, limits, "tiered_limits");
     bool on =
         reader->version > 1 && (json_object_size(tiers) > 0 ? read_tiers(reader, tiers, &read)

@@ -86,8 +86,9 @@ bool rb_jwt_split_entry(struct rb_slice text, bool queues, struct rb_perm_entry 
 /** Reads the limits in the tags. `what` is "account" or "user", for the error. */
 struct rb_rates rb_jwt_read_rates(struct rb_jwt_reader *reader, const struct rb_jwt *jwt,
                                   const char *what);
-/** Reads an account's limit of object storage in its tags. 0: it may use none; -1: no limit. */
-int64_t rb_jwt_read_max_remote(struct rb_jwt_reader *reader, const struct rb_jwt *jwt);
+/** Sets max_remote and the defaults for the bucket. */
+void rb_jwt_read_bucket_tags(struct rb_jwt_reader *reader, const struct rb_jwt *jwt,
+                             struct rb_policy_jetstream *jetstream);
 
 /* template.c */
 

@@ -77,25 +77,75 @@ struct rb_rates rb_jwt_read_rates(struct rb_jwt_reader *reader, const struct rb_
     return rates;
 }
 
-int64_t rb_jwt_read_max_remote(struct rb_jwt_reader *reader, const struct rb_jwt *jwt)
+/* These four return what is wrong with the value; NULL: nothing. */
+static const char *read_max_remote(struct rb_slice text, struct rb_policy_jetstream *jetstream)
 {
-    const struct rb_slice name = RB_S(TAG_PREFIX "max_remote");
-    int64_t bytes = 0;
-    bool seen = false;
-    for (uint32_t i = 0; i < jwt->tags.count; i++) {
-        const struct rb_slice tag = jwt->tags.items[i];
-        if (!tag_starts(tag, name)) {
-            continue;
+    return read_size(text, &jetstream->max_remote);
+}
+
+static const char *read_local_bytes(struct rb_slice text, struct rb_policy_jetstream *jetstream)
+{
+    int64_t *const bytes = &jetstream->bucket.local_bytes;
+    const char *const why = rb_typed_size(text, bytes);
+    jetstream->bucket.has_local_bytes = true;
+    return why != NULL || (*bytes >= 0 && *bytes <= RB_POLICY_LOCAL_BYTES_MAX)
+               ? why
+               : "is no size from 0 to 512PB";
+}
+
+static const char *read_local_age(struct rb_slice text, struct rb_policy_jetstream *jetstream)
+{
+    int64_t ns = 0;
+    const char *const why = rb_typed_duration(text, &ns);
+    jetstream->bucket.local_age_ns = (uint64_t)ns;
+    return why != NULL || ns > 0 ? why : "is no positive duration";
+}
+
+static const char *read_backup(struct rb_slice text, struct rb_policy_jetstream *jetstream)
+{
+    jetstream->bucket.backup = rb_slice_equal_fold(rb_typed_bare(text), RB_S("true"));
+    return jetstream->bucket.backup || rb_slice_equal_fold(rb_typed_bare(text), RB_S("false"))
+               ? NULL
+               : "is neither true nor false";
+}
+
+void rb_jwt_read_bucket_tags(struct rb_jwt_reader *reader, const struct rb_jwt *jwt,
+                             struct rb_policy_jetstream *jetstream)
+{
+    static const struct {
+        const char *name, *form;
+        const char *(*read)(struct rb_slice text, struct rb_policy_jetstream *jetstream);
+    } known[] = {
+#define KNOWN_TAG(name, value)                                                                     \
+    { TAG_PREFIX #name, "is not of the form " TAG_PREFIX #name ":" value, read_##name }
+        KNOWN_TAG(max_remote, "SIZE"),
+        KNOWN_TAG(local_bytes, "SIZE"),
+        KNOWN_TAG(local_age, "DURATION"),
+        KNOWN_TAG(backup, "true"),
+#undef KNOWN_TAG
+    };
+    for (size_t k = 0; k < _Countof(known); k++) {
+        const struct rb_slice name = rb_slice_text(known[k].name);
+        bool seen = false;
+        for (uint32_t i = 0; i < jwt->tags.count; i++) {
+            const struct rb_slice tag = jwt->tags.items[i];
+            if (!tag_starts(tag, name)) {
+                continue;
+            }
+            const char *problem =
+                seen ? REPEATED
+                : tag.len == name.len || tag.ptr[name.len] != ':'
+                    ? known[k].form
+                    : known[k].read(rb_slice_of(tag.ptr + name.len + 1, tag.len - name.len - 1),
+                                    jetstream);
+            if (problem == NULL && jetstream->max_remote == 0 &&
+                rb_policy_bucket_is_set(&jetstream->bucket)) {
+                problem = "needs the tag " TAG_PREFIX "max_remote:SIZE";
+            }
+            if (problem != NULL) {
+                refuse_tag(reader, jwt, "account", tag, problem);
+            }
+            seen = true;
         }
-        const char *const problem =
-            seen ? REPEATED
-            : tag.len == name.len || tag.ptr[name.len] != ':'
-                ? "is not of the form " TAG_PREFIX "max_remote:SIZE"
-                : read_size(rb_slice_of(tag.ptr + name.len + 1, tag.len - name.len - 1), &bytes);
-        if (problem != NULL) {
-            refuse_tag(reader, jwt, "account", tag, problem);
-        }
-        seen = true;
     }
-    return bytes;
 }

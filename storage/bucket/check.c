@@ -34,6 +34,7 @@ static void submit_step(struct rb_s3 *s3)
     struct rb_s3_check *const check = &s3->check;
     struct rb_bucket_request *const request = &check->request;
     request->verb = check_steps[check->step].verb;
+    request->is_lasting = true; /* so that it tries the storage class, too */
     request->bytes = check->bytes;
     request->len = request->verb == RB_BUCKET_PUT ? strlen(CHECK_TEXT) : sizeof(check->bytes);
     memcpy(check->bytes, CHECK_TEXT, sizeof(CHECK_TEXT));

@@ -16,3 +16,6 @@
 extern struct rb_curl {
     RB_CURL_FUNCTIONS(RB_CURL_MEMBER)
 } rb_curl;
+
+#define RB_CURL_SET(easy, option, value)                                                           \
+    (rb_curl.easy_setopt(easy, CURLOPT_##option, value) == CURLE_OK)

@@ -35,6 +35,9 @@ size_t rb_s3_take_header(char *line, size_t size, size_t len, void *ctx)
     attempt->has_etag |= rb_slice_equal_fold(name, RB_S("etag"));
     attempt->has_length |= rb_slice_equal_fold(name, RB_S("content-length")) ||
                            rb_slice_equal_fold(name, RB_S("transfer-encoding"));
+    attempt->has_version |=
+        rb_slice_equal_fold(name, RB_S("x-amz-version-id")) && !rb_slice_equal(value, RB_S("null"));
+    attempt->has_expiry |= rb_slice_equal_fold(name, RB_S("x-amz-expiration"));
     if (rb_slice_equal_fold(name, RB_S("content-range"))) {
         read_range(attempt, value);
     } else if (rb_slice_equal_fold(name, RB_S("date"))) {
@@ -147,11 +150,19 @@ static struct rb_s3_outcome judge_refusal(struct rb_s3_job *job, const struct rb
         job->verb != RB_BUCKET_LIST) {
         return (struct rb_s3_outcome){ .err = job->verb == RB_BUCKET_GET ? RB_ERR_MISSING : RB_OK };
     }
+    if (job->verb == RB_BUCKET_GET && rb_slice_equal(code, RB_S("InvalidObjectState"))) {
+        return (struct rb_s3_outcome){ .err = RB_ERR_ARCHIVED };
+    }
     const bool denied =
         status == 401 || status == 403 || rb_texts_have(denials, COUNT_OF(denials), code);
     const bool slow_down = status == 429 || status == 503 || rb_slice_equal(code, RB_S("SlowDown"));
     if (denied && !slow_down) {
-        return (struct rb_s3_outcome){ .err = RB_ERR_DENIED, .again = correct_clock(job) };
+        /* The back-off gives the renewal time. */
+        const bool renews = job->s3->renewer.renews && job->failure_count == 0;
+        rb_s3_note_denial(job->s3);
+        return (struct rb_s3_outcome){ .err = RB_ERR_DENIED,
+                                       .again = correct_clock(job) || renews,
+                                       .slow_down = renews };
     }
     return (struct rb_s3_outcome){
         .err = RB_ERR_IO,

@@ -10,7 +10,8 @@
 
 #define HASH_PIECE_BYTES (256u << 10)
 #define BUFFER_BYTES (120L << 10) /* below the size for which malloc maps memory */
-#define ATTEMPT_MAX_S 600L        /* within RB_BUCKET_LATE_NS */
+#define AUTHORITIES_KEPT_S 86400u
+#define ATTEMPT_MAX_S 600L /* within RB_BUCKET_LATE_NS */
 #define PAGE_KEYS_MAX 1000
 #define PAGE_BYTES_MAX (8u << 20) /* those keys at their longest, and escaped */
 #define ERROR_BYTES_MAX (64u << 10)
@@ -68,6 +69,7 @@ static size_t give_body(char *out, size_t size, size_t cap, void *ctx)
         return CURL_READFUNC_ABORT;
     }
     memcpy(out, bytes + attempt->upload_offset, len);
+    job->request->sent_len = attempt->upload_offset + (uint32_t)len;
     rb_s3_give_back(job);
     attempt->upload_offset += (uint32_t)len;
     attempt->sent_bytes += len;
@@ -138,6 +140,9 @@ static bool add_headers(struct rb_s3_job *job, const char *host, const char *pat
         { "x-amz-content-sha256", payload_hash },
         { "x-amz-date", now },
         { "x-amz-security-token", token[0] != '\0' ? token : NULL },
+        { "x-amz-server-side-encryption", puts ? s3->options.encryption : NULL },
+        { "x-amz-server-side-encryption-aws-kms-key-id", puts ? s3->options.kms_key : NULL },
+        { "x-amz-storage-class", puts && job->is_lasting ? s3->options.storage_class : NULL },
     };
     const struct rb_s3_signing signing = { .method = methods[job->verb],
                                            .path = path,
@@ -162,7 +167,7 @@ static bool add_headers(struct rb_s3_job *job, const char *host, const char *pat
     return add_header(&job->attempt, &line) && ok;
 }
 
-#define SET(option, value) (rb_curl.easy_setopt(attempt->easy, CURLOPT_##option, value) == CURLE_OK)
+#define SET(option, value) RB_CURL_SET(attempt->easy, option, value)
 
 static bool set_address(struct rb_s3_job *job)
 {
@@ -194,22 +199,40 @@ static bool set_address(struct rb_s3_job *job)
     return ok;
 }
 
-/* libcurl follows no redirect unless it is told to. The empty proxy overrides the environment. */
+/* libcurl follows no redirect unless it is told to. The two options of the proxy override the environment. */
+bool rb_s3_set_connection(CURL *easy, const char *proxy, const char *ca_file)
+{
+#if LIBCURL_VERSION_NUM >= 0x075700
+    (void)RB_CURL_SET(easy, QUICK_EXIT,
+                      1L); /* the end of an attempt does not wait for a name lookup */
+#endif
+    /* With a folder of authorities beside their file, libcurl parses that file anew for each connection. */
+    (void)RB_CURL_SET(easy, CAPATH, (const char *)nullptr);
+    return RB_CURL_SET(easy, PROXY, proxy != nullptr ? proxy : "") &&
+           RB_CURL_SET(easy, NOPROXY, "") && RB_CURL_SET(easy, SUPPRESS_CONNECT_HEADERS, 1L) &&
+           RB_CURL_SET(easy, PATH_AS_IS, 1L) && RB_CURL_SET(easy, NOSIGNAL, 1L) &&
+           RB_CURL_SET(easy, SOCKOPTFUNCTION, close_on_exec) &&
+           RB_CURL_SET(easy, HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1) &&
+           RB_CURL_SET(easy, SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) &&
+           (ca_file == nullptr || RB_CURL_SET(easy, CAINFO, ca_file)) &&
+           RB_CURL_SET(easy, USERAGENT, "ringbus/" RB_VERSION);
+}
+
 static bool set_transfer(struct rb_s3_job *job)
 {
     struct rb_s3_attempt *const attempt = &job->attempt;
-    const char *const ca_file = job->s3->options.ca_file;
+    const struct rb_s3_options *const options = &job->s3->options;
 #if LIBCURL_VERSION_NUM >= 0x075700
-    (void)SET(QUICK_EXIT, 1L); /* the end of an attempt does not wait for a name lookup */
+    /* libcurl keeps the authorities for a day, but no copy from before a reload. */
+    const uint64_t since_s = (attempt->moved_ns - job->s3->reloaded_ns) / (1000 * RB_S3_MS_NS);
+    if (job->s3->reloaded_ns != 0) {
+        (void)SET(CA_CACHE_TIMEOUT, (long)rb_min(since_s, AUTHORITIES_KEPT_S));
+    }
 #endif
-    /* With a folder of authorities beside their file, libcurl parses that file anew for each connection. */
-    (void)SET(CAPATH, (const char *)NULL);
-    return SET(PROXY, "") && SET(PATH_AS_IS, 1L) && SET(NOSIGNAL, 1L) && SET(PRIVATE, job) &&
-           SET(SOCKOPTFUNCTION, close_on_exec) && SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1) &&
-           SET(TIMEOUT, ATTEMPT_MAX_S) && SET(SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) &&
-           (ca_file == NULL || SET(CAINFO, ca_file)) && SET(USERAGENT, "ringbus/" RB_VERSION) &&
-           SET(ERRORBUFFER, attempt->error) && SET(HEADERFUNCTION, rb_s3_take_header) &&
-           SET(HEADERDATA, job) && SET(WRITEFUNCTION, rb_s3_take_body) && SET(WRITEDATA, job) &&
+    return rb_s3_set_connection(attempt->easy, options->proxy, options->ca_file) &&
+           SET(PRIVATE, job) && SET(TIMEOUT, ATTEMPT_MAX_S) && SET(ERRORBUFFER, attempt->error) &&
+           SET(HEADERFUNCTION, rb_s3_take_header) && SET(HEADERDATA, job) &&
+           SET(WRITEFUNCTION, rb_s3_take_body) && SET(WRITEDATA, job) &&
            (job->verb != RB_BUCKET_GET || SET(BUFFERSIZE, BUFFER_BYTES)) &&
            (job->verb != RB_BUCKET_DELETE || SET(CUSTOMREQUEST, "DELETE")) &&
            (job->verb != RB_BUCKET_PUT ||
@@ -230,7 +253,10 @@ bool rb_s3_attempt_begin(struct rb_s3_job *job)
         return false;
     }
     job->done_len = job->verb == RB_BUCKET_LIST ? job->done_len : 0;
+    job->attempt.begun_ns = job->attempt.moved_ns;
     job->s3->running_count[rb_s3_writes(job)]++;
+    job->s3->large_count += rb_s3_is_large(job);
+    job->s3->large_bytes += rb_s3_is_large(job) ? job->len : 0;
     return set_address(job) && set_transfer(job) &&
            rb_curl.multi_add_handle(job->s3->multi, job->attempt.easy) == CURLM_OK;
 }
@@ -240,6 +266,8 @@ void rb_s3_attempt_end(struct rb_s3_job *job)
     struct rb_s3_attempt *const attempt = &job->attempt;
     if (attempt->easy != NULL) {
         job->s3->running_count[rb_s3_writes(job)]--;
+        job->s3->large_count -= rb_s3_is_large(job);
+        job->s3->large_bytes -= rb_s3_is_large(job) ? job->len : 0;
         (void)rb_curl.multi_remove_handle(job->s3->multi, attempt->easy);
         rb_curl.easy_cleanup(attempt->easy);
         rb_curl.slist_free_all(attempt->headers);

@@ -3,7 +3,9 @@
  *   submitted --> hashed (an upload) --> waits for a place --> attempt --> ended
  *                                              ^-- back-off, or next page --'
  *
- * Reads and writes have places of their own, so neither waits for the other.
+ * 1. Reads and writes have places of their own, so neither waits for the other. Large uploads leave some to small writes.
+ * 2. The large uploads under way have at most a *window* of bytes, which follows what the line carries in a minute. So
+ *    each ends in time on a slow line.
  */
 #include "storage/bucket/s3.h"
 
@@ -16,6 +18,9 @@
 #include "storage/bucket/s3_inside.h"
 
 #define WRITES_MAX 16
+#define LARGE_WRITES_MAX 12
+#define WINDOW_FIRST_BYTES (4u << 20)
+#define WINDOW_NS (60000 * RB_S3_MS_NS)
 #define READS_MAX (RB_S3_CONNECTIONS_MAX - WRITES_MAX)
 #define BACK_OFF_NS (50 * RB_S3_MS_NS)
 #define BACK_OFF_SLOW_NS (200 * RB_S3_MS_NS)
@@ -23,6 +28,9 @@
 /* A read that stalls is repeated soon, on another connection. Later attempts are patient, in case the bucket is just slow. */
 #define STALL_FIRST_READ_NS (4000 * RB_S3_MS_NS)
 #define STALL_NS (20000 * RB_S3_MS_NS)
+/* Buffers on the way take an upload before the line does. That is silent, too, and takes so long at 1 Mbit/s. */
+#define SLOW_BYTE_NS 8000u
+#define SLOW_MAX_NS (120000 * RB_S3_MS_NS)
 #define FAILING_LOGGED_NS (2000 * RB_S3_MS_NS) /* S3 fails single attempts as a matter of course */
 /* Longer than a stall: while real requests fail, the success of the check's small object must not hide that. */
 #define CHECK_AFTER_FAILURE_NS (30000 * RB_S3_MS_NS)
@@ -51,7 +59,8 @@ static void count_attempt(const struct rb_s3_job *job, struct rb_s3_outcome outc
 {
     struct rb_s3 *const s3 = job->s3;
     const bool counts = !job->is_trial && !job->cancelled;
-    const bool failed = counts && outcome.err != RB_OK && outcome.err != RB_ERR_MISSING;
+    const bool failed = counts && outcome.err != RB_OK && outcome.err != RB_ERR_MISSING &&
+                        outcome.err != RB_ERR_ARCHIVED;
     uint64_t *const verb_since_ns = &s3->failing_since_ns[job->verb];
     pthread_mutex_lock(&s3->lock);
     s3->status.requests[job->verb]++;
@@ -81,6 +90,26 @@ static void count_attempt(const struct rb_s3_job *job, struct rb_s3_outcome outc
         s3->logged_failure = false;
         rb_log_inf(s3->options.log, "Object storage: bucket \"%s\" is back", s3->options.bucket);
     }
+}
+
+static void warn_of_rules(struct rb_s3 *s3, const struct rb_s3_attempt *attempt)
+{
+    if (attempt->has_version && !s3->logged_versions) {
+        rb_log_wrn(s3->options.log,
+                   "Object storage: bucket \"%s\" keeps versions, so a deletion frees nothing, and "
+                   "an erased message stays: "
+                   "turn versioning off, or add a lifecycle rule that expires noncurrent versions",
+                   s3->options.bucket);
+    }
+    if (attempt->has_expiry && !s3->logged_expiry) {
+        rb_log_err(s3->options.log,
+                   "Object storage: a lifecycle rule of bucket \"%s\" will expire this server's "
+                   "objects, which may be the only "
+                   "copy of messages: remove that rule",
+                   s3->options.bucket);
+    }
+    s3->logged_versions |= attempt->has_version;
+    s3->logged_expiry |= attempt->has_expiry;
 }
 
 /* Jobs */
@@ -127,10 +156,26 @@ static uint64_t back_off_ns(const struct rb_s3_job *job, bool slow_down)
     return half_ns + rb_env_below(&job->s3->env, (uint32_t)half_ns);
 }
 
+/* Invariant 2. Call while the attempt still counts. */
+static void adapt_window(const struct rb_s3_job *job, CURLcode code, uint64_t now_ns)
+{
+    struct rb_s3 *const s3 = job->s3;
+    const uint64_t took_ns = now_ns - job->attempt.begun_ns;
+    if (!rb_s3_is_large(job) || job->cancelled) {
+        return;
+    }
+    if (took_ns > WINDOW_NS || code == CURLE_OPERATION_TIMEDOUT) {
+        s3->window_bytes = s3->large_bytes / 2;
+    } else if (took_ns < WINDOW_NS / 2 && code == CURLE_OK) {
+        s3->window_bytes = rb_max(s3->window_bytes, 2 * s3->large_bytes);
+    }
+}
+
 static void finish_attempt(struct rb_s3_job *job, CURLcode code)
 {
     const uint64_t now_ns = rb_env_system_now();
     struct rb_s3_outcome outcome = rb_s3_judge(job, code);
+    adapt_window(job, code, now_ns);
     rb_s3_attempt_end(job);
     if (outcome.err != RB_OK) {
         job->next_ns = now_ns + back_off_ns(job, outcome.slow_down);
@@ -142,6 +187,7 @@ static void finish_attempt(struct rb_s3_job *job, CURLcode code)
         job->s3->check.trial_status = job->attempt.status;
     }
     count_attempt(job, outcome, now_ns);
+    warn_of_rules(job->s3, &job->attempt);
     if (!outcome.again || job->cancelled) {
         end_job(job, outcome.err, job->why);
     }
@@ -149,8 +195,13 @@ static void finish_attempt(struct rb_s3_job *job, CURLcode code)
 
 static uint64_t watch_attempt(struct rb_s3_job *job, uint64_t now_ns)
 {
+    struct rb_s3_attempt *const attempt = &job->attempt;
+    if (rb_s3_writes(job) && attempt->upload_offset > 0) {
+        attempt->buffered_bytes = rb_max(attempt->buffered_bytes, job->s3->large_bytes);
+    }
     const uint64_t stall_ns =
-        rb_s3_writes(job) || job->failure_count > 0 ? STALL_NS : STALL_FIRST_READ_NS;
+        (rb_s3_writes(job) || job->failure_count > 0 ? STALL_NS : STALL_FIRST_READ_NS) +
+        rb_min(attempt->buffered_bytes * SLOW_BYTE_NS, SLOW_MAX_NS);
     if (!job->cancelled && now_ns < job->attempt.moved_ns + stall_ns) {
         return job->attempt.moved_ns + stall_ns;
     }
@@ -161,22 +212,39 @@ static uint64_t watch_attempt(struct rb_s3_job *job, uint64_t now_ns)
     return now_ns;
 }
 
+static bool has_place(const struct rb_s3_job *job)
+{
+    const struct rb_s3 *const s3 = job->s3;
+    const bool writes = rb_s3_writes(job);
+    return s3->running_count[writes] < (writes ? WRITES_MAX : READS_MAX) &&
+           (!rb_s3_is_large(job) || s3->large_count == 0 ||
+            (s3->large_count < LARGE_WRITES_MAX && s3->large_bytes + job->len <= s3->window_bytes));
+}
+
 /* Returns when the job is due again. A turn hashes one piece only, so transfers go on meanwhile. */
 static uint64_t step_job(struct rb_s3_job *job, uint64_t now_ns, bool *has_hashed)
 {
-    const bool writes = rb_s3_writes(job);
+    const bool has_credentials = job->s3->credentials.access_key[0] != '\0';
     if (job->attempt.easy != NULL) {
         return watch_attempt(job, now_ns);
     }
     if (job->cancelled || now_ns >= job->deadline_ns) {
-        end_job(job, RB_ERR_IO,
-                job->why[0] != '\0' ? job->why : "earlier requests occupy all connections");
+        end_job(job, job->why[0] != '\0' ? RB_ERR_IO : RB_ERR_FULL,
+                job->why[0] != '\0' ? job->why
+                : has_credentials   ? "earlier requests occupy all connections"
+                                    : "the credentials have not come yet");
+        return now_ns;
+    }
+    if (!has_credentials && job->s3->lack[0] != '\0') {
+        memcpy(job->why, job->s3->lack, sizeof(job->why));
+        count_attempt(job, (struct rb_s3_outcome){ .err = RB_ERR_DENIED }, now_ns);
+        end_job(job, RB_ERR_DENIED, job->why);
         return now_ns;
     }
     if (now_ns < job->next_ns) {
         return job->next_ns;
     }
-    if (job->s3->running_count[writes] == (writes ? WRITES_MAX : READS_MAX)) {
+    if (!has_credentials || !has_place(job)) {
         return job->deadline_ns;
     }
     if (job->verb == RB_BUCKET_PUT && job->digest[0] == '\0') {
@@ -198,10 +266,13 @@ static bool take_submitted(struct rb_s3 *s3)
     pthread_mutex_lock(&s3->lock);
     rb_list_splice(&s3->jobs, &s3->submitted);
     if (s3->is_renewed) {
-        s3->is_renewed = false;
-        s3->check.passed &= memcmp(&s3->credentials, &s3->renewed, sizeof(s3->renewed)) == 0;
+        const bool differs = memcmp(&s3->credentials, &s3->renewed, sizeof(s3->renewed)) != 0;
+        s3->reloaded_ns = s3->is_reloaded ? rb_env_system_now() : s3->reloaded_ns;
+        s3->check.passed &= !(s3->is_reloaded && differs);
+        s3->check.next_ns = s3->is_reloaded || differs ? 0 : s3->check.next_ns;
         s3->credentials = s3->renewed;
-        s3->check.next_ns = 0;
+        memcpy(s3->lack, s3->renewer.failure, sizeof(s3->lack));
+        s3->is_renewed = s3->is_reloaded = false;
     }
     const bool stops = s3->stops;
     pthread_mutex_unlock(&s3->lock);
@@ -262,11 +333,13 @@ static enum rb_err submit_request(struct rb_bucket *bucket, struct rb_bucket_req
                                .verb = request->verb,
                                .offset = request->offset,
                                .len = request->len,
+                               .is_lasting = request->is_lasting,
                                .deadline_ns = rb_env_system_now() + RB_BUCKET_TRY_NS,
                                .checksum = s3->checksum };
     memcpy(job->name, request->name, sizeof(job->name));
     memcpy(job->after, after, after_bytes);
     request->ended = false;
+    request->sent_len = 0;
     pthread_mutex_lock(&s3->lock);
     const bool wakes = rb_list_empty(&s3->submitted);
     if (s3->stops) {
@@ -310,16 +383,6 @@ static void tell_status(struct rb_bucket *bucket, struct rb_bucket_status *ret_s
     ret_status->failing_ns = since_ns == 0 ? 0 : rb_max(rb_env_system_now() - since_ns, 1);
 }
 
-void rb_s3_renew(struct rb_bucket *bucket, const struct rb_s3_credentials *credentials)
-{
-    struct rb_s3 *const s3 = s3_of(bucket);
-    pthread_mutex_lock(&s3->lock);
-    s3->renewed = *credentials;
-    s3->is_renewed = true;
-    pthread_mutex_unlock(&s3->lock);
-    (void)rb_curl.multi_wakeup(s3->multi);
-}
-
 enum rb_err rb_s3_create(const struct rb_s3_options *options, struct rb_bucket **ret_bucket)
 {
     static const struct rb_bucket_ops ops = { submit_request, cancel_request, tell_status };
@@ -333,14 +396,20 @@ enum rb_err rb_s3_create(const struct rb_s3_options *options, struct rb_bucket *
     *s3 = (struct rb_s3){ .head = { .ops = &ops, .has_key = options->key != NULL },
                           .options = *options,
                           .multi = rb_curl.multi_init(),
-                          .credentials = *options->credentials,
+                          .renewer = { .multi = rb_curl.multi_init(),
+                                       .renews = options->source->kind != RB_S3_KEYS,
+                                       .source = *options->source,
+                                       .is_reloaded = true },
+                          .window_bytes = WINDOW_FIRST_BYTES,
+                          .credentials = options->source->keys,
+                          .renewed = options->source->keys,
                           .failure_lines = { .interval_ns = 60000 * RB_S3_MS_NS, .burst = 10 },
                           .lock = PTHREAD_MUTEX_INITIALIZER };
     (void)snprintf(s3->head.prefix, sizeof(s3->head.prefix), "%s", options->prefix);
     rb_env_init_system(&s3->env);
     rb_list_init(&s3->jobs);
     rb_list_init(&s3->submitted);
-    if (s3->multi == NULL ||
+    if (s3->multi == NULL || s3->renewer.multi == NULL ||
         rb_curl.multi_setopt(s3->multi, CURLMOPT_MAXCONNECTS, (long)RB_S3_CONNECTIONS_MAX) !=
             CURLM_OK ||
         (options->key != NULL &&
@@ -350,7 +419,7 @@ enum rb_err rb_s3_create(const struct rb_s3_options *options, struct rb_bucket *
         return RB_ERR_MEMORY;
     }
     s3->started = rb_thread_start_unsignalled(&s3->thread, run_driver, s3, RB_THREAD_STACK_BYTES);
-    if (!s3->started) {
+    if (!s3->started || !rb_s3_renewer_start(s3)) {
         rb_s3_destroy(&s3->head);
         return RB_ERR_LIMIT;
     }
@@ -370,6 +439,7 @@ void rb_s3_stop(struct rb_bucket *bucket)
     (void)rb_curl.multi_wakeup(s3->multi);
     (void)pthread_join(s3->thread, NULL);
     s3->started = false;
+    rb_s3_renewer_stop(s3);
 }
 
 void rb_s3_destroy(struct rb_bucket *bucket)
@@ -380,6 +450,7 @@ void rb_s3_destroy(struct rb_bucket *bucket)
     struct rb_s3 *const s3 = s3_of(bucket);
     rb_s3_stop(bucket);
     (void)rb_curl.multi_cleanup(s3->multi);
+    (void)rb_curl.multi_cleanup(s3->renewer.multi);
     (void)pthread_mutex_destroy(&s3->lock);
     OPENSSL_cleanse(s3, sizeof(*s3));
     free(s3);

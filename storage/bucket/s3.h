@@ -16,7 +16,8 @@ struct rb_s3_options {
     const char *ca_file; /* NULL: the system's authorities */
     const char *prefix;  /* as in struct rb_bucket */
     const char *key;     /* the text that rb_bucket.key is made of; NULL: none */
-    const struct rb_s3_credentials *credentials; /* copied */
+    const struct rb_s3_source *source;                        /* copied */
+    const char *proxy, *storage_class, *encryption, *kms_key; /* each may be NULL */
     /** Tries each verb on an object of its own, and chooses the checksum of uploads (check.c). */
     bool checks;
     struct rb_log *log;
@@ -33,8 +34,8 @@ const char *rb_s3_load(void);
 /** Waits for no network. Errors: RB_ERR_UNSUPPORTED (see rb_s3_load), RB_ERR_MEMORY, RB_ERR_LIMIT (no thread). */
 [[nodiscard]] enum rb_err rb_s3_create(const struct rb_s3_options *options,
                                        struct rb_bucket **ret_bucket);
-/** Later attempts are signed with these. Any thread. */
-void rb_s3_renew(struct rb_bucket *bucket, const struct rb_s3_credentials *credentials);
+/** For a reload: later attempts have the credentials of `source`, and read the authorities again. Any thread. */
+void rb_s3_renew(struct rb_bucket *bucket, const struct rb_s3_source *source);
 /** Fails all requests, and ends the thread. A later request fails at once, and wakes nobody. NULL is allowed. */
 void rb_s3_stop(struct rb_bucket *bucket);
 /** Stops, if that was not done, and frees. NULL is allowed. */

@@ -70,7 +70,7 @@ static bool read_element(struct rb_slice *rest, struct rb_slice tag, char *text,
     return skip_past(rest, tag) && decode_text(*rest, text, cap);
 }
 
-static bool read_first(struct rb_slice reply, struct rb_slice tag, char *text, size_t cap)
+bool rb_s3_read_text(struct rb_slice reply, struct rb_slice tag, char *text, size_t cap)
 {
     return read_element(&reply, tag, text, cap);
 }
@@ -79,8 +79,8 @@ bool rb_s3_read_error(struct rb_slice reply, struct rb_s3_error *error)
 {
     const bool found = skip_past(&reply, RB_S("<Error>")) || skip_past(&reply, RB_S("<Error "));
     reply.len = found ? reply.len : 0;
-    (void)read_first(reply, RB_S("<Code>"), error->code, sizeof(error->code));
-    (void)read_first(reply, RB_S("<Message>"), error->message, sizeof(error->message));
+    (void)rb_s3_read_text(reply, RB_S("<Code>"), error->code, sizeof(error->code));
+    (void)rb_s3_read_text(reply, RB_S("<Message>"), error->message, sizeof(error->message));
     return found;
 }
 
@@ -98,11 +98,11 @@ bool rb_s3_read_page(struct rb_slice reply, struct rb_s3_page *page)
     }
     page->rest = reply;
     page->token[0] = '\0';
-    (void)read_first(reply, RB_S("<IsTruncated>"), text, sizeof(text));
-    return strcmp(text, "false") == 0 ||
-           (strcmp(text, "true") == 0 &&
-            read_first(reply, RB_S("<NextContinuationToken>"), page->token, sizeof(page->token)) &&
-            page->token[0] != '\0');
+    (void)rb_s3_read_text(reply, RB_S("<IsTruncated>"), text, sizeof(text));
+    return strcmp(text, "false") == 0 || (strcmp(text, "true") == 0 &&
+                                          rb_s3_read_text(reply, RB_S("<NextContinuationToken>"),
+                                                          page->token, sizeof(page->token)) &&
+                                          page->token[0] != '\0');
 }
 
 bool rb_s3_next_key(struct rb_s3_page *page, char key[RB_S3_KEY_MAX])

@@ -1,10 +1,13 @@
-/* xml.h - reads the two documents with which S3 answers: an error, and a page of a list. Any bytes may be given. */
+/* xml.h - reads the documents with which S3 and STS answer, such as an error or a page of a list. Any bytes may be given. */
 #pragma once
 
 #include "ringbus/slice.h"
 
 #define RB_S3_KEY_MAX 1025 /* S3's limit, and a NUL */
 #define RB_S3_TOKEN_MAX 4096
+
+/** Reads the first element that begins with `tag`. False: as below. */
+bool rb_s3_read_text(struct rb_slice reply, struct rb_slice tag, char *text, size_t cap);
 
 /** A text is empty if it is absent, malformed or too long. It may have any bytes. */
 struct rb_s3_error {

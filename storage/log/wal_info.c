@@ -141,6 +141,7 @@ void rb_wal_info_stats(struct rb_wal *log, struct rb_wal_stats *ret_stats)
 {
     struct wal *w = wal_of(log);
     *ret_stats = w->stats;
+    ret_stats->identity = rb_mix64(w->log_seed);
     ret_stats->cache_bytes_max = rb_wal_cache_bytes_max(w);
     ret_stats->making_bytes = w->files_step == FILES_IDLE ? 0 : w->making_bytes;
     ret_stats->waiting = w->waiting;

@@ -11,6 +11,7 @@
 #include "storage/store/store_inside.h"
 
 #include "base/duration.h"
+#include "ringbus/msgmend.h"
 
 #define FRESH_NS (4 * RB_SECOND_NS)
 #define KEEP_MAX (UINT64_C(8) << 20)
@@ -198,6 +199,22 @@ static void drop(struct store_cached *cached)
     } else {
         rb_store_block_drop(RB_CONTAINER(cached, struct store_block, cached));
     }
+}
+
+uint64_t rb_msgmend_uncache(struct rb_msgstore *store, uint64_t seq)
+{
+    struct store_segment *const segment = rb_store_segment_of(store, seq);
+    if (segment == nullptr || store->memory) {
+        return UINT64_MAX;
+    }
+    for (uint32_t i = 0; i < segment->block_count; i++) {
+        if (segment->blocks[i] != nullptr && segment->blocks[i]->cached.queue != QUEUE_NONE) {
+            drop(&segment->blocks[i]->cached);
+        }
+    }
+    rb_store_parts_uncache(segment);
+    const uint32_t next = rb_store_segment_number(store, segment) + 1;
+    return next < store->segment_count ? store->segments[next]->first_seq : UINT64_MAX;
 }
 
 static void shed(struct rb_msgstore_home *home)

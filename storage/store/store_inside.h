@@ -693,6 +693,8 @@ void rb_store_parts_pump(struct rb_msgstore_home *home);
 bool rb_store_parts_suffice(const struct store_segment *segment, uint32_t number, uint32_t bytes);
 /** Frees the part of this entry. Call only within a poll. */
 void rb_store_part_drop(struct store_cached *cached);
+/** Drops those of the segment that are in the cache. */
+void rb_store_parts_uncache(struct store_segment *segment);
 void rb_store_part_completed(struct rb_msgstore_home *home, struct rb_disk_op *op);
 /** Ends reads of the segment's file and all waits for them, whose owners may call again. */
 void rb_store_parts_shed(struct store_segment *segment);

@@ -414,6 +414,15 @@ void rb_msgstore_read_ahead(struct rb_msgstore *store, struct rb_msgstore_ahead 
 
 /* ---- the end of some ---- */
 
+void rb_store_parts_uncache(struct store_segment *segment)
+{
+    RB_LIST_EACH_SAFE (struct store_part, part, &segment->parts, of_segment) {
+        if (part->cached.queue != QUEUE_NONE) {
+            rb_store_part_drop(&part->cached);
+        }
+    }
+}
+
 void rb_store_parts_shed(struct store_segment *segment)
 {
     struct rb_list *next;

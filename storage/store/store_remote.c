@@ -96,18 +96,30 @@ void rb_msgremote_wake(struct rb_msgstore *store)
 
 /* ---- evicting ---- */
 
+static enum rb_err make_stub(struct rb_msgstore *store, uint64_t first_seq,
+                             struct store_segment **ret_stub)
+{
+    const enum rb_err err = rb_store_segment_create(store, STUB_SERIAL, first_seq, ret_stub);
+    if (err == RB_OK) {
+        (*ret_stub)->remote = (*ret_stub)->missing = (*ret_stub)->sealed = true;
+        (*ret_stub)->packs = false;
+    }
+    return err;
+}
+
+static bool has_stub_room(const struct store_segment *segment)
+{
+    return segment != nullptr && segment->remote && segment->live_bytes <= STUB_BYTES_MAX;
+}
+
 static bool evict_segment(struct rb_msgstore *store, uint32_t at)
 {
     struct store_segment *const segment = store->segments[at];
     struct store_segment *stub = at == 0 ? NULL : store->segments[at - 1];
     const uint32_t bytes = segment->live_bytes, count = segment->live_count;
-    const bool is_new = stub == NULL || !stub->remote || stub->live_bytes > STUB_BYTES_MAX;
-    if (is_new) {
-        if (rb_store_segment_create(store, STUB_SERIAL, segment->first_seq, &stub) != RB_OK) {
-            return false;
-        }
-        stub->remote = stub->missing = stub->sealed = true;
-        stub->packs = false;
+    const bool is_new = !has_stub_room(stub);
+    if (is_new && make_stub(store, segment->first_seq, &stub) != RB_OK) {
+        return false;
     }
     segment->live_bytes = segment->live_count = 0;
     rb_store_segment_die(segment);
@@ -161,6 +173,35 @@ bool rb_msgremote_evict(struct rb_msgstore *store, const struct rb_msgremote_lim
         }
     }
     return true;
+}
+
+enum rb_err rb_msgremote_append(struct rb_msgstore *store, const struct rb_message *message,
+                                uint32_t bytes)
+{
+    if (message->seq <= store->last_seq || !rb_store_message_fits(message) ||
+        store->open != nullptr) {
+        return RB_ERR_INVALID;
+    }
+    struct store_segment *stub =
+        store->segment_count == 0 ? nullptr : store->segments[store->segment_count - 1];
+    enum rb_err err = RB_OK;
+    if (!has_stub_room(stub) && (err = make_stub(store, message->seq, &stub)) == RB_OK &&
+        (err = rb_store_segment_insert(store, store->segment_count, stub)) != RB_OK) {
+        rb_store_segment_free(stub);
+    }
+    const struct rb_index_message entry = { .seq = message->seq,
+                                            .time_us = rb_index_us(message->time_ns),
+                                            .bytes = bytes,
+                                            .subject = message->subject };
+    err = err == RB_OK ? rb_index_append(store->index, &entry) : err;
+    if (err == RB_OK) {
+        stub->live_bytes += rb_store_cost(store, bytes);
+        stub->live_count++;
+        store->remote_bytes += rb_store_cost(store, bytes);
+        store->last_seq = message->seq;
+        store->changes++;
+    }
+    return err;
 }
 
 /* ---- putting back ---- */

@@ -112,6 +112,7 @@ static const struct request {
     { API "ACCOUNT.PURGE.B", "", "\"initiated\":true", 0, SYSTEM },
     { API "SERVER.REMOVE", "{'peer':'none'}", REFUSED, 0, CLUSTER | SYSTEM },
     { API "SERVER.EVACUATE", "{'peer':'none'}", REFUSED, 0, CLUSTER | SYSTEM },
+    { API "META.RECOVER", "", REFUSED, 0, SYSTEM },
     { API "META.RESCUE", "{}", REFUSED, 0, CLUSTER | SYSTEM },
     { API "META.UPGRADE", "", "meta_upgrade", 0, CLUSTER | SYSTEM },
     { API "META.LEADER.STEPDOWN", "", DONE, 0, CLUSTER | SYSTEM },

@@ -1,7 +1,9 @@
 """Streams with old messages in a bucket: what the tests of features/objects share."""
 
 import json
+import subprocess
 import time
+from datetime import datetime
 
 from harness import timing
 from harness.checks import until
@@ -10,10 +12,11 @@ from harness.server import Server
 
 LOCAL = "ringbus.local_bytes"
 BATCH = 200
+ADMIN = "accounts { $SYS { users: [{user: sys, password: sys}] } }"
 
 
 def block(bucket, **options):
-    return bucket.block(**{"prefix": "prod", "upload_interval": "100ms", **options})
+    return bucket.block(**{"prefix": "prod", "upload_interval": "100ms", "keep_deleted": "0s", **options})
 
 
 def server_of(binary, store, bucket, settings="max_file_store: 4G", more="", **options):
@@ -80,8 +83,9 @@ def expect_messages(js, seqs, size=1000):
 
 
 def names(mock, kind="", prefix="prod"):
-    """`kind`: "objects" or "manifests"."""
-    return sorted(name for name in list(mock.objects) if name.startswith("%s/%s" % (prefix, kind)))
+    """`kind`: "objects" or "manifests". Marks are left out."""
+    return sorted(name for name in list(mock.objects)
+                  if name.startswith("%s/%s" % (prefix, kind)) and "/owners/" not in name and not name.endswith(".deleted"))
 
 
 def holding(mock, text):
@@ -97,3 +101,42 @@ def wait_manifest(mock, js, prefix="prod"):
     now = "%016x" % time.time_ns()
     assert js.raw("STREAM.PURGE.S", {"filter": "s.none"})["purged"] == 0  # makes a manifest due, and leaves no trace in it
     return until("a manifest", lambda: len(found := names(mock, "manifests", prefix)) == 1 and found[0].split("/")[-1] > now and found[0])
+
+
+def metric(server, name):
+    """The sum of its samples."""
+    return sum(float(line.split()[-1]) for line in server.page_text("/metrics").splitlines() if line.split("{")[0].split(" ")[0] == name)
+
+
+def findings(server):
+    return {line.split('kind="')[1].split('"')[0] for line in server.page_text("/metrics").splitlines() if line.startswith("ringbus_finding{")}
+
+
+def saved(js, *streams):
+    """Until the bucket has all that the streams had at this call."""
+    for stream in streams or ["S"]:
+        now = time.time_ns()
+        for _ in range(2):  # the first manifest may have begun earlier
+            update(js, stream, description=str(now))
+
+            def has_newer(stream=stream, now=now):
+                stamp = usage(js, stream).get("manifest")
+                return stamp and datetime.fromisoformat(stamp).timestamp() * 1e9 > now
+            until("a manifest of " + stream, has_newer)
+            now = time.time_ns()
+
+
+def recover(admin, **wish):
+    """The answer when the recovery is done."""
+    def done():
+        answer = admin.raw("META.RECOVER", wish, seconds=timing.LIMIT)
+        return answer if answer.get("done", "error" in answer) else None
+    return until("the recovery", done)
+
+
+def command(binary, folder, bucket, *arguments, code=0, **options):
+    """What `ringbus --bucket` prints."""
+    (folder / "tool.conf").write_text("jetstream { %s }" % block(bucket, **options))
+    done = subprocess.run([binary, "-c", folder / "tool.conf", "--bucket", *arguments], capture_output=True, text=True, check=False, timeout=timing.LIMIT)
+    assert done.returncode == code and "Sanitizer" not in done.stderr, done.stdout + done.stderr
+    return done.stdout + done.stderr

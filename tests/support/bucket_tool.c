@@ -41,7 +41,8 @@ static void copy_file(const struct rb_bucket_request *request, bool reads)
 static void tell_end(void *ctx, uint32_t id)
 {
     static const char *const errors[RB_ERR_COUNT] = {
-        [RB_OK] = "ok", [RB_ERR_MISSING] = "missing", [RB_ERR_DENIED] = "denied", [RB_ERR_IO] = "io"
+        [RB_OK] = "ok",     [RB_ERR_MISSING] = "missing",   [RB_ERR_DENIED] = "denied",
+        [RB_ERR_IO] = "io", [RB_ERR_ARCHIVED] = "archived", [RB_ERR_FULL] = "full"
     };
     pthread_mutex_lock(&lock);
     const struct rb_bucket_request *const request = requests[id];

@@ -79,7 +79,7 @@ class Endpoint:
     def url(self) -> str:
         return f"{self.scheme}://127.0.0.1:{self.port}"
 
-    def block(self, **options: str | None) -> str:
+    def block(self, **options: str | bool | None) -> str:
         """The object_storage block for this server. `options` add to it or replace; None leaves one out."""
         own = {name: getattr(self, name) for name in ("bucket", "region", "access_key", "secret_key", "session_token")}
         merged = {"endpoint": self.url, **own, **options}

@@ -272,6 +272,7 @@ enum rb_err rb_js_api_open(struct rb_js_account *account)
     if (api == NULL) {
         return RB_ERR_MEMORY;
     }
+    rb_js_defaults_watch(api);
     if (!account->is_home || (api->listens != NULL && api->whole == account->enabled)) {
         rb_js_follow(api);
         return RB_OK;
@@ -306,6 +307,7 @@ void rb_js_api_close(struct rb_js_account *account)
         stop_listening(api);
         rb_js_deferred_end(account);
         rb_wheel_disarm(&account->js->wheel, &api->following.timer);
+        rb_wheel_disarm(&account->js->wheel, &api->sweeping.timer);
         rb_js_meta_wait_end(&api->resting);
         rb_js_purges_end(api);
         rb_js_api_pace_end(api);

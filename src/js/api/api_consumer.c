@@ -256,6 +256,12 @@ static void create(struct rb_js_request *request, enum create_form form)
     if (stored != NULL && stream->traits.mqtt) {
         rb_js_consumer_use(stored); /* for rb_js_mqtt_keeps() */
     }
+    if (!rb_js_consumer_metadata_merge(&doc->config.metadata, stream->name,
+                                       rb_js_consumer_config_to_come(stream, doc->config.name),
+                                       request->arena)) {
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
+        return;
+    }
     if (!rb_js_request_fits(request, doc->config.filter_subjects.count,
                             stored == NULL ? 0 : stored->config->filter_subjects.count,
                             "filter subjects") ||

@@ -30,7 +30,10 @@ struct rb_js_api {
     uint8_t followed[RB_JS_NAME_MAX], followed_len;
     uint64_t followed_turns; /* of the home's groups, at the last look */
     uint32_t calm_rounds;    /* begun since that number changed */
-    struct rb_list purges;   /* api_account.c: streams that are to be removed */
+    /* policy.c: looks for streams that lack the account's defaults; the one looked at last */
+    struct rb_js_api_timed sweeping;
+    uint8_t swept[RB_JS_NAME_MAX], swept_len;
+    struct rb_list purges; /* api_account.c: streams that are to be removed */
     struct rb_chore purging;
     struct rb_js_api_pace pace;
     struct rb_map direct_map; /* by the stream's name */
@@ -91,3 +94,7 @@ void rb_js_directs_close(struct rb_js_api *api);
 
 /** follow.c: looks after replicas whose leader is not here, from now on. */
 void rb_js_follow(struct rb_js_api *api);
+
+/* policy.c */
+/** Call when the account's limits may have changed. */
+void rb_js_defaults_watch(struct rb_js_api *api);

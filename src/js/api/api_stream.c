@@ -50,8 +50,18 @@ static void configured(struct rb_js_request *request, struct rb_js_stream *strea
     }
 }
 
-/* Reads the configuration. NULL: answered. */
-static struct rb_js_stream_config *read_config(struct rb_js_request *request)
+/* NULL: there is no such stream. */
+static const struct rb_js_stream_config *config_now(const struct rb_js_request *request)
+{
+    if (rb_js_in_cluster(request->js)) {
+        return rb_js_config_of(request->account, request->name);
+    }
+    const struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
+    return stream == NULL ? NULL : stream->config;
+}
+
+/* Reads the configuration. A create of a stream that exists is compared with it as it is. NULL: answered. */
+static struct rb_js_stream_config *read_config(struct rb_js_request *request, bool updates)
 {
     struct config_request *doc = rb_js_request_take(request, sizeof(*doc));
     if (doc == NULL || !rb_js_request_read(request, &config_request_type, false, doc)) {
@@ -59,8 +69,16 @@ static struct rb_js_stream_config *read_config(struct rb_js_request *request)
     }
     struct rb_js_error error;
     if (!rb_js_metadata_respell(&doc->config.metadata, request->arena, RB_JS_E_STREAM_CONFIG,
-                                &error)) {
+                                &error) ||
+        !rb_js_defaults_check(request->account, &doc->config, &error)) {
         rb_js_answer_error(request, &error);
+        return NULL;
+    }
+    const struct rb_js_stream_config *const stored = config_now(request);
+    if (!rb_js_stream_metadata_merge(&doc->config.metadata, stored, request->arena) ||
+        ((updates || stored == nullptr) &&
+         !rb_js_defaults_add(request->account, &doc->config, request->arena))) {
+        rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);
         return NULL;
     }
     doc->config.pedantic = doc->pedantic;
@@ -99,9 +117,22 @@ static bool fits(struct rb_js_request *request, const struct rb_js_stream_config
                               "subject transforms");
 }
 
+/* False: answered, since a recovery from the bucket is about to bring a stream of that name. */
+static bool is_name_free(struct rb_js_request *request)
+{
+    const struct rb_js_stream_config *const stored = config_now(request);
+    if ((stored == nullptr || rb_js_metadata_is_recovering(&stored->metadata)) &&
+        rb_js_ledger_is_reserved(request->account->ledger, request->name)) {
+        rb_js_answer_code(request, RB_JS_E_STREAM_CREATE,
+                          "the stream is being recovered from the bucket");
+        return false;
+    }
+    return true;
+}
+
 void rb_js_api_stream_create(struct rb_js_request *request)
 {
-    struct rb_js_stream_config *config = read_config(request);
+    struct rb_js_stream_config *config = is_name_free(request) ? read_config(request, false) : NULL;
     if (config == NULL || !is_named(request, config) || !fits(request, config, NULL)) {
         return;
     }
@@ -120,19 +151,9 @@ void rb_js_api_stream_create(struct rb_js_request *request)
     }
 }
 
-/* NULL: there is no such stream. */
-static const struct rb_js_stream_config *config_now(const struct rb_js_request *request)
-{
-    if (rb_js_in_cluster(request->js)) {
-        return rb_js_config_of(request->account, request->name);
-    }
-    const struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
-    return stream == NULL ? NULL : stream->config;
-}
-
 void rb_js_api_stream_update(struct rb_js_request *request)
 {
-    struct rb_js_stream_config *config = read_config(request);
+    struct rb_js_stream_config *config = read_config(request, true);
     struct rb_js_error error;
     if (config == NULL) {
         return;
@@ -189,7 +210,8 @@ static void restore_fits(struct rb_js_request *request, struct rb_js_stream *str
 
 void rb_js_api_restore(struct rb_js_request *request)
 {
-    struct rb_js_stream_config *const config = rb_js_restore_read(request);
+    struct rb_js_stream_config *const config =
+        is_name_free(request) ? rb_js_restore_read(request) : NULL;
     if (config != NULL && rb_js_in_cluster(request->js)) {
         rb_js_validate_restore(request, config);
     } else if (config != NULL) {

@@ -2,6 +2,7 @@
 #include "js/api/api_inside.h"
 #include "js/backup/backup.h"
 #include "js/control/control.h"
+#include "js/inplace/inplace.h"
 #include "js/leader/letters.h"
 #include "js/stream/metadata.h"
 
@@ -70,6 +71,7 @@ const struct rb_js_endpoint rb_js_endpoints[] = {
       rb_js_control_consumer_peer_remove },
     { "ACCOUNT.PURGE.*", "account_purge", "\"initiated\":false",
       RB_JS_SYSTEM_ONLY | RB_JS_LATE | RB_JS_OF_META, rb_js_api_account_purge },
+    { "META.RECOVER", "meta_recover", "", OF_CLUSTER & ~RB_JS_IN_CLUSTER, rb_js_inplace_request },
     { "META.LEADER.STEPDOWN", "meta_leader_stepdown", "", OF_CLUSTER, rb_js_control_meta_stepdown },
     { "META.UPGRADE", "meta_upgrade", "", OF_CLUSTER, rb_js_control_upgrade },
     { "SERVER.REMOVE", "meta_server_remove", "", OF_CLUSTER, rb_js_control_server_remove },

@@ -72,21 +72,23 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
     rb_js_stream_overhear(stream, !is_lost);
     rb_js_stream_end_missed(stream, &status);
     rb_js_direct_follow(stream);
-    bool reads =
-        has_all(follower, stream, &status) && stream->config->allow_direct && !status.damaged;
+    const bool is_cut_off = rb_js_remote_is_cut_off(stream);
+    bool reads = has_all(follower, stream, &status) && stream->config->allow_direct &&
+                 !status.damaged && !is_cut_off;
     if (reads && !stream->gets.is_open) {
         (void)rb_js_direct_open(stream); /* without memory the others answer */
-    } else if (stream->gets.is_open && (is_lost || !rb_js_group_may_serve_reads(&status))) {
+    } else if (stream->gets.is_open &&
+               (is_lost || is_cut_off || !rb_js_group_may_serve_reads(&status))) {
         stream->gets.is_open = false;
         rb_js_direct_close(stream);
     }
 }
 
-/* Changes when a server comes or goes. */
+/* Changes when a server comes or goes, or this one loses or regains the bucket. */
 static uint64_t sum_online(struct rb_js *js)
 {
     const struct rb_js_servers *servers = rb_js_meta_servers(js);
-    uint64_t sum = 0;
+    uint64_t sum = js->shared->ownership.lacks_access;
     for (uint32_t i = 0; i < servers->count; i++) {
         sum += servers->items[i].online ? servers->items[i].number : 0;
     }

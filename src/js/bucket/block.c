@@ -103,7 +103,7 @@ void rb_js_block_end(struct rb_out *out, size_t offset, const struct rb_js_block
     const size_t len = out->len - offset;
     const uint32_t flags =
         (compressed ? FLAG_COMPRESSED : 0) | (options->key != NULL ? FLAG_ENCRYPTED : 0);
-    write_place(options->name, offset, place);
+    write_place(options->name, options->offset + offset, place);
     rb_put_le32(block + MAGIC_AT, MAGIC);
     rb_put_le32(block + FORM_AT, VERSION | flags << 16);
     rb_put_le32(block + STORED_AT, (uint32_t)(len - RB_JS_BLOCK_HEAD_BYTES));
@@ -172,6 +172,7 @@ enum rb_err rb_js_block_open(const struct rb_js_stored_block *block, struct rb_o
 const char *rb_js_why_unreadable(enum rb_err err)
 {
     return err == RB_ERR_MISSING       ? "is missing"
+           : err == RB_ERR_ARCHIVED    ? "is in an archive class: restore it in the bucket"
            : err == RB_ERR_DENIED      ? "is encrypted with another key"
            : err == RB_ERR_UNSUPPORTED ? "was written by a newer version"
                                        : "is damaged";

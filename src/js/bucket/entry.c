@@ -24,30 +24,62 @@ const char *rb_js_object_path(const struct rb_js_object_name *name, char out[RB_
 {
     (void)snprintf(out, RB_BUCKET_NAME_MAX,
                    "%.*s%s%016" PRIx64 "/%016" PRIx64 "-%08" PRIx32 "%08" PRIx32,
-                   RB_S_ARG(name->prefix), name->is_manifest ? RB_JS_MANIFESTS : "objects/",
+                   RB_S_ARG(name->prefix), name->is_manifest ? RB_JS_MANIFESTS : RB_JS_OBJECTS,
                    name->history, name->time_ns, name->term, name->random);
     return out;
 }
 
-bool rb_js_manifest_name_of(const char *path, struct rb_js_object_name *ret_name)
+bool rb_js_object_name_of(struct rb_slice path, struct rb_js_object_name *ret_name)
 {
-    const size_t len = strlen(path), own_len = strlen(RB_JS_MANIFESTS) + PATH_TAIL_BYTES;
-    if (len < own_len || len - own_len > RB_BUCKET_PREFIX_MAX + 1) {
+    if (path.len < PATH_TAIL_BYTES) {
         return false;
     }
-    const char *const tail = path + len - PATH_TAIL_BYTES;
-    struct rb_js_object_name name = { .prefix = rb_slice_of(path, len - own_len),
-                                      .is_manifest = true };
+    struct rb_js_object_name name = { .prefix = rb_slice_of(path.ptr, path.len - PATH_TAIL_BYTES) };
+    const char *const tail = (const char *)path.ptr + name.prefix.len;
+    name.is_manifest = rb_slice_ends(name.prefix, RB_S(RB_JS_MANIFESTS));
+    name.prefix.len -=
+        rb_min(name.prefix.len, strlen(name.is_manifest ? RB_JS_MANIFESTS : RB_JS_OBJECTS));
     char again[RB_BUCKET_NAME_MAX];
     uint64_t halves;
-    if (!rb_hex_u64(tail, &name.history) || !rb_hex_u64(tail + 17, &name.time_ns) ||
-        !rb_hex_u64(tail + 34, &halves)) {
+    if (name.prefix.len > RB_BUCKET_PREFIX_MAX + 1 || !rb_hex_u64(tail, &name.history) ||
+        !rb_hex_u64(tail + 17, &name.time_ns) || !rb_hex_u64(tail + 34, &halves)) {
         return false;
     }
     name.term = (uint32_t)(halves >> 32);
     name.random = (uint32_t)halves;
     *ret_name = name;
-    return strcmp(rb_js_object_path(&name, again), path) == 0;
+    return rb_slice_equal(rb_slice_text(rb_js_object_path(&name, again)), path);
+}
+
+bool rb_js_deleted_name_of(const char *path, struct rb_js_object_name *ret_name)
+{
+    const struct rb_slice whole = rb_slice_text(path);
+    return rb_slice_ends(whole, RB_S(RB_JS_DELETED)) &&
+           rb_js_object_name_of(rb_slice_of(path, whole.len - strlen(RB_JS_DELETED)), ret_name) &&
+           ret_name->is_manifest;
+}
+
+const char *rb_js_owner_mark_path(const struct rb_js_owner_mark *mark, const char *prefix,
+                                  char out[RB_BUCKET_NAME_MAX])
+{
+    (void)snprintf(out, RB_BUCKET_NAME_MAX,
+                   "%.201s" RB_JS_OWNERS "%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64
+                   "-%016" PRIx64,
+                   prefix, mark->store, mark->run, mark->cluster, mark->server, mark->until_ns);
+    return out;
+}
+
+bool rb_js_owner_mark_of(const char *path, const char *prefix, struct rb_js_owner_mark *ret_mark)
+{
+    uint64_t *const numbers[] = { &ret_mark->store, &ret_mark->run, &ret_mark->cluster,
+                                  &ret_mark->server, &ret_mark->until_ns };
+    char again[RB_BUCKET_NAME_MAX];
+    const size_t begin = strlen(prefix) + strlen(RB_JS_OWNERS);
+    bool ok = strlen(path) == begin + 17 * _Countof(numbers) - 1;
+    for (size_t i = 0; ok && i < _Countof(numbers); i++) {
+        ok = rb_hex_u64(path + begin + 17 * i, numbers[i]);
+    }
+    return ok && strcmp(rb_js_owner_mark_path(ret_mark, prefix, again), path) == 0;
 }
 
 void rb_js_object_name_put(struct rb_out *out, const struct rb_js_object_name *name)
@@ -91,6 +123,10 @@ void rb_js_object_entry_put(struct rb_out *out, const struct rb_js_object_entry 
     rb_js_object_name_put(out, &entry->name);
     rb_out_add(out, bytes, sizeof(bytes));
     rb_out_put(out, entry->blocks);
+    if (entry->blocks.len > 0 && entry->directory_bytes > 0) {
+        rb_put_le32(bytes, entry->directory_bytes);
+        rb_out_add(out, bytes, sizeof(uint32_t));
+    }
 }
 
 /* The blocks begin with the object's first message, ascend, and end with the object. */
@@ -122,6 +158,8 @@ bool rb_js_object_entry_get(struct rb_reader *reader, struct rb_js_object_entry 
     ret_entry->is_encrypted = rb_read_u8(reader) != 0;
     ret_entry->blocks =
         rb_read_slice(reader, (size_t)rb_read_u32(reader) * RB_JS_BLOCK_ENTRY_BYTES);
+    ret_entry->directory_bytes =
+        ret_entry->blocks.len > 0 && rb_reader_rest(reader).len > 0 ? rb_read_u32(reader) : 0;
     return is_named && rb_reader_ok(reader) && ret_entry->first_seq <= ret_entry->last_seq &&
            blocks_are_sound(ret_entry);
 }

@@ -1,30 +1,13 @@
 /* items.c - the items of a manifest as bytes (format.h): the kind, then varints, and texts with their length. */
 #include "js/bucket/format.h"
 
-#include "base/varint.h"
-
-static void put_varint(struct rb_out *out, uint64_t value)
-{
-    uint8_t bytes[RB_VARINT_MAX];
-    rb_out_add(out, bytes, (size_t)(rb_varint_put(bytes, value) - bytes));
-}
-
-static uint64_t get_varint(struct rb_reader *reader)
-{
-    const struct rb_slice all = rb_reader_rest(reader);
-    struct rb_slice rest = all;
-    uint64_t value = 0;
-    const bool is_whole = rb_varint_take(&rest, &value) == 1;
-    (void)rb_read_slice(reader, is_whole ? all.len - rest.len : all.len + 1);
-    return value;
-}
+#include "js/bucket/varints_inside.h"
 
 /* Each copies its member to `out`, or if that is NULL from `reader`. So both directions agree. */
 #define NUMBER(member)                                                                             \
     (out != NULL ? put_varint(out, member) : (void)((member) = get_varint(reader)))
 #define TEXT(member)                                                                               \
-    (out != NULL ? (put_varint(out, (member).len), rb_out_put(out, member))                        \
-                 : (void)((member) = rb_read_slice(reader, (size_t)get_varint(reader))))
+    (out != NULL ? put_counted(out, member) : (void)((member) = get_counted(reader)))
 
 static bool map_item(struct rb_js_manifest_item *item, struct rb_out *out, struct rb_reader *reader)
 {
@@ -57,6 +40,12 @@ static bool map_item(struct rb_js_manifest_item *item, struct rb_out *out, struc
         }
         return out != NULL || rb_js_object_entry_get(reader, &item->object);
     case RB_JS_ITEM_END:
+        if (out != nullptr || rb_reader_rest(reader).len > 0) {
+            NUMBER(item->end.owner);
+            TEXT(item->end.owner_name);
+            TEXT(item->end.positions);
+            NUMBER(item->end.exposed_count);
+        }
         return true;
     }
     return false;
@@ -72,12 +61,30 @@ void rb_js_manifest_item_put(struct rb_out *out, const struct rb_js_manifest_ite
     (void)map_item(&copy, out, NULL);
 }
 
+void rb_js_manifest_add(struct rb_out *out, size_t *block_offset,
+                        const struct rb_js_manifest_item *item,
+                        const struct rb_js_block_options *options)
+{
+    const bool is_full = out->len - *block_offset >= RB_JS_BLOCK_BYTES;
+    if (is_full) {
+        rb_js_block_end(out, *block_offset, options);
+    }
+    if (is_full || out->len == 0) {
+        *block_offset = rb_js_block_begin(out);
+    }
+    rb_js_manifest_item_put(out, item);
+    if (item->kind == RB_JS_ITEM_END) {
+        rb_js_block_end(out, *block_offset, options);
+    }
+}
+
 bool rb_js_manifest_item_get(struct rb_reader *reader, struct rb_js_manifest_item *ret_item)
 {
     const uint64_t kind = get_varint(reader);
     if (kind < RB_JS_ITEM_HEAD || kind > RB_JS_ITEM_END) {
         return false;
     }
-    *ret_item = (struct rb_js_manifest_item){ .kind = (enum rb_js_item_kind)kind };
+    memset(ret_item, 0, sizeof(*ret_item));
+    ret_item->kind = (enum rb_js_item_kind)kind;
     return map_item(ret_item, NULL, reader) && rb_reader_ok(reader);
 }

@@ -9,6 +9,7 @@
 #include "js/consumer/tombstones.h"
 #include "js/delivery/leader.h"
 #include "js/delivery/order.h"
+#include "js/stream/metadata.h"
 #include "ringbus/check.h"
 
 /* Messages that one ack with policy all settles before others have their turn. */
@@ -151,6 +152,8 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
     bool moved = rb_js_consumer_is_push(consumer) &&
                  !rb_slice_equal(consumer->config->deliver_subject, config->deliver_subject);
     struct rb_msgstore_cursor *const former = consumer->cursor;
+    rb_js_metadata_log_removals(consumer->stream, consumer->name, &consumer->config->metadata,
+                                &config->metadata);
     rb_js_release_prepare(consumer, false);
     if (!rb_js_consumer_configure(consumer, coming)) {
         rb_js_consumer_go_offline(consumer);

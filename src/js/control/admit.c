@@ -189,7 +189,7 @@ static bool fits_account(struct rb_js_account *account, struct rb_js_admission *
 }
 
 /* The order of the checks is nats-server's. */
-static void validate(struct rb_js_account *account, struct rb_js_admission *admission)
+void rb_js_admit_validate(struct rb_js_account *account, struct rb_js_admission *admission)
 {
     struct rb_js_stream_config *config = admission->config;
     struct rb_js_error *error = &admission->error;
@@ -257,7 +257,7 @@ static void validate_first(struct rb_js_account *account)
     if (admission == NULL) {
         return;
     }
-    validate(account, admission);
+    rb_js_admit_validate(account, admission);
     account->ticket_ended_ns = js->now_ns;
     ticket->admission = NULL;
     if (admission->ticket == ticket->number && frees_subjects(admission)) { /* invariant 4 */

@@ -68,6 +68,8 @@ bool rb_js_rescue_may_be_due(const struct rb_js_stream *stream);
 /** Has the account's home validate a stream of this home; rb_js_stream_admitted() follows. Takes the arena. */
 void rb_js_admit(struct rb_js_account *account, struct rb_js_admission *admission,
                  struct rb_js_change *change);
+/** In the account's home, also in a cluster: sets admission->error. A single server counts a valid stream at once. */
+void rb_js_admit_validate(struct rb_js_account *account, struct rb_js_admission *admission);
 /** Tells the account's home the configuration of a stream of this home, or that it is gone. */
 void rb_js_admit_tell(struct rb_js_account *account, struct rb_slice name);
 /** The request with this ticket has ended. */

@@ -257,14 +257,15 @@ static bool refuse_lost(struct rb_js_validation *v)
 
 /* ---- create ---- */
 
-/* A random member that is there and stays, if there is one. */
+/* A random member that is there, stays and can use the stream's bucket, if there is one. */
 static struct rb_slice choose_first_leader(const struct rb_js_validation *v)
 {
     const uint32_t count = v->doc.members.count, first = rb_env_below(v->request->js->env, count);
     for (uint32_t i = first; i < first + count; i++) {
         const struct rb_js_server *const server =
             rb_js_server_named(&v->servers, v->members[i % count]);
-        if (server != NULL && server->online && !server->lame_duck) {
+        if (server != NULL && server->online && !server->lame_duck &&
+            !rb_js_server_is_cut_off(server, v->config)) {
             return v->members[i % count];
         }
     }

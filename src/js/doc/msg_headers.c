@@ -175,3 +175,20 @@ bool rb_js_headers_clean(struct rb_slice block, const struct rb_js_headers *head
     *ret_len = rb_js_headers_without(block, RB_S("Nats-Request-Info:"), out, block.len);
     return true;
 }
+
+void rb_js_headers_write_known(struct rb_out *out, struct rb_slice block)
+{
+    const uint8_t *at = block.ptr, *const end = block.ptr + block.len;
+    const size_t begin = out->len;
+    struct rb_slice line, name;
+    (void)next_line(&at, end, &line);
+    while (next_line(&at, end, &line)) {
+        struct rb_slice rest = line;
+        if (rb_slice_next_part(&rest, ':', &name) && which_of(name) >= 0) {
+            rb_out_puts(out, out->len == begin ? "NATS/1.0\r\n" : "");
+            rb_out_put(out, line);
+            rb_out_puts(out, "\r\n");
+        }
+    }
+    rb_out_puts(out, out->len == begin ? "" : "\r\n");
+}

@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/out.h"
 #include "ringbus/slice.h"
 
 /** Indexes into rb_js_headers.value. */
@@ -80,3 +81,5 @@ size_t rb_js_headers_without(struct rb_slice block, struct rb_slice begin, uint8
  * `begin`. They take block.len + 2 bytes at most.
  */
 void rb_js_headers_write_inert(struct rb_writer *out, struct rb_slice block, struct rb_slice begin);
+/** Adds a block with only the lines that rb_js_headers_scan() looks at; nothing if there are none. */
+void rb_js_headers_write_known(struct rb_out *out, struct rb_slice block);

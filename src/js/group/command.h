@@ -76,6 +76,8 @@ struct rb_command_publish {
     bool shrinks; /* it replaces messages that take more; not encoded */
     bool exempt;  /* from the limits of `discard: new`, if that still holds */
     bool chained; /* FAST: the message is refused if the command at `previous_index` was */
+    /* Of a recovery in place: the message stays in the bucket, and counts so many bytes. Not encoded. */
+    uint32_t remote_bytes;
     uint64_t seq; /* KEEP_SEQ */
     union {
         uint64_t previous_index; /* FAST; 0: the batch's first message */

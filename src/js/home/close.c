@@ -14,6 +14,7 @@
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
 #include "js/home/home_inside.h"
+#include "js/inplace/inplace.h"
 #include "js/leader/leader.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
@@ -318,6 +319,8 @@ void rb_js_destroy(struct rb_js *js)
     }
     rb_js_remotes_deinit(js);
     rb_js_takeover_end(js);
+    rb_js_inplace_end(js);
+    rb_js_scrub_end(js);
     rb_js_api_abandon(js);
     rb_js_calls_deinit(js);
     rb_js_meta_destroy(js);

@@ -8,6 +8,7 @@
 #include "js/meta/assignment.h"
 #include "js/move/move.h"
 #include "js/remote/remote.h"
+#include "js/request/request.h"
 #include "js/source/source.h"
 #include "js/states.h"
 #include "js/stream/barrier.h"
@@ -259,6 +260,28 @@ struct rb_js_erasure {
  * timer fires. */
 void rb_js_erasure_step(struct rb_js *js);
 
+/* scrub.c */
+struct rb_js_scrub {
+    struct rb_js_body_wait wait;
+    struct rb_chore chore;
+    struct rb_js_stream *stream; /* that of `group`; NULL: it is to be looked for */
+    uint64_t due_ns;      /* wall time from which it works; 0: the log's states are not read yet */
+    uint64_t pass_s;      /* wall time at which the last pass began */
+    uint64_t group, seq;  /* where that is; group 0: it has ended */
+    uint64_t last_seq;    /* of the stream, when the pass came to it */
+    uint64_t segment_end; /* the messages from here on may be in the cache */
+    uint64_t left_bytes;  /* its part of the server's sum */
+    uint64_t keys[2], saved_ns; /* of its two states, as the log has them; 0: none */
+    int64_t credit_ns;
+    uint64_t asked_ns;
+    bool is_counted, audits;
+};
+void rb_js_scrub_init(struct rb_js *js);
+/** Once a second. */
+void rb_js_scrub_tick(struct rb_js *js);
+void rb_js_scrub_end(struct rb_js *js);
+extern const struct rb_js_stream_part rb_js_scrub_part;
+
 /* upkeep.c */
 /** Runs once a second, while the home has streams or other work for it. */
 void rb_js_upkeep_timer(struct rb_js *js);
@@ -282,6 +305,7 @@ struct rb_js_home {
     /* Only this room sees the rest. */
     struct rb_js_shutdown shutdown;
     struct rb_js_erasure erasure;
+    struct rb_js_scrub scrub;
     struct rb_timer upkeep;
     bool worked;  /* in this turn, so far */
     bool damaged; /* replicas that damage concerns have yet to write their new identity */

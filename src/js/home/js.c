@@ -10,6 +10,7 @@
 #include "js/consumer/tombstones.h"
 #include "js/control/control.h"
 #include "js/home/home_inside.h"
+#include "js/inplace/inplace.h"
 #include "js/js.h"
 #include "js/leader/brake.h"
 #include "js/leader/leader.h"
@@ -68,7 +69,7 @@ static void begin(struct rb_js *js)
     if (err == RB_OK) {
         start->log_waits = false;
         start->log_opened = true;
-        rb_js_garbage_find(js);
+        rb_js_remotes_open(js);
         rb_js_recover_begin(js);
     } else if (err != RB_ERR_BUSY) {
         fail(js, "it cannot begin to talk to other servers", err);
@@ -365,6 +366,7 @@ static const struct home_part {
     { rb_js_meta_turn, rb_js_meta_due, .applies = true },
     { rb_js_takeover_turn, rb_js_takeover_due },
     { rb_js_calls_turn },
+    { rb_js_inplace_turn, rb_js_inplace_due, .applies = true },
     { turn_groups, .applies = true },
     { rb_js_others_turn, rb_js_others_due, .applies = true },
     { .check = flush_tally, .applies = true },
@@ -514,6 +516,7 @@ static void init_parts(struct rb_js_home *home)
     rb_js_staging_init(js);
     rb_js_remotes_init(js);
     rb_js_reclaim_init(js);
+    rb_js_scrub_init(js);
     rb_js_moving_init(js, &move_host);
     rb_js_assigning_init(js->assigning, js->wall_ns);
     rb_timer_init(&js->lead_log_timer, RB_JS_TIMER_LEAD_LOG);

@@ -24,6 +24,7 @@ static const struct rb_js_stream_part *const stream_parts[] = {
     &rb_js_sources_part,
     &rb_js_grow_part,
     &rb_js_consumers_part,
+    &rb_js_scrub_part,
     &rb_js_remote_part,
     &rb_js_staging_part,
     &rb_js_reclaim_part,

@@ -238,9 +238,10 @@ static bool half_restored(const struct rb_js_stream *stream)
 {
     struct rb_slice prefix = RB_S("_RESTORE_.");
     const struct rb_doc_strings *subjects = &stream->config->subjects;
-    return !stream->replicated && subjects->count == 1 &&
-           subjects->items[0].len == prefix.len + RB_NUID_LEN &&
-           memcmp(subjects->items[0].ptr, prefix.ptr, prefix.len) == 0;
+    return !stream->replicated &&
+           (rb_js_metadata_is_recovering(&stream->config->metadata) ||
+            (subjects->count == 1 && subjects->items[0].len == prefix.len + RB_NUID_LEN &&
+             memcmp(subjects->items[0].ptr, prefix.ptr, prefix.len) == 0));
 }
 
 static void drop_half_restored(struct rb_js_stream *stream)

@@ -1,4 +1,4 @@
-/* upkeep.c - what a home does once a second while it has streams: checkpoints, erasures, freeing disk space. */
+/* upkeep.c - what a home does once a second while it has streams: checkpoints, erasures, freeing disk space, the scrub. */
 #include "js/home/home_inside.h"
 #include "js/lifecycle/checkpoint.h"
 
@@ -45,6 +45,7 @@ void rb_js_upkeep_timer(struct rb_js *js)
         rb_js_stagings_timer(js);
         rb_js_erasure_step(js);
         rb_js_reclaim_step(js);
+        rb_js_scrub_tick(js);
     }
     rb_js_upkeep_wake(js);
 }

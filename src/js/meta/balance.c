@@ -102,13 +102,14 @@ static bool would_notice(const struct rb_js_stream *stream)
     return notices;
 }
 
-/* NULL: that member takes no leads, or has lost a tag of the stream's placement. */
+/* NULL: that member takes no leads, has lost a tag of the stream's placement, or cannot use its bucket. */
 static struct rb_js_lead_share *share_of(struct rb_js_lead_plan *plan,
                                          const struct rb_js_stream *stream, uint64_t node)
 {
     const struct rb_js_server *const server =
         rb_js_server_numbered(rb_js_meta_servers(stream->account->js), node);
-    const bool suits = server != NULL && rb_js_tags_suit(server, stream->config->placement);
+    const bool suits = server != NULL && rb_js_tags_suit(server, stream->config->placement) &&
+                       !rb_js_server_is_cut_off(server, stream->config);
     for (uint32_t i = 1; suits && i < plan->count; i++) {
         if (plan->shares[i].node == node) {
             return &plan->shares[i];

@@ -58,6 +58,7 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u8(&writer, server->balances);
     rb_write_u32(&writer, server->leads);
     rb_write_u64(&writer, server->load);
+    rb_write_u8(&writer, server->access);
     rb_assert(writer.ok);
     return rb_writer_len(&writer);
 }
@@ -115,6 +116,8 @@ static bool read_additions(struct rb_reader *reader, struct rb_js_facts *facts)
     server->balances = rb_read_u8(reader) != 0;
     server->leads = rb_read_u32(reader);
     server->load = rb_read_u64(reader);
+    server->access = rb_reader_rest(reader).len > 0 ? (enum rb_js_access_state)rb_read_u8(reader)
+                                                    : RB_JS_ACCESS_UNKNOWN;
     return fits;
 }
 

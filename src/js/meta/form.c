@@ -172,6 +172,7 @@ static void learn_own(struct rb_js_meta *meta)
     server->balances = js->settings->balances_leaders;
     meta->form->leading_homes = rb_js_feed_leads(meta->feed, js->now_ns, server);
     server->faults = own_faults(js);
+    server->access = rb_js_access_learn(meta);
     report_faults(js, server->faults & ~known_faults);
     server->protocol = RB_PROTOCOL_NEWEST;
     /* A higher one counts when it is durable. That of a cluster which it has just left does not. */
@@ -398,6 +399,7 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
                 other->facts.server.version != facts.server.version ||
                 other->facts.server.lame_duck != facts.server.lame_duck ||
                 other->facts.server.faults != facts.server.faults ||
+                other->facts.server.access != facts.server.access ||
                 other->facts.server.filter_words != facts.server.filter_words ||
                 memcmp(other->facts.server.accounts, facts.server.accounts,
                        sizeof(facts.server.accounts)) != 0 ||
@@ -543,7 +545,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     begin_cluster(meta);
     rb_js_edge_tend(meta);
     rb_js_name_record(meta);
-    form->own.cluster = meta->identity.cluster;
+    meta->js->shared->ownership.cluster = form->own.cluster = meta->identity.cluster;
     if (now_ns >= form->told_ns + form->other_count * NEWS_NS || form->other_count < MANY) {
         form->told_ns = now_ns;
         tell_facts(meta);
@@ -559,6 +561,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     tell_servers(meta);
     rb_js_version_tend(meta);
     rb_js_balance_tend(meta);
+    rb_js_access_tend(meta);
     return true;
 }
 

@@ -26,6 +26,12 @@ enum rb_js_server_fault {
     RB_JS_FAULT_LOG_FAILED = 4,
 };
 
+enum rb_js_access_state : uint8_t {
+    RB_JS_ACCESS_UNKNOWN, /* it runs release 0.5.0 */
+    RB_JS_ACCESS_WORKS,
+    RB_JS_ACCESS_LACKS, /* it has no object storage, or its requests fail */
+};
+
 /** What a server says of itself, for placement and monitoring. */
 struct rb_js_server {
     char name[256];
@@ -35,15 +41,16 @@ struct rb_js_server {
     char tags[RB_JS_TAGS_MAX]; /* separated by blanks, in lower case */
     bool online;               /* heard of lately, and not about to end */
     bool empties;              /* it gets no new replicas: rb_js_meta_empty() */
-    bool lame_duck;  /* it gets no leads, and new replicas only as one that is offline does */
-    uint8_t faults;  /* enum rb_js_server_fault; likewise */
-    bool takes_over; /* it has streams of nats-server that the meta group may lack */
-    bool is_edge;    /* it extends its hub's JetStream, and does not vote in the hub's meta group */
-    bool too_old;    /* for the cluster's version, or for this release; it gets no new replicas */
-    bool removed;    /* rb_js_meta_removed() */
-    bool member;     /* of the meta group */
-    bool current;    /* has all records; a follower knows it of others a second late */
-    uint64_t lag;    /* records that it lacks; likewise */
+    bool lame_duck; /* it gets no leads, and new replicas only as one that is offline does */
+    uint8_t faults; /* enum rb_js_server_fault; likewise */
+    enum rb_js_access_state access; /* to the bucket */
+    bool takes_over;                /* it has streams of nats-server that the meta group may lack */
+    bool is_edge; /* it extends its hub's JetStream, and does not vote in the hub's meta group */
+    bool too_old; /* for the cluster's version, or for this release; it gets no new replicas */
+    bool removed; /* rb_js_meta_removed() */
+    bool member;  /* of the meta group */
+    bool current; /* has all records; a follower knows it of others a second late */
+    uint64_t lag; /* records that it lacks; likewise */
     uint64_t heard_ns;                                   /* core's clock */
     int64_t storage_max, storage_used, storage_reserved; /* used: at least what streams have */
     int64_t memory_max, memory_used, memory_reserved;
@@ -63,6 +70,9 @@ struct rb_js_server {
     uint32_t filter_words;                 /* of `accounts`; 0: it serves all */
     uint64_t accounts[RB_JS_FILTER_WORDS]; /* edge.c */
 };
+/** True if the stream uses the bucket, and that server cannot. */
+bool rb_js_server_is_cut_off(const struct rb_js_server *server,
+                             const struct rb_js_stream_config *config);
 /** False for an edge that has bound no account to that one. */
 bool rb_js_server_serves(const struct rb_js_server *server, const struct rb_js_account *account);
 /** Tells the other servers soon which accounts this one serves. */
@@ -289,8 +299,8 @@ void rb_js_meta_unable(struct rb_js_assignment *assignment);
 /** Removes a server that will not return; it is told so when it does. `number`: rb_js_server_number(name) */
 [[nodiscard]] enum rb_err rb_js_meta_remove(struct rb_js *js, uint64_t number);
 /**
- * Others take over the replicas of a server, as far as they can; it stays a member. Meanwhile it gets no new
- * ones.
+ * Others take over the replicas of a server, as far as they can; it stays a member. It gets no new
+ * ones until that is done and it has started again, or until rb_js_meta_readmit().
  */
 [[nodiscard]] enum rb_err rb_js_meta_empty(struct rb_js *js, uint64_t number);
 /** True if that server was removed for good. */

@@ -125,11 +125,16 @@ enum rb_js_gone_kind {
     RB_JS_GONE_EMPTIES, /* it belongs to the group, and gives its replicas away */
     RB_JS_GONE_LOST, /* removed, and a group went on without it: it is set aside when it returns */
 };
-/** Content of a record about a server, with its incarnation at that time. */
+/** Content of a record about a server, with its incarnation at that time; for EMPTIES, rb_js_life_of(). */
 struct rb_js_gone_server {
     uint64_t node, incarnation;
     enum rb_js_gone_kind kind;
 };
+/** Changes with each start of the server. */
+static inline uint64_t rb_js_life_of(const struct rb_js_server *server)
+{
+    return rb_js_server_number(rb_slice_text(server->id));
+}
 /** Servers that are to have no replicas. */
 struct rb_js_gone_servers {
     uint64_t version; /* of this list, on this server */
@@ -310,6 +315,13 @@ void rb_js_clone_turn(struct rb_js_meta *meta);
 /** Adds why a server that is doubted has no leader. */
 void rb_js_clone_status(const struct rb_js_meta *meta, struct rb_js_meta_status *status);
 
+/* ---- bucket_leads.c; home 0 ---- */
+
+/** Finds out whether this server can use the bucket, for its facts. */
+enum rb_js_access_state rb_js_access_learn(struct rb_js_meta *meta);
+/** Each second. */
+void rb_js_access_tend(struct rb_js_meta *meta);
+
 /* ---- balance.c ---- */
 
 /** What a round expects of the servers that take leads, this one first. */
@@ -363,7 +375,9 @@ struct rb_js_meta_form {
     bool raise_asked, raising; /* version.c, like the next */
     uint64_t all_know_ns;
     struct rb_js_lead_balance balance;
-    uint64_t leading_homes; /* rb_js_feed_leads() */
+    uint64_t cut_off_ns;     /* bucket_leads.c: from when it gives leads away; 0: it has access */
+    uint64_t cut_off_others; /* a sum over the servers that have none */
+    uint64_t leading_homes;  /* rb_js_feed_leads() */
     struct rb_js_doubt doubt;
     struct rb_js_facts own;
     uint32_t other_count;

@@ -21,11 +21,12 @@ struct candidate {
     const struct rb_js_server *server;
     uint64_t free_bytes, lot;
     bool faulty;
+    bool is_cut_off; /* from the stream's bucket */
 };
 
 /* Why servers were left out. */
 struct reasons {
-    bool excluded, offline, full, not_unique, unbound, other;
+    bool excluded, offline, full, not_unique, unbound, evacuated, other;
     struct rb_slice missing[TAGS_MAX], unwanted[TAGS_MAX];
     uint32_t missing_count, unwanted_count;
 };
@@ -114,35 +115,39 @@ static bool tags_match(struct placement_choice *c, const struct rb_js_server *se
     return true;
 }
 
+struct rb_slice rb_js_tag_with_prefix(const char *tags, struct rb_slice prefix)
+{
+    struct rb_slice rest = rb_slice_text(tags), tag;
+    while (prefix.len > 0 && rb_slice_next_part(&rest, ' ', &tag)) {
+        if (tag.len >= prefix.len &&
+            rb_slice_equal_fold(rb_slice_of(tag.ptr, prefix.len), prefix)) {
+            return tag;
+        }
+    }
+    return RB_S("");
+}
+
 /* Takes the server's tag with the prefix. False: it has none, or another server took the same. */
 static bool take_unique(struct placement_choice *c, const struct rb_js_server *server)
 {
-    struct rb_slice rest = rb_slice_text(server->tags), tag;
-    if (c->prefix.len == 0) {
-        return true;
+    const struct rb_slice tag = rb_js_tag_with_prefix(server->tags, c->prefix);
+    if (tag.len == 0 || rb_slices_have(c->taken, c->taken_count, tag)) {
+        return c->prefix.len == 0;
     }
-    while (rb_slice_next_part(&rest, ' ', &tag)) {
-        if (rb_slice_starts(tag, c->prefix)) {
-            if (rb_slices_have(c->taken, c->taken_count, tag)) {
-                return false;
-            }
-            c->taken[c->taken_count++] = tag;
-            return true;
-        }
-    }
-    return false;
+    c->taken[c->taken_count++] = tag;
+    return true;
 }
 
 /* A stream that asks for a tag with the prefix wants its replicas just there. */
-static void set_prefix(struct placement_choice *c)
+struct rb_slice rb_js_unique_prefix(const struct rb_js_placement_request *place)
 {
-    const struct rb_js_placement *placement = c->place->config->placement;
-    c->prefix = c->place->unique_tag;
+    const struct rb_js_placement *placement = place->config->placement;
     for (uint32_t i = 0; placement != NULL && i < placement->tags.count; i++) {
-        if (rb_slice_starts(bare(placement->tags.items[i]), c->prefix)) {
-            c->prefix = rb_slice_of(NULL, 0);
+        if (rb_slice_starts(bare(placement->tags.items[i]), place->unique_tag)) {
+            return RB_S("");
         }
     }
+    return place->unique_tag;
 }
 
 /* ---------------------------------------------------------------- candidates */
@@ -172,7 +177,8 @@ static void look_at(struct placement_choice *c, const struct rb_js_server *serve
         return;
     }
     if (server->empties || server->too_old) {
-        c->reasons->other = true;
+        c->reasons->evacuated |= server->empties;
+        c->reasons->other |= server->too_old;
         return;
     }
     if (names(place->without, server) || names(place->keep, server) || !tags_match(c, server)) {
@@ -196,7 +202,8 @@ static void look_at(struct placement_choice *c, const struct rb_js_server *serve
     const bool needs_disk = config->storage != RB_JS_MEMORY || c->wanted > 1;
     const bool faulty = (server->faults & ~(needs_disk ? 0 : RB_JS_FAULT_DISK_FULL)) != 0;
     c->reasons->full |= faulty;
-    c->candidates[c->count++] = (struct candidate){ server, room, lot ^ lot >> 32, faulty };
+    c->candidates[c->count++] = (struct candidate){ server, room, lot ^ lot >> 32, faulty,
+                                                    rb_js_server_is_cut_off(server, config) };
 }
 
 /* The highest four bits: servers with nearly the same room get streams in turn, instead of one that has some
@@ -217,7 +224,20 @@ static int rank(const struct candidate *candidate)
 {
     const struct rb_js_server *const server = candidate->server;
     const bool keeps_up = server->current || (server->lag > 0 && server->lag <= RB_JS_META_LAG_MAX);
-    return !serves(candidate) ? 2 : !keeps_up;
+    return !serves(candidate) ? 3 : candidate->is_cut_off ? 2 : !keeps_up;
+}
+
+bool rb_js_may_take_replica(const struct rb_js_placement_request *place,
+                            const struct rb_js_server *server)
+{
+    struct reasons reasons = {};
+    struct placement_choice c = { .place = place,
+                                  .wanted = (uint32_t)place->config->num_replicas,
+                                  .reasons = &reasons };
+    if (server->member && rb_slice_equal(rb_slice_text(server->cluster), place->cluster)) {
+        look_at(&c, server);
+    }
+    return c.count == 1 && serves(&c.candidates[0]) && !c.candidates[0].is_cut_off;
 }
 
 static bool is_better(const struct candidate *a, const struct candidate *b, bool several)
@@ -286,6 +306,7 @@ static void explain(const struct reasons *reasons, bool nobody, struct rb_js_err
         { reasons->other, "miscellaneous issue" },
         { nobody, "jetstream not enabled in cluster" },
         { reasons->unbound, "leaf node has no remote for the account" },
+        { reasons->evacuated, "server was evacuated" },
     };
     struct rb_out out;
     rb_out_init(&out, NULL);
@@ -344,7 +365,7 @@ static bool place_in(const struct rb_js_placement_request *place,
         rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
         return false;
     }
-    set_prefix(&c);
+    c.prefix = rb_js_unique_prefix(place);
     uint32_t member_count = 0;
 
     for (uint32_t i = 0; i < server_count; i++) {

@@ -28,6 +28,14 @@ bool rb_js_place(const struct rb_js_placement_request *place, const struct rb_js
                  uint32_t server_count, struct rb_doc_strings *ret_members,
                  struct rb_js_error *error);
 
+/** True if the server is well, and may get a further replica of the stream, apart from unique tags. */
+bool rb_js_may_take_replica(const struct rb_js_placement_request *place,
+                            const struct rb_js_server *server);
+/** The prefix of the tags that only one of the stream's servers may have; empty: none. */
+struct rb_slice rb_js_unique_prefix(const struct rb_js_placement_request *place);
+/** The first of a server's tags with that prefix, in any case. Empty: there is none, or no prefix. */
+struct rb_slice rb_js_tag_with_prefix(const char *tags, struct rb_slice prefix);
+
 /** True if the server's tags allow a replica with that placement, which may be NULL. */
 bool rb_js_tags_suit(const struct rb_js_server *server, const struct rb_js_placement *placement);
 

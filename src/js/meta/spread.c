@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "js/meta/meta_inside.h"
+#include "js/meta/place.h"
 
 struct seat {
     struct rb_raft_member member;
@@ -13,18 +14,6 @@ struct seat {
     uint32_t voters;      /* in that zone */
     const char *cluster;
 };
-
-static struct rb_slice zone_of(const char *tags, struct rb_slice prefix)
-{
-    while (*tags != '\0') {
-        size_t len = strcspn(tags, " ");
-        if (len >= prefix.len && rb_slice_equal_fold(rb_slice_of(tags, prefix.len), prefix)) {
-            return rb_slice_of(tags, len);
-        }
-        tags += len + (tags[len] == ' ');
-    }
-    return RB_S("");
-}
 
 /* Returns their number; 0: a member is away. */
 static uint32_t list_seats(const struct rb_js_meta *meta, const struct rb_js_group *group,
@@ -44,10 +33,9 @@ static uint32_t list_seats(const struct rb_js_meta *meta, const struct rb_js_gro
             return 0;
         }
         const struct rb_js_server *server = self ? &meta->form->own.server : &other->facts.server;
-        seats[count++] =
-            (struct seat){ .member = progress.member,
-                           .zone = prefix.len == 0 ? RB_S("") : zone_of(server->tags, prefix),
-                           .cluster = server->cluster };
+        seats[count++] = (struct seat){ .member = progress.member,
+                                        .zone = rb_js_tag_with_prefix(server->tags, prefix),
+                                        .cluster = server->cluster };
         several |= strcmp(server->cluster, meta->form->own.server.cluster) != 0;
     }
     for (uint32_t i = 0; several && i < count; i++) {

@@ -3,22 +3,27 @@
  * 1. An object goes after the manifests that name it, after a grace for readers, and when both checkpoints have its drop.
  * 2. A planned name without an upload is deleted at once, and again when no late write can bring it back.
  * 3. A name with another prefix is only forgotten: it belongs to the store that this one is a copy of.
- * 4. So is a name that an unknown manifest may have. The store may be an old backup, and that manifest what it lacks.
+ * 4. So is a name that an unknown manifest may have. The store may be an old backup, or another owner has recovered the
+ *    stream. The leader lists the manifests after an object's drop, and before its deletion.
+ * 5. No object goes while a copy of the store may need it (owners.c). A manifest or plan of this run is not the copy's.
+ * 6. A kept manifest goes when its time is over, or newer ones need its room. Then the objects follow that were dropped
+ *    before the next kept one.
  */
 #include "js/remote/remote_inside.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #define GRACE_NS (10 * (uint64_t)RB_SECOND_NS)
-#define LIST_BYTES (32u << 10)
+#define LISTING_NS (60 * (uint64_t)RB_SECOND_NS) /* for which a listing counts */
+#define KEPT_MANIFESTS_MAX 4096u
 
 struct remote_deleter {
-    struct remote_deletes deletes; /* or the listing, in its first call */
-    struct rb_out forgotten;       /* names, for when the deletions have succeeded */
-    struct rb_out swept;           /* planned names that stay */
-    uint32_t count;                /* of both */
-    uint8_t *listing;              /* LIST_BYTES; NULL: it deletes */
+    struct rb_js_deletes deletes;
+    struct rb_out forgotten; /* names, for when the deletions have succeeded */
+    struct rb_out swept;     /* planned names that stay */
+    uint32_t count;          /* of both */
+    /* In place of that, a listing: */
+    uint64_t listing_ns; /* when it began; 0: it deletes */
+    struct rb_js_name_cursor names;
+    struct rb_js_object_name foreign; /* the newest so far; without a time: none */
 };
 
 void rb_js_delete_stop(struct rb_js_uploader *uploader)
@@ -26,10 +31,10 @@ void rb_js_delete_stop(struct rb_js_uploader *uploader)
     struct rb_js *const js = js_of(uploader->stream);
     struct remote_deleter *const deleter = uploader->deleter;
     if (deleter != NULL) {
-        rb_js_deletes_cancel(js, &deleter->deletes);
+        rb_js_deletes_cancel(access_of(js), &deleter->deletes);
+        rb_js_names_close(access_of(js), &deleter->names);
         rb_out_deinit(&deleter->forgotten);
         rb_out_deinit(&deleter->swept);
-        rb_free(js->budget, deleter->listing, deleter->listing == NULL ? 0 : LIST_BYTES);
         rb_free(js->budget, deleter, sizeof(*deleter));
         uploader->deleter = NULL;
     }
@@ -49,90 +54,110 @@ static struct remote_deleter *need_deleter(struct rb_js_uploader *uploader)
 
 /* ---- invariant 4 ---- */
 
-void rb_js_deletes_list(struct rb_js *js, struct remote_deletes *deletes, uint64_t history,
-                        uint8_t *bytes, uint32_t len, struct rb_js_stream *stream)
+/* A page and the kept manifests have the same order, so *kept only moves on. */
+static bool is_known(const struct rb_js_objects *objects, const struct rb_js_object_name *name,
+                     const struct rb_list **kept)
 {
-    char path[RB_BUCKET_NAME_MAX];
-    struct remote_call *const call = &deletes->calls[deletes->count++];
-    (void)snprintf(path, sizeof(path), "%s" RB_JS_MANIFESTS "%016" PRIx64 "/",
-                   js->settings->bucket->prefix, history);
-    *call =
-        (struct remote_call){ .stream = stream,
-                              .request = { .verb = RB_BUCKET_LIST, .bytes = bytes, .len = len } };
-    rb_js_remote_call(js, call, path);
-}
-
-static void begin_listing(struct rb_js_uploader *uploader)
-{
-    struct rb_js *const js = js_of(uploader->stream);
-    struct remote_deleter *const deleter = need_deleter(uploader);
-    uint8_t *const listing = deleter == NULL ? NULL : rb_alloc(js->budget, LIST_BYTES);
-    if (listing == NULL) {
-        rb_js_delete_stop(uploader);
-        return;
+    for (; *kept != &objects->kept_manifests; *kept = (*kept)->next) {
+        const struct rb_js_object *const manifest =
+            RB_CONTAINER(*kept, const struct rb_js_object, link);
+        if (rb_js_object_name_equal(&manifest->entry.name, name)) {
+            return true;
+        }
+        if (manifest->entry.name.time_ns > name->time_ns) {
+            break;
+        }
     }
-    deleter->listing = listing;
-    rb_js_deletes_list(js, &deleter->deletes, uploader->history, listing, LIST_BYTES,
-                       uploader->stream);
-}
-
-static bool is_known(const struct rb_js_objects *objects, const struct rb_js_object_name *name)
-{
     return (objects->manifest != NULL &&
             rb_js_object_name_equal(&objects->manifest->entry.name, name)) ||
            rb_js_objects_named(&objects->planned, name) != NULL ||
            rb_js_objects_named(&objects->dropped, name) != NULL;
 }
 
-static void take_listing(struct rb_js_uploader *uploader)
+static void end_foreign_search(struct rb_js_uploader *uploader)
 {
-    const struct rb_bucket_request *const request = &uploader->deleter->deletes.calls[0].request;
-    const char *newest = NULL;
-    for (uint32_t at = 0; at < request->done_len;) {
-        const char *const path = (const char *)request->bytes + at;
-        struct rb_js_object_name name;
-        if (rb_js_manifest_name_of(path, &name) && !is_known(objects_of(uploader->stream), &name)) {
-            uploader->foreign_ns = request->more ? js_of(uploader->stream)->wall_ns : name.time_ns;
-            newest = path;
-        }
-        at += (uint32_t)strlen(path) + 1;
-    }
-    uploader->has_listed = true;
+    struct rb_js_stream *const stream = uploader->stream;
+    struct rb_js_object_name *const foreign = &uploader->deleter->foreign;
+    char path[RB_BUCKET_NAME_MAX];
+    uploader->listed_ns = uploader->deleter->listing_ns;
+    uploader->wants_listing = false;
+    uploader->foreign_ns = foreign->time_ns;
     /* The leader deletes only names that are newer than those of foreign manifests. */
     uploader->named_ns = rb_max(uploader->named_ns, uploader->foreign_ns);
-    if (newest != NULL) {
-        rb_js_trouble_set(
-            uploader->stream, RB_JS_TROUBLE_FOREIGN,
-            "it does not know the manifest \"%s\", and deletes no object from before "
-            "that: this store is an old backup, or a copy without a prefix of its own",
-            newest);
+    foreign->prefix = rb_slice_text(js_of(stream)->settings->bucket->prefix);
+    if (foreign->time_ns == 0) {
+        rb_js_trouble_clear(stream, RB_JS_TROUBLE_FOREIGN);
+    } else if (js_of(stream)->shared->ownership.twin_change_count % 2 == 0) {
+        rb_js_trouble_set(stream, RB_JS_TROUBLE_FOREIGN,
+                          "it does not know the manifest \"%s\", and deletes no object from before "
+                          "that: this store is an old backup, a copy of it has run, or others have "
+                          "recovered the stream",
+                          rb_js_object_path(foreign, path));
     }
 }
 
-/* No object of a manifest has a later time than that. */
-static bool may_delete(const struct rb_js_uploader *uploader, const struct rb_js_object_name *name)
+/* RB_ERR_BUSY: it goes on. */
+static enum rb_err find_foreign(struct rb_js_uploader *uploader)
 {
-    return is_own_name(js_of(uploader->stream), name) &&
-           (name->is_manifest || name->time_ns > uploader->foreign_ns);
+    struct remote_deleter *const deleter = uploader->deleter;
+    const struct rb_js_objects *const objects = objects_of(uploader->stream);
+    const struct rb_list *kept = objects->kept_manifests.next;
+    const char *path;
+    enum rb_err err;
+    while ((err = rb_js_names_next(access_of(js_of(uploader->stream)), &deleter->names, &path)) ==
+           RB_OK) {
+        struct rb_js_object_name name;
+        if (rb_js_manifest_name_of(path, &name) && !is_known(objects, &name, &kept)) {
+            deleter->foreign = name;
+        }
+    }
+    if (err == RB_ERR_MISSING) {
+        end_foreign_search(uploader);
+    }
+    return err == RB_ERR_MISSING ? RB_OK : err;
+}
+
+static void begin_foreign_search(struct rb_js_uploader *uploader)
+{
+    struct rb_js *const js = js_of(uploader->stream);
+    struct remote_deleter *const deleter = need_deleter(uploader);
+    if (deleter != nullptr) {
+        deleter->listing_ns = js->wall_ns;
+        deleter->names.call.owner = uploader->stream;
+        rb_js_names_open(access_of(js), &deleter->names, RB_JS_MANIFESTS, uploader->history);
+        if (find_foreign(uploader) != RB_ERR_BUSY) {
+            rb_js_delete_stop(uploader);
+        }
+    }
 }
 
 /* ---- deleting ---- */
 
-/* False: there is no room for more. */
+/* False: there is no room for more. No object of a manifest has a later time than that. */
 static bool add_name(struct rb_js_uploader *uploader, const struct rb_js_object *object,
                      bool forgets)
 {
+    struct rb_js_access *const access = access_of(js_of(uploader->stream));
     struct remote_deleter *const deleter = need_deleter(uploader);
-    if (deleter == NULL || deleter->count == REMOTE_DELETES_MAX) {
+    if (deleter == NULL || deleter->count == RB_JS_DELETES_MAX) {
         return false;
     }
     const struct rb_js_object_name *const name = &object->entry.name;
+    char path[RB_BUCKET_NAME_MAX];
     deleter->count++;
     rb_js_object_name_put(forgets ? &deleter->forgotten : &deleter->swept, name);
-    if (may_delete(uploader, name)) {
-        rb_js_deletes_add(js_of(uploader->stream), &deleter->deletes, name, uploader->stream);
+    if (rb_js_access_owns(access, name) &&
+        (name->is_manifest || name->time_ns > uploader->foreign_ns)) {
+        rb_js_deletes_add(access, &deleter->deletes, rb_js_object_path(name, path),
+                          uploader->stream);
     }
     return true;
+}
+
+/* Invariant 5. */
+static bool is_not_shared(const struct rb_js *js, const struct rb_js_object *object)
+{
+    return object->entry.name.time_ns >= js->shared->ownership.begun_ns || is_sole_since(js, 0);
 }
 
 static bool is_uploading(const struct rb_js_uploader *uploader, const struct rb_js_object *object)
@@ -155,7 +180,8 @@ static bool add_abandoned(struct rb_js_uploader *uploader, bool manifests)
             is_uploading(uploader, object)) {
             continue;
         }
-        if (!is_settled(stream, uploader->abandoned_index)) {
+        if (!is_settled(stream, uploader->abandoned_index) ||
+            !is_not_shared(js_of(stream), object)) {
             return false;
         }
         if (!add_name(uploader, object, is_final)) {
@@ -165,28 +191,87 @@ static bool add_abandoned(struct rb_js_uploader *uploader, bool manifests)
     return true;
 }
 
-/* Invariant 1. */
-static void add_dropped(struct rb_js_uploader *uploader, bool manifests)
+static void add_dropped_manifests(struct rb_js_uploader *uploader)
 {
-    struct rb_js_stream *const stream = uploader->stream;
-    const struct rb_js *const js = js_of(stream);
-    const struct rb_js_objects *const objects = objects_of(stream);
-    RB_LIST_EACH (const struct rb_js_object, object, &objects->dropped, link) {
-        if (object->entry.name.is_manifest != manifests ||
-            (!manifests && (object->index > objects->manifest_index ||
-                            js->wall_ns < object->time_ns + rb_min(GRACE_NS, interval_of(js))))) {
-            return;
-        }
-        if (!manifests && object->index > rb_msgstore_durable_index(stream->store)) {
-            stream->wants_checkpoints = true;
-            rb_js_stream_step_later(stream);
-            return;
-        }
-        if (!add_name(uploader, object, true)) {
+    RB_LIST_EACH (const struct rb_js_object, object, &objects_of(uploader->stream)->dropped, link) {
+        if (!object->entry.name.is_manifest || !is_not_shared(js_of(uploader->stream), object) ||
+            !add_name(uploader, object, true)) {
             return;
         }
     }
 }
+
+/* Invariant 1, for those of `list` that were dropped before the command `index`, and are needless since `since_ns`. */
+static void add_dropped(struct rb_js_uploader *uploader, const struct rb_list *list, uint64_t index,
+                        uint64_t since_ns)
+{
+    struct rb_js_stream *const stream = uploader->stream;
+    const struct rb_js *const js = js_of(stream);
+    RB_LIST_EACH (const struct rb_js_object, object, list, link) {
+        const uint64_t free_ns = object->time_ns + rb_min(GRACE_NS, interval_of(js));
+        if (object->index > index || js->wall_ns < free_ns || !is_sole_since(js, object->time_ns)) {
+            return;
+        }
+        if (object->index > rb_msgstore_durable_index(stream->store)) {
+            stream->wants_checkpoints = true;
+            rb_js_stream_step_later(stream);
+            return;
+        }
+        uploader->wants_listing |= uploader->listed_ns < rb_max(free_ns, since_ns) ||
+                                   uploader->listed_ns + LISTING_NS < js->wall_ns;
+        if (uploader->wants_listing || !add_name(uploader, object, true)) {
+            return;
+        }
+    }
+}
+
+/* ---- invariant 6 ---- */
+
+/* The command before which the kept objects are needless. */
+static uint64_t kept_index_of(const struct rb_js_objects *objects)
+{
+    const struct rb_js_object *const oldest = rb_js_objects_first(&objects->kept_manifests);
+    return oldest != nullptr ? oldest->index : objects->manifest_index;
+}
+
+/* Objects that are about to go would count against newer keeps. */
+static void enter_keep(struct rb_js_uploader *uploader)
+{
+    const struct rb_js_account *const account = uploader->stream->account;
+    const struct rb_js_objects *const objects = objects_of(uploader->stream);
+    const struct rb_js_object *const oldest = rb_js_objects_first(&objects->kept_manifests);
+    const struct rb_js_object *const first = rb_js_objects_first(&objects->kept);
+    const uint64_t name_ns = oldest == nullptr ? 0 : oldest->entry.name.time_ns;
+    if (name_ns != uploader->keep_name_ns) {
+        rb_js_ledger_unkeep(account->ledger, &uploader->keep);
+        uploader->keep_name_ns = name_ns;
+    }
+    if (oldest != nullptr && !uploader->keep.is_due &&
+        (first == nullptr || first->index > oldest->index) &&
+        uploader->keep.bytes != objects->bytes[RB_JS_OBJECT_KEPT]) {
+        rb_js_ledger_keep(account->ledger, &uploader->keep, oldest->time_ns,
+                          objects->bytes[RB_JS_OBJECT_KEPT], account->limits.max_remote);
+    }
+}
+
+static void add_kept_manifests(struct rb_js_uploader *uploader)
+{
+    const struct rb_js *const js = js_of(uploader->stream);
+    const struct rb_js_objects *const objects = objects_of(uploader->stream);
+    enter_keep(uploader);
+    bool needs_room = uploader->keep.is_due || objects->kept_manifest_count > KEPT_MANIFESTS_MAX;
+    RB_LIST_EACH (const struct rb_js_object, manifest, &objects->kept_manifests, link) {
+        const bool is_over = needs_room || !manifest->is_before_purge ||
+                             js->wall_ns >= manifest->time_ns + js->settings->keep_deleted_ns;
+        if (!is_over || !is_sole_since(js, 0) || !add_name(uploader, manifest, true)) {
+            return;
+        }
+        needs_room = false;
+        uploader->released_ns = js->wall_ns;
+    }
+}
+
+/* ---- the step ---- */
 
 /* False: it is to be tried again. */
 static bool take_deletions(struct rb_js_uploader *uploader)
@@ -206,19 +291,32 @@ static bool take_deletions(struct rb_js_uploader *uploader)
     return proposed;
 }
 
+static void begin_deletions(struct rb_js_uploader *uploader)
+{
+    const struct rb_js_objects *const objects = objects_of(uploader->stream);
+    const struct rb_js_object *const first = rb_js_objects_first(&objects->dropped);
+    add_dropped_manifests(uploader);
+    add_kept_manifests(uploader);
+    if (add_abandoned(uploader, true) && uploader->deleter == NULL &&
+        add_abandoned(uploader, false) && (first == nullptr || !first->entry.name.is_manifest)) {
+        add_dropped(uploader, &objects->dropped, objects->manifest_index, 0);
+        add_dropped(uploader, &objects->kept, kept_index_of(objects), uploader->released_ns);
+    }
+}
+
 void rb_js_delete_step(struct rb_js_uploader *uploader, bool ticks)
 {
     const struct rb_js_stream *const stream = uploader->stream;
+    const struct rb_js *const js = js_of(stream);
     if (uploader->deleter != NULL) {
-        const enum rb_err err = rb_js_deletes_result(&uploader->deleter->deletes);
+        const bool lists = uploader->deleter->listing_ns != 0;
+        const enum rb_err err =
+            lists ? find_foreign(uploader)
+                  : rb_js_deletes_result(access_of(js), &uploader->deleter->deletes);
         if (err == RB_ERR_BUSY) {
             return;
         }
-        if (err == RB_OK && uploader->deleter->listing != NULL) {
-            take_listing(uploader);
-        }
-        uploader->deletes_on =
-            err == RB_OK && (uploader->deleter->listing != NULL || take_deletions(uploader));
+        uploader->deletes_on = err == RB_OK && (lists || take_deletions(uploader));
         rb_js_delete_stop(uploader);
     }
     uploader->deletes_on |= ticks;
@@ -227,16 +325,15 @@ void rb_js_delete_step(struct rb_js_uploader *uploader, bool ticks)
         return;
     }
     uploader->deletes_on = false;
-    if (!uploader->has_listed) {
-        begin_listing(uploader);
-        return;
+    uploader->wants_listing |= uploader->listed_ns == 0 ||
+                               (uploader->foreign_ns != 0 &&
+                                js->wall_ns >= uploader->listed_ns + rb_js_owners_lease_ns(js));
+    if (!uploader->wants_listing) {
+        begin_deletions(uploader);
     }
-    add_dropped(uploader, true);
-    if (add_abandoned(uploader, true) && uploader->deleter == NULL &&
-        add_abandoned(uploader, false)) {
-        add_dropped(uploader, false);
-    }
-    if (uploader->deleter != NULL && uploader->deleter->deletes.count == 0) {
+    if (uploader->deleter == NULL && uploader->wants_listing) {
+        begin_foreign_search(uploader);
+    } else if (uploader->deleter != NULL && uploader->deleter->deletes.count == 0) {
         rb_js_remote_wake(uploader->stream); /* no request does that */
     }
 }

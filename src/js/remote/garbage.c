@@ -1,77 +1,32 @@
-/* garbage.c - a home deletes what a deleted stream has in the bucket.
+/* garbage.c - a home keeps a record of what a deleted stream has in the bucket, until that is deleted.
  *
  *   READS the record, or SCANS the log and WAITS for the drop --> DELETES, in one or more passes --> record removed
  *
  * 1. The log's record has the names that the replica knew, so nothing is deleted by a listing. Each replica does that.
  * 2. The record is written before the stream's drop, and counts only when that is durable. A start that finds both the
  *    record and the stream removes the record.
- * 3. Manifests go first, so that none names a deleted object. While the bucket has one that the replica does not know,
- *    the objects from before it stay: the replica has lagged, and another one deletes it; or the store is an old backup.
+ * 3. The record keeps the last manifest for keep_deleted, unless that may name an erased message. It also keeps those from
+ *    before purges, if all of that fits into max_remote.
  * 4. The names include those that entries of the log plan. A replica that has just started has applied none of these.
  * 5. A home that retires gives each record to home 0 (LEAVES), and waits until it is durable there (ARRIVES, ARRIVED).
  */
-#include "js/remote/remote_inside.h"
+#include "js/remote/garbage_inside.h"
 
+#include "js/group/saved.h"
 #include "js/states.h"
 
-#define GARBAGE_VERSION 1u
-#define WORKING_MAX 4u /* of deleted streams, at a time */
-#define WARN_PASSES 6u /* that keep objects; the pause between them doubles */
+#define GARBAGE_VERSION 2u
 #define SCAN_BYTES (256u << 10)
-#define SCAN_RECORDS 64u
-#define DOUBLINGS_MAX 12u
-
-enum garbage_step {
-    GARBAGE_READS,
-    GARBAGE_SCANS,
-    GARBAGE_WAITS,
-    GARBAGE_DELETES,
-    GARBAGE_LEAVES,
-    GARBAGE_ARRIVES,
-    GARBAGE_ARRIVED
-};
-
-struct remote_garbage {
-    struct rb_list link;
-    enum garbage_step step;
-    uint64_t group;
-    uint64_t due_ns;
-    struct rb_out record; /* version, then each name behind a byte: 1 if it was planned */
-    size_t at, next_at;   /* in it: of the deletions under way, and behind them */
-    bool has_planned;
-    uint32_t pass_count;
-    uint64_t pass_ns, final_ns; /* when this pass was due; from when no late write lands */
-    uint64_t kept_ns,
-        left_ns; /* this pass keeps the objects up to that time; those before it have left them */
-    bool has_listed;
-    char listing[4 * RB_BUCKET_NAME_MAX];
-    struct remote_deletes *deletes; /* NULL: it does not work */
-    struct rb_wal_read read;
-    struct rb_wal_record found[SCAN_RECORDS];
-    uint64_t index;           /* to scan next; 0: the scan has ended */
-    struct rb_out scanned[2]; /* its objects and its manifests, as in the record */
-    struct rb_js_call reply;  /* to the home that it arrives from */
-};
 
 static struct remote_garbage *make_garbage(struct rb_js *js, uint64_t group, enum garbage_step step)
 {
     struct remote_garbage *const garbage = rb_alloc_forced(js->budget, sizeof(*garbage));
     if (garbage != NULL) {
-        *garbage =
-            (struct remote_garbage){ .step = step, .group = group, .at = 8, .left_ns = UINT64_MAX };
+        *garbage = (struct remote_garbage){ .step = step, .group = group, .left_ns = UINT64_MAX };
         rb_list_append(&js->remotes->garbage, &garbage->link);
+        rb_js_owners_count(js, 1);
     }
     return garbage;
-}
-
-static void end_deleting(struct rb_js *js, struct remote_garbage *garbage)
-{
-    if (garbage->deletes != NULL) {
-        rb_js_deletes_cancel(js, garbage->deletes);
-        rb_free(js->budget, garbage->deletes, sizeof(*garbage->deletes));
-        garbage->deletes = NULL;
-        js->remotes->garbage_count--;
-    }
 }
 
 static void end_read(struct rb_js *js, struct remote_garbage *garbage)
@@ -84,7 +39,9 @@ static void end_read(struct rb_js *js, struct remote_garbage *garbage)
 
 static void free_garbage(struct rb_js *js, struct remote_garbage *garbage)
 {
-    end_deleting(js, garbage);
+    rb_js_garbage_pass_stop(js, garbage);
+    rb_js_garbage_end_keeping(garbage);
+    rb_js_owners_count(js, -1);
     end_read(js, garbage);
     rb_out_deinit(&garbage->record);
     rb_out_deinit(&garbage->scanned[0]);
@@ -95,6 +52,7 @@ static void free_garbage(struct rb_js *js, struct remote_garbage *garbage)
 
 void rb_js_garbage_free(struct rb_js *js)
 {
+    rb_list_splice(&js->remotes->garbage, &js->remotes->kept_garbage);
     RB_LIST_EACH_SAFE (struct remote_garbage, garbage, &js->remotes->garbage, link) {
         free_garbage(js, garbage);
     }
@@ -102,27 +60,97 @@ void rb_js_garbage_free(struct rb_js *js)
 
 /* ---- the record ---- */
 
-static void put_name(struct rb_out *out, const struct rb_js_object_name *name, bool is_planned)
+/* Invariant 3. True: it keeps what is from before purges, too. */
+static bool put_head(struct rb_out *out, const struct rb_js_stream *stream)
 {
-    rb_out_add(out, &(uint8_t){ is_planned }, 1);
+    const struct rb_js_objects *const objects = objects_of(stream);
+    const int64_t limit = stream->account->limits.max_remote;
+    const uint64_t most = limit > 0 ? (uint64_t)limit : UINT64_MAX;
+    const uint64_t last_bytes = rb_min(rb_max(rb_js_objects_counted_bytes(objects), 1), most);
+    const uint64_t all_bytes = last_bytes + objects->bytes[RB_JS_OBJECT_KEPT];
+    const struct rb_js_object *const oldest = rb_js_objects_first(&objects->kept_manifests);
+    const bool keeps_purged = all_bytes <= most && (oldest == nullptr || oldest->is_before_purge);
+    rb_js_put_number(out, GARBAGE_VERSION);
+    rb_js_put_number(out, js_of(stream)->wall_ns);
+    const bool has_all =
+        keeps_purged || (objects->manifest != nullptr && objects->manifest->is_before_purge);
+    rb_js_put_number(
+        out, rb_js_objects_expose(objects) ? 0 : rb_min(has_all ? all_bytes : last_bytes, most));
+    rb_js_put_number(out, (uint64_t)limit);
+    rb_js_put_text(out, stream->account->ledger->name);
+    return keeps_purged;
+}
+
+/* A record of version 1 has no head, and keeps nothing. */
+static void take_head(struct rb_js *js, struct remote_garbage *garbage)
+{
+    struct rb_reader reader = rb_reader_over(rb_out_slice(&garbage->record));
+    garbage->deleted_ns = js->wall_ns;
+    if (rb_read_u64(&reader) == GARBAGE_VERSION) {
+        garbage->deleted_ns = rb_read_u64(&reader);
+        const uint64_t bytes = rb_read_u64(&reader);
+        const int64_t limit = (int64_t)rb_read_u64(&reader);
+        const struct rb_slice account = rb_js_get_text(&reader);
+        garbage->keeps = bytes > 0;
+        garbage->ledger =
+            garbage->keeps ? rb_js_ledger_hold(&js->homes->catalog, account) : nullptr;
+        if (garbage->ledger != nullptr && rb_js_garbage_keeps(js, garbage)) {
+            rb_js_ledger_keep(garbage->ledger, &garbage->keep, garbage->deleted_ns, bytes, limit);
+        }
+    }
+    garbage->names_offset = garbage->record.len - rb_reader_rest(&reader).len;
+}
+
+bool rb_js_garbage_keeps(const struct rb_js *js, const struct remote_garbage *garbage)
+{
+    return garbage->keeps && !garbage->keep.is_due &&
+           js->wall_ns < garbage->deleted_ns + js->settings->keep_deleted_ns;
+}
+
+void rb_js_garbage_end_keeping(struct remote_garbage *garbage)
+{
+    if (garbage->ledger != nullptr) {
+        rb_js_ledger_unkeep(garbage->ledger, &garbage->keep);
+        rb_js_ledger_release(garbage->ledger);
+    }
+    garbage->ledger = nullptr;
+    garbage->keeps = garbage->is_marked = false;
+}
+
+static void put_name(struct rb_out *out, const struct rb_js_object_name *name, uint8_t flags)
+{
+    rb_out_add(out, &flags, 1);
     rb_js_object_name_put(out, name);
 }
 
-static void put_names(struct rb_out *out, const struct rb_js_objects *objects, bool manifests)
+/* A replica that lags knows the last manifest and its objects only as planned, so those are kept. */
+static uint8_t flags_of(const struct rb_js_objects *objects, const struct rb_js_object *object,
+                        bool keeps_purged)
 {
-    const struct rb_list *const lists[] = { &objects->planned, &objects->dropped };
-    for (uint32_t i = 0; i < 2; i++) {
+    const bool is_older =
+        object->entry.name.is_manifest || object->index <= objects->manifest_index;
+    return object->place == RB_JS_OBJECT_PLANNED                                  ? GARBAGE_PLANNED
+           : is_older && (object->place == RB_JS_OBJECT_DROPPED || !keeps_purged) ? GARBAGE_NOT_KEPT
+                                                                                  : 0;
+}
+
+static void put_names(struct rb_out *out, const struct rb_js_objects *objects, bool manifests,
+                      bool keeps_purged)
+{
+    const struct rb_list *const lists[] = { &objects->planned, &objects->dropped,
+                                            manifests ? &objects->kept_manifests : &objects->kept };
+    for (size_t i = 0; i < _Countof(lists); i++) {
         RB_LIST_EACH (const struct rb_js_object, object, lists[i], link) {
             if (object->entry.name.is_manifest == manifests) {
-                put_name(out, &object->entry.name, i == 0);
+                put_name(out, &object->entry.name, flags_of(objects, object, keeps_purged));
             }
         }
     }
     if (manifests && objects->manifest != NULL) {
-        put_name(out, &objects->manifest->entry.name, false);
+        put_name(out, &objects->manifest->entry.name, 0);
     }
     for (uint32_t i = 0; !manifests && i < objects->count; i++) {
-        put_name(out, &objects->listed[i]->entry.name, false);
+        put_name(out, &objects->listed[i]->entry.name, 0);
     }
 }
 
@@ -163,7 +191,7 @@ static void take_plans(struct remote_garbage *garbage)
             command.objects.verb == RB_OBJECTS_PLAN) {
             struct rb_reader reader = rb_reader_over(command.objects.entries);
             if (rb_js_object_name_get(&reader, &name)) {
-                put_name(&garbage->scanned[name.is_manifest], &name, true);
+                put_name(&garbage->scanned[name.is_manifest], &name, GARBAGE_PLANNED);
             }
         }
     }
@@ -203,10 +231,10 @@ enum rb_err rb_js_garbage_add(struct rb_js_stream *stream)
     struct rb_out *const record =
         &garbage->record; /* outside the budget, since a deletion must work at any limit */
     record->len = 0;
-    rb_js_put_number(record, GARBAGE_VERSION);
-    put_names(record, objects_of(stream), true);
+    const bool keeps_purged = put_head(record, stream);
+    put_names(record, objects_of(stream), true, keeps_purged);
     rb_out_put(record, rb_out_slice(&garbage->scanned[1]));
-    put_names(record, objects_of(stream), false);
+    put_names(record, objects_of(stream), false, keeps_purged);
     rb_out_put(record, rb_out_slice(&garbage->scanned[0]));
     const enum rb_err err = record->failed ? RB_ERR_MEMORY
                             : record->len > RB_WAL_BODY_MAX
@@ -266,7 +294,7 @@ void rb_js_garbage_was_read(struct rb_js *js, struct rb_wal_read *read)
     const struct rb_slice body = read->err == RB_OK ? garbage->found[0].body : rb_slice_of(NULL, 0);
     if (garbage->step == GARBAGE_SCANS) {
         take_plans(garbage);
-    } else if (body.len >= 8 && rb_get_le64(body.ptr) == GARBAGE_VERSION) {
+    } else if (body.len >= 8 && rb_get_le64(body.ptr) - 1 < GARBAGE_VERSION) {
         rb_out_put(&garbage->record, body);
         garbage->step = GARBAGE_DELETES;
     } else if (read->err != RB_ERR_STALE) {
@@ -322,6 +350,7 @@ static void arrive(struct rb_js *js, struct remote_garbage *garbage)
 
 bool rb_js_garbage_give_away(struct rb_js *js)
 {
+    rb_list_splice(&js->remotes->garbage, &js->remotes->kept_garbage);
     RB_LIST_EACH (struct remote_garbage, garbage, &js->remotes->garbage, link) {
         const struct rb_js_call call = { .take = on_garbage,
                                          .number = garbage->group,
@@ -335,148 +364,65 @@ bool rb_js_garbage_give_away(struct rb_js *js)
     return rb_list_empty(&js->remotes->garbage);
 }
 
-/* ---- deleting ---- */
-
-/* Invariant 3. No object of a manifest has a later time than that. */
-static void note_manifests(struct remote_garbage *garbage, const struct rb_bucket_request *request)
-{
-    garbage->has_listed = true;
-    garbage->kept_ns = request->more ? UINT64_MAX - 1 : 0;
-    for (uint32_t at = 0; at < request->done_len;
-         at += (uint32_t)strlen(garbage->listing + at) + 1) {
-        struct rb_js_object_name name;
-        if (rb_js_manifest_name_of(garbage->listing + at, &name)) {
-            garbage->kept_ns = rb_max(garbage->kept_ns, name.time_ns);
-        }
-    }
-}
-
-static bool is_to_delete(const struct remote_garbage *garbage, const struct rb_js_object_name *name,
-                         bool is_planned)
-{
-    return name->is_manifest ? is_planned || garbage->pass_count == 0
-                             : name->time_ns > garbage->kept_ns &&
-                                   (is_planned || name->time_ns <= garbage->left_ns);
-}
-
-static void begin_deletions(struct rb_js *js, struct remote_garbage *garbage)
-{
-    const struct rb_slice record = rb_out_slice(&garbage->record);
-    struct rb_reader reader = rb_reader_over(record);
-    (void)rb_read_slice(&reader, garbage->at);
-    garbage->next_at = garbage->at;
-    while (garbage->deletes->count < REMOTE_DELETES_MAX) {
-        struct rb_js_object_name name;
-        const bool is_planned = rb_read_u8(&reader) != 0;
-        if (!rb_js_object_name_get(&reader, &name)) {
-            garbage->next_at = record.len;
-            return;
-        }
-        if (!name.is_manifest && !garbage->has_listed) { /* invariant 3 */
-            if (garbage->deletes->count == 0) {
-                rb_js_deletes_list(js, garbage->deletes, name.history, (uint8_t *)garbage->listing,
-                                   sizeof(garbage->listing), NULL);
-            }
-            return;
-        }
-        garbage->next_at = record.len - rb_reader_rest(&reader).len;
-        if (is_own_name(js, &name) && is_to_delete(garbage, &name, is_planned)) {
-            rb_js_deletes_add(js, garbage->deletes, &name, NULL);
-            garbage->has_planned |= is_planned;
-        }
-    }
-}
-
-/* True: all are deleted. */
-static bool delete_some(struct rb_js *js, struct remote_garbage *garbage)
-{
-    if (garbage->deletes == NULL && js->remotes->garbage_count < WORKING_MAX) {
-        garbage->deletes = rb_alloc(js->budget, sizeof(*garbage->deletes));
-        js->remotes->garbage_count += garbage->deletes != NULL;
-        garbage->next_at = garbage->at;
-    }
-    const enum rb_err err =
-        garbage->deletes == NULL ? RB_ERR_BUSY : rb_js_deletes_result(garbage->deletes);
-    if (err == RB_ERR_BUSY) {
-        return false;
-    }
-    if (err == RB_OK && garbage->deletes->count > 0 &&
-        garbage->deletes->calls[0].request.verb == RB_BUCKET_LIST) {
-        note_manifests(garbage, &garbage->deletes->calls[0].request);
-    }
-    garbage->at = err == RB_OK ? garbage->next_at : garbage->at;
-    if (err != RB_OK || garbage->at >= garbage->record.len) {
-        end_deleting(js, garbage);
-        garbage->due_ns = js->now_ns + REMOTE_TICK_NS;
-        return err == RB_OK;
-    }
-    garbage->deletes->count = 0;
-    begin_deletions(js, garbage);
-    return false;
-}
-
-/* False: another pass is due, for objects that it has kept, or for planned names that a late write may bring back. */
-static bool end_pass(struct rb_js *js, struct remote_garbage *garbage)
-{
-    const bool keeps = garbage->kept_ns != 0;
-    if (garbage->pass_count++ == 0) {
-        garbage->final_ns = js->now_ns + REMOTE_FINAL_NS;
-    }
-    if (keeps && garbage->pass_count == WARN_PASSES) {
-        rb_log_wrn(js->text_log,
-                   "JetStream keeps the objects of a deleted stream until the manifest \"%s\", "
-                   "which this store does not know, is removed: is it an old backup?",
-                   garbage->listing);
-    }
-    const bool repeats = garbage->has_planned && garbage->pass_ns < garbage->final_ns;
-    const uint64_t pause_ns = REMOTE_TICK_NS << rb_min(garbage->pass_count - 1, DOUBLINGS_MAX);
-    garbage->due_ns = garbage->pass_ns = rb_min(keeps ? js->now_ns + pause_ns : UINT64_MAX,
-                                                repeats ? garbage->final_ns : UINT64_MAX);
-    garbage->left_ns = rb_min(garbage->left_ns, garbage->kept_ns);
-    garbage->has_listed = !keeps;
-    garbage->at = 8;
-    return !keeps && !repeats;
-}
-
-/* True: it is done. */
-static bool step_garbage(struct rb_js *js, struct remote_garbage *garbage)
-{
-    switch (garbage->step) {
-    case GARBAGE_READS:
-        if (garbage->read.bytes == NULL) {
-            begin_read(js, garbage);
-        }
-        return false;
-    case GARBAGE_SCANS:
-    case GARBAGE_WAITS:
-    case GARBAGE_LEAVES:
-    case GARBAGE_ARRIVES:
-    case GARBAGE_ARRIVED:
-        return false;
-    case GARBAGE_DELETES:
-        return delete_some(js, garbage) && end_pass(js, garbage);
-    }
-    return false;
-}
+/* ---- the step ---- */
 
 void rb_js_garbage_dropped(struct rb_js *js, uint64_t group)
 {
     RB_LIST_EACH (struct remote_garbage, garbage, &js->remotes->garbage, link) {
-        garbage->step += garbage->group == group && garbage->step == GARBAGE_WAITS;
+        if (garbage->group == group && garbage->step == GARBAGE_WAITS) {
+            garbage->step = GARBAGE_DELETES;
+            rb_js_owners_hurry(js);
+        }
     }
 }
 
-void rb_js_garbage_step(struct rb_js *js)
+/* As rb_js_garbage_pass_step(). */
+static enum rb_err step_garbage(struct rb_js *js, struct remote_garbage *garbage)
 {
-    if (js->close_begun) {
-        return;
+    if (garbage->step == GARBAGE_READS && garbage->read.bytes == NULL) {
+        begin_read(js, garbage);
     }
-    RB_LIST_EACH_SAFE (struct remote_garbage, garbage, &js->remotes->garbage, link) {
-        arrive(js, garbage);
-        if (js->settings->bucket != NULL && js->ready_to_serve && js->now_ns >= garbage->due_ns &&
-            step_garbage(js, garbage)) {
-            rb_js_states_queue_removal(js, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE, garbage->group);
-            free_garbage(js, garbage);
+    if (garbage->step != GARBAGE_DELETES) {
+        return RB_ERR_BUSY;
+    }
+    if (garbage->names_offset == 0) {
+        take_head(js, garbage);
+    }
+    return rb_js_garbage_pass_step(js, garbage);
+}
+
+bool rb_js_garbage_step(struct rb_js *js, bool ticks)
+{
+    struct rb_js_remotes *const remotes = js->remotes;
+    bool again = false;
+    if (js->close_begun) {
+        return false;
+    }
+    RB_LIST_EACH_SAFE (struct remote_garbage, garbage, &remotes->kept_garbage, link) {
+        if (!ticks) {
+            break;
+        }
+        if (!rb_js_garbage_keeps(js, garbage)) {
+            rb_list_remove(&garbage->link);
+            rb_list_append(&remotes->garbage, &garbage->link);
         }
     }
+    RB_LIST_EACH_SAFE (struct remote_garbage, garbage, &remotes->garbage, link) {
+        arrive(js, garbage);
+        const enum rb_err err =
+            js->settings->bucket != NULL && js->ready_to_serve && js->now_ns >= garbage->due_ns
+                ? step_garbage(js, garbage)
+                : RB_ERR_BUSY;
+        again |= err == RB_ERR_FULL;
+        if (err == RB_OK) {
+            rb_js_states_queue_removal(js, RB_JS_HOME_GROUP, RB_JS_STATE_GARBAGE, garbage->group);
+            free_garbage(js, garbage);
+            again = true; /* another one may wait for its place */
+        } else if (garbage->is_marked && garbage->step == GARBAGE_DELETES) {
+            rb_list_remove(&garbage->link);
+            rb_list_append(&remotes->kept_garbage, &garbage->link);
+            again = true;
+        }
+    }
+    return again;
 }

@@ -2,7 +2,7 @@
  *
  *   dropped:    it has no message any more, or every replica has them again
  *   rewritten:  it may have an erased message; it is less than half full; it has another prefix, or lacks the
- *               encryption; it is one of several small ones in a row; it is missing, and the only replica has its messages
+ *               encryption; it is one of several small ones in a row; it is missing, and the leader has its messages
  *
  * 1. The oldest object usually empties by itself, so it is rewritten for its size only when that has stopped.
  * 2. Small objects are merged only if none is half of the result, so a message is rewritten a few times at most.
@@ -54,7 +54,8 @@ static bool drop_ends(struct rb_js_uploader *uploader)
     struct rb_msgstore_state state;
     rb_msgstore_state(uploader->stream->store, &state);
     const uint32_t gone_count = rb_js_objects_find(objects, state.first_seq);
-    const bool is_recalled = objects->recalled_seq >= rb_js_uploaded_seq(objects);
+    const bool is_recalled = !rb_js_uploads(&uploader->stream->local) &&
+                             objects->recalled_seq >= rb_js_uploaded_seq(objects);
     if (gone_count > 0) {
         propose_drop(uploader, 0, (uint32_t)rb_min(gone_count, RB_JS_DROPPED_MAX));
     } else if (is_recalled) {
@@ -91,9 +92,13 @@ static bool replace_missing(struct rb_js_uploader *uploader)
 {
     const struct rb_js_stream *const stream = uploader->stream;
     const struct rb_js_objects *const objects = objects_of(stream);
-    const uint32_t at = rb_js_objects_find(objects, stream->remote->verified_seq + 1);
-    return stream->remote->lacks_object && stream->config->num_replicas <= 1 &&
-           at < objects->count && begin_rewrite(uploader, at, at + 1);
+    const bool is_missing = uploader->lost_seq != 0 ||
+                            (stream->remote->lacks_object && stream->config->num_replicas <= 1);
+    const uint32_t at = rb_js_objects_find(
+        objects, rb_or_default(uploader->lost_seq, stream->remote->verified_seq + 1));
+    const bool has_begun = is_missing && at < objects->count && begin_rewrite(uploader, at, at + 1);
+    uploader->lost_seq = has_begun || at == objects->count ? 0 : uploader->lost_seq;
+    return has_begun;
 }
 
 /* Invariant 1. */
@@ -146,14 +151,14 @@ static bool look_at_object(struct rb_js_uploader *uploader, uint32_t at)
         propose_drop(uploader, at, to);
     } else {
         to = find_small_run(stream, at);
-        const bool is_due =
-            rb_js_offloads(&stream->local) &&
-            (to > at || is_sparse(uploader, at, live) || !is_own_name(js, &object->entry.name) ||
-             (js->settings->bucket->has_key && !object->entry.is_encrypted));
+        const bool is_due = rb_js_uploads(&stream->local) &&
+                            (to > at || is_sparse(uploader, at, live) ||
+                             !rb_js_access_owns(access_of(js), &object->entry.name) ||
+                             (js->settings->bucket->has_key && !object->entry.is_encrypted));
         to = to > at ? to : at + 1;
         /* Invariant 3. The next scan looks again. */
-        const bool waits =
-            is_due && objects->listed[to - 1]->entry.last_seq > stream->remote->verified_seq;
+        const bool waits = is_due && rb_js_offloads(&stream->local) &&
+                           objects->listed[to - 1]->entry.last_seq > stream->remote->verified_seq;
         uploader->scanned_sum = waits ? 0 : uploader->scanned_sum;
         if (!is_due || waits) {
             uploader->scan_seq = object->entry.last_seq + 1;
@@ -175,7 +180,8 @@ static bool scan_objects(struct rb_js_uploader *uploader, bool ticks)
     if (uploader->scan_seq == 0 && ticks && js->now_ns >= uploader->scan_ns) {
         struct rb_msgstore_state state;
         rb_msgstore_state(stream->store, &state);
-        const uint64_t sum = rb_mix64(state.last_seq - state.messages) + objects->bytes;
+        const uint64_t sum =
+            rb_mix64(state.last_seq - state.messages) + objects->bytes[RB_JS_OBJECT_LISTED];
         uploader->scan_seq = sum != uploader->scanned_sum;
         uploader->scanned_sum = sum;
     }

@@ -9,11 +9,14 @@
  * 4. A reader that goes from one block to the next, and has to wait, doubles what is read ahead; up to what it reads in
  *    AHEAD_NS, so that nothing is downloaded twice for a slow one. Far ahead, one request gets several blocks.
  * 5. Only damage costs a message. For a missing object or a wrong key readers wait, as a wrong configuration looks the same.
+ * 6. A block in which a consumer stands is *parked* in place of being freed, with a bound of its own. So many slow
+ *    consumers do not download their blocks again for each pull.
  */
 #include "js/remote/remote_inside.h"
 
 #include <inttypes.h>
 
+#include "js/consumer/consumer.h"
 #include "js/states.h"
 
 #define CACHE_BYTES (UINT64_C(64) << 20)
@@ -27,6 +30,9 @@
 #define HOT_CACHE_PARTS 4u /* hot.c has that much beside the blocks */
 #define AHEAD_NS (4 * (uint64_t)RB_SECOND_NS)
 #define IDLE_NS (10 * (uint64_t)RB_SECOND_NS)
+#define PARKED_BYTES (UINT64_C(1) << 30)
+#define PARKED_NS (600 * (uint64_t)RB_SECOND_NS)
+#define PARKS_MAX 4u /* in a turn */
 #define RETRY_NS_MAX (5 * (uint64_t)RB_SECOND_NS)
 #define OPENED_MAX 4u /* blocks of a stream in a turn */
 
@@ -34,7 +40,7 @@ enum cached_state { CACHED_LOADS, CACHED_READY, CACHED_FAILED, CACHED_DAMAGED };
 
 /** The request for blocks that follow each other in an object, and its bytes. */
 struct block_download {
-    struct remote_call call;
+    struct rb_js_object_call call;
     uint32_t block_count; /* that still need it */
 };
 
@@ -49,6 +55,7 @@ struct loaded_block {
     bool is_read;        /* a reader has had a message of it */
     bool is_ahead;       /* it was read for a reader that comes from the block before */
     bool is_for_gets;    /* a single get has asked for it */
+    bool is_parked;      /* in js->remotes->parked, with its cost in `parked_bytes` */
     uint64_t entered_ns; /* when a reader in order first asked for it; 0: none has */
     uint32_t ahead;      /* blocks that were read ahead of it */
     uint32_t failures;
@@ -62,11 +69,16 @@ struct loaded_block {
 
 /* ---- memory ---- */
 
+static uint64_t memory_left(const struct rb_js *js, uint64_t own_bytes)
+{
+    return js->budget == NULL || js->budget->limit_bytes == 0
+               ? UINT64_MAX
+               : rb_budget_left(js->budget) + own_bytes;
+}
+
 static uint64_t cache_bytes_of(const struct rb_js *js)
 {
-    const uint64_t left = js->budget == NULL || js->budget->limit_bytes == 0
-                              ? UINT64_MAX
-                              : rb_budget_left(js->budget) + js->remotes->block_bytes;
+    const uint64_t left = memory_left(js, js->remotes->block_bytes);
     return rb_max(rb_min(CACHE_BYTES, left / CACHE_PARTS), CACHE_BYTES_LEAST);
 }
 
@@ -86,7 +98,7 @@ static void leave_download(struct rb_js *js, struct loaded_block *block)
     count_cost(js, block);
     if (download != NULL && --download->block_count == 0) {
         const struct rb_bucket_request *const request = &download->call.request;
-        rb_js_remote_cancel(js, &download->call);
+        rb_js_access_cancel(access_of(js), &download->call);
         rb_block_give(request->bytes, request->len);
         rb_budget_give(js->budget, request->len);
         js->remotes->block_bytes -= request->len;
@@ -94,8 +106,19 @@ static void leave_download(struct rb_js *js, struct loaded_block *block)
     }
 }
 
+static void set_parked(struct rb_js *js, struct loaded_block *block, bool is_parked)
+{
+    struct rb_js_remotes *const remotes = js->remotes;
+    *(block->is_parked ? &remotes->parked_bytes : &remotes->block_bytes) -= block->cost;
+    *(is_parked ? &remotes->parked_bytes : &remotes->block_bytes) += block->cost;
+    block->is_parked = is_parked;
+    rb_list_remove(&block->home_link);
+    rb_list_append(is_parked ? &remotes->parked : &remotes->blocks, &block->home_link);
+}
+
 static void free_block(struct rb_js *js, struct loaded_block *block)
 {
+    set_parked(js, block, false);
     leave_download(js, block);
     rb_list_remove(&block->link);
     rb_list_remove(&block->home_link);
@@ -111,6 +134,7 @@ static void discard_block(struct rb_js *js, struct loaded_block *block)
     if (block->state == CACHED_LOADS) {
         leave_download(js, block);
     }
+    set_parked(js, block, false);
     block->stream = NULL;
     rb_list_remove(&block->link);
     rb_list_remove(&block->home_link);
@@ -130,11 +154,55 @@ static bool is_spent(const struct rb_js *js, const struct loaded_block *block)
     return is_passed || is_stale || others_wait;
 }
 
+static bool has_consumer(const struct loaded_block *block)
+{
+    RB_LIST_EACH (const struct rb_js_consumer, consumer, &block->stream->consumers.all, of_stream) {
+        const uint64_t seq = consumer->delivered.stream_seq;
+        if (consumer->opened && seq >= block->place.first_seq && seq < block->place.last_seq) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Invariant 6. The block gets bytes of its own, since its download may be larger. False: it is not parked. */
+static bool park_block(struct rb_js *js, struct loaded_block *block)
+{
+    if (block->state != CACHED_READY || !block->is_read || !has_consumer(block)) {
+        return false;
+    }
+    if (block->download != nullptr) {
+        rb_out_put(&block->unpacked, block->records);
+        if (block->unpacked.failed) {
+            return false;
+        }
+        block->records = rb_out_slice(&block->unpacked);
+        leave_download(js, block);
+    }
+    set_parked(js, block, true);
+    return true;
+}
+
+static void trim_parked(struct rb_js *js, bool all)
+{
+    struct rb_js_remotes *const remotes = js->remotes;
+    const uint64_t most =
+        rb_min(PARKED_BYTES, memory_left(js, remotes->parked_bytes) / CACHE_PARTS);
+    RB_LIST_EACH_SAFE (struct loaded_block, block, &remotes->parked, home_link) {
+        if (!all && remotes->parked_bytes <= most && js->now_ns < block->used_ns + PARKED_NS) {
+            break;
+        }
+        free_block(js, block);
+    }
+}
+
 void rb_js_blocks_trim(struct rb_js *js, bool all)
 {
     struct rb_js_remotes *const remotes = js->remotes;
     const uint64_t most = cache_bytes_of(js);
     rb_js_hot_trim(js, all ? 0 : most / HOT_CACHE_PARTS);
+    uint32_t park_count = 0;
+    trim_parked(js, all);
     RB_LIST_EACH_SAFE (struct loaded_block, block, &remotes->blocks, home_link) {
         if (all || block->stream == NULL) {
             free_block(js, block);
@@ -143,7 +211,11 @@ void rb_js_blocks_trim(struct rb_js *js, bool all)
         const bool is_over = remotes->block_bytes > most / 2;
         const bool is_idle = js->now_ns >= block->used_ns + IDLE_NS;
         if (block->state != CACHED_LOADS && (is_idle || (is_over && is_spent(js, block)))) {
-            free_block(js, block);
+            if (!park_block(js, block)) {
+                free_block(js, block);
+            } else if (++park_count == PARKS_MAX) {
+                break;
+            }
         } else if (!is_over) {
             break;
         }
@@ -194,7 +266,7 @@ static bool request_blocks(struct rb_js *js, struct loaded_block *const *blocks,
         return false;
     }
     *download = (struct block_download){
-        .call = { .stream = blocks[0]->stream,
+        .call = { .owner = blocks[0]->stream,
                   .request = { .verb = RB_BUCKET_GET,
                                .bytes = bytes,
                                .offset = offset,
@@ -207,7 +279,7 @@ static bool request_blocks(struct rb_js *js, struct loaded_block *const *blocks,
         blocks[i]->download = download;
         count_cost(js, blocks[i]);
     }
-    rb_js_remote_call(js, &download->call, rb_js_object_path(&object->entry.name, path));
+    rb_js_access_call(access_of(js), &download->call, rb_js_object_path(&object->entry.name, path));
     return true;
 }
 
@@ -263,7 +335,8 @@ enum rb_err rb_js_downloaded_block_open(const struct rb_bucket_request *request,
                                         struct rb_slice *ret_content)
 {
     if (request->err != RB_OK) {
-        return request->err == RB_ERR_MISSING ? RB_ERR_MISSING : RB_ERR_IO;
+        return request->err == RB_ERR_MISSING || request->err == RB_ERR_ARCHIVED ? request->err
+                                                                                 : RB_ERR_IO;
     }
     const uint64_t at = rb_min(block.offset - request->offset, request->done_len);
     block.bytes = request->bytes + at;
@@ -276,7 +349,7 @@ static enum rb_err open_block(struct rb_js *js, struct loaded_block *block)
     const struct rb_js_stored_block stored = { .name = &block->name,
                                                .offset = block->place.offset,
                                                .len = block->place.bytes,
-                                               .key = key_of(js),
+                                               .key = rb_js_access_key(access_of(js)),
                                                .needs_key = block->needs_key };
     rb_out_deinit(&block->unpacked);
     const enum rb_err err = rb_js_downloaded_block_open(&block->download->call.request, stored,
@@ -284,18 +357,17 @@ static enum rb_err open_block(struct rb_js *js, struct loaded_block *block)
     return err == RB_OK ? index_records(js, block) : err;
 }
 
-static void report_unreadable(struct rb_js_stream *stream, const struct loaded_block *block,
-                              const struct rb_js_object *object, enum rb_err err)
+void rb_js_object_report(struct rb_js_stream *stream, const struct rb_js_object *object,
+                         uint64_t first_seq, uint64_t last_seq, enum rb_err err)
 {
     char path[RB_BUCKET_NAME_MAX];
-    const bool is_damaged = err == RB_ERR_CORRUPT;
-    stream->remote->unreadable = block->name;
-    stream->remote->unreadable_seq = is_damaged ? block->place.first_seq : object->entry.first_seq;
+    stream->remote->unreadable = without_prefix(&object->entry.name);
+    stream->remote->unreadable_seq = first_seq;
+    stream->remote->unreadable_err = err;
     rb_js_trouble_set(stream, RB_JS_TROUBLE_OBJECT,
                       "messages %" PRIu64 " to %" PRIu64 " cannot be read: object \"%s\" %s",
-                      stream->remote->unreadable_seq,
-                      is_damaged ? block->place.last_seq : object->entry.last_seq,
-                      rb_js_object_path(&object->entry.name, path), rb_js_why_unreadable(err));
+                      first_seq, last_seq, rb_js_object_path(&object->entry.name, path),
+                      rb_js_why_unreadable(err));
 }
 
 /* Takes a download that has ended. A block that fails is requested once more at once, and then after a back-off. */
@@ -330,7 +402,10 @@ static void take_block(struct rb_js_stream *stream, struct loaded_block *block)
     block->state = err == RB_ERR_CORRUPT && !repeats ? CACHED_DAMAGED : CACHED_FAILED;
     block->retry_ns = js->now_ns + rb_min(block->failures * REMOTE_TICK_NS / 2, RETRY_NS_MAX);
     if (!block->is_outage) {
-        report_unreadable(stream, block, object, err);
+        const bool is_damaged = err == RB_ERR_CORRUPT;
+        rb_js_object_report(stream, object,
+                            is_damaged ? block->place.first_seq : object->entry.first_seq,
+                            is_damaged ? block->place.last_seq : object->entry.last_seq, err);
     }
 }
 
@@ -476,8 +551,7 @@ static void use_block(struct rb_js_stream *stream, struct loaded_block *block)
         block->used_ns = js->now_ns;
         rb_list_remove(&block->link);
         rb_list_prepend(&stream->remote->blocks, &block->link);
-        rb_list_remove(&block->home_link);
-        rb_list_append(&js->remotes->blocks, &block->home_link);
+        set_parked(js, block, block->is_parked);
     }
 }
 
@@ -554,6 +628,9 @@ enum rb_err rb_js_remote_get(void *owner, uint64_t seq, enum rb_msgstore_reading
     const enum rb_err err = block->state == CACHED_READY     ? read_record(block, seq, ret_message)
                             : block->state == CACHED_DAMAGED ? RB_ERR_CORRUPT
                                                              : RB_ERR_BUSY;
+    if (block->is_parked && block->at + 1 >= block->count) {
+        set_parked(js_of(stream), block, false); /* its reader has had the last message */
+    }
     /* A direct get first asks only the cache. */
     block->is_for_gets |= reading == RB_READS_ONE;
     if (err == RB_OK &&

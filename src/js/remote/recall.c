@@ -2,6 +2,7 @@
  *
  * It sends all that objects have through the log, oldest first, since it does not know what other replicas have
  * evicted. So no replica needs the bucket for that, and the objects may go as soon as the last part is committed.
+ * A stream that only keeps a backup goes on uploading. So a last part without messages says that all later ones stay.
  */
 #include "js/remote/remote_inside.h"
 
@@ -86,6 +87,22 @@ static bool recall_part(struct rb_js_uploader *uploader, struct rb_out *records)
     return err == RB_OK;
 }
 
+/* A checkpoint has the sequence only once the stream has a history. No change of the configuration may be on its way, since
+ * replicas could evict under that. */
+static void end_recalls(struct rb_js_uploader *uploader)
+{
+    struct rb_js_stream *const stream = uploader->stream;
+    const struct rb_command command = { .type = RB_COMMAND_RECALL,
+                                        .recall = { uploader->recall_seq, UINT64_MAX } };
+    if (stream->local.backup && !rb_js_offloads(&stream->local) &&
+        uploader->recall_seq != UINT64_MAX && objects_of(stream)->history != 0 &&
+        stream->next_config == stream->config &&
+        rb_js_stream_propose(stream, &command, nullptr) == RB_OK) {
+        uploader->recall_seq = UINT64_MAX;
+        uploader->recall_index = rb_js_group_newest(&stream->group);
+    }
+}
+
 bool rb_js_recall_step(struct rb_js_uploader *uploader)
 {
     struct rb_js_stream *const stream = uploader->stream;
@@ -95,6 +112,7 @@ bool rb_js_recall_step(struct rb_js_uploader *uploader)
     }
     if (rb_js_offloads(&stream->local) || uploader->recall_seq >= rb_js_uploaded_seq(objects)) {
         rb_js_trouble_clear(stream, RB_JS_TROUBLE_RECALL);
+        end_recalls(uploader);
         return false;
     }
     struct rb_out records = { .budget = js_of(stream)->budget };

@@ -1,4 +1,4 @@
-/* remote.c - the turn of a home's streams that use the bucket, their evictions, and their requests (remote.h).
+/* remote.c - the turn of a home's streams that use the bucket, and their evictions (remote.h).
  *
  * A stream takes a step after each of its commands, when a request of it has ended, and once a second: a *tick*.
  */
@@ -8,63 +8,6 @@
 #include <stdio.h>
 
 #include "js/stream/tiers.h"
-
-#define STALL_NS (3 * (uint64_t)RB_SECOND_NS) /* without an upload, after which publishers go on */
-
-/* ---- requests ---- */
-
-void rb_js_remote_call(struct rb_js *js, struct remote_call *call, const char *path)
-{
-    struct rb_bucket_request *const request = &call->request;
-    (void)snprintf(request->name, sizeof(request->name), "%s", path);
-    request->shard = js->core->options.shard_index;
-    const enum rb_err err = rb_bucket_submit(js->settings->bucket, request);
-    if (err != RB_OK) {
-        request->err = err;
-        (void)snprintf(request->why, sizeof(request->why), "%s", rb_err_text(err));
-        request->ended = true;
-    }
-    call->in_flight = true;
-    rb_list_append(&js->remotes->calls, &call->link);
-}
-
-void rb_js_remote_cancel(struct rb_js *js, struct remote_call *call)
-{
-    if (call->in_flight) {
-        rb_bucket_cancel(js->settings->bucket, &call->request);
-        rb_list_remove(&call->link);
-        call->in_flight = false;
-    }
-}
-
-void rb_js_deletes_add(struct rb_js *js, struct remote_deletes *deletes,
-                       const struct rb_js_object_name *name, struct rb_js_stream *stream)
-{
-    char path[RB_BUCKET_NAME_MAX];
-    rb_assert(deletes->count < REMOTE_DELETES_MAX && is_own_name(js, name));
-    struct remote_call *const call = &deletes->calls[deletes->count++];
-    *call = (struct remote_call){ .stream = stream, .request.verb = RB_BUCKET_DELETE };
-    rb_js_remote_call(js, call, rb_js_object_path(name, path));
-}
-
-enum rb_err rb_js_deletes_result(const struct remote_deletes *deletes)
-{
-    enum rb_err err = RB_OK;
-    for (uint32_t i = 0; i < deletes->count; i++) {
-        if (deletes->calls[i].in_flight) {
-            return RB_ERR_BUSY;
-        }
-        err = err == RB_OK ? deletes->calls[i].request.err : err;
-    }
-    return err;
-}
-
-void rb_js_deletes_cancel(struct rb_js *js, struct remote_deletes *deletes)
-{
-    while (deletes->count > 0) {
-        rb_js_remote_cancel(js, &deletes->calls[--deletes->count]);
-    }
-}
 
 bool rb_js_objects_propose(struct rb_js_uploader *uploader, struct rb_command_objects command)
 {
@@ -116,16 +59,20 @@ bool rb_js_remote_status(const struct rb_js_stream *stream, struct rb_js_remote_
     const struct rb_js_objects *const objects = objects_of(stream);
     *ret_status = (struct rb_js_remote_status){
         .local_bytes = stream->usage.bytes,
-        .remote_bytes = objects->bytes,
+        .remote_bytes = objects->bytes[RB_JS_OBJECT_LISTED],
+        .kept_bytes = objects->bytes[RB_JS_OBJECT_KEPT],
         .object_count = objects->count,
         .manifest_ns = objects->manifest == NULL ? 0 : objects->manifest->entry.name.time_ns,
     };
     memcpy(ret_status->troubles, stream->remote->troubles, sizeof(ret_status->troubles));
     struct rb_msgstore_entry oldest;
     const uint64_t seq = rb_msgstore_next(stream->store, rb_js_uploaded_seq(objects) + 1);
-    if (rb_js_offloads(&stream->local) && seq != 0 &&
+    const uint64_t wall_ns = js_of(stream)->wall_ns;
+    if (stream->remote->uploader != nullptr && stream->remote->uploader->unsaved_ns != 0) {
+        ret_status->unsaved_ns = wall_ns - rb_min(wall_ns, stream->remote->uploader->unsaved_ns);
+    }
+    if (rb_js_uploads(&stream->local) && seq != 0 &&
         rb_msgstore_find(stream->store, seq, &oldest)) {
-        const uint64_t wall_ns = js_of(stream)->wall_ns;
         ret_status->lag_messages = rb_js_messages_within(stream, seq, UINT64_MAX);
         ret_status->lag_ns = wall_ns - rb_min(wall_ns, oldest.time_ns);
     }
@@ -151,59 +98,14 @@ uint64_t rb_js_local_room(const struct rb_js_stream *stream)
                   rb_js_space_left(js, RB_JS_ORDINARY));
 }
 
-static uint64_t oldest_local_ns(const struct rb_js_stream *stream)
-{
-    const uint64_t wall_ns = js_of(stream)->wall_ns, age_ns = stream->local.age_ns;
-    return age_ns == 0 || age_ns >= wall_ns ? 0 : wall_ns - age_ns;
-}
-
-/* The local bytes that are beyond the stream's limits; by age, all if the oldest is. */
-static uint64_t excess_bytes(const struct rb_js_stream *stream)
-{
-    const uint64_t bytes = stream->usage.bytes, before_ns = oldest_local_ns(stream);
-    const uint64_t seq = before_ns == 0 ? 0 : rb_msgremote_next_local(stream->store, 1);
-    struct rb_msgstore_entry oldest;
-    return seq != 0 && rb_msgstore_find(stream->store, seq, &oldest) && oldest.time_ns < before_ns
-               ? bytes
-               : bytes - rb_min(bytes, stream->local.bytes);
-}
-
 /* True: there may be more. */
 static bool evict(struct rb_js_stream *stream)
 {
     const struct rb_msgremote_limits limits = { stream->remote->verified_seq, stream->local.bytes,
-                                                oldest_local_ns(stream) };
+                                                rb_js_oldest_local_ns(stream) };
     const bool more = rb_msgremote_evict(stream->store, &limits);
     rb_js_stream_count(stream);
     return more;
-}
-
-/* What waits for an upload or a checkpoint may take half of the room. Beyond that the publishers wait, but only for a
- * bucket that works. */
-static void pace_publishers(struct rb_js_uploader *uploader, bool ticks)
-{
-    struct rb_js_stream *const stream = uploader->stream;
-    const uint64_t now_ns = js_of(stream)->now_ns;
-    const uint64_t excess = rb_js_offloads(&stream->local) ? excess_bytes(stream) : 0;
-    const uint64_t held = rb_msgremote_held_bytes(stream->store);
-    const bool is_tight = excess + held > rb_js_local_room(stream);
-    const bool is_busy = rb_js_last_upload(uploader, UPLOAD_TAIL) != NULL;
-    const bool has_backlog = excess > 0 && rb_js_tail_bytes(uploader) > 0;
-    uploader->hurries =
-        has_backlog && !is_busy &&
-        (is_tight || uploader->hurries || (ticks && now_ns >= uploader->sent_ns + REMOTE_TICK_NS));
-    if (!is_busy && uploader->hurries) {
-        uploader->sent_ns = now_ns; /* the stall counts from here */
-    }
-    const bool uploads_go_on =
-        !uploader->is_failing && now_ns < uploader->sent_ns + STALL_NS && !is_held_up(uploader);
-    const bool may_evict =
-        rb_js_offloads(&stream->local) && stream->remote->troubles[RB_JS_TROUBLE_EVICTION] == NULL;
-    rb_js_stream_set_brake(stream, RB_JS_BRAKE_UPLOADS, is_tight && uploads_go_on && may_evict);
-    if (is_tight && rb_msgstore_holds_dead_files(stream->store)) {
-        stream->wants_checkpoints = true;
-        rb_js_stream_step_later(stream);
-    }
 }
 
 /* ---- a stream ---- */
@@ -227,7 +129,8 @@ void rb_js_remote_wake(struct rb_js_stream *stream)
 void rb_js_remote_review(struct rb_js_stream *stream)
 {
     if (!stream->remote->is_used && !rb_list_empty(&stream->link) &&
-        (rb_js_offloads(&stream->local) || !rb_js_objects_are_empty(objects_of(stream)))) {
+        (rb_js_uploads(&stream->local) || !rb_js_objects_are_empty(objects_of(stream)))) {
+        rb_js_owners_count(js_of(stream), 1);
         stream->remote->is_used = true;
         stream->remote->served_ns =
             rb_or_default(stream->remote->served_ns, js_of(stream)->wall_ns);
@@ -249,6 +152,9 @@ static void resign_uploads(struct rb_js_stream *stream)
         rb_js_upload_end(uploader, upload);
     }
     rb_js_delete_stop(uploader);
+    rb_js_ledger_unkeep(stream->account->ledger, &uploader->keep);
+    rb_js_pace_stop(uploader);
+    rb_js_audit_stop(uploader);
     rb_msgstore_forget(&uploader->recall_wait);
     rb_out_deinit(&uploader->spare);
     rb_free(js_of(stream)->budget, uploader, sizeof(*uploader));
@@ -258,6 +164,7 @@ static void resign_uploads(struct rb_js_stream *stream)
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_DAMAGE);
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_RECALL);
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_FOREIGN);
+    rb_js_trouble_clear(stream, RB_JS_TROUBLE_OVERDUE);
 }
 
 /* Ends the reads, too, and takes the stream out of the lists of its home. */
@@ -271,6 +178,9 @@ static void unlink_remote(struct rb_js_stream *stream)
     rb_js_trouble_clear(stream, RB_JS_TROUBLE_OBJECT);
     rb_list_remove(&stream->remote->link);
     rb_list_remove(&stream->remote->ready_link);
+    if (stream->remote->is_used) {
+        rb_js_owners_count(js_of(stream), -1);
+    }
     stream->remote->is_used = false;
 }
 
@@ -330,12 +240,14 @@ static bool step_leader(struct rb_js_stream *stream, bool ticks)
     if (uploader == NULL) {
         return false;
     }
-    pace_publishers(uploader, ticks);
+    rb_js_pace_publishers(uploader, ticks);
     bool again = rb_js_manifest_step(uploader);
     again |= rb_js_prune_step(uploader, ticks);
     again |= rb_js_uploads_step(uploader);
     again |= rb_js_recall_step(uploader);
     rb_js_delete_step(uploader, ticks);
+    rb_js_audit_step(uploader, ticks);
+    rb_js_manifest_watch(uploader);
     if (ticks && rb_list_empty(&uploader->uploads)) {
         rb_out_deinit(&uploader->spare);
     }
@@ -356,7 +268,7 @@ static bool step_stream(struct rb_js_stream *stream)
     if (stream->phase != RB_JS_STREAM_SERVING || js->closing || js->homes->options.inspects) {
         return again;
     }
-    if (!rb_js_offloads(&stream->local) && rb_js_objects_are_empty(objects_of(stream))) {
+    if (!rb_js_uploads(&stream->local) && rb_js_objects_are_empty(objects_of(stream))) {
         unlink_remote(stream);
         return false;
     }
@@ -378,59 +290,69 @@ static bool step_stream(struct rb_js_stream *stream)
 
 /* ---- the home ---- */
 
+static void wake_owner(void *stream)
+{
+    rb_js_remote_wake(stream);
+}
+
 void rb_js_remotes_init(struct rb_js *js)
 {
     struct rb_js_remotes *const remotes = js->remotes;
     rb_js_hot_init(js);
     rb_list_init(&remotes->all);
     rb_list_init(&remotes->ready);
-    rb_list_init(&remotes->calls);
+    remotes->access = (struct rb_js_access){ .bucket = js->settings->bucket,
+                                             .budget = js->budget,
+                                             .shard = js->core->options.shard_index,
+                                             .wake = wake_owner };
+    rb_list_init(&remotes->access.calls);
+    rb_list_init(&remotes->parked);
+    rb_list_init(&remotes->kept_garbage);
     rb_list_init(&remotes->blocks);
     rb_list_init(&remotes->garbage);
+}
+
+void rb_js_remotes_open(struct rb_js *js)
+{
+    rb_js_owners_open(js);
+    rb_js_garbage_find(js);
 }
 
 void rb_js_remotes_deinit(struct rb_js *js)
 {
     rb_js_blocks_trim(js, true);
     rb_js_garbage_free(js);
+    rb_js_owners_free(js);
 }
 
 static bool is_unused(const struct rb_js_remotes *remotes)
 {
     return rb_list_empty(&remotes->all) && rb_list_empty(&remotes->garbage) &&
-           rb_list_empty(&remotes->blocks) && remotes->hot.map.count == 0;
-}
-
-static bool has_ended(const struct remote_call *call)
-{
-    return atomic_load_explicit(&call->request.ended, memory_order_acquire);
+           rb_list_empty(&remotes->kept_garbage) && rb_list_empty(&remotes->blocks) &&
+           rb_list_empty(&remotes->parked) && remotes->hot.map.count == 0;
 }
 
 bool rb_js_remotes_turn(struct rb_js *js)
 {
     struct rb_js_remotes *const remotes = js->remotes;
-    if (is_unused(remotes)) {
+    if (js->settings->bucket == nullptr && is_unused(remotes)) {
         return false;
     }
-    bool worked = false;
-    RB_LIST_EACH_SAFE (struct remote_call, call, &remotes->calls, link) {
-        if (has_ended(call)) {
-            rb_list_remove(&call->link);
-            call->in_flight = false;
-            worked = true;
-            if (call->stream != NULL) {
-                rb_js_remote_wake(call->stream);
-            }
-        }
+    bool worked = rb_js_access_poll(&remotes->access);
+    rb_js_owners_step(js);
+    if (is_unused(remotes)) {
+        remotes->garbage_goes_on = false;
+        return worked;
     }
-    if (js->now_ns >= remotes->tick_ns) {
+    const bool ticks = js->now_ns >= remotes->tick_ns;
+    if (ticks) {
         remotes->tick_ns = js->now_ns + rb_min(REMOTE_TICK_NS, interval_of(js));
         RB_LIST_EACH (struct rb_js_remote_user, remote, &remotes->all, link) {
             rb_js_remote_wake(remote->stream);
         }
     }
     rb_js_blocks_trim(js, false);
-    rb_js_garbage_step(js);
+    remotes->garbage_goes_on = rb_js_garbage_step(js, ticks);
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
     struct rb_list now;
     rb_list_init(&now);
@@ -449,15 +371,14 @@ bool rb_js_remotes_turn(struct rb_js *js)
 uint64_t rb_js_remotes_due(const struct rb_js *js)
 {
     const struct rb_js_remotes *const remotes = js->remotes;
-    if (is_unused(remotes)) {
+    if (js->settings->bucket == nullptr && is_unused(remotes)) {
         return UINT64_MAX;
     }
-    RB_LIST_EACH (const struct remote_call, call, &remotes->calls, link) {
-        if (has_ended(call)) {
-            return js->now_ns;
-        }
+    if (rb_js_access_is_due(&remotes->access) || !rb_list_empty(&remotes->ready) ||
+        remotes->garbage_goes_on) {
+        return js->now_ns;
     }
-    return rb_list_empty(&remotes->ready) ? remotes->tick_ns : js->now_ns;
+    return rb_min(rb_js_owners_due(js), is_unused(remotes) ? UINT64_MAX : remotes->tick_ns);
 }
 
 static void stop_remote(struct rb_js_stream *stream, enum rb_js_stop cause)

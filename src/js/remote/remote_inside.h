@@ -8,25 +8,10 @@
 #include "ringbus/msgremote.h"
 
 #define REMOTE_TICK_NS ((uint64_t)RB_SECOND_NS)
-#define REMOTE_DELETES_MAX 16u
 /** A leader begins to write a name only so long after it has planned it. */
 #define REMOTE_PLAN_NS (60 * (uint64_t)RB_SECOND_NS)
 /** After that time since its plan, no write of a name can take effect any more. */
 #define REMOTE_FINAL_NS (REMOTE_PLAN_NS + RB_BUCKET_TRY_NS + RB_BUCKET_LATE_NS)
-
-/** A request to the bucket. Zeroed at first. */
-struct remote_call {
-    struct rb_list link;         /* in js->remotes->calls */
-    struct rb_js_stream *stream; /* which its end wakes; may be NULL */
-    bool in_flight;
-    struct rb_bucket_request request;
-};
-
-/** Deletions that run together. */
-struct remote_deletes {
-    struct remote_call calls[REMOTE_DELETES_MAX];
-    uint32_t count;
-};
 
 enum upload_kind { UPLOAD_TAIL, UPLOAD_REWRITE, UPLOAD_MANIFEST };
 
@@ -47,7 +32,10 @@ struct remote_upload {
     enum upload_kind kind;
     enum upload_step step;
     struct rb_js_object_entry entry; /* `blocks` is set when it is built */
-    struct rb_out body, blocks;
+    struct rb_out body, blocks, directory;
+    struct rb_js_directory_line
+        line; /* the last one of the directory's open block; sequence 0: none is open */
+    size_t directory_offset;      /* of that block */
     size_t block_offset;          /* of the open block */
     uint64_t block_seq;           /* its first; 0: no block is open */
     uint64_t first_seq, last_seq; /* that a rewrite replaces */
@@ -55,16 +43,17 @@ struct remote_upload {
     uint64_t bytes_max;           /* of a tail's records */
     uint64_t erasure_count;
     bool is_urgent;                /* a rewrite for an erasure, which leaves out damaged messages */
-    bool has_failed;               /* one of its writes */
+    bool has_failed;               /* one of its writes may still arrive */
     uint64_t index;                /* of its last command */
     uint64_t planned_ns, retry_ns; /* monotonic */
     struct rb_msgstore_wait wait;
-    struct remote_call call;
+    struct rb_js_object_call call;
 };
 
-/*  IDLE --due--> RUNS --> CONSUMERS --> TAIL --uploaded--> OBJECTS --> SENDS --committed or given up--> IDLE  */
+/*  IDLE --due--> GATHERS --> RUNS --> CONSUMERS --> TAIL --uploaded--> OBJECTS --> SENDS --committed or given up--> IDLE  */
 enum manifest_step {
     MANIFEST_IDLE,
+    MANIFEST_GATHERS,
     MANIFEST_RUNS,
     MANIFEST_CONSUMERS,
     MANIFEST_TAIL,
@@ -78,7 +67,10 @@ struct remote_manifest {
     struct rb_msgpin *runs; /* the stream at the manifest's time */
     struct rb_msgpin *tail; /* of that, what no object had; NULL: nothing, or it is read */
     uint64_t last_seq;      /* that it covers, or the last one did */
-    uint64_t at;            /* the end of the last run; the next object */
+    uint64_t at; /* the end of the last run; the next consumer's offset; the next object */
+    struct rb_out consumers; /* their items */
+    struct rb_out positions;
+    uint64_t bound_seq; /* it covers no later message; UINT64_MAX: it takes the tail */
     uint8_t consumer[RB_JS_NAME_MAX]; /* the last that it has */
     size_t consumer_len;
     uint64_t begun_ns, due_ns;
@@ -94,14 +86,23 @@ struct rb_js_uploader {
     uint64_t abandoned_index; /* no later command is of an upload that has ended */
     /* upload.c */
     struct rb_list uploads;
-    struct rb_out spare;  /* the memory of the last body */
-    int64_t taken_bytes;  /* of those appended to the store: what tails have taken */
-    uint64_t sent_ns;     /* when an object last arrived */
-    uint64_t resume_ns;   /* no tail begins before then */
-    uint64_t damaged_seq; /* before which tails end; 0: none */
-    bool hurries;         /* the local limit waits for a tail that is not full */
-    bool is_failing;      /* its last write has failed */
+    struct rb_out spare;        /* the memory of the last body */
+    int64_t taken_bytes;        /* of those appended to the store: what tails have taken */
+    uint64_t sent_ns;           /* when an object last arrived */
+    uint64_t resume_ns;         /* no tail begins before then */
+    uint64_t damaged_seq;       /* before which tails end; 0: none */
+    uint64_t unsaved_ns;        /* wall time of the oldest change that no manifest has; 0: none */
+    uint32_t twin_change_count; /* of the server, at its last step */
+    bool hurries;               /* the local limit waits for a tail that is not full */
+    bool is_failing;            /* its last write has failed */
     struct remote_manifest manifest;
+    /* pace.c */
+    struct rb_js_object_call *ping; /* NULL: publishers do not wait */
+    uint64_t ping_ns;
+    bool is_silent;
+    /* audit.c */
+    struct rb_js_audit *audit; /* NULL: none is under way */
+    uint64_t lost_seq;         /* in an object that is to be written again; 0: none */
     /* prune.c */
     uint64_t prune_index;           /* of its last DROP */
     uint64_t scan_seq;              /* 0: no scan is under way */
@@ -111,7 +112,11 @@ struct rb_js_uploader {
     uint64_t front_count, front_ns; /* the messages of the first object, and since when */
     /* delete.c */
     struct remote_deleter *deleter; /* NULL: no request is under way */
-    bool has_listed, deletes_on;
+    bool deletes_on, wants_listing;
+    uint64_t listed_ns; /* wall time at which its last listing of manifests began; 0: none */
+    struct rb_js_keep keep;
+    uint64_t released_ns;  /* wall time at which it last began to delete a kept manifest */
+    uint64_t keep_name_ns; /* of the oldest kept manifest, when `keep` was entered */
     uint64_t foreign_ns;   /* time of the newest manifest that the stream does not know; 0: none */
     uint64_t delete_index; /* of its last FORGET */
     /* recall.c */
@@ -127,13 +132,9 @@ static inline struct rb_js_objects *objects_of(const struct rb_js_stream *stream
 {
     return &stream->state->objects;
 }
-static inline const uint8_t *key_of(const struct rb_js *js)
+static inline struct rb_js_access *access_of(const struct rb_js *js)
 {
-    return js->settings->bucket->has_key ? js->settings->bucket->key : NULL;
-}
-static inline bool is_own_name(const struct rb_js *js, const struct rb_js_object_name *name)
-{
-    return rb_slice_equal(name->prefix, rb_slice_text(js->settings->bucket->prefix));
+    return &js->remotes->access;
 }
 static inline struct rb_js_object_name without_prefix(const struct rb_js_object_name *name)
 {
@@ -175,15 +176,6 @@ static inline bool is_settled(const struct rb_js_stream *stream, uint64_t index)
 }
 
 /* remote.c */
-/** The caller has filled in the request but for its name and shard. A refusal ends it at once. */
-void rb_js_remote_call(struct rb_js *js, struct remote_call *call, const char *path);
-void rb_js_remote_cancel(struct rb_js *js, struct remote_call *call);
-/** Begins one more deletion. */
-void rb_js_deletes_add(struct rb_js *js, struct remote_deletes *deletes,
-                       const struct rb_js_object_name *name, struct rb_js_stream *stream);
-/** RB_ERR_BUSY, or the first error. */
-[[nodiscard]] enum rb_err rb_js_deletes_result(const struct remote_deletes *deletes);
-void rb_js_deletes_cancel(struct rb_js *js, struct remote_deletes *deletes);
 /** Sets its time, and uploader->index. */
 [[nodiscard]] bool rb_js_objects_propose(struct rb_js_uploader *uploader,
                                          struct rb_command_objects command);
@@ -191,17 +183,40 @@ void rb_js_deletes_cancel(struct rb_js *js, struct remote_deletes *deletes);
 __attribute__((format(printf, 3, 4))) void
 rb_js_trouble_set(struct rb_js_stream *stream, enum rb_js_trouble trouble, const char *format, ...);
 void rb_js_trouble_clear(struct rb_js_stream *stream, enum rb_js_trouble trouble);
-/** The bytes of messages that the stream may still store on this server. */
-uint64_t rb_js_local_room(const struct rb_js_stream *stream);
+
+/* pace.c */
+/** Messages from before this time are beyond the local limit; 0: it has no age. */
+uint64_t rb_js_oldest_local_ns(const struct rb_js_stream *stream);
+void rb_js_pace_publishers(struct rb_js_uploader *uploader, bool ticks);
+void rb_js_pace_stop(struct rb_js_uploader *uploader);
+
+/* owners.c */
+void rb_js_owners_open(struct rb_js *js);
+/** These two are for each home; only home 0 has work. */
+void rb_js_owners_step(struct rb_js *js);
+uint64_t rb_js_owners_due(const struct rb_js *js);
+void rb_js_owners_free(struct rb_js *js);
+/** True if no copy of the store ran at some time from `time_ns` on, nor is known to run now. */
+static inline bool is_sole_since(const struct rb_js *js, uint64_t time_ns)
+{
+    return js->shared->ownership.sole_ns >= rb_max(time_ns, 1);
+}
+
+/* audit.c */
+void rb_js_audit_step(struct rb_js_uploader *uploader, bool ticks);
+void rb_js_audit_stop(struct rb_js_uploader *uploader);
 
 /* read.c */
+/** Reports that messages of an object, or of a part of it, cannot be read. */
+void rb_js_object_report(struct rb_js_stream *stream, const struct rb_js_object *object,
+                         uint64_t first_seq, uint64_t last_seq, enum rb_err err);
 /** Takes the stream's blocks that have arrived. True: there are more. */
 bool rb_js_reads_step(struct rb_js_stream *stream, bool ticks);
 void rb_js_reads_stop(struct rb_js_stream *stream);
 /** Frees blocks; with `all`, the home ends. */
 void rb_js_blocks_trim(struct rb_js *js, bool all);
 
-/** Opens the block at block.offset, of at most block.len bytes, that `request` has read. Also RB_ERR_MISSING, RB_ERR_IO. */
+/** Opens the block at block.offset, of at most block.len bytes, that `request` has read. Also RB_ERR_MISSING, RB_ERR_ARCHIVED, RB_ERR_IO. */
 [[nodiscard]] enum rb_err rb_js_downloaded_block_open(const struct rb_bucket_request *request,
                                                       struct rb_js_stored_block block,
                                                       struct rb_out *unpacked,
@@ -226,8 +241,10 @@ void rb_js_verify_stop(struct rb_js_stream *stream);
 /** NULL: no memory, or the home has too many. */
 struct remote_upload *rb_js_upload_begin(struct rb_js_uploader *uploader, enum upload_kind kind);
 void rb_js_upload_end(struct rb_js_uploader *uploader, struct remote_upload *upload);
-/** Closes its open block. */
-void rb_js_upload_end_block(const struct rb_js_stream *stream, struct remote_upload *upload);
+/** For its blocks. */
+struct rb_js_block_options rb_js_upload_options(const struct rb_js_stream *stream,
+                                                const struct remote_upload *upload,
+                                                bool compresses);
 /** The last upload of that kind; NULL: there is none. */
 struct remote_upload *rb_js_last_upload(const struct rb_js_uploader *uploader,
                                         enum upload_kind kind);
@@ -237,25 +254,29 @@ uint64_t rb_js_built_seq(const struct rb_js_uploader *uploader);
 uint64_t rb_js_tail_bytes(const struct rb_js_uploader *uploader);
 /** What the account may still upload. */
 uint64_t rb_js_remote_room(const struct rb_js_stream *stream);
+void rb_js_limit_report(struct rb_js_stream *stream);
 /** These steps return true if they want another at once. */
 bool rb_js_uploads_step(struct rb_js_uploader *uploader);
 
 /* manifest.c */
+/** True if no manifest waits for so long a tail. */
+bool rb_js_has_long_tail(const struct rb_js_uploader *uploader);
 bool rb_js_manifest_is_due(const struct rb_js_uploader *uploader);
 /** True if it is due, and waits at most for a tail that is being built. */
 bool rb_js_manifest_can_begin(const struct rb_js_uploader *uploader);
 bool rb_js_manifest_step(struct rb_js_uploader *uploader);
+/** Call after each step of the leader. */
+void rb_js_manifest_watch(struct rb_js_uploader *uploader);
 /** Ends the one under way; the next one is due soon unless it was `committed`. */
 void rb_js_manifest_end(struct rb_js_uploader *uploader, bool committed);
 
 bool rb_js_prune_step(struct rb_js_uploader *uploader, bool ticks);
-/** Lists the manifests of `history` into `bytes`, as the only call of `deletes`. */
-void rb_js_deletes_list(struct rb_js *js, struct remote_deletes *deletes, uint64_t history,
-                        uint8_t *bytes, uint32_t len, struct rb_js_stream *stream);
 void rb_js_delete_step(struct rb_js_uploader *uploader, bool ticks);
 void rb_js_delete_stop(struct rb_js_uploader *uploader);
 bool rb_js_recall_step(struct rb_js_uploader *uploader);
 
 /* garbage.c */
-void rb_js_garbage_step(struct rb_js *js);
+void rb_js_garbage_find(struct rb_js *js);
+/** True: again in the next turn. */
+bool rb_js_garbage_step(struct rb_js *js, bool ticks);
 void rb_js_garbage_free(struct rb_js *js);

@@ -1,9 +1,8 @@
 /* upload.c - the leader builds objects of committed messages, and takes objects and manifests into the bucket.
  *
  * 1. A *tail* has the messages behind the last object. Tails are built one at a time, and listed in their order.
- * 2. A failed write may still arrive after its name was deleted. So that name stays planned (delete.c): the write is
- *    repeated only to learn when the bucket is back, and then the upload begins anew. The same holds for one attempt
- *    of a write that has succeeded.
+ * 2. An attempt without an answer may still arrive after its name was deleted. So that name stays planned (delete.c): the
+ *    write is repeated only to learn when the bucket is back, and then the upload begins anew.
  * 3. The stream's state tells whether a command has taken effect. When a tail's has not, all tails begin anew.
  * 4. Tails end before a damaged message, because the disk may give it again, and an eviction would remove that chance.
  * 5. The times of a history's names never go back, whatever the leaders' clocks say, since deletions and the export
@@ -13,6 +12,7 @@
 
 #include <inttypes.h>
 
+#include "js/doc/msg_headers.h"
 #include "js/stream/tiers.h"
 
 #define TAILS_MAX 4u
@@ -50,12 +50,13 @@ struct remote_upload *rb_js_upload_begin(struct rb_js_uploader *uploader, enum u
                    .is_encrypted = js->settings->bucket->has_key },
         .body = uploader->spare,
         .blocks.budget = js->budget,
+        .directory.budget = js->budget,
         .bytes_max = UINT64_MAX,
         .erasure_count = objects->history == 0 ? UINT64_MAX : objects->erasure_count,
         .wait = { .owner = stream,
                   .tag = RB_JS_WAIT_REMOTE,
                   .reading = kind == UPLOAD_REWRITE ? RB_READS_BATCH : RB_READS_ON },
-        .call.stream = stream,
+        .call.owner = stream,
     };
     rb_out_init(&uploader->spare, js->budget);
     js->env->entropy(js->env->ctx, &upload->entry.name.random, sizeof(upload->entry.name.random));
@@ -69,7 +70,8 @@ static void count_coming(struct rb_js_uploader *uploader)
 {
     uint64_t bytes = 0;
     RB_LIST_EACH (const struct remote_upload, upload, &uploader->uploads, link) {
-        bytes += upload->kind == UPLOAD_TAIL ? upload->entry.bytes : 0;
+        bytes +=
+            upload->kind == UPLOAD_TAIL && upload->step != UPLOAD_BUILDS ? upload->body.len : 0;
     }
     rb_js_stream_count_coming(uploader->stream, bytes);
 }
@@ -78,7 +80,7 @@ void rb_js_upload_end(struct rb_js_uploader *uploader, struct remote_upload *upl
 {
     struct rb_js *const js = js_of(uploader->stream);
     uploader->abandoned_index = rb_max(uploader->abandoned_index, upload->index);
-    rb_js_remote_cancel(js, &upload->call);
+    rb_js_access_cancel(access_of(js), &upload->call);
     rb_msgstore_forget(&upload->wait);
     if (!upload->body.failed && upload->body.cap > uploader->spare.cap) {
         rb_out_deinit(&uploader->spare);
@@ -88,6 +90,7 @@ void rb_js_upload_end(struct rb_js_uploader *uploader, struct remote_upload *upl
         rb_out_deinit(&upload->body);
     }
     rb_out_deinit(&upload->blocks);
+    rb_out_deinit(&upload->directory);
     rb_list_remove(&upload->link);
     js->remotes->upload_counts[upload->kind == UPLOAD_MANIFEST]--;
     rb_free(js->budget, upload, sizeof(*upload));
@@ -118,7 +121,11 @@ uint64_t rb_js_built_seq(const struct rb_js_uploader *uploader)
 uint64_t rb_js_tail_bytes(const struct rb_js_uploader *uploader)
 {
     const struct rb_msgstore *const store = uploader->stream->store;
-    const int64_t bytes = (int64_t)rb_msgremote_appended_bytes(store) - uploader->taken_bytes;
+    struct rb_msgstore_state state;
+    rb_msgstore_state(store, &state); /* a queue has removed most of what was appended */
+    const int64_t appended = (int64_t)rb_msgremote_appended_bytes(store) - uploader->taken_bytes;
+    const int64_t most = (int64_t)(state.bytes + state.messages * STORE_RECORD_MORE);
+    const int64_t bytes = appended < most ? appended : most;
     return rb_msgstore_next(store, rb_js_built_seq(uploader) + 1) == 0 ? 0
            : bytes > 0                                                 ? (uint64_t)bytes
                                                                        : 1;
@@ -156,26 +163,73 @@ static void give_up(struct rb_js_uploader *uploader, struct remote_upload *uploa
 
 /* ---- building ---- */
 
-void rb_js_upload_end_block(const struct rb_js_stream *stream, struct remote_upload *upload)
+struct rb_js_block_options rb_js_upload_options(const struct rb_js_stream *stream,
+                                                const struct remote_upload *upload, bool compresses)
 {
     const struct rb_js *const js = js_of(stream);
-    const struct rb_js_block_options options = {
-        .name = &upload->entry.name,
-        .key = key_of(js),
-        .compresses =
-            upload->kind == UPLOAD_MANIFEST || stream->config->compression == RB_JS_COMPRESSION_S2,
-        .env = js->env,
-    };
-    rb_js_block_end(&upload->body, upload->block_offset, &options);
+    return (struct rb_js_block_options){ .name = &upload->entry.name,
+                                         .key = rb_js_access_key(access_of(js)),
+                                         .compresses = compresses,
+                                         .env = js->env };
 }
 
 static void end_records(const struct rb_js_stream *stream, struct remote_upload *upload)
 {
     if (upload->block_seq != 0) {
-        rb_js_upload_end_block(stream, upload);
+        const struct rb_js_block_options options = rb_js_upload_options(
+            stream, upload, stream->config->compression == RB_JS_COMPRESSION_S2);
+        rb_js_block_end(&upload->body, upload->block_offset, &options);
         rb_js_block_entry_put(&upload->blocks, upload->block_seq, (uint32_t)upload->body.len);
         upload->block_seq = 0;
     }
+}
+
+static void end_lines(const struct rb_js_stream *stream, struct remote_upload *upload)
+{
+    struct rb_js_block_options options = rb_js_upload_options(stream, upload, true);
+    options.offset = RB_JS_DIRECTORY_OFFSET;
+    if (upload->line.message.seq != 0) {
+        rb_js_block_end(&upload->directory, upload->directory_offset, &options);
+        upload->line = (struct rb_js_directory_line){};
+    }
+}
+
+static void add_line(const struct rb_js_stream *stream, struct remote_upload *upload,
+                     const struct rb_message *message)
+{
+    struct rb_js_directory_line line = { *message, (uint32_t)message->payload.len,
+                                         message->header_len > 0 };
+    struct rb_out headers = { .budget = upload->directory.budget };
+    if (upload->directory.len - upload->directory_offset >= RB_JS_BLOCK_BYTES / 4) {
+        end_lines(stream, upload);
+    }
+    if (upload->line.message.seq == 0) {
+        upload->directory_offset = rb_js_block_begin(&upload->directory);
+    }
+    if (line.has_headers) {
+        rb_js_headers_write_known(&headers, rb_slice_of(message->payload.ptr, message->header_len));
+    }
+    line.message.payload = rb_out_slice(&headers);
+    rb_js_directory_put(&upload->directory, &upload->line, &line);
+    upload->directory.failed |= headers.failed;
+    rb_out_deinit(&headers);
+}
+
+/* The entry's block is plain, so that a reader knows its length from the entry. */
+static void end_object(const struct rb_js_stream *stream, struct remote_upload *upload)
+{
+    const struct rb_js_block_options options = rb_js_upload_options(stream, upload, false);
+    end_records(stream, upload);
+    end_lines(stream, upload);
+    upload->entry.bytes = (uint32_t)upload->body.len;
+    upload->entry.directory_bytes = (uint32_t)upload->directory.len;
+    upload->entry.blocks = rb_out_slice(&upload->blocks);
+    upload->block_offset = rb_js_block_begin(&upload->body);
+    rb_js_object_entry_put(&upload->body, &upload->entry);
+    rb_js_block_end(&upload->body, upload->block_offset, &options);
+    rb_out_put(&upload->body, rb_out_slice(&upload->directory));
+    upload->body.failed |= upload->blocks.failed || upload->directory.failed;
+    rb_out_deinit(&upload->directory);
 }
 
 /* `message` has only its sequence if it is damaged. It counts, and reads as damaged from the object, too. */
@@ -194,6 +248,7 @@ static void add_message(const struct rb_js_stream *stream, struct remote_upload 
     }
     if (message->subject.len > 0) {
         rb_js_record_put(&upload->body, message);
+        add_line(stream, upload, message);
     }
     entry->first_seq = entry->count++ == 0 ? message->seq : entry->first_seq;
     entry->last_seq = message->seq;
@@ -245,14 +300,14 @@ static void review_damage(struct rb_js_uploader *uploader)
 {
     struct rb_js_stream *const stream = uploader->stream;
     const uint64_t seq = uploader->damaged_seq;
-    if (seq != 0 && (!rb_js_offloads(&stream->local) || rb_js_built_seq(uploader) >= seq ||
+    if (seq != 0 && (!rb_js_uploads(&stream->local) || rb_js_built_seq(uploader) >= seq ||
                      rb_msgstore_next(stream->store, seq) != seq)) {
         uploader->damaged_seq = 0;
         rb_js_trouble_clear(stream, RB_JS_TROUBLE_DAMAGE);
     }
 }
 
-static void report_limit(struct rb_js_stream *stream)
+void rb_js_limit_report(struct rb_js_stream *stream)
 {
     rb_js_trouble_set(stream, RB_JS_TROUBLE_LIMIT,
                       "its messages stay on the disk: the account's max_remote of %lld bytes is "
@@ -269,18 +324,13 @@ static void end_building(struct rb_js_uploader *uploader, struct remote_upload *
         rb_js_upload_end(uploader, upload);
         return;
     }
-    end_records(stream, upload);
+    end_object(stream, upload);
     const bool fits = !is_tail || upload->body.len <= rb_js_remote_room(stream);
-    entry->bytes = (uint32_t)upload->body.len;
-    entry->blocks = rb_out_slice(&upload->blocks);
-    upload->block_offset = rb_js_block_begin(&upload->body);
-    rb_js_object_entry_put(&upload->body, entry);
-    rb_js_upload_end_block(stream, upload);
     if (!fits) {
-        report_limit(stream);
+        rb_js_limit_report(stream);
         uploader->resume_ns = js_of(stream)->now_ns + LIMITED_NS;
     }
-    if (!fits || upload->body.failed || upload->blocks.failed) {
+    if (!fits || upload->body.failed) {
         give_up(uploader, upload);
         return;
     }
@@ -326,7 +376,8 @@ static bool build(struct rb_js_uploader *uploader, struct remote_upload *upload)
             uploader->taken_bytes +=
                 upload->kind == UPLOAD_TAIL ? (int64_t)bytes + STORE_RECORD_MORE : 0;
         }
-        if (err != RB_OK || upload->body.failed || entry->plain_bytes + bytes > upload->bytes_max) {
+        if (err != RB_OK || upload->body.failed ||
+            entry->plain_bytes + upload->directory.len + bytes > upload->bytes_max) {
             end_building(uploader, upload);
             return true;
         }
@@ -343,20 +394,23 @@ static void begin_tail(struct rb_js_uploader *uploader)
         count += upload->kind != UPLOAD_TAIL ? 0 : upload->step == UPLOAD_BUILDS ? TAILS_MAX : 1;
     }
     if (count >= TAILS_MAX || js->now_ns < uploader->resume_ns ||
-        (count > 0 && uploader->is_failing)) {
+        uploader->manifest.step == MANIFEST_GATHERS || (count > 0 && uploader->is_failing)) {
         return;
     }
-    /* A manifest begins only while no tail is being built. */
+    /* A manifest begins only while no tail is being built. Without a local limit, messages wait for one if they can, since
+     * a queue may have removed them by then. */
     const bool is_wanted =
         uploader->manifest.tail != NULL || uploader->damaged_seq != 0 ||
-        (rb_js_offloads(&stream->local) && !rb_js_manifest_can_begin(uploader) &&
-         rb_js_tail_bytes(uploader) >= (uploader->hurries ? 1 : object_bytes_of(js)));
+        (rb_js_uploads(&stream->local) && !rb_js_manifest_can_begin(uploader) &&
+         (rb_js_offloads(&stream->local)
+              ? rb_js_tail_bytes(uploader) >= (uploader->hurries ? 1 : object_bytes_of(js))
+              : rb_js_has_long_tail(uploader)));
     if (!is_wanted) {
         return;
     }
     const uint64_t room = rb_js_remote_room(stream);
     if (room == 0) {
-        report_limit(stream);
+        rb_js_limit_report(stream);
         if (uploader->manifest.tail != NULL) {
             rb_js_manifest_end(uploader, false);
         }
@@ -381,12 +435,13 @@ static void begin_tail(struct rb_js_uploader *uploader)
 
 /* ---- sending ---- */
 
-/* A plan has only the name. */
+/* A plan has only the name and the size. */
 static bool propose_upload(struct rb_js_uploader *uploader, struct remote_upload *upload,
                            enum rb_objects_verb verb)
 {
     struct rb_out out = { .budget = js_of(uploader->stream)->budget };
-    const struct rb_js_object_entry name = { .name = upload->entry.name };
+    const struct rb_js_object_entry name = { .name = upload->entry.name,
+                                             .bytes = (uint32_t)upload->body.len };
     rb_js_object_entry_put(&out, verb == RB_OBJECTS_ADD ? &upload->entry : &name);
     const bool proposed =
         !out.failed && rb_js_objects_propose(uploader, (struct rb_command_objects){
@@ -403,19 +458,25 @@ static bool propose_upload(struct rb_js_uploader *uploader, struct remote_upload
 static void send_upload(struct rb_js *js, struct remote_upload *upload)
 {
     char path[RB_BUCKET_NAME_MAX];
-    upload->call.request = (struct rb_bucket_request){ .verb = RB_BUCKET_PUT,
-                                                       .bytes = upload->body.bytes,
-                                                       .len = (uint32_t)upload->body.len };
-    rb_js_remote_call(js, &upload->call, rb_js_object_path(&upload->entry.name, path));
+    upload->call.request =
+        (struct rb_bucket_request){ .verb = RB_BUCKET_PUT,
+                                    .bytes = upload->body.bytes,
+                                    .len = (uint32_t)upload->body.len,
+                                    .is_lasting = upload->kind != UPLOAD_MANIFEST };
+    rb_js_access_call(access_of(js), &upload->call, rb_js_object_path(&upload->entry.name, path));
     upload->step = UPLOAD_SENDS;
 }
 
 static void take_answer(struct rb_js_uploader *uploader, struct remote_upload *upload)
 {
     const uint64_t now_ns = js_of(uploader->stream)->now_ns;
+    if (upload->call.request.err == RB_ERR_FULL) { /* other uploads have the line */
+        upload->step = UPLOAD_BUILT;
+        return;
+    }
     uploader->is_failing = upload->call.request.err != RB_OK;
     upload->step = uploader->is_failing ? UPLOAD_BUILT : UPLOAD_SENT;
-    upload->has_failed |= uploader->is_failing || upload->call.request.may_recur;
+    upload->has_failed |= upload->call.request.may_recur;
     upload->retry_ns = now_ns + REMOTE_TICK_NS;
     if (!uploader->is_failing) {
         uploader->sent_ns = now_ns;

@@ -13,7 +13,7 @@
 #define VERIFY_AGAIN_NS (2 * REMOTE_TICK_NS)
 
 struct rb_js_probe {
-    struct remote_call call;
+    struct rb_js_object_call call;
     struct rb_js_object_name name; /* without its prefix */
     uint32_t failure_count;
     uint64_t retry_ns; /* 0: the answer is still to be taken */
@@ -25,7 +25,7 @@ void rb_js_verify_stop(struct rb_js_stream *stream)
     struct rb_js *const js = js_of(stream);
     struct rb_js_probe *const probe = stream->remote->probe;
     if (probe != NULL) {
-        rb_js_remote_cancel(js, &probe->call);
+        rb_js_access_cancel(access_of(js), &probe->call);
         rb_free(js->budget, probe, sizeof(*probe) + probe->call.request.len);
     }
     stream->remote->probe = NULL;
@@ -51,7 +51,7 @@ static void send_probe(struct rb_js *js, struct rb_js_probe *probe,
 {
     char path[RB_BUCKET_NAME_MAX];
     probe->retry_ns = 0;
-    rb_js_remote_call(js, &probe->call, rb_js_object_path(&object->entry.name, path));
+    rb_js_access_call(access_of(js), &probe->call, rb_js_object_path(&object->entry.name, path));
 }
 
 static void begin_probe(struct rb_js_stream *stream, const struct rb_js_object *object)
@@ -62,7 +62,7 @@ static void begin_probe(struct rb_js_stream *stream, const struct rb_js_object *
         return; /* the next tick tries again */
     }
     probe->name = without_prefix(&object->entry.name);
-    probe->call.stream = stream;
+    probe->call.owner = stream;
     probe->call.request = (struct rb_bucket_request){
         .verb = RB_BUCKET_GET, .bytes = probe->bytes, .offset = object->entry.bytes, .len = len
     };
@@ -82,7 +82,7 @@ static bool take_probe(struct rb_js_stream *stream, const struct rb_js_object *o
         (struct rb_js_stored_block){ .name = &probe->name,
                                      .offset = object->entry.bytes,
                                      .len = probe->call.request.len,
-                                     .key = key_of(js),
+                                     .key = rb_js_access_key(access_of(js)),
                                      .needs_key = object->entry.is_encrypted },
         &unpacked, &content);
     rb_out_deinit(&unpacked);

@@ -102,6 +102,7 @@ static void write_object_storage(struct rb_out *out, const struct rb_js_stream *
     rb_json_set_uint(out, "local_bytes", status.local_bytes);
     rb_json_set_uint(out, "remote_bytes", status.remote_bytes);
     rb_json_set_uint(out, "objects", status.object_count);
+    rb_json_opt_uint(out, "kept_bytes", status.kept_bytes);
     rb_json_set_uint(out, "lag_messages", status.lag_messages);
     rb_json_set_uint(out, "lag", status.lag_ns);
     if (status.manifest_ns != 0) {

@@ -97,6 +97,9 @@ static void apply_purge(struct rb_js_stream *stream, const struct rb_command_pur
         trim.todo = RB_JS_TRIM_BELOW;
         trim.seq = command->below_seq > 0 ? command->below_seq : state.last_seq + 1;
     }
+    if ((trim.todo & RB_JS_TRIM_FILTER) == 0) {
+        rb_js_objects_purged(&stream->state->objects, stream->clock_ns);
+    }
     rb_js_trim(stream, &trim, "purging a stream");
 }
 
@@ -268,7 +271,7 @@ void rb_js_stream_settle(struct rb_js_stream *stream)
         forget_lifetimes(stream);
         rb_js_consumers_settle(stream);
         rb_js_stream_count(stream);
-        rb_js_stream_count_objects(stream, stream->state->objects.bytes);
+        rb_js_stream_count_objects(stream, rb_js_objects_counted_bytes(&stream->state->objects));
         rb_js_state_count(stream);
     }
 }

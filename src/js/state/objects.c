@@ -11,6 +11,8 @@
 #define NO_MEMORY_FOR_OBJECTS "memory was refused for the list of its objects"
 
 enum object_list { LIST_LISTED, LIST_PLANNED, LIST_DROPPED, LIST_MANIFEST, LIST_COUNT };
+/* Kept names are saved among the dropped ones. */
+enum saved_flag { SAVED_EXPOSED = 1, SAVED_BEFORE_PURGE = 2, SAVED_KEPT = 4 };
 
 /* ---- memory ---- */
 
@@ -19,12 +21,44 @@ void rb_js_objects_init(struct rb_js_objects *objects)
     *objects = (struct rb_js_objects){ 0 };
     rb_list_init(&objects->planned);
     rb_list_init(&objects->dropped);
+    rb_list_init(&objects->kept_manifests);
+    rb_list_init(&objects->kept);
 }
 
 static bool read_entry(struct rb_slice bytes, struct rb_js_object_entry *ret_entry)
 {
     struct rb_reader reader = rb_reader_over(bytes);
     return rb_js_object_entry_get(&reader, ret_entry);
+}
+
+static void count_object(struct rb_js_objects *objects, const struct rb_js_object *object, int sign)
+{
+    const struct rb_js_object_entry *const entry = &object->entry;
+    const uint64_t bytes = (uint64_t)entry->bytes + entry->directory_bytes +
+                           (entry->blocks.len > 0 ? RB_JS_BLOCK_HEAD_BYTES + object->len : 0);
+    objects->bytes[object->place] += (uint64_t)sign * bytes;
+    objects->kept_manifest_count +=
+        object->place == RB_JS_OBJECT_KEPT && entry->name.is_manifest ? (uint32_t)sign : 0;
+    objects->exposed_count +=
+        object->place == RB_JS_OBJECT_LISTED && object->is_exposed ? (uint32_t)sign : 0;
+}
+
+/* The caller sees to `listed` and `manifest`. */
+static void place_object(struct rb_js_objects *objects, struct rb_js_object *object,
+                         enum rb_js_object_place place)
+{
+    const bool is_manifest = object->entry.name.is_manifest;
+    count_object(objects, object, -1);
+    rb_list_remove(&object->link);
+    object->place = place;
+    count_object(objects, object, 1);
+    if (place == RB_JS_OBJECT_KEPT) {
+        rb_list_append(is_manifest ? &objects->kept_manifests : &objects->kept, &object->link);
+    } else if (place == RB_JS_OBJECT_DROPPED) {
+        (is_manifest ? rb_list_prepend : rb_list_append)(&objects->dropped, &object->link);
+    } else if (place == RB_JS_OBJECT_PLANNED) {
+        rb_list_append(&objects->planned, &object->link);
+    }
 }
 
 /* `bytes` is a sound entry. NULL: memory refused. */
@@ -37,6 +71,7 @@ static struct rb_js_object *make_object(struct rb_js_stream *stream, struct rb_s
         memcpy(object->bytes, bytes.ptr, bytes.len);
         (void)read_entry(rb_slice_of(object->bytes, bytes.len), &object->entry);
         struct rb_js_objects *const objects = &stream->state->objects;
+        count_object(objects, object, 1);
         objects->saved_bytes += OBJECT_SAVED_BYTES + bytes.len;
         objects->named_ns = rb_max(objects->named_ns, object->entry.name.time_ns);
     }
@@ -47,6 +82,7 @@ static void free_object(struct rb_js_stream *stream, struct rb_js_object *object
 {
     if (object != NULL) {
         rb_list_remove(&object->link);
+        count_object(&stream->state->objects, object, -1);
         stream->state->objects.saved_bytes -= OBJECT_SAVED_BYTES + object->len;
         rb_free(stream->budget, object, sizeof(*object) + object->len);
     }
@@ -56,6 +92,8 @@ bool rb_js_objects_free(struct rb_js_stream *stream, uint32_t steps)
 {
     struct rb_js_objects *const objects = &stream->state->objects;
     rb_list_splice(&objects->dropped, &objects->planned);
+    rb_list_splice(&objects->dropped, &objects->kept_manifests);
+    rb_list_splice(&objects->dropped, &objects->kept);
     for (; objects->count > 0 || !rb_list_empty(&objects->dropped); steps--) {
         if (steps == 0) {
             return true;
@@ -97,6 +135,35 @@ struct rb_js_object *rb_js_objects_named(const struct rb_list *list,
     return NULL;
 }
 
+/* The object before `link` in `dropped` or `kept`, if it has come there after the manifest; else NULL. */
+static struct rb_js_object *late_drop_before(const struct rb_js_objects *objects,
+                                             const struct rb_list *list, const struct rb_list *link)
+{
+    struct rb_js_object *const object =
+        link->prev == list ? nullptr : RB_CONTAINER(link->prev, struct rb_js_object, link);
+    return object != nullptr && object->index > objects->manifest_index ? object : nullptr;
+}
+
+bool rb_js_objects_have_drops(const struct rb_js_objects *objects)
+{
+    return late_drop_before(objects, &objects->dropped, &objects->dropped) != nullptr ||
+           late_drop_before(objects, &objects->kept, &objects->kept) != nullptr;
+}
+
+bool rb_js_objects_expose(const struct rb_js_objects *objects)
+{
+    const struct rb_list *const lists[] = { &objects->dropped, &objects->kept };
+    bool exposes = objects->exposed_count > 0;
+    for (size_t i = 0; i < _Countof(lists); i++) {
+        for (const struct rb_js_object *object = late_drop_before(objects, lists[i], lists[i]);
+             object != nullptr && !exposes;
+             object = late_drop_before(objects, lists[i], &object->link)) {
+            exposes = object->is_exposed;
+        }
+    }
+    return exposes;
+}
+
 uint64_t rb_js_messages_within(const struct rb_js_stream *stream, uint64_t first_seq,
                                uint64_t last_seq)
 {
@@ -128,7 +195,7 @@ static void plan_name(struct rb_js_stream *stream, const struct rb_command_objec
             rb_js_stream_go_offline(stream, NO_MEMORY_FOR_OBJECTS);
             return;
         }
-        rb_list_append(&objects->planned, &object->link);
+        place_object(objects, object, RB_JS_OBJECT_PLANNED);
     }
     objects->history = name->history;
     object->index = index;
@@ -151,6 +218,17 @@ static bool find_within(const struct rb_js_objects *objects,
                           objects->listed[to - 1]->entry.last_seq <= command->last_seq);
 }
 
+/* Invariant 3. No object of a manifest has a later time than that. */
+static bool is_to_keep(const struct rb_js_objects *objects, const struct rb_js_object *object)
+{
+    const struct rb_js_object *newest = objects->manifest;
+    if ((newest == nullptr || !newest->is_before_purge) && objects->kept_manifest_count > 0) {
+        newest = RB_CONTAINER(objects->kept_manifests.prev, struct rb_js_object, link);
+    }
+    return newest != nullptr && newest->is_before_purge &&
+           object->entry.name.time_ns <= newest->entry.name.time_ns;
+}
+
 /* Puts `added`, or nothing, in the place of listed[from] to listed[to - 1]. The list has room. */
 static void replace_objects(struct rb_js_objects *objects, uint32_t from, uint32_t to,
                             struct rb_js_object *added, const struct rb_command_objects *command,
@@ -160,9 +238,8 @@ static void replace_objects(struct rb_js_objects *objects, uint32_t from, uint32
         struct rb_js_object *const object = objects->listed[i];
         object->index = index;
         object->time_ns = command->time_ns;
-        objects->bytes -= object->entry.bytes;
-        objects->exposed_count -= object->is_exposed;
-        rb_list_append(&objects->dropped, &object->link);
+        place_object(objects, object,
+                     is_to_keep(objects, object) ? RB_JS_OBJECT_KEPT : RB_JS_OBJECT_DROPPED);
     }
     const uint32_t end = from + (added != NULL);
     memmove(&objects->listed[end], &objects->listed[to],
@@ -170,8 +247,7 @@ static void replace_objects(struct rb_js_objects *objects, uint32_t from, uint32
     objects->count = objects->count - to + end;
     if (added != NULL) {
         objects->listed[from] = added;
-        objects->bytes += added->entry.bytes;
-        objects->exposed_count += added->is_exposed;
+        place_object(objects, added, RB_JS_OBJECT_LISTED);
     }
 }
 
@@ -232,10 +308,12 @@ static void set_manifest(struct rb_js_objects *objects, const struct rb_js_objec
         return;
     }
     if (objects->manifest != NULL) {
-        rb_list_prepend(&objects->dropped, &objects->manifest->link);
+        place_object(objects, objects->manifest,
+                     objects->manifest->is_before_purge ? RB_JS_OBJECT_KEPT : RB_JS_OBJECT_DROPPED);
     }
     if (next != NULL) {
-        rb_list_remove(&next->link);
+        next->index = index;
+        place_object(objects, next, RB_JS_OBJECT_MANIFEST);
     }
     objects->manifest = next;
     objects->manifest_index = index;
@@ -246,9 +324,11 @@ static void forget_names(struct rb_js_stream *stream, struct rb_slice names)
     struct rb_js_objects *const objects = &stream->state->objects;
     struct rb_reader reader = rb_reader_over(names);
     for (struct rb_js_object_name name; rb_js_object_name_get(&reader, &name);) {
-        struct rb_js_object *const planned = rb_js_objects_named(&objects->planned, &name);
-        free_object(stream,
-                    planned != NULL ? planned : rb_js_objects_named(&objects->dropped, &name));
+        const struct rb_list *const kept =
+            name.is_manifest ? &objects->kept_manifests : &objects->kept;
+        struct rb_js_object *object = rb_js_objects_named(&objects->planned, &name);
+        object = object != nullptr ? object : rb_js_objects_named(&objects->dropped, &name);
+        free_object(stream, object != nullptr ? object : rb_js_objects_named(kept, &name));
     }
 }
 
@@ -307,6 +387,55 @@ void rb_js_objects_erased(struct rb_js_objects *objects, uint64_t seq)
         objects->exposed_count += !objects->listed[at]->is_exposed;
         objects->listed[at]->is_exposed = true;
     }
+    if (objects->manifest != nullptr) {
+        objects->manifest->is_before_purge = false;
+    }
+    RB_LIST_EACH (struct rb_js_object, manifest, &objects->kept_manifests, link) {
+        manifest->is_before_purge = false;
+    }
+}
+
+void rb_js_objects_purged(struct rb_js_objects *objects, uint64_t time_ns)
+{
+    if (objects->manifest == nullptr || rb_js_objects_expose(objects)) {
+        return;
+    }
+    objects->manifest->is_before_purge = true;
+    objects->manifest->time_ns = time_ns;
+    RB_LIST_EACH_SAFE (struct rb_js_object, object, &objects->dropped, link) {
+        if (object->index > objects->manifest_index) {
+            place_object(objects, object, RB_JS_OBJECT_KEPT);
+        }
+    }
+}
+
+/* Enters an object behind the others of its place. The list has room. */
+static void enter_object(struct rb_js_objects *objects, struct rb_js_object *object,
+                         enum rb_js_object_place place)
+{
+    place_object(objects, object, place);
+    if (place == RB_JS_OBJECT_LISTED) {
+        objects->listed[objects->count++] = object;
+    } else if (place == RB_JS_OBJECT_MANIFEST) {
+        objects->manifest = object;
+    }
+}
+
+struct rb_js_object *rb_js_objects_adopt(struct rb_js_stream *stream, struct rb_slice entry,
+                                         enum rb_js_object_place place, uint64_t index)
+{
+    struct rb_js_objects *const objects = &stream->state->objects;
+    struct rb_js_object *const object =
+        reserve_listed(stream) ? make_object(stream, entry) : nullptr;
+    if (object != nullptr) {
+        object->index = index;
+        object->time_ns = stream->account->js->wall_ns;
+        object->is_before_purge = place == RB_JS_OBJECT_KEPT && object->entry.name.is_manifest;
+        objects->history = object->entry.name.history;
+        objects->manifest_index = place == RB_JS_OBJECT_MANIFEST ? index : objects->manifest_index;
+        enter_object(objects, object, place);
+    }
+    return object;
 }
 
 /* ---- checkpoints ---- */
@@ -323,8 +452,12 @@ static const struct rb_js_object *next_saved(const struct rb_js_objects *objects
     }
     const struct rb_list *const head = list == LIST_PLANNED ? &objects->planned : &objects->dropped;
     const struct rb_js_object *const last = place->item;
-    const struct rb_list *const next = last == NULL ? head->next : last->link.next;
-    return next == head ? NULL : RB_CONTAINER(next, const struct rb_js_object, link);
+    const struct rb_list *next = last == NULL ? head->next : last->link.next;
+    next = next == &objects->dropped ? objects->kept_manifests.next : next;
+    next = next == &objects->kept_manifests ? objects->kept.next : next;
+    return next == &objects->planned || next == &objects->kept
+               ? NULL
+               : RB_CONTAINER(next, const struct rb_js_object, link);
 }
 
 bool rb_js_objects_save(const struct rb_js_objects *objects, uint32_t *list,
@@ -350,7 +483,9 @@ bool rb_js_objects_save(const struct rb_js_objects *objects, uint32_t *list,
             (*steps)--;
             rb_js_put_number(out, object->index);
             rb_js_put_number(out, object->time_ns);
-            rb_js_put_number(out, object->is_exposed);
+            rb_js_put_number(out, (object->is_exposed ? SAVED_EXPOSED : 0u) |
+                                      (object->is_before_purge ? SAVED_BEFORE_PURGE : 0u) |
+                                      (object->place == RB_JS_OBJECT_KEPT ? SAVED_KEPT : 0u));
             rb_js_put_text(out, rb_slice_of(object->bytes, object->len));
             place->item = object;
             place->count++;
@@ -366,7 +501,7 @@ static enum rb_err load_object(struct rb_js_stream *stream, uint32_t list, struc
     struct rb_js_object_entry entry;
     const uint64_t index = rb_read_u64(reader);
     const uint64_t time_ns = rb_read_u64(reader);
-    const bool is_exposed = rb_read_u64(reader) != 0;
+    const uint64_t flags = rb_read_u64(reader);
     const struct rb_slice bytes = rb_js_get_text(reader);
     if (!read_entry(bytes, &entry) || (list == LIST_MANIFEST && objects->manifest != NULL) ||
         (list == LIST_LISTED &&
@@ -379,14 +514,14 @@ static enum rb_err load_object(struct rb_js_stream *stream, uint32_t list, struc
     }
     object->index = index;
     object->time_ns = time_ns;
-    object->is_exposed = is_exposed;
-    if (list == LIST_LISTED) {
-        replace_objects(objects, objects->count, objects->count, object, NULL, 0);
-    } else if (list == LIST_MANIFEST) {
-        objects->manifest = object;
-    } else {
-        rb_list_append(list == LIST_PLANNED ? &objects->planned : &objects->dropped, &object->link);
-    }
+    object->is_exposed = (flags & SAVED_EXPOSED) != 0;
+    object->is_before_purge = (flags & SAVED_BEFORE_PURGE) != 0;
+    enter_object(objects, object,
+                 list == LIST_LISTED         ? RB_JS_OBJECT_LISTED
+                 : list == LIST_MANIFEST     ? RB_JS_OBJECT_MANIFEST
+                 : list == LIST_PLANNED      ? RB_JS_OBJECT_PLANNED
+                 : (flags & SAVED_KEPT) != 0 ? RB_JS_OBJECT_KEPT
+                                             : RB_JS_OBJECT_DROPPED);
     return RB_OK;
 }
 

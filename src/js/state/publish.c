@@ -30,6 +30,7 @@
 #include "proto/header.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
+#include "ringbus/msgremote.h"
 
 #define RECORD_MAX (32u << 20)
 #define REPLACED_MAX 64u /* messages that count for a rollup: the longest history of a key */
@@ -463,7 +464,9 @@ void rb_js_store(struct rb_js_stream *stream, const struct rb_command_publish *g
     if (republish) {
         (void)rb_msgstore_subject(stream->store, command->subject, &before);
     }
-    if (rb_msgstore_append(stream->store, &message) != RB_OK ||
+    if ((command->remote_bytes == 0
+             ? rb_msgstore_append(stream->store, &message)
+             : rb_msgremote_append(stream->store, &message, command->remote_bytes)) != RB_OK ||
         !note_id(stream, headers, message.seq) ||
         !note_lifetime(stream, headers, command->flags, message.seq, message.time_ns)) {
         rb_js_publish_give_up(stream, outcome);

@@ -60,6 +60,9 @@ enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream, struct rb_arena
         rb_transform_destroy(transform);
         return err;
     }
+    if (stream->config != nullptr) {
+        rb_js_metadata_log_removals(stream, RB_S(""), &stream->config->metadata, &config->metadata);
+    }
     rb_transform_destroy(stream->transform);
     rb_transform_destroy(stream->republish);
     stream->transform = transform;

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/duration.h"
 #include "base/number.h"
@@ -52,6 +53,22 @@ static bool is_local_limit(const struct rb_doc_pair *pair)
     return is_key(pair, RB_JS_LOCAL_BYTES) || is_key(pair, RB_JS_LOCAL_AGE);
 }
 
+static bool is_for_bucket(const struct rb_doc_pair *pair)
+{
+    return is_local_limit(pair) ||
+           (is_key(pair, RB_JS_BACKUP) && rb_slice_equal(pair->value, RB_S("true")));
+}
+
+static const char *read_backup(const struct rb_js_stream_config *config,
+                               const struct rb_doc_pair *pair, struct rb_js_local_limits *local)
+{
+    if (!is_for_bucket(pair)) {
+        return rb_slice_equal(pair->value, RB_S("false")) ? nullptr : A_TRUTH;
+    }
+    local->backup = config->storage == RB_JS_FILE;
+    return local->backup ? nullptr : " needs file storage";
+}
+
 static const char *read_local_limit(const struct rb_js_stream_config *config,
                                     const struct rb_doc_pair *pair,
                                     struct rb_js_local_limits *local)
@@ -86,8 +103,11 @@ static const char *read_stream_pair(const struct rb_js_stream_config *config,
     if (is_local_limit(pair)) {
         return read_local_limit(config, pair, &settings->local);
     }
+    if (is_key(pair, RB_JS_BACKUP)) {
+        return read_backup(config, pair, &settings->local);
+    }
     if (!is_key(pair, RB_JS_READ_AFTER_WRITE)) {
-        return " is no setting of a stream, which has " RB_JS_READ_AFTER_WRITE
+        return " is no setting of a stream, which has " RB_JS_READ_AFTER_WRITE ", " RB_JS_BACKUP
                ", " RB_JS_LOCAL_BYTES " and " RB_JS_LOCAL_AGE;
     }
     if (!rb_slice_equal(pair->value, RB_S("true"))) {
@@ -136,7 +156,7 @@ bool rb_js_offload_check(const struct rb_js_account *account,
                          const struct rb_js_stream_config *before, struct rb_js_error *error)
 {
     const struct rb_js *const js = account->js;
-    if (before != NULL && rb_js_config_offloads(before)) {
+    if (before != NULL && rb_js_config_uploads(before)) {
         return true;
     }
     const char *const why =
@@ -144,7 +164,7 @@ bool rb_js_offload_check(const struct rb_js_account *account,
         : account->limits.max_remote == 0 ? " needs max_remote in the account's limits"
                                           : NULL;
     for (uint32_t i = 0; i < config->metadata.count; i++) {
-        if (is_local_limit(&config->metadata.items[i])) {
+        if (is_for_bucket(&config->metadata.items[i])) {
             return accept(&config->metadata.items[i], why, RB_JS_E_STREAM_CONFIG, error);
         }
     }
@@ -155,7 +175,7 @@ void rb_js_local_limits_remove(struct rb_js_stream_config *config)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < config->metadata.count; i++) {
-        if (!is_local_limit(&config->metadata.items[i])) {
+        if (!is_for_bucket(&config->metadata.items[i])) {
             config->metadata.items[count++] = config->metadata.items[i];
         }
     }
@@ -267,19 +287,26 @@ bool rb_js_consumer_metadata_check(struct rb_slice stream,
 /* Returns why `typed` is wrong; NULL: it is not. Then `stored` has its stored form, or stays empty if `typed` has that. */
 typedef const char *respeller(struct rb_slice typed, char stored[STORED_TEXT_MAX]);
 
-static const char *respell_size(struct rb_slice typed, char stored[STORED_TEXT_MAX])
+/* Returns the number in front of the unit. */
+static int64_t spell_size(int64_t size, char stored[STORED_TEXT_MAX])
 {
     static const char *const units[] = { "", "KB", "MB", "GB", "TB", "PB", "EB" };
-    int64_t size = 0;
     size_t unit = 0;
-    if (rb_parse_size(typed, &size)) {
-        return NULL;
-    }
-    const char *const why = rb_typed_size(typed, &size);
     for (; size > 0 && size % 1024 == 0; size /= 1024) {
         unit++;
     }
     (void)snprintf(stored, STORED_TEXT_MAX, "%" PRId64 "%s", size, units[unit]);
+    return size;
+}
+
+static const char *respell_size(struct rb_slice typed, char stored[STORED_TEXT_MAX])
+{
+    int64_t size = 0;
+    if (rb_parse_size(typed, &size)) {
+        return NULL;
+    }
+    const char *const why = rb_typed_size(typed, &size);
+    size = spell_size(size, stored);
     return why != NULL              ? why
            : size < 0               ? "is negative"
            : size > STORED_SIZE_MAX ? "is too large"
@@ -321,6 +348,7 @@ static const struct own_key {
 } own_keys[] = {
     { RB_JS_LOCAL_BYTES, respell_size, A_SIZE },
     { RB_JS_LOCAL_AGE, respell_age, AN_AGE },
+    { RB_JS_BACKUP, respell_truth, A_TRUTH },
     { RB_JS_READ_AFTER_WRITE, respell_truth, A_TRUTH },
     { RB_JS_MAX_DELIVER_RATE, respell_rate, A_RATE },
     { RB_JS_ORDER_BY, NULL, NULL },
@@ -350,6 +378,10 @@ static bool respell_pair(const struct own_key *own, struct rb_doc_pair *pair,
         (void)snprintf(words, sizeof(words), " is misspelt; write \"%s\"", own->name);
         return accept(pair, words, code, error);
     }
+    if (rb_typed_bare(pair->value).len == 0) {
+        pair->value.len = 0; /* it removes the key */
+        return true;
+    }
     const char *const why = own->respell == NULL ? NULL : own->respell(pair->value, stored);
     if (why != NULL) {
         uint8_t value[VALUE_SHOWN_MAX];
@@ -377,4 +409,195 @@ bool rb_js_metadata_respell(struct rb_doc_map *metadata, struct rb_arena *arena,
         }
     }
     return true;
+}
+
+/* ---- updates ---- */
+
+static bool names_key(const struct rb_doc_map *metadata, struct rb_slice key)
+{
+    for (uint32_t i = 0; i < metadata->count; i++) {
+        if (rb_slice_equal(metadata->items[i].key, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int order_pairs(const void *a, const void *b)
+{
+    return rb_slice_order(((const struct rb_doc_pair *)a)->key,
+                          ((const struct rb_doc_pair *)b)->key);
+}
+
+/** The settings of a stored configuration that have an effect. A request could not have the others. */
+struct kept_settings {
+    struct rb_doc_pair pairs[_Countof(own_keys)];
+    uint32_t count;
+};
+
+/* The stored configuration may go before the request, so the values are copied. */
+static bool merge_settings(struct rb_doc_map *metadata, const struct kept_settings *kept,
+                           struct rb_arena *arena)
+{
+    if (metadata->count + kept->count == 0) {
+        return true;
+    }
+    struct rb_doc_pair *const items =
+        rb_arena_take(arena, (metadata->count + kept->count) * sizeof(*items));
+    uint32_t count = 0;
+    bool copied = items != nullptr;
+    for (uint32_t i = 0; copied && i < metadata->count; i++) {
+        items[count] = metadata->items[i];
+        count += items[count].value.len > 0 || !rb_slice_starts(items[count].key, PREFIX);
+    }
+    for (uint32_t i = 0; copied && i < kept->count; i++) {
+        if (!names_key(metadata, kept->pairs[i].key)) {
+            items[count] =
+                (struct rb_doc_pair){ rb_slice_text(rb_arena_copy(arena, kept->pairs[i].key)),
+                                      rb_slice_text(rb_arena_copy(arena, kept->pairs[i].value)) };
+            copied = items[count].key.len > 0 && items[count].value.len > 0;
+            count++;
+        }
+    }
+    if (copied) {
+        qsort(items, count, sizeof(*items), order_pairs);
+        *metadata = (struct rb_doc_map){ .items = items, .count = count, .present = true };
+    }
+    return copied;
+}
+
+bool rb_js_stream_metadata_merge(struct rb_doc_map *metadata,
+                                 const struct rb_js_stream_config *stored, struct rb_arena *arena)
+{
+    struct kept_settings kept = {};
+    struct stream_settings settings;
+    for (uint32_t i = 0;
+         stored != nullptr && i < stored->metadata.count && kept.count < _Countof(kept.pairs);
+         i++) {
+        kept.pairs[kept.count] = stored->metadata.items[i];
+        kept.count += read_stream_pair(stored, &kept.pairs[kept.count], &settings) == nullptr;
+    }
+    return merge_settings(metadata, &kept, arena);
+}
+
+bool rb_js_consumer_metadata_merge(struct rb_doc_map *metadata, struct rb_slice stream,
+                                   const struct rb_js_consumer_config *stored,
+                                   struct rb_arena *arena)
+{
+    struct kept_settings kept = {};
+    struct rb_js_consumer_settings settings;
+    for (uint32_t i = 0;
+         stored != nullptr && i < stored->metadata.count && kept.count < _Countof(kept.pairs);
+         i++) {
+        kept.pairs[kept.count] = stored->metadata.items[i];
+        kept.count +=
+            read_consumer_pair(stream, stored, &kept.pairs[kept.count], &settings) == nullptr;
+    }
+    return merge_settings(metadata, &kept, arena);
+}
+
+bool rb_js_metadata_mark_recovering(struct rb_doc_map *metadata, struct rb_arena *arena)
+{
+    const struct kept_settings mark = { { { RB_S(RB_JS_RECOVERING_KEY), RB_S("true") } }, 1 };
+    return merge_settings(metadata, &mark, arena);
+}
+
+bool rb_js_metadata_is_recovering(const struct rb_doc_map *metadata)
+{
+    return names_key(metadata, RB_S(RB_JS_RECOVERING_KEY));
+}
+
+/* ---- the account's defaults ---- */
+
+struct bucket_defaults {
+    struct kept_settings settings;
+    char bytes[STORED_TEXT_MAX], age[STORED_TEXT_MAX];
+};
+
+/* MQTT's sessions must not wait for the bucket. */
+static void find_defaults(const struct rb_js_account *account,
+                          const struct rb_js_stream_config *config,
+                          struct bucket_defaults *ret_defaults)
+{
+    const struct rb_policy_bucket *const policy = &account->limits.bucket;
+    const bool uses_bucket =
+        config->storage == RB_JS_FILE && account->js->settings->bucket != nullptr;
+    const bool may_offload = uses_bucket && config->retention == RB_JS_LIMITS &&
+                             !rb_slice_starts(config->name, RB_S("$MQTT_"));
+    (void)spell_size(policy->local_bytes, ret_defaults->bytes);
+    (void)rb_duration_text((int64_t)policy->local_age_ns, ret_defaults->age);
+    const struct {
+        bool applies;
+        const char *key, *value;
+    } all[] = {
+        { uses_bucket && policy->backup, RB_JS_BACKUP, "true" },
+        { may_offload && policy->has_local_bytes, RB_JS_LOCAL_BYTES, ret_defaults->bytes },
+        { may_offload && policy->local_age_ns != 0, RB_JS_LOCAL_AGE, ret_defaults->age },
+    };
+    struct kept_settings *const lacking = &ret_defaults->settings;
+    lacking->count = 0;
+    for (size_t i = 0; i < _Countof(all); i++) {
+        const struct rb_doc_pair pair = { rb_slice_text(all[i].key), rb_slice_text(all[i].value) };
+        const bool is_there =
+            i == 0 ? rb_js_local_limits(config).backup : names_key(&config->metadata, pair.key);
+        if (all[i].applies && !is_there) {
+            lacking->pairs[lacking->count++] = pair;
+        }
+    }
+}
+
+bool rb_js_defaults_are_lacking(const struct rb_js_account *account,
+                                const struct rb_js_stream_config *config)
+{
+    struct bucket_defaults defaults;
+    find_defaults(account, config, &defaults);
+    return defaults.settings.count > 0;
+}
+
+bool rb_js_defaults_add(const struct rb_js_account *account, struct rb_js_stream_config *config,
+                        struct rb_arena *arena)
+{
+    struct bucket_defaults defaults;
+    find_defaults(account, config, &defaults);
+    if (defaults.settings.count == 0) {
+        return true;
+    }
+    if (!merge_settings(&config->metadata, &defaults.settings, arena)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < config->metadata.count && account->limits.bucket.backup; i++) {
+        if (is_key(&config->metadata.items[i], RB_JS_BACKUP)) {
+            config->metadata.items[i].value = RB_S("true");
+        }
+    }
+    return true;
+}
+
+bool rb_js_defaults_check(const struct rb_js_account *account,
+                          const struct rb_js_stream_config *config, struct rb_js_error *error)
+{
+    for (uint32_t i = 0; i < config->metadata.count && account->limits.bucket.backup; i++) {
+        const struct rb_doc_pair *const pair = &config->metadata.items[i];
+        if (is_key(pair, RB_JS_BACKUP) && !is_for_bucket(pair) && config->storage == RB_JS_FILE) {
+            return accept(pair, " cannot be turned off, since the account has backup: true",
+                          RB_JS_E_STREAM_CONFIG, error);
+        }
+    }
+    return true;
+}
+
+/* ---- the log ---- */
+
+void rb_js_metadata_log_removals(const struct rb_js_stream *stream, struct rb_slice consumer,
+                                 const struct rb_doc_map *before, const struct rb_doc_map *after)
+{
+    for (size_t i = 0; i < _Countof(own_keys) && rb_js_stream_leads(stream); i++) {
+        const struct rb_slice key = rb_slice_text(own_keys[i].name);
+        if (names_key(before, key) && !names_key(after, key)) {
+            rb_log_inf(stream->account->js->text_log,
+                       RB_JS_STREAM_TEXT ": an update has removed the setting %s%s%.*s",
+                       RB_JS_STREAM_ARGS(stream), own_keys[i].name,
+                       consumer.len > 0 ? " of its consumer " : "", RB_S_ARG(consumer));
+        }
+    }
 }

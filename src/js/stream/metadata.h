@@ -13,6 +13,9 @@
 #define RB_JS_READ_AFTER_WRITE "ringbus.read_after_write"
 #define RB_JS_LOCAL_BYTES "ringbus.local_bytes"
 #define RB_JS_LOCAL_AGE "ringbus.local_age"
+#define RB_JS_BACKUP "ringbus.backup"
+/** No request may have it. A start removes a stream that does, since its recovery from the bucket has not ended. */
+#define RB_JS_RECOVERING_KEY "ringbus.recovering"
 #define RB_JS_ORDER_BY "ringbus.order_by"
 #define RB_JS_DEAD_LETTER_STREAM "ringbus.dead_letter_stream"
 #define RB_JS_MAX_DELIVER_RATE "ringbus.max_deliver_rate"
@@ -29,17 +32,41 @@
 bool rb_js_metadata_respell(struct rb_doc_map *metadata, struct rb_arena *arena, uint16_t code,
                             struct rb_js_error *error);
 
+/**
+ * For the same requests, once respelt: adds each setting of `stored` that the request does not name, and drops the keys
+ * whose value is empty. So an application that declares its stream or consumer again keeps an operator's settings.
+ * `stored` may be NULL. False: no memory.
+ */
+bool rb_js_stream_metadata_merge(struct rb_doc_map *metadata,
+                                 const struct rb_js_stream_config *stored, struct rb_arena *arena);
+bool rb_js_consumer_metadata_merge(struct rb_doc_map *metadata, struct rb_slice stream,
+                                   const struct rb_js_consumer_config *stored,
+                                   struct rb_arena *arena);
+/** The leader logs each setting that an update removes. `consumer` is empty for one of the stream. */
+void rb_js_metadata_log_removals(const struct rb_js_stream *stream, struct rb_slice consumer,
+                                 const struct rb_doc_map *before, const struct rb_doc_map *after);
+
 bool rb_js_reads_after_write(const struct rb_js_stream_config *config);
 
 /** What a stream keeps on its servers; the rest is in the bucket. */
 struct rb_js_local_limits {
     uint64_t bytes;  /* UINT64_MAX: no limit */
     uint64_t age_ns; /* 0: no limit */
+    bool backup;     /* the bucket gets all messages, also without a limit */
 };
 struct rb_js_local_limits rb_js_local_limits(const struct rb_js_stream_config *config);
 static inline bool rb_js_offloads(const struct rb_js_local_limits *limits)
 {
     return limits->bytes != UINT64_MAX || limits->age_ns != 0;
+}
+static inline bool rb_js_uploads(const struct rb_js_local_limits *limits)
+{
+    return rb_js_offloads(limits) || limits->backup;
+}
+static inline bool rb_js_config_uploads(const struct rb_js_stream_config *config)
+{
+    const struct rb_js_local_limits limits = rb_js_local_limits(config);
+    return rb_js_uploads(&limits);
 }
 static inline bool rb_js_config_offloads(const struct rb_js_stream_config *config)
 {
@@ -52,8 +79,22 @@ int64_t rb_js_reserved_bytes(const struct rb_js_stream_config *config);
 bool rb_js_offload_check(const struct rb_js_account *account,
                          const struct rb_js_stream_config *config,
                          const struct rb_js_stream_config *before, struct rb_js_error *error);
-/** Takes the local limits out of the metadata. */
+/** Takes the local limits and the backup out of the metadata. */
 void rb_js_local_limits_remove(struct rb_js_stream_config *config);
+
+/** False: no memory. */
+bool rb_js_metadata_mark_recovering(struct rb_doc_map *metadata, struct rb_arena *arena);
+bool rb_js_metadata_is_recovering(const struct rb_doc_map *metadata);
+
+/** True if rb_js_defaults_add() would change the configuration. */
+bool rb_js_defaults_are_lacking(const struct rb_js_account *account,
+                                const struct rb_js_stream_config *config);
+/** Adds the account's settings for the bucket that suit the stream, and that its metadata lacks. False: no memory. */
+bool rb_js_defaults_add(const struct rb_js_account *account, struct rb_js_stream_config *config,
+                        struct rb_arena *arena);
+/** For a client's request. False: it turns off a backup that the account demands, and `error` says so. */
+bool rb_js_defaults_check(const struct rb_js_account *account,
+                          const struct rb_js_stream_config *config, struct rb_js_error *error);
 
 /** False: `error` names the key. */
 bool rb_js_stream_metadata_check(const struct rb_js_stream_config *config,

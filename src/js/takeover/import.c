@@ -3,12 +3,8 @@
  *   MAKES --record and store are there--> FILLS --FILLED--> CLEANS --> COMPARES --END--> ENDS
  *     `--its name is taken--> SKIPS --END--> SAVED <--two checkpoints-- SAVES <-----------'
  *
- * 1. The steps are applied as commands, so ids, lifetimes, schedules, counters and sources follow from the messages as
- *    in any stream. No command enters the log: each message is written once, and the log begins behind the checkpoints.
- * 2. The stream stays in the phase OPENING, where no request finds it.
- * 3. It is filled without the settings that would refuse or change a message which nats-server has accepted.
+ * js/backup/fill.h says how.
  */
-#include "js/backup/backup.h"
 #include "js/consumer/consumer.h"
 #include "js/doc/msg_headers.h"
 #include "js/leader/leader.h"
@@ -20,7 +16,6 @@
 #include "proto/subject.h"
 
 #define ARENA_BYTES 2048
-#define INDEX_BYTES 32u /* of a message; as its bytes in the log, they pace checkpoints */
 
 static struct rb_js_takeover *takeover_of(const struct rb_js_import *import)
 {
@@ -34,21 +29,20 @@ static void fail(struct rb_js_import *import, const char *why)
                         import->about.account, import->about.stream, why);
 }
 
-static const struct rb_js_outcome *apply(struct rb_js_import *import,
-                                         const struct rb_command *command)
+static void check_phase(struct rb_js_import *import)
 {
-    struct rb_js_stream *stream = import->stream;
-    const void *outcome;
+    if (import->stream->phase == RB_JS_STREAM_OFFLINE) {
+        fail(import, import->stream->why);
+    }
+}
+
+static void apply(struct rb_js_import *import, const struct rb_command *command)
+{
     if (command->type == RB_COMMAND_DELETE || command->type == RB_COMMAND_PURGE) {
         rb_js_compare_note_removal(import, command);
     }
-    rb_js_group_pass(&stream->group, stream->group.applied + 1);
-    stream->group.log_bytes += INDEX_BYTES;
-    rb_js_stream_apply(stream, command, stream->group.applied, &outcome);
-    if (stream->phase == RB_JS_STREAM_OFFLINE) {
-        fail(import, stream->why);
-    }
-    return outcome;
+    (void)rb_js_fill_apply(import->stream, command);
+    check_phase(import);
 }
 
 /* ---- configurations ---- */
@@ -60,19 +54,9 @@ static void set_config(struct rb_js_import *import, const struct rb_js_stream_co
     }
 }
 
-/* Invariant 3. With `discard: new` a stream may have more than its limits allow, if those were lowered. */
 static void set_working_config(struct rb_js_import *import)
 {
-    struct rb_js_stream_config config = *import->config;
-    config.retention = import->overlaps ? RB_JS_LIMITS : config.retention;
-    config.sealed = config.deny_delete = config.deny_purge = false;
-    config.subject_delete_marker_ttl = 0;
-    config.max_consumers = -1;
-    if (config.discard == RB_JS_DISCARD_NEW && !import->limited) {
-        config.discard = RB_JS_DISCARD_OLD;
-        config.discard_new_per_subject = false;
-        config.max_msgs = config.max_bytes = -1;
-    }
+    const struct rb_js_stream_config config = rb_js_fill_config(import->config, import->limited);
     set_config(import, &config);
 }
 
@@ -112,7 +96,6 @@ static void made(struct rb_js_change *change, struct rb_js_stream *stream,
 static enum rb_err make_stream(struct rb_js_import *import, const struct rb_js_import_stream *begin)
 {
     char why[RB_DOC_ERROR_MAX];
-    struct rb_js_stream *stream;
     const struct rb_slice name = rb_slice_text(import->about.stream);
     struct rb_js_account *account =
         rb_js_account_named(import->js, rb_slice_text(import->about.account));
@@ -126,17 +109,8 @@ static enum rb_err make_stream(struct rb_js_import *import, const struct rb_js_i
     }
     import->config->name = name;
     complete_config(import, account);
-    const enum rb_err err =
-        rb_js_stream_any(account, name) != NULL
-            ? RB_ERR_IN_USE
-            : rb_js_stream_make(account, 0, begin->created_ns, import->config, &stream);
-    if (err == RB_OK) {
-        import->change.done = made;
-        stream->life->imported = true;
-        stream->life->waiting = &import->change;
-        rb_js_stream_step(stream);
-    }
-    return err;
+    import->change.done = made;
+    return rb_js_fill_begin(account, begin->created_ns, import->config, &import->change);
 }
 
 struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_js_import_stream *begin)
@@ -189,30 +163,14 @@ bool rb_js_import_ready(const struct rb_js_import *import)
 
 /* ---- messages ---- */
 
-/* False: the stream has refused it. */
-static bool store(struct rb_js_import *import, const struct rb_command_publish *command)
-{
-    struct rb_js_stream *stream = import->stream;
-    struct rb_js_headers headers;
-    const bool stored = apply(import, RB_COMMAND_OF(command))->error.code == 0;
-    if (command->header_len == 0 || !stored || stream->state->frozen) {
-        return stored;
-    }
-    rb_js_forget_old_ids(stream);
-    if (stream->config->allow_msg_schedules) {
-        rb_js_headers_scan(rb_publish_headers(command), &headers);
-        rb_js_schedule_follow(stream, &headers);
-    }
-    return true;
-}
-
 static void take_stored(struct rb_js_import *import, const struct rb_command_publish *command)
 {
-    if (!store(import, command)) {
+    if (!rb_js_fill_message(import->stream, command)) {
         rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, import->about,
                          "message %llu: %s", (unsigned long long)command->seq,
                          import->js->streams->outcome.error.text);
     }
+    check_phase(import);
 }
 
 /* The checks that nats-server up to 2.11 made when it applied an entry. */
@@ -246,9 +204,9 @@ static bool was_refused(struct rb_js_import *import, const struct rb_command_pub
     if (!is_refused(import, command)) {
         return false;
     }
-    (void)apply(import, &(struct rb_command){
-                            .type = RB_COMMAND_EXPIRE,
-                            .expire = { .time_ns = command->time_ns, .count_max = UINT64_MAX } });
+    apply(import, &(struct rb_command){
+                      .type = RB_COMMAND_EXPIRE,
+                      .expire = { .time_ns = command->time_ns, .count_max = UINT64_MAX } });
     return is_refused(import, command);
 }
 
@@ -272,7 +230,7 @@ static void store_logged(struct rb_js_import *import, struct rb_command_publish 
             .purge = { .filter = rollup == RB_JS_ROLLUP_ALL ? RB_S("") : command->subject,
                        .below_seq = command->seq },
         };
-        (void)apply(import, &purge);
+        apply(import, &purge);
     }
 }
 
@@ -329,68 +287,19 @@ static void take_unplaced(struct rb_js_import *import, const struct rb_natsstore
 
 /* ---- consumers ---- */
 
-/* Returns why it cannot be made; NULL: it is. */
-static const char *add_consumer(struct rb_js_import *import, struct rb_arena *arena,
-                                struct rb_js_import_consumer consumer, char why[RB_DOC_ERROR_MAX])
+static void take_consumer(struct rb_js_import *import, struct rb_js_filled_consumer consumer)
 {
-    struct rb_js_consumer_config config, checked;
-    struct rb_js_error error;
-    struct rb_out state = { .budget = import->js->budget }, json = state;
-    const struct rb_js_outcome *outcome = NULL;
-    if (consumer.name.len <= RB_JS_NAME_MAX &&
-        rb_js_archived_consumer(import->stream, arena, consumer.json, consumer.created_ns, &config,
-                                &state, why)) {
-        config.name = consumer.name;
-        config.num_replicas =
-            import->js->meta == NULL && config.num_replicas > 1 ? 0 : config.num_replicas;
-        const bool valid = rb_doc_copy(arena, &rb_js_consumer_config_type, &config, &checked) &&
-                           rb_js_consumer_config_check(import->stream, &checked, arena, false, NULL,
-                                                       false, &error);
-        rb_doc_write(&json, &rb_js_consumer_config_type, valid ? &checked : &config);
-        const struct rb_command command = {
-            .type = RB_COMMAND_CONSUMER,
-            .consumer = { .created_ns = consumer.created_ns,
-                          .name = consumer.name,
-                          .json = rb_out_slice(&json),
-                          .state = rb_out_slice(&state),
-                          .consumers_max = INT64_MAX,
-                          .action = RB_JS_CONSUMER_CREATE },
-        };
-        outcome = json.failed ? NULL : apply(import, &command);
-    }
-    if (outcome != NULL && outcome->error.code == 0) {
-        rb_js_consumer_imported(outcome->consumer);
-    }
-    rb_out_deinit(&state);
-    rb_out_deinit(&json);
-    return outcome == NULL ? why : outcome->error.code != 0 ? outcome->error.text : NULL;
-}
-
-static void take_consumer(struct rb_js_import *import, struct rb_js_import_consumer consumer)
-{
-    char text[RB_DOC_ERROR_MAX] = "its name is too long, or memory was refused";
+    char text[RB_DOC_ERROR_MAX];
+    const struct rb_js_stream_config working = rb_js_fill_config(import->config, import->limited);
     struct rb_natsstore_about about = import->about;
-    struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
-        fail(import, rb_err_text(RB_ERR_MEMORY));
-        return;
-    }
     about.consumer = (const char *)consumer.name.ptr;
     consumer.name.len--;
-    const char *why = add_consumer(import, arena, consumer, text);
-    /* By updates, the consumers of nats-server's work queues can come to share subjects. */
-    if (why != NULL && consumer.has_state && import->config->retention == RB_JS_WORKQUEUE) {
-        import->overlaps = true;
-        set_working_config(import);
-        why = add_consumer(import, arena, consumer, text);
-        import->overlaps = false;
-        set_working_config(import);
-    }
+    const char *const why = rb_js_fill_consumer(import->stream, &working, consumer, text);
     if (why != NULL) {
         import->lacks_consumers = true;
         rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, about, "%s", why);
     }
-    rb_arena_destroy(arena);
+    check_phase(import);
 }
 
 static void fill_from_store(struct rb_js_import *import, const struct rb_natsstore_item *item)
@@ -404,7 +313,7 @@ static void fill_from_store(struct rb_js_import *import, const struct rb_natssto
         take_logged(import, item->message, item->may_refuse);
         break;
     case RB_NATSSTORE_COMMAND:
-        (void)apply(import, &item->command);
+        apply(import, &item->command);
         break;
     case RB_NATSSTORE_SCHEDULE:
         rb_js_schedule_delay(import->stream, item->schedule.subject, item->schedule.seq,
@@ -489,8 +398,7 @@ static bool remove_acked(struct rb_js_import *import)
         if (!rb_js_stream_needs(stream, seq) &&
             (skipped ||
              rb_js_stream_wanted(stream, rb_msgstore_subject_of(stream->store, seq, subject)))) {
-            (void)apply(import,
-                        &(struct rb_command){ .type = RB_COMMAND_DELETE, .deletion.seq = seq });
+            apply(import, &(struct rb_command){ .type = RB_COMMAND_DELETE, .deletion.seq = seq });
         }
     }
     return false;
@@ -516,27 +424,18 @@ static void end_filling(struct rb_js_import *import)
                     .count_max = takeover_of(import)->exchanges ? 1 : UINT64_MAX,
                     .forgets_ids = true },
     };
-    (void)apply(import, &expire);
-    rb_js_group_pass(&stream->group,
-                     stream->group.applied + 1); /* no checkpoint that has begun counts */
+    apply(import, &expire);
+    rb_js_fill_end(stream);
     import->stage = stream->in_memory ? RB_JS_IMPORT_SAVED : RB_JS_IMPORT_SAVES;
 }
 
-/* Invariant 1. */
 static void save(struct rb_js_import *import)
 {
-    struct rb_js_stream *stream = import->stream;
-    struct rb_wal_group_info info;
-    if (stream->life->checkpoint_failed_ns != 0) {
-        fail(import, "its checkpoint cannot be written");
-    } else if (stream->life->checkpointing || stream->life->prefix_write.in_flight) {
-        return;
-    } else if (rb_msgstore_durable_index(stream->store) < stream->group.applied ||
-               !rb_wal_group(import->js->log, stream->group.options.id, &info) ||
-               info.base < stream->group.applied) {
-        rb_js_checkpoint(stream, true);
-    } else {
+    const enum rb_err err = rb_js_fill_save(import->stream);
+    if (err == RB_OK) {
         import->stage = RB_JS_IMPORT_SAVED;
+    } else if (err != RB_ERR_BUSY) {
+        fail(import, "its checkpoint cannot be written");
     }
 }
 

@@ -13,6 +13,7 @@
  */
 #pragma once
 
+#include "js/backup/fill.h"
 #include "js/natsstore/natsstore.h"
 #include "js/request/request.h"
 #include "js/stream/stream.h"
@@ -89,11 +90,7 @@ struct rb_js_import_item {
             struct rb_slice account, name, config;
             uint64_t created_ns;
         } begin;
-        struct rb_js_import_consumer {
-            struct rb_slice name, json; /* as in an archive */
-            uint64_t created_ns;
-            bool has_state;
-        } consumer;
+        struct rb_js_filled_consumer consumer;
         struct {
             bool lacks_consumers;
             bool at_most; /* as in rb_natsstore_totals */
@@ -274,7 +271,6 @@ struct rb_js_import {
     struct rb_natsstore_about about;    /* in `arena`, like the next */
     struct rb_js_stream_config *config; /* that the stream gets in the end */
     bool limited;                       /* the limits of `discard: new` are in force */
-    bool overlaps;                      /* a work queue's rules for consumers are not in force */
     bool lacks_consumers;
     uint64_t refused;          /* logged messages that nats-server has refused, too */
     uint64_t first_logged_seq; /* 0: there was none */

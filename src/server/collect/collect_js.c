@@ -180,6 +180,8 @@ static void copy_bucket_use(struct rb_report *report, const struct rb_js_stream 
         return;
     }
     to->remote_bytes = status.remote_bytes;
+    to->kept_bytes = status.kept_bytes;
+    to->backup_lag_s = status.unsaved_ns / RB_SECOND_NS;
     to->upload_lag_messages = status.lag_messages;
     to->upload_lag_s = status.lag_ns / RB_SECOND_NS;
     for (uint32_t i = 0; i < RB_JS_TROUBLES; i++) {

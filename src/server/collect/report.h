@@ -102,7 +102,7 @@ struct rb_report_replica {
     bool late;    /* it lacks entries that were committed a second ago */
     uint64_t lag; /* committed entries that it lacks */
 };
-#define RB_REPORT_TROUBLES 7
+#define RB_REPORT_TROUBLES 8
 /**
  * One stream; `config` and `state` are JSON objects, `origins` members of one; empty when they were
  * not requested.
@@ -127,7 +127,7 @@ struct rb_report_stream {
     bool in_memory;
     /* As in struct rb_js_remote_status; all streams have the local figures. */
     bool uses_bucket;
-    uint64_t local_bytes, remote_bytes, upload_lag_messages, upload_lag_s;
+    uint64_t local_bytes, remote_bytes, upload_lag_messages, upload_lag_s, kept_bytes, backup_lag_s;
     int64_t max_local_bytes;                      /* what it reserves; 0: nothing */
     struct rb_slice troubles[RB_REPORT_TROUBLES]; /* by enum rb_js_trouble */
     struct rb_report_origin *from; /* the sources of the stream, or the stream that it mirrors */

@@ -100,6 +100,7 @@ static const struct spelling spellings[] = {
     { "check_store", FLAG_CHECK_STORE, KIND_TEXT },
     { "export-store", FLAG_EXPORT_STORE, KIND_TEXT },
     { "export_store", FLAG_EXPORT_STORE, KIND_TEXT },
+    { "bucket", FLAG_BUCKET, KIND_TEXT },
     { "profile", FLAG_PROFILE, KIND_INT },
     { "sl", FLAG_SIGNAL, KIND_TEXT },
     { "signal", FLAG_SIGNAL, KIND_TEXT },
@@ -175,6 +176,9 @@ static const char usage_text[] =
     "        --export-store <dir> <out>   Write a backup of each stream of a stopped store, and\n"
     "                                     exit. Both need -c for an encrypted store.\n"
     "                                     The <dir> bucket: is the object storage of -c\n"
+    "        --bucket list                List the streams in the object storage of -c, and exit\n"
+    "        --bucket verify [<history>]  Read all of them, or one; exit code 1: damage\n"
+    "        --bucket remove <history>    Remove one that no server owns, or an earlier manifest\n"
     "\n"
     "Cluster Options:\n"
     "        --cluster, --cluster_listen <url>  Address for other servers, and what they must "
@@ -357,8 +361,9 @@ static bool parse_flags(struct rb_args *args, int argc, char *const *argv)
         if (!take_flag(args, spelling, value)) {
             return false;
         }
-        if (spelling->flag == FLAG_EXPORT_STORE && at + 1 < argc && argv[at + 1][0] != '-') {
-            args->export_target = argv[++at];
+        if ((spelling->flag == FLAG_EXPORT_STORE || spelling->flag == FLAG_BUCKET) &&
+            at + 1 < argc && argv[at + 1][0] != '-') {
+            args->second = argv[++at];
         }
     }
     args->word = at < argc ? argv[at] : NULL;

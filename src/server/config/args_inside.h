@@ -50,6 +50,7 @@ enum rb_flag {
     FLAG_TAKE_OVER,
     FLAG_CHECK_STORE,
     FLAG_EXPORT_STORE,
+    FLAG_BUCKET,
     FLAG_CLUSTER,
     FLAG_ROUTES,
     FLAG_CLUSTER_NAME,
@@ -75,8 +76,8 @@ struct rb_flags {
 struct rb_args {
     const char *program;
     struct rb_flag_given given[FLAG_COUNT];
-    const char *word;          /* the first word that is no flag */
-    const char *export_target; /* the second argument of --export-store */
+    const char *word;   /* the first word that is no flag */
+    const char *second; /* argument of --export-store or --bucket */
     char *output;
     size_t output_cap;
 };

@@ -303,7 +303,7 @@ static enum rb_args_action check_reload(struct rb_args *args, const struct rb_co
 
 static enum rb_args_action export_store(struct rb_args *args)
 {
-    const char *store = args->given[FLAG_EXPORT_STORE].text, *target = args->export_target;
+    const char *store = args->given[FLAG_EXPORT_STORE].text, *target = args->second;
     if (store[0] == 0 || target == NULL || target[0] == 0 ||
         args->given[FLAG_CHECK_STORE].present) {
         return rb_args_fail(args, "--export-store needs two directories, and no --check-store");
@@ -312,6 +312,21 @@ static enum rb_args_action export_store(struct rb_args *args)
     return (size_t)len < args->output_cap
                ? RB_ARGS_EXPORT_STORE
                : rb_args_fail(args, "--export-store: a path is too long");
+}
+
+static enum rb_args_action bucket_command(struct rb_args *args)
+{
+    const char *const action = args->given[FLAG_BUCKET].text;
+    const char *const name = args->second == nullptr ? "" : args->second;
+    if ((strcmp(action, "verify") != 0 && strcmp(action, name[0] == 0 ? "list" : "remove") != 0) ||
+        args->given[FLAG_CHECK_STORE].present || args->given[FLAG_EXPORT_STORE].present ||
+        rb_args_is_set(args, FLAG_CHECK)) {
+        return rb_args_fail(args, "--bucket takes list, verify, verify HISTORY or remove HISTORY, "
+                                  "and no other command beside it");
+    }
+    const int len = snprintf(args->output, args->output_cap, "%s%c%s", action, 0, name);
+    return (size_t)len < args->output_cap ? RB_ARGS_BUCKET
+                                          : rb_args_fail(args, "--bucket: the name is too long");
 }
 
 /** Reads the file and finishes; *config is given back on failure. */
@@ -338,6 +353,9 @@ static enum rb_args_action configure_into(struct rb_args *args, struct rb_config
     snprintf(args->output, args->output_cap, "%s%s", error, error[0] != 0 ? "\n" : "");
     if (!finish(args, config)) {
         return RB_ARGS_EXIT_FAIL;
+    }
+    if (args->given[FLAG_BUCKET].present) {
+        return bucket_command(args);
     }
     if (args->given[FLAG_EXPORT_STORE].present) {
         return export_store(args);
@@ -387,7 +405,7 @@ enum rb_args_action rb_args_configure(struct rb_args *args, struct rb_config *re
     rb_config_copy(config, ret_config);
     enum rb_args_action action = configure_into(args, config);
     if (action == RB_ARGS_RUN || action == RB_ARGS_CHECKED || action == RB_ARGS_CHECK_STORE ||
-        action == RB_ARGS_EXPORT_STORE) {
+        action == RB_ARGS_EXPORT_STORE || action == RB_ARGS_BUCKET) {
         *ret_config = *config;
     } else {
         rb_config_deinit(config);

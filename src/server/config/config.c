@@ -116,6 +116,7 @@ static void read_blocks(struct rb_load *load, bool gets_cert)
     }
     rb_load_check_callout(load);
     rb_load_operator_accounts(load);
+    rb_load_bucket_defaults(load);
     if (blocks->no_auth_user != NULL) {
         load->policy->login.no_auth_user = find_no_auth_user(load, blocks->no_auth_user);
     }

@@ -168,8 +168,12 @@ struct rb_config_bucket {
     char name[RB_CONFIG_BUCKET_WORD_MAX], region[RB_CONFIG_BUCKET_WORD_MAX];
     char prefix[RB_BUCKET_PREFIX_MAX + 2]; /* empty, or it ends with '/' */
     const char *addressing, *ca_file, *key, *credentials_file, *profile;
-    uint64_t upload_interval_ns;          /* 0: the default */
-    struct rb_s3_credentials credentials; /* from whichever source */
+    const char *proxy, *storage_class, *encryption, *kms_key;
+    bool instance_role;
+    uint64_t upload_interval_ns; /* 0: the default */
+    uint64_t keep_deleted_ns;
+    struct rb_policy_bucket defaults; /* of a server without accounts */
+    struct rb_s3_source source;
 };
 
 /** Data without a fixed size. Lies in the policy's arena and lives as long. */
@@ -229,7 +233,8 @@ struct rb_config_jetstream {
     int64_t batch_inflight_per_stream, batch_inflight_total, batch_msgs, batch_timeout_ns;
     uint32_t max_buffered_msgs;
     uint64_t max_buffered_bytes;
-    uint64_t max_index_bytes; /* of indexes in memory; 0: a quarter of the memory budget */
+    uint64_t scrub_interval_ns; /* 0: 30 days; UINT64_MAX: no scrub */
+    uint64_t max_index_bytes;   /* of indexes in memory; 0: a quarter of the memory budget */
     int64_t request_queue_limit, info_queue_limit; /* 0 or less: the default */
     bool has_key;                                  /* `key` was given, perhaps empty */
     /** Of encryption at rest; empty: none. */
@@ -354,6 +359,7 @@ enum rb_args_action {
     /** `output` is the value of -signal ("cmd" or "cmd=target"): see signal_target.h. */
     RB_ARGS_SIGNAL,
     RB_ARGS_CHECK_STORE,  /* `output` is the directory of --check-store */
+    RB_ARGS_BUCKET,       /* the same of --bucket: its action, and behind the NUL its argument */
     RB_ARGS_EXPORT_STORE, /* the same of --export-store; its target follows the NUL */
     /** `output` is the file of --diagnose, or empty. The configuration has only the flags that select a server; its ports are 0 without one. */
     RB_ARGS_DIAGNOSE,

@@ -1,7 +1,8 @@
 /* config_bucket.c - the object_storage block of JetStream.
  *
- * Credentials are found while the file is read, so "ringbus -t" checks them and each reload renews them.
+ * The source of credentials is found while the file is read, so "ringbus -t" checks it and each reload chooses anew.
  */
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -149,6 +150,94 @@ static void set_upload_interval(struct rb_load *load, const struct rb_conf_entry
     }
 }
 
+static void set_keep_deleted(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    uint64_t *const ns = field;
+    if (rb_load_is_nothing(entry->value)) {
+        *ns = 0;
+    } else if (rb_load_own_duration(load, entry, ns) && (int64_t)*ns < 0) {
+        rb_load_error(load, entry, "keep_deleted is negative");
+    }
+}
+
+static void set_bucket_proxy(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    struct rb_slice url;
+    if (!rb_load_slice(load, entry, &url)) {
+        return;
+    }
+    *(const char **)field = (const char *)url.ptr;
+    const char *const host = rb_slice_starts(url, RB_S("http://"))    ? (const char *)url.ptr + 7
+                             : rb_slice_starts(url, RB_S("https://")) ? (const char *)url.ptr + 8
+                                                                      : "";
+    if (!consists_of(host, NAME_CHARS ":@[]/%~!$&'()*+,;=")) {
+        rb_load_error(load, entry,
+                      "proxy is not http://[USER:PASSWORD@]HOST:PORT, nor that with https");
+    }
+}
+
+/* Readers need an object at once, so no class of an archive is among these. */
+static void set_storage_class(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    static const char *const archives[] = { "GLACIER", "DEEP_ARCHIVE" };
+    char *const name = rb_load_take(load, RB_CONFIG_BUCKET_WORD_MAX);
+    if (name == nullptr) {
+        return;
+    }
+    set_bucket_word(load, entry, name);
+    for (char *at = name; *at != '\0'; at++) {
+        *at = (char)(*at == '-' ? '_' : toupper((unsigned char)*at));
+    }
+    *(const char **)field = name;
+    if (rb_texts_have(archives, _Countof(archives), rb_slice_text(name))) {
+        rb_load_error(load, entry,
+                      "storage_class %s is not supported, since its objects cannot be read at once",
+                      name);
+    }
+}
+
+static void set_bucket_encryption(struct rb_load *load, const struct rb_conf_entry *entry,
+                                  void *field)
+{
+    static const char *const kinds[] = { "AES256", "aws:kms", "aws:kms:dsse" };
+    struct rb_slice text;
+    if (!rb_load_slice(load, entry, &text)) {
+        return;
+    }
+    for (size_t i = 0; i < _Countof(kinds); i++) {
+        if (rb_slice_equal_fold(rb_typed_bare(text), rb_slice_text(kinds[i]))) {
+            *(const char **)field = kinds[i];
+            return;
+        }
+    }
+    rb_load_error(load, entry,
+                  "server_side_encryption \"%.*s\" is none of AES256, aws:kms and aws:kms:dsse; "
+                  "for a key of your own, set key",
+                  RB_S_ARG(text));
+}
+
+void rb_load_local_bytes(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_policy_bucket *const defaults = base;
+    defaults->has_local_bytes = rb_load_own_size(load, entry, &defaults->local_bytes);
+    if (defaults->local_bytes < 0 || defaults->local_bytes > RB_POLICY_LOCAL_BYTES_MAX) {
+        rb_load_error(load, entry, "local_bytes must be a size from 0 to 512PB");
+    }
+}
+
+void rb_load_local_age(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    uint64_t *const ns = &((struct rb_policy_bucket *)base)->local_age_ns;
+    if (rb_load_own_duration(load, entry, ns) && (int64_t)*ns <= 0) {
+        rb_load_error(load, entry, "local_age must be a positive duration, such as 24h or 7d");
+    }
+}
+
+void rb_load_backup(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    (void)rb_load_bool(load, entry, &((struct rb_policy_bucket *)base)->backup);
+}
+
 #define BLOCK struct rb_config_bucket
 
 static const struct rb_option bucket_options[] = {
@@ -159,11 +248,21 @@ static const struct rb_option bucket_options[] = {
     { "addressing", RESTART, CALL_ON(set_bucket_addressing, addressing) },
     { "ca_file", RESTART, CALL_ON(set_bucket_ca_file, ca_file) },
     { "upload_interval", RESTART, CALL_ON(set_upload_interval, upload_interval_ns) },
+    { "keep_deleted", RESTART, CALL_ON(set_keep_deleted, keep_deleted_ns) },
+    { "local_bytes", POLICY, CALL_ON(rb_load_local_bytes, defaults) },
+    { "local_age", POLICY, CALL_ON(rb_load_local_age, defaults) },
+    { "backup", POLICY, CALL_ON(rb_load_backup, defaults) },
+    { "proxy", RESTART, CALL_ON(set_bucket_proxy, proxy), .unshown = true },
+    { "storage_class", RESTART, CALL_ON(set_storage_class, storage_class) },
+    { "server_side_encryption", RESTART, CALL_ON(set_bucket_encryption, encryption) },
+    { "kms_key_id", RESTART, FIELD(STRING, kms_key) },
     { "key", RESTART, FIELD(STRING, key), .unshown = true },
-    { "access_key", LIVE, FIELD(TEXT, credentials.access_key), .unshown = true },
-    { "secret_key", LIVE, FIELD(TEXT, credentials.secret_key), .unshown = true },
-    { "session_token", LIVE, FIELD(TEXT, credentials.session_token), .unshown = true },
+    { "access_key", LIVE, FIELD(TEXT, source.keys.access_key), .unshown = true },
+    { "secret_key", LIVE, FIELD(TEXT, source.keys.secret_key), .unshown = true },
+    { "session_token", LIVE, FIELD(TEXT, source.keys.session_token), .unshown = true },
     { "credentials_file", ELSEWHERE, READ(STRING, credentials_file) },
+    { "credential_process", LIVE, FIELD(TEXT, source.command), .unshown = true },
+    { "instance_role", LIVE, FIELD(BOOL, instance_role) },
     { "profile", ELSEWHERE, READ(STRING, profile) },
     { NULL },
 };
@@ -212,22 +311,31 @@ static void settle_region(struct rb_load *load, const struct rb_conf_entry *entr
 static void settle_credentials(struct rb_load *load, const struct rb_conf_entry *entry,
                                struct rb_config_bucket *block)
 {
+    struct rb_s3_source *const source = &block->source;
     char why[RB_S3_ERROR_MAX];
-    bool given = false;
+    bool has_keys = false, has_process = false, ok = true;
     RB_CONF_EACH (e, entry->value) {
-        given |= rb_load_is_key(e, "access_key secret_key session_token");
-        if (rb_load_is_key(e, "access_key secret_key session_token key")) {
+        has_keys |= rb_load_is_key(e, "access_key secret_key session_token");
+        has_process |= rb_load_is_key(e, "credential_process");
+        if (rb_load_is_key(e, "access_key secret_key session_token key proxy credential_process")) {
             rb_conf_hide(e->value);
         }
     }
-    if (given && (block->credentials_file != NULL || block->profile != NULL)) {
-        rb_load_error(load, entry,
-                      "object_storage takes access_key and secret_key, or credentials_file and "
-                      "profile, but not both");
-    } else if (given ? !rb_s3_credentials_check(&block->credentials, why)
-                     : !load->closed &&
-                           !rb_s3_credentials_find(block->credentials_file, block->profile,
-                                                   &block->credentials, why)) {
+    const bool has_profile = block->credentials_file != nullptr || block->profile != nullptr;
+    if (has_keys + has_profile + has_process + block->instance_role > 1) {
+        ok = rb_s3_reject(why, "give only one of access_key and secret_key, credentials_file and "
+                               "profile, credential_process, and instance_role");
+    } else if (has_keys) {
+        ok = rb_s3_credentials_check(&source->keys, why);
+    } else if (has_process) {
+        source->kind = RB_S3_PROCESS;
+        ok = source->command[0] != '\0' || rb_s3_reject(why, "credential_process is empty");
+    } else if (!load->closed) {
+        ok = block->instance_role
+                 ? rb_s3_source_of_instance(source, why)
+                 : rb_s3_source_find(block->credentials_file, block->profile, source, why);
+    }
+    if (!ok) {
         rb_load_error(load, entry, "object_storage: %s", why);
     }
 }
@@ -239,6 +347,7 @@ void rb_load_bucket(struct rb_load *load, const struct rb_conf_entry *entry)
     if (block == NULL || !rb_load_kind(load, entry, RB_CONF_MAP)) {
         return;
     }
+    block->keep_deleted_ns = 24 * 3600 * RB_SECOND_NS;
     rb_load_options(load, entry->value, bucket_options, block);
     if (load->errors.count > error_count) {
         return;
@@ -258,6 +367,12 @@ void rb_load_bucket(struct rb_load *load, const struct rb_conf_entry *entry)
         rb_load_error(load, entry,
                       "object_storage needs a key, because JetStream has encryption at rest");
     }
+    if (block->kms_key != nullptr && (block->encryption == nullptr || block->encryption[0] == 'A' ||
+                                      !consists_of(block->kms_key, NAME_CHARS ":/"))) {
+        rb_load_error(load, entry,
+                      "object_storage: kms_key_id is the id, alias or ARN of a key, and needs "
+                      "server_side_encryption: \"aws:kms\"");
+    }
     settle_addressing(load, entry, block);
     settle_region(load, entry, block);
     settle_credentials(load, entry, block);
@@ -266,6 +381,26 @@ void rb_load_bucket(struct rb_load *load, const struct rb_conf_entry *entry)
         rb_load_error(load, entry, "object_storage: %s", unavailable);
     }
     load->lists->bucket = block;
+}
+
+void rb_load_bucket_defaults(struct rb_load *load)
+{
+    const struct rb_config_bucket *const block = load->lists->bucket;
+    if (block == nullptr || !rb_policy_bucket_is_set(&block->defaults)) {
+        return;
+    }
+    const struct rb_policy_jetstream *const global = rb_policy_jetstream_of(load->policy, 0);
+    struct rb_policy_jetstream *const copy = rb_load_take(load, sizeof(*copy));
+    if (global == nullptr) {
+        rb_load_error(
+            load, load->blocks.object_storage,
+            "object_storage: on a server with accounts, backup, local_bytes and local_age "
+            "belong in each account's jetstream block, or in the tags of its JWT");
+    } else if (copy != nullptr) {
+        *copy = *global;
+        copy->bucket = block->defaults;
+        load->accounts[0].jetstream = copy;
+    }
 }
 
 void rb_diff_bucket(const struct rb_diff *diff)

@@ -116,6 +116,16 @@ static void set_max_buffered_msgs(struct rb_load *load, const struct rb_conf_ent
 }
 
 /* A text such as "5G" counts in powers of 1024, as for the other sizes of this block. */
+static void set_scrub_interval(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+{
+    uint64_t *const ns = field;
+    if (!rb_load_is_nothing(entry->value) && rb_load_own_duration(load, entry, ns) &&
+        (int64_t)*ns < 0) {
+        rb_load_error(load, entry, "scrub_interval is negative");
+    }
+    *ns = *ns == 0 ? UINT64_MAX : *ns;
+}
+
 static void set_max_index_mem(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
     const struct rb_slice text = entry->value->kind == RB_CONF_TEXT ? entry->value->text : RB_S("");
@@ -270,6 +280,7 @@ const struct rb_option rb_jetstream_options[] = {
       .unshown = true },
     { "prev_key prev_ek prev_encryption_key", RESTART_AS("JetStreamOldKey"), FIELD(TEXT, prev_key),
       .unshown = true },
+    { "scrub_interval", RESTART, CALL_ON(set_scrub_interval, scrub_interval_ns) },
     { "object_storage", COMPARED(rb_diff_bucket), LATER(object_storage) },
     { "tpm", NO_EFFECT, RB_OPTION_OFF_EMPTY },
     { "cipher", RESTART_AS("JetStreamCipher"), CALL(set_cipher), OF(cipher), .unshown = true },
@@ -423,6 +434,9 @@ static const struct rb_option account_js_options[] = {
       CALL_ON(read_count, storage_max_stream_bytes) },
     { "max_ack_pending", POLICY, CALL_ON(read_count, max_ack_pending) },
     { "max_remote", POLICY, CALL_ON(account_max_remote, max_remote) },
+    { "local_bytes", POLICY, CALL_ON(rb_load_local_bytes, bucket) },
+    { "local_age", POLICY, CALL_ON(rb_load_local_age, bucket) },
+    { "backup", POLICY, CALL_ON(rb_load_backup, bucket) },
     { "cluster_traffic", POLICY, CALL(account_cluster_traffic) },
     { NULL },
 };
@@ -440,6 +454,12 @@ void rb_load_account_jetstream(struct rb_load *load, const struct rb_conf_entry 
     if (!read_switch(load, entry, &on)) {
         on = true;
         rb_load_options(load, entry->value, account_js_options, limits);
+    }
+    if (rb_policy_bucket_is_set(&limits->bucket) &&
+        (limits->max_remote == 0 || load->blocks.object_storage == nullptr)) {
+        rb_load_error(load, entry, "backup, local_bytes and local_age need %s",
+                      limits->max_remote == 0 ? "max_remote beside them"
+                                              : "object_storage in the server's jetstream block");
     }
     load->accounts[load->account].jetstream = on ? limits : NULL;
 }

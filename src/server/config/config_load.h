@@ -127,6 +127,9 @@ bool rb_load_text(struct rb_load *load, const struct rb_conf_entry *entry, char 
 /** Reads a text without a zero byte, copied into the arena. */
 bool rb_load_slice(struct rb_load *load, const struct rb_conf_entry *entry,
                    struct rb_slice *ret_text);
+/** Reads a password, or a list of one or two. *ret_second is empty if there is one. */
+void rb_load_passwords(struct rb_load *load, const struct rb_conf_entry *entry,
+                       struct rb_slice *ret_first, struct rb_slice *ret_second);
 /** Reads a text or an array of texts, as strings in the arena. */
 bool rb_load_strings(struct rb_load *load, const struct rb_conf_entry *entry,
                      const char ***ret_strings, uint32_t *ret_count);
@@ -276,6 +279,11 @@ bool rb_config_domain_reserved(const char *domain);
 /* config_bucket.c */
 /** Needs the rest of the jetstream block. */
 void rb_load_bucket(struct rb_load *load, const struct rb_conf_entry *entry);
+
+/** These three read a member of struct rb_policy_bucket, which is their `base`. */
+rb_load_setter rb_load_local_bytes, rb_load_local_age, rb_load_backup;
+/** For a server without accounts, which has them in the object_storage block. Call when the accounts are known. */
+void rb_load_bucket_defaults(struct rb_load *load);
 
 /* config_ocsp.c */
 rb_load_setter rb_load_ocsp, rb_load_ocsp_cache, rb_load_ocsp_peer;

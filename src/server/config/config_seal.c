@@ -69,18 +69,25 @@ static bool keep_slice(struct rb_config *config, const char *text, struct rb_sli
     return kept != NULL;
 }
 
+static bool is_plain_secret(struct rb_slice secret)
+{
+    return secret.len > 0 && !rb_password_is_hash(secret);
+}
+
 static bool has_plain_secret(const struct rb_policy *policy)
 {
     const struct rb_slice secrets[] = { policy->login.pass,           policy->login.token,
                                         policy->websocket_login.pass, policy->websocket_login.token,
-                                        policy->mqtt_login.pass,      policy->mqtt_login.token };
+                                        policy->mqtt_login.pass,      policy->mqtt_login.token,
+                                        policy->login.second_pass };
     for (size_t i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++) {
-        if (secrets[i].len > 0 && !rb_password_is_hash(secrets[i])) {
+        if (is_plain_secret(secrets[i])) {
             return true;
         }
     }
     for (uint32_t i = 0; i < policy->user_count; i++) {
-        if (policy->users[i].pass.len > 0 && !rb_password_is_hash(policy->users[i].pass)) {
+        if (is_plain_secret(policy->users[i].pass) ||
+            is_plain_secret(policy->users[i].second_pass)) {
             return true;
         }
     }
@@ -92,6 +99,10 @@ static enum rb_err seal_logins(struct rb_config *config, struct rb_policy *polic
                                struct rb_config_lists *lists)
 {
     struct rb_policy_login *login = &policy->login, *websocket = &policy->websocket_login;
+    if (!rb_slice_equal(rb_slice_text(config->pass),
+                        login->pass)) { /* a flag has replaced the file's passwords */
+        login->second_pass = RB_S("");
+    }
     if (!keep_slice(config, config->user, &login->user) ||
         !keep_slice(config, config->pass, &login->pass) ||
         !keep_slice(config, config->token, &login->token)) {

@@ -89,6 +89,7 @@ static struct rb_js_limits copy_limits(const struct rb_policy_jetstream *own)
         .max_bytes_required = own->max_bytes_required,
         .tier_mask = own->tier_mask,
         .max_remote = own->max_remote,
+        .bucket = own->bucket,
     };
 }
 
@@ -109,6 +110,7 @@ static bool limits_of(void *ctx, uint32_t id, struct rb_js_limits ret_limits[1 +
     for (uint32_t tier = 0; own->tiers != NULL && tier < RB_JS_TIERS; tier++) {
         ret_limits[1 + tier] = copy_limits(&own->tiers[tier]);
         ret_limits[1 + tier].max_remote = own->max_remote;
+        ret_limits[1 + tier].bucket = own->bucket;
     }
     return true;
 }

@@ -55,7 +55,8 @@ struct rb_jetstream_options {
     uint32_t simulated_homes; /* that have such a disk, if they are more than the shards */
     struct rb_jetstream_simulated_bucket {
         struct rb_bucket *driver;    /* of a server without object_storage; NULL: none */
-        uint64_t upload_interval_ns; /* these two as in rb_js_settings */
+        uint64_t upload_interval_ns; /* these three as in rb_js_settings */
+        uint64_t keep_deleted_ns;
         uint32_t object_bytes;
     } simulated_bucket;
 };
@@ -135,6 +136,10 @@ struct rb_jetstream_totals {
     uint64_t missing_homes;                          /* as bits */
     bool has_bucket;
     struct rb_bucket_status bucket;
+    bool has_twin; /* a copy of its store uses the bucket */
+    struct rb_jetstream_scrub {
+        uint64_t read_bytes, objects, faults, passes, left_bytes; /* as in rb_js_scrub_totals */
+    } scrub;
     char progress[RB_JETSTREAM_PROGRESS_MAX]; /* of a long start; else empty */
 };
 /** Appends to the text in `out` that an edge has not reached its hub yet, if so. `jetstream` may be NULL. */
@@ -165,7 +170,10 @@ bool rb_jetstream_take_progress(struct rb_jetstream *jetstream,
  */
 int rb_jetstream_check_store(const struct rb_config *config, const char *directory, FILE *out,
                              char error[RB_JETSTREAM_ERROR_MAX]);
-/** The same for a store of ringbus, and writes a backup of each stream into `target`, which is new or empty.
+/** --bucket: `action` is list, verify or remove, and `name` a history, a manifest or empty. Returns the exit code, likewise. */
+int rb_jetstream_bucket_command(const struct rb_config *config, const char *action,
+                                const char *name, FILE *out, char error[RB_JETSTREAM_ERROR_MAX]);
+/** As rb_jetstream_check_store() for a store of ringbus, and writes a backup of each stream into `target`, which is new or empty.
  * `directory` may also be RB_EXPORT_BUCKET (jetstream_export.h). */
 int rb_jetstream_export_store(const struct rb_config *config, const char *directory,
                               const char *target, FILE *out, char error[RB_JETSTREAM_ERROR_MAX]);

@@ -55,7 +55,7 @@ void rb_export_tell(struct rb_exporter *export, const struct rb_export_stream *s
                     const struct rb_js_left_out *left_out, const char *place)
 {
     const uint64_t count = stream->state.messages - rb_min(stream->state.messages, left_out->count);
-    tell_left_out(export, stream, left_out, place[0] == '\0' ? "has" : "is saved without");
+    tell_left_out(export, stream, left_out, export->target == NULL ? "has" : "is saved without");
     export->stream_count++;
     export->message_count += count;
     rb_log_inf(&export->report,
@@ -363,6 +363,19 @@ int rb_jetstream_check_store(const struct rb_config *config, const char *directo
     return code == 0 && (foreign || !own)
                ? rb_jetstream_check_foreign(config, directory, out, error)
                : code;
+}
+
+int rb_jetstream_verify_bucket(const struct rb_config *config, const char *name, FILE *out,
+                               char error[RB_JETSTREAM_ERROR_MAX])
+{
+    struct rb_exporter reading = { .out = out };
+    char source[sizeof(RB_EXPORT_BUCKET) + RB_BUCKET_NAME_MAX];
+    (void)snprintf(source, sizeof(source), RB_EXPORT_BUCKET "%s", name);
+    const int code = read_store(config, source, &reading, error);
+    if (code == 0) {
+        (void)fputs("No damage found\n", out);
+    }
+    return code;
 }
 
 int rb_jetstream_export_store(const struct rb_config *config, const char *directory,

@@ -6,7 +6,7 @@
 #include "js/backup/archiver.h"
 #include "server/jetstream/jetstream.h"
 
-/** As the source of --export-store: the configuration's bucket. The name of one manifest may follow. */
+/** As the source of --export-store: the configuration's bucket. A history or the name of a manifest may follow. */
 #define RB_EXPORT_BUCKET "bucket:"
 
 struct rb_exporter {
@@ -35,10 +35,14 @@ bool rb_export_write(int fd, struct rb_out *out);
 bool rb_export_end_file(int fd, bool good);
 /** Call when the archive is complete. */
 bool rb_export_describe(int folder_fd, const struct rb_export_stream *stream);
-/** Reports the stream; `place` ends that line, and is empty for a check. */
+/** Reports the stream; `place` ends that line. */
 void rb_export_tell(struct rb_exporter *export, const struct rb_export_stream *stream,
                     const struct rb_js_left_out *left_out, const char *place);
 
-/** jetstream_export_bucket.c. `manifest` empty: all streams under the prefix. False: `error` says why it has stopped. */
-bool rb_export_bucket(struct rb_exporter *export, const struct rb_config *config,
-                      const char *manifest, char error[RB_JETSTREAM_ERROR_MAX]);
+/** --bucket verify. `name` as below. Returns the exit code. */
+int rb_jetstream_verify_bucket(const struct rb_config *config, const char *name, FILE *out,
+                               char error[RB_JETSTREAM_ERROR_MAX]);
+
+/** jetstream_export_bucket.c. `name`: a history or manifest; empty: all under the prefix. False: `error` says why it has stopped. */
+bool rb_export_bucket(struct rb_exporter *export, const struct rb_config *config, const char *name,
+                      char error[RB_JETSTREAM_ERROR_MAX]);

@@ -16,6 +16,7 @@
 
 #include "base/files.h"
 #include "base/machine.h"
+#include "base/number.h"
 #include "js/meta/meta.h"
 #include "js/takeover/takeover.h"
 #include "ringbus/bounds.h"
@@ -382,6 +383,11 @@ static void set_settings(struct rb_jetstream *jetstream)
         .bucket = bucket == NULL ? simulated.driver : jetstream->bucket,
         .upload_interval_ns =
             bucket == NULL ? simulated.upload_interval_ns : bucket->upload_interval_ns,
+        .keep_deleted_ns = bucket == NULL ? simulated.keep_deleted_ns : bucket->keep_deleted_ns,
+        .scrub_interval_ns =
+            config->scrub_interval_ns == UINT64_MAX
+                ? 0
+                : rb_or_default(config->scrub_interval_ns, 30 * 86400 * RB_SECOND_NS),
         .object_bytes = simulated.object_bytes,
         .index_bytes = config->max_index_bytes,
         .cache_bytes = cache < CACHE_BYTES_MIN   ? CACHE_BYTES_MIN
@@ -399,7 +405,7 @@ void rb_jetstream_reload(struct rb_jetstream *jetstream, const struct rb_config 
     pthread_mutex_unlock(&jetstream->lock);
     rb_jetstream_set_tags(jetstream, config->lists);
     if (jetstream->bucket != NULL) {
-        rb_s3_renew(jetstream->bucket, &config->lists->bucket->credentials);
+        rb_s3_renew(jetstream->bucket, &config->lists->bucket->source);
     }
 }
 
@@ -448,6 +454,9 @@ void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_pol
         .disk_full = shared->resources.full_homes != 0,
         .lacks_memory = shared->resources.short_homes != 0,
         .missing_homes = jetstream->shared.missing_homes,
+        .has_twin = shared->ownership.twin_change_count % 2 == 1,
+        .scrub = { shared->scrub.read_bytes, shared->scrub.objects, shared->scrub.faults,
+                   shared->scrub.passes, shared->scrub.left_bytes },
         .streams = count_of(&shared->streams),
         .consumers = count_of(&shared->consumers),
         .messages = count_of(&shared->messages),

@@ -45,6 +45,9 @@ static const struct {
                                     "Check the endpoint, the bucket and the credentials. Meanwhile "
                                     "readers of old messages wait, and the disk fills." },
     [RB_FINDING_OBJECTS_UNREADABLE] = { "objects_unreadable", NULL },
+    [RB_FINDING_STORE_COPIED] = { "store_copied", "Stop the copy, or give it a prefix of its own. "
+                                                  "Meanwhile the bucket grows." },
+    [RB_FINDING_BACKUP_OVERDUE] = { "backup_overdue", NULL },
     [RB_FINDING_OBJECTS_HELD_UP] = { "objects_held_up", NULL },
     [RB_FINDING_BACKUP_INCOMPLETE] = { "backup_incomplete",
                                        "Keep an earlier backup that has those messages. Repair the "
@@ -94,9 +97,10 @@ static const struct {
                                        "peer-remove. The version rises a day later, or at once "
                                        "with $JS.API.META.UPGRADE (upgrading.md)." },
     [RB_FINDING_FEW_REPLICAS] = { "few_replicas",
-                                  "It can lead only streams of which it has a replica. Move some "
-                                  "from the fullest servers: nats stream cluster peer-remove "
-                                  "STREAM SERVER (jetstream-cluster.md)." },
+                                  "It can lead only streams of which it has a replica. As a user "
+                                  "of "
+                                  "the system account: nats request '$JS.API.META.REBALANCE' '' "
+                                  "(jetstream-cluster.md)." },
 };
 
 const char *rb_finding_name(enum rb_finding_kind kind)
@@ -615,6 +619,11 @@ void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sin
     if (view->jetstream.bucket.failing_ns >= BUCKET_FAILING_NS) {
         rb_finding_give(sink, about(RB_FINDING_BUCKET_FAILING, ""), "object storage fails: %s",
                         view->jetstream.bucket.why);
+    }
+    if (view->jetstream.has_twin) {
+        rb_finding_give(
+            sink, about(RB_FINDING_STORE_COPIED, ""),
+            "a copy of this store uses the same bucket and prefix, so neither deletes objects");
     }
     find_lost_servers(view, sink);
     find_old_servers(&view->jetstream.meta, sink);

@@ -164,6 +164,9 @@ static void find_bucket_troubles(const struct rb_report_js_item *place,
         [RB_JS_TROUBLE_FOREIGN] = { RB_FINDING_OBJECTS_HELD_UP, "manifest",
                                     "Export that manifest if you need its messages, and then "
                                     "remove it (object-storage.md)." },
+        [RB_JS_TROUBLE_OVERDUE] = { RB_FINDING_BACKUP_OVERDUE, "manifest",
+                                    "Check the bucket, the line to it, and the account's "
+                                    "max_remote. A recovery would lack those changes." },
     };
     for (uint32_t i = 0; i < RB_JS_TROUBLES; i++) {
         if (place->stream->troubles[i].len > 0) {

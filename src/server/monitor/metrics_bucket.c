@@ -1,4 +1,4 @@
-/* metrics_bucket.c - the requests to object storage, and what each stream has there. */
+/* metrics_bucket.c - the requests to object storage, what each stream has there, and the scrub. */
 #include "server/monitor/findings.h"
 #include "server/monitor/metrics_inside.h"
 
@@ -12,6 +12,10 @@ static const struct rb_metric_field bucket_stream_fields[] = {
       OF(upload_lag_messages) },
     { "ringbus_stream_upload_lag_seconds", "gauge", "seconds", "Age of the oldest of those.",
       OF(upload_lag_s) },
+    { "ringbus_stream_backup_lag_seconds", "gauge", "seconds",
+      "How long a change has waited for a manifest; 0 on a follower.", OF(backup_lag_s) },
+    { "ringbus_stream_kept_bytes", "gauge", "bytes", "What the bucket keeps from before purges.",
+      OF(kept_bytes) },
 };
 #undef OF
 
@@ -38,6 +42,15 @@ static void add_bucket_stream(void *ctx, const struct rb_report_js_item *place)
     rb_out_printf(family->out, "} %llu\n", rb_metric_value(field, place->stream));
 }
 
+static void add_bucket_figures(const struct rb_metric_field *fields, size_t count,
+                               const void *figures, struct rb_out *out)
+{
+    for (const struct rb_metric_field *field = fields; field < fields + count; field++) {
+        rb_metric_family(out, field->name, field->type, field->unit, field->help);
+        rb_out_printf(out, "%s %llu\n", field->name, rb_metric_value(field, figures));
+    }
+}
+
 static void add_bucket_requests(const struct rb_bucket_status *status, struct rb_out *out)
 {
     static const char *const verbs[] = { [RB_BUCKET_PUT] = "put",
@@ -59,14 +72,33 @@ static void add_bucket_requests(const struct rb_bucket_status *status, struct rb
           OF(received_bytes) },
     };
 #undef OF
-    for (const struct rb_metric_field *field = fields; field < fields + COUNT(fields); field++) {
-        rb_metric_family(out, field->name, field->type, field->unit, field->help);
-        rb_out_printf(out, "%s %llu\n", field->name, rb_metric_value(field, status));
-    }
+    add_bucket_figures(fields, COUNT(fields), status, out);
+}
+
+static void add_scrub(const struct rb_jetstream_scrub *scrub, struct rb_out *out)
+{
+#define OF(field) offsetof(struct rb_jetstream_scrub, field)
+    static const struct rb_metric_field fields[] = {
+        { "ringbus_scrub_read_bytes_total", "counter", "bytes",
+          "Messages that the scrub has read from the disk.", OF(read_bytes) },
+        { "ringbus_scrub_objects_total", "counter", NULL,
+          "Objects that it has checked in the bucket.", OF(objects) },
+        { "ringbus_scrub_faults_total", "counter", NULL,
+          "Messages and objects that it could not read.", OF(faults) },
+        { "ringbus_scrub_passes_total", "counter", NULL, "Passes that shards have finished.",
+          OF(passes) },
+        { "ringbus_scrub_remaining_bytes", "gauge", "bytes",
+          "What the passes under way have yet to read.", OF(left_bytes) },
+    };
+#undef OF
+    add_bucket_figures(fields, COUNT(fields), scrub, out);
 }
 
 void rb_metrics_bucket(const struct rb_monitor_view *view, struct rb_out *out)
 {
+    if (view->jetstream.enabled) {
+        add_scrub(&view->jetstream.scrub, out);
+    }
     if (!view->jetstream.has_bucket) {
         return;
     }

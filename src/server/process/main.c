@@ -124,13 +124,15 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
         *ret_code |= program->reload_failed;
         return false;
     }
+    case RB_ARGS_BUCKET:
     case RB_ARGS_CHECK_STORE:
     case RB_ARGS_EXPORT_STORE: {
         char error[RB_JETSTREAM_ERROR_MAX] = "";
         *ret_code = action == RB_ARGS_CHECK_STORE
                         ? rb_jetstream_check_store(&program->config, output, stdout, error)
-                        : rb_jetstream_export_store(&program->config, output,
-                                                    output + strlen(output) + 1, stdout, error);
+                        : (action == RB_ARGS_BUCKET ? rb_jetstream_bucket_command
+                                                    : rb_jetstream_export_store)(
+                              &program->config, output, output + strlen(output) + 1, stdout, error);
         if (*ret_code == 1) {
             print_error(program, error);
         }

@@ -186,7 +186,7 @@ def test_digest_lacks_credentials(check, mock):
     "no_ca": ({"ca_file": "absent"}, 'ca_file "absent": No such file'), "no_pem": ({"ca_file": "t.conf"}, "has no certificate"),
     "no_interval": ({"upload_interval": "0s"}, "from 10ms to 24h, not 0s"), "long_interval": ({"upload_interval": "1w"}, "from 10ms to 24h, not 168h"),
     "no_secret": ({"secret_key": None}, "secret key is missing"), "only_token": ({**NO_KEYS, "session_token": "hidden"}, "access key is missing"),
-    "line_break": ({"access_key": "hidden\r\nX: y"}, "not visible ASCII"), "both": ({"profile": "p"}, "but not both"),
+    "line_break": ({"access_key": "hidden\r\nX: y"}, "not visible ASCII"), "both": ({"profile": "p"}, "give only one of"),
     "no_credentials": (NO_KEYS, "neither access_key nor AWS_ACCESS_KEY_ID is set"), "empty_key": ({"key": ""}, "key is empty"),
     "no_file": ({**NO_KEYS, "credentials_file": "absent"}, 'file "absent": No such file'), "unknown": ({"acl": "x"}, 'unknown field "acl"')})
 def test_wrong_block(check, mock, case):

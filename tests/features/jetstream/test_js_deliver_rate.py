@@ -19,7 +19,7 @@ MESSAGES = 3000
 
 
 def configure(js, rate, **config):
-    metadata = {"ringbus.max_deliver_rate": str(rate)} if rate else {}
+    metadata = {"ringbus.max_deliver_rate": str(rate)}
     ask(js, "CONSUMER.CREATE.JOBS.W", {"stream_name": "JOBS", "config": {
         "durable_name": "W", "ack_policy": "none", "metadata": metadata, **config}})
 
@@ -82,7 +82,7 @@ def test_why_names_the_rate_until_an_update_removes_it(binary):
         until("the reason in the info", lambda: ask(js, "CONSUMER.INFO.JOBS.W").get("why") == why)
         for page in ("/jsz?accounts=1&consumers=1", "/dashboardz"):
             until("the reason in " + page, lambda page=page: why in str(server.page(page)))
-        configure(js, None)
+        configure(js, "")
         assert len(js.collect(sid, MESSAGES)) == MESSAGES, "the limit stays"
 
 

@@ -4,6 +4,7 @@ nats-server has none of them, so nothing is compared with a recording.
 """
 
 import base64
+import contextlib
 import json
 import signal
 import tempfile
@@ -143,3 +144,37 @@ def test_all_three_outlive_a_kill_of_the_leader(binary):
         kill(c, min(c.running))
         with c.connect() as js:
             assert get(js).status[:3] == "503", "a replica without a majority answers"
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_a_declaration_without_settings_keeps_them(binary, count):
+    """The application knows only its own key."""
+    stream = {"name": "S", "allow_direct": True, "num_replicas": count, "metadata": {"team": "a"}}
+    consumer = {"durable_name": "W", "ack_policy": "explicit"}
+    settings = {"ringbus.max_deliver_rate": "5", "ringbus.order_by": "subject"}
+
+    def declare(js, action, metadata):
+        return js.raw("CONSUMER.CREATE.S.W", {"stream_name": "S", "action": action, "config": consumer | {"metadata": metadata}})
+
+    def own(answer):
+        return {key: value for key, value in answer["config"]["metadata"].items() if not key.startswith("_nats")}
+
+    with tempfile.TemporaryDirectory() as store, contextlib.ExitStack() as stack:
+        if count == 1:
+            servers = [stack.enter_context(alone(binary, store, 4, "max_streams: -1"))]
+            js = stack.enter_context(Js(servers[0], user="app"))
+        else:
+            cluster = stack.enter_context(js_servers.started(binary, count))
+            servers, js = cluster.nodes, stack.enter_context(cluster.connect())
+        kept = {"team": "a", "ringbus.read_after_write": "true"}
+        assert own(js.raw("STREAM.CREATE.S", stream | {"metadata": kept | {"ringbus.local_age": ""}})) == kept
+        assert own(js.raw("STREAM.CREATE.S", stream)) == own(js.raw("STREAM.UPDATE.S", stream)) == kept
+        assert own(js.raw("STREAM.UPDATE.S", stream | {"metadata": {}})) == {"ringbus.read_after_write": "true"}
+        assert "already in use" in js.raw("STREAM.CREATE.S", stream | {"metadata": {"ringbus.read_after_write": ""}})["error"]["description"]
+        assert own(declare(js, "create", settings)) == settings
+        assert all(own(declare(js, action, {})) == settings for action in ("create", "update", ""))
+        assert not any("has removed" in server.log() for server in servers)
+        assert own(declare(js, "update", {"ringbus.max_deliver_rate": " "})) == {"ringbus.order_by": "subject"}
+        assert own(js.raw("STREAM.UPDATE.S", stream | {"metadata": {"ringbus.read_after_write": ""}})) == {}
+        for line in ("the setting ringbus.max_deliver_rate of its consumer W", "the setting ringbus.read_after_write"):
+            until("the log has it once", lambda line=line: sum(server.log().count(line) for server in servers) == 1)

@@ -2,7 +2,9 @@
 
 import json
 import math
+import re
 import signal
+from pathlib import Path
 
 import pytest
 
@@ -11,6 +13,7 @@ from harness.buckets import LOCAL, body_of, expect_messages, fill, holding, name
 from harness.checks import until
 from harness.jetstream import Js, restart
 from harness.js_servers import error_of
+from support import s3
 
 NONE_LOCAL = {LOCAL: "0"}
 
@@ -160,7 +163,7 @@ def test_on_and_off(server, js, mock):
     for _ in range(2):
         assert not error_of(update(js, metadata=NONE_LOCAL))
         wait_offloaded(js)
-        assert not error_of(update(js, metadata={}))
+        assert not error_of(update(js, metadata={LOCAL: ""}))
         until("an empty bucket", lambda: not names(mock) and "object_storage" not in buckets.info(js))
     mock.down = True
     restart(server)
@@ -174,7 +177,7 @@ def test_off_is_refused_without_space(binary, folder, mock):
         for first in range(1001, 5001, 1000):
             fill(js, range(first, first + 1000))
             wait_offloaded(js)
-        assert "insufficient storage resources to bring back" in update(js, metadata={}, max_bytes=-1)["error"]["description"]
+        assert "insufficient storage resources to bring back" in update(js, metadata={LOCAL: ""}, max_bytes=-1)["error"]["description"]
         expect_messages(js, range(1, 5001))
 
 
@@ -326,6 +329,39 @@ def test_a_missing_object_is_named_and_awaited(server, js, mock):
     server.wait_log('messages 1 to 100 cannot be read: object "%s" is missing' % name)
     mock.objects[name] = kept
     assert len(js.collect(pull, 100, timing.LIMIT)) == 100
+
+
+def test_an_archived_object_is_named_and_awaited(server, js, mock):
+    name = one_object(js, mock, 100)
+    archived = mock.fail(s3.error("InvalidObjectState", status=403), math.inf, "GET", name)
+    js.consumer("S", "C", ack_policy="none")
+    pull = js.begin("S", "C", {"batch": 100})
+    server.wait_log('messages 1 to 100 cannot be read: object "%s" is in an archive class' % name)
+    assert "requests to bucket" not in server.log()
+    archived.count = 0
+    assert len(js.collect(pull, 100, timing.LIMIT)) == 100
+
+
+@pytest.mark.parametrize(("header", "value", "line"), [("x-amz-version-id", "3HL4kqtJ", "keeps versions"), ("x-amz-version-id", "null", None),
+                                                       ("x-amz-expiration", 'expiry-date="Sun, 23 Dec 2029 00:00:00 GMT"', "will expire")])
+def test_rules_of_the_bucket_are_logged_once(binary, folder, mock, header, value, line):
+    mock.fail(s3.Reply(204, headers={header: value}), math.inf, "DELETE")
+    with server_of(binary, folder / "store", mock) as server, Js(server) as js:
+        offloaded(js, 10)
+        assert js.raw("STREAM.DELETE.S")["success"]
+        until("further deletions", lambda: mock.counts["DELETE"] > 2)
+        assert re.findall("keeps versions|will expire", server.log()) == ([line] if line else [])
+
+
+def test_a_reload_takes_a_new_authority(binary, folder, certs):
+    authorities = folder / "authorities.pem"
+    authorities.write_text(Path(certs, "other-ca.pem").read_text())
+    with (s3.Mock(tls=(certs + "/server-ecdsa.pem", certs + "/server-ecdsa-key.pem")) as mock,
+          server_of(binary, folder / "store", mock, ca_file=str(authorities)) as server):
+        server.wait_log("cannot write")
+        authorities.write_text(Path(certs, "ca.pem").read_text())
+        assert "Reloaded" in server.reload()
+        server.wait_log("is ready; uploads")
 
 
 def test_damage_costs_one_block(server, js, mock):

@@ -5,7 +5,7 @@ import math
 import pytest
 
 from harness import buckets, js_servers
-from harness.buckets import LOCAL, expect_messages, fill, holding, names, server_of, update, usage, wait_offloaded
+from harness.buckets import LOCAL, expect_messages, fill, findings, holding, names, server_of, update, usage, wait_offloaded
 from harness.checks import until
 from harness.clusters import Cluster
 from harness.jetstream import Js
@@ -18,19 +18,15 @@ from support import s3
 NAMES = ["n1", "n2", "n3"]
 
 
-def cluster_of(binary, mock, max_remote="1G", last=""):
+def cluster_of(binary, mock, max_remote="1G", last="", **options):
     """`last`: the options of the last server's jetstream block, if they are not those of the others."""
-    configs = [js_servers.config(name, last if last and name == NAMES[-1] else buckets.block(mock))
+    configs = [js_servers.config(name, last if last and name == NAMES[-1] else buckets.block(mock, **options))
                .replace("APP { jetstream: enabled", "APP { jetstream { max_remote: %s }" % max_remote) for name in NAMES]
     return Cluster([binary] * 3, configs, names=NAMES, shards=2)
 
 
 def local_bytes(node):
     return [int(line.split()[-1]) for line in node.page_text("/metrics").splitlines() if line.startswith("ringbus_stream_local_bytes{")]
-
-
-def findings(server):
-    return {line.split('kind="')[1].split('"')[0] for line in server.page_text("/metrics").splitlines() if line.startswith("ringbus_finding{")}
 
 
 def edit(cluster, **changes):
@@ -94,7 +90,7 @@ def test_a_replica_that_was_away_gets_the_messages_back(cluster, mock):
     _, away, _ = cluster.settled("S", 3)
     cluster.kill(away)
     cluster.wait_whole()
-    edit(cluster, metadata={})
+    edit(cluster, metadata={LOCAL: ""})
     until("an empty bucket", lambda: not names(mock))
     cluster.start(away).wait_whole()
     cluster.settled("S", 3)
@@ -135,7 +131,7 @@ def test_off_is_refused_if_a_follower_lacks_the_space(binary, mock):
             for first in range(1, 3001, 1000):
                 fill(js, range(first, first + 1000))
                 until("evictions", lambda: all(local_bytes(node) == [0] for node in cluster.nodes))
-            assert "are available on server n3" in update(js, metadata={})["error"]["description"]
+            assert "are available on server n3" in update(js, metadata={LOCAL: ""})["error"]["description"]
 
 
 @pytest.mark.fixed_leaders

@@ -4,6 +4,8 @@ import json
 import math
 import shutil
 import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -95,6 +97,38 @@ def test_damage_and_refusals(binary, folder, mock):
     assert "AccessDenied" in export(binary, folder, mock, code=1)
 
 
+def test_the_newest_stream_of_a_name_gets_its_folder(binary, folder, mock):
+    for count in range(1, 6):
+        shutil.rmtree(folder / "store", ignore_errors=True)
+        with server_of(binary, folder / "store", mock) as server, Js(server) as js:
+            js.stream("S", metadata={LOCAL: "0"})
+            fill(js, range(1, count + 1))
+            filled = "%016x" % time.time_ns()
+            js.consumer("S", "C")
+            until("a manifest", lambda: any(time_of(name) > filled for name in names(mock, "manifests")))  # noqa: B023
+            server.stop(signal.SIGKILL)
+    export(binary, folder, mock)
+    saved = [json.loads((folder / "out/$G" / name / "backup.json").read_text()) for name in ("S", "S+2", "S+3", "S+4", "S+5")]
+    assert [one["state"]["messages"] for one in saved] == [5, 4, 3, 2, 1]
+
+
+@pytest.mark.parametrize("held", ["manifests/", "objects/"])
+def test_beside_a_leader_that_replaces_what_it_reads(binary, folder, mock, held):
+    seqs = lost_server(binary, folder, mock)
+    with server_of(binary, folder / "store", mock) as server, Js(server) as js, ThreadPoolExecutor() as threads:
+        wait_offloaded(js, 1 << 20)
+        wait_manifest(mock, js)
+        mock.reset_counts()
+        mock.fail("hold", 1, "GET", held)
+        exporting = threads.submit(export, binary, folder, mock)
+        until("the export waits", lambda: any(one.verb == "GET" and held in one.name for one in mock.requests))
+        assert js.raw("STREAM.MSG.DELETE.S", {"seq": 7})["success"]
+        until("the object is rewritten", lambda: not holding(mock, "<7>x"))
+        mock.release()
+        assert "2969 messages up to 3000, 1 consumers" in exporting.result()
+    expect_backup(binary, folder, [seq for seq in seqs if seq != 7])
+
+
 def test_a_manifest_has_each_key_while_they_change(binary, folder, mock):
     with server_of(binary, folder / "store", mock) as server, Js(server) as js:
         js.stream("S", metadata={LOCAL: "64KB"}, max_msgs_per_subject=1)
@@ -111,7 +145,7 @@ def test_a_manifest_has_each_key_while_they_change(binary, folder, mock):
     assert json.loads((folder / "out/$G/S/backup.json").read_text())["state"]["last_seq"] > 500
 
 
-@pytest.mark.parametrize("ahead_s", [0, pytest.param(600, marks=pytest.mark.part("crash"))], ids=["one_clock", "first_clock_ahead"])
+@pytest.mark.parametrize("ahead_s", [0, pytest.param(30, marks=pytest.mark.part("crash"))], ids=["one_clock", "first_clock_ahead"])
 def test_an_old_backup_deletes_nothing_that_a_newer_manifest_has(binary, folder, mock, ahead_s):
     first = server_of(binary, folder / "store", mock)
     if ahead_s:

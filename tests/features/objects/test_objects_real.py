@@ -1,7 +1,7 @@
 """Real S3 servers: the commands of docs/object-storage.md, and more messages than the disk can hold."""
 
 import json
-import shutil
+import re
 
 import pytest
 
@@ -54,27 +54,66 @@ def test_a_small_volume_serves_eight_times_its_size(binary, folder):
             assert buckets.usage(js)["remote_bytes"] > 1900 * MB
 
 
-@pytest.mark.part("clients")
-def test_the_manual(binary, folder):
-    with real_server("minio-server", folder) as bucket, Reader(binary, "object-storage.md", "nats", "jq") as reader:
-        start, use, export, restore = reader.blocks("sh")
-        config, = reader.blocks("conf")
-        (reader.folder / "server.conf").write_text(config.replace("https://s3.example.com", bucket.url))
-        reader.env |= {"AWS_ACCESS_KEY_ID": bucket.access_key, "AWS_SECRET_ACCESS_KEY": bucket.secret_key}
-        reader.start(start + "echo $! > pid\n")
-        reader.wait_log('Object storage: bucket "ringbus" is ready')
-        reader.wait_log(servers.READY)
-        reader.run(use, "Item: EVENTS#1 ")
+def follow_the_manual(reader, bucket, start):
+    """Until the bucket has all of the page's stream. Returns how to get the stream's info."""
+    reader.env |= {"AWS_ACCESS_KEY_ID": bucket.access_key, "AWS_SECRET_ACCESS_KEY": bucket.secret_key}
+    config, = reader.blocks("conf")
+    (reader.folder / "server.conf").write_text(config.replace("https://s3.example.com", bucket.url).replace("backup:", 'upload_interval: "1s", backup:'))
+    start()
+    reader.run(reader.blocks("sh")[1], "Item: EVENTS#1 ")
 
-        def info():
-            return json.loads(reader.attempt("nats -s 127.0.0.1:4222 request '$JS.API.STREAM.INFO.EVENTS' '' --raw")[1])
-        until("a manifest of all", lambda: (now := info())["object_storage"].get("manifest", "") > now["state"]["last_ts"])
-        assert info()["object_storage"]["local_bytes"] <= 256 << 10
-        reader.run("kill -9 $(cat pid)")
-        shutil.rmtree(reader.folder / "store")
+    def info():
+        return json.loads(reader.attempt("nats -s 127.0.0.1:4222 request '$JS.API.STREAM.INFO.EVENTS' '' --raw")[1])
+    until("a manifest of all", lambda: (now := info())["object_storage"].get("manifest", "") > now["state"]["last_ts"])
+    assert info()["object_storage"]["local_bytes"] <= 256 << 10
+    return info
+
+
+def lose_all(reader):
+    reader.run("kill -9 $(cat pids); while kill -0 $(cat pids); do sleep 0.1; done; rm -r pids store*")
+
+
+@pytest.mark.part("clients")
+def test_the_manual_for_a_lost_cluster(binary, folder):
+    nats = "nats -s 127.0.0.1:4222 "
+    with real_server("minio-server", folder) as bucket, Reader(binary, "object-storage.md", "nats", "jq") as reader:
+        def start():
+            founded = reader.log().count("new metadata leader")
+            reader.start("""for N in 1 2 3; do
+                sed s/'"store"'/store$N/ server.conf > n$N.conf
+                ringbus -c n$N.conf -n n$N -p $([ $N = 1 ] && echo 4222 || echo 423$N) --cluster_name C --cluster nats://127.0.0.1:622$N \\
+                    --routes nats://127.0.0.1:6221,nats://127.0.0.1:6222,nats://127.0.0.1:6223 & echo $! >> pids
+                done
+            """)
+            reader.wait_log("new metadata leader", founded + 3)
+        info = follow_the_manual(reader, bucket, start)
+        _, _, listing, recovery, _, _ = reader.blocks("sh")
+        reader.run(nats + "kv add settings --replicas 3\n" + nats + "kv put settings colour green")
+        until("both streams", lambda: re.search(r" 1 +C +\$G +KV_settings\n", reader.attempt(listing)[1]))
+        lose_all(reader)
+
+        start()
+        reader.run(listing, "EVENTS")
+        assert '"recovered":2' in until("the recovery", lambda: '"done":true' in (said := reader.attempt(recovery)[1]) and said)
+        assert info()["state"]["messages"] == 2000
+        reader.run(nats + "stream get EVENTS 1", "Item: EVENTS#1 ")
+        reader.run(nats + "kv get settings colour --raw", "green")
+        until("a majority", lambda: reader.attempt(nats + "kv put settings colour blue")[0])
+
+
+@pytest.mark.part("clients")
+def test_the_manual_for_an_export(binary, folder):
+    with real_server("minio-server", folder) as bucket, Reader(binary, "object-storage.md", "nats", "jq") as reader:
+        def start():
+            ready = reader.log().count(servers.READY)
+            reader.start(reader.blocks("sh")[0] + "echo $! > pids\n")
+            reader.wait_log('Object storage: bucket "ringbus" is ready')
+            reader.wait_log(servers.READY, ready + 1)
+        info = follow_the_manual(reader, bucket, start)
+        *_, export, restore = reader.blocks("sh")
+        lose_all(reader)
 
         reader.run(export, "2000 messages")
-        reader.start(start)
-        reader.wait_log(servers.READY, 2)
+        start()
         reader.run(restore)
         assert info()["state"]["messages"] == 2000

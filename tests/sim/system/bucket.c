@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/number.h"
+#include "js/bucket/format.h"
 
 #define USUAL_DELAY_MS 30u
 
@@ -49,12 +50,43 @@ static void take_bytes(struct world *w, struct object *object,
     }
 }
 
+static bool is_mark(const char *name)
+{
+    struct rb_js_object_name parsed;
+    return !rb_js_object_name_of(rb_slice_text(name), &parsed);
+}
+
+static void set_mark(struct bucket *bucket, const char *name, bool exists)
+{
+    uint32_t at = 0;
+    while (at < bucket->mark_count && strcmp(bucket->marks[at], name) < 0) {
+        at++;
+    }
+    if (exists == (at < bucket->mark_count && strcmp(bucket->marks[at], name) == 0)) {
+        return;
+    }
+    bucket->marks =
+        sim_grow(bucket->marks, &bucket->mark_cap, bucket->mark_count + 1, sizeof(*bucket->marks));
+    memmove(&bucket->marks[at + exists], &bucket->marks[at + !exists],
+            (bucket->mark_count - at - !exists) * sizeof(*bucket->marks));
+    bucket->mark_count += exists ? 1 : UINT32_MAX;
+    if (exists) {
+        (void)snprintf(bucket->marks[at], RB_BUCKET_NAME_MAX, "%s", name);
+    }
+}
+
 static void list_names(const struct bucket *bucket, struct rb_bucket_request *request)
 {
-    for (uint32_t i = 0; i < bucket->object_count && !request->more; i++) {
-        const char *name = bucket->objects[i]->name;
+    uint32_t at = strstr(request->name, RB_JS_OWNERS) != NULL ? bucket->object_count : 0,
+             mark_at = 0;
+    while (!request->more && (at < bucket->object_count || mark_at < bucket->mark_count)) {
+        const bool is_object = mark_at == bucket->mark_count ||
+                               (at < bucket->object_count &&
+                                strcmp(bucket->objects[at]->name, bucket->marks[mark_at]) < 0);
+        const bool exists = !is_object || bucket->objects[at]->exists;
+        const char *name = is_object ? bucket->objects[at++]->name : bucket->marks[mark_at++];
         const uint32_t len = (uint32_t)strlen(name) + 1;
-        if (!bucket->objects[i]->exists || strstr(name, request->name) != name ||
+        if (!exists || strstr(name, request->name) != name ||
             (request->after != NULL && strcmp(name, request->after) <= 0)) {
             continue;
         }
@@ -72,6 +104,10 @@ static void take_effect(struct world *w, const struct flight *flight)
     struct object *object = flight->object;
     if (flight->verb == RB_BUCKET_LIST) {
         list_names(w->bucket, request);
+    } else if (object == NULL && flight->verb == RB_BUCKET_GET) {
+        request->err = RB_ERR_MISSING;
+    } else if (object == NULL) {
+        set_mark(w->bucket, flight->mark, flight->verb == RB_BUCKET_PUT);
     } else if (flight->verb == RB_BUCKET_PUT) {
         seed_trace(&w->seed, "n%u has written %s", flight->host, object->name);
         object->exists = true;
@@ -93,25 +129,27 @@ static void take_effect(struct world *w, const struct flight *flight)
 
 /* ---- requests ---- */
 
-/* The server will not learn whether the request takes effect. */
-static void leave_in_doubt(struct world *w, struct flight *flight)
+/* The server will not learn whether the request takes effect. True: it does so late. */
+static bool leave_in_doubt(struct world *w, struct flight *flight)
 {
     const bool writes = flight->verb == RB_BUCKET_PUT || flight->verb == RB_BUCKET_DELETE;
     const enum sim_fault fault =
         writes ? SEED_PICK(&w->seed, FAULT_NONE, FAULT_LOST_ANSWER, FAULT_LATE_WRITE) : FAULT_NONE;
     if (fault == FAULT_NONE) {
         flight->effect_ns = UINT64_MAX;
-        return;
+        return false;
     }
-    sim_fault_note(&w->seed, fault, "n%u, %s", flight->host, flight->object->name);
+    sim_fault_note(&w->seed, fault, "n%u, %s", flight->host,
+                   flight->object == NULL ? flight->mark : flight->object->name);
     if (fault == FAULT_LATE_WRITE) {
         flight->effect_ns = within_ms(w, SEED_PICK(&w->seed, 2000, 20000, RB_BUCKET_LATE_NS / MS));
     }
+    return fault == FAULT_LATE_WRITE;
 }
 
 static enum rb_err submit(struct rb_bucket *head, struct rb_bucket_request *request)
 {
-    const struct bucket_driver *driver = RB_CONTAINER(head, struct bucket_driver, head);
+    struct bucket_driver *driver = RB_CONTAINER(head, struct bucket_driver, head);
     struct world *w = driver->world;
     struct bucket *bucket = w->bucket;
     bucket->flights = sim_grow(bucket->flights, &bucket->flight_cap, bucket->flight_count + 2,
@@ -119,6 +157,11 @@ static enum rb_err submit(struct rb_bucket *head, struct rb_bucket_request *requ
     struct flight *flight = &bucket->flights[bucket->flight_count++];
     *flight = (struct flight){ .request = request, .verb = request->verb, .host = driver->host };
     flight->effect_ns = within_ms(w, bucket->delay_ms);
+    if (request->verb == RB_BUCKET_PUT && bucket->bytes_per_s != 0) {
+        driver->line_ns =
+            rb_max(driver->line_ns, w->now_ns) + request->len * SECOND / bucket->bytes_per_s;
+        flight->effect_ns += driver->line_ns - w->now_ns;
+    }
     flight->answer_ns = flight->effect_ns + seed_below(&w->seed, bucket->delay_ms) * MS;
     flight->fails = (bucket->down_hosts >> driver->host & 1) != 0 ||
                     seed_maybe(&w->seed, bucket->fail_permille);
@@ -126,10 +169,14 @@ static enum rb_err submit(struct rb_bucket *head, struct rb_bucket_request *requ
     request->err = flight->fails ? RB_ERR_IO : RB_OK;
     request->done_len = 0;
     (void)snprintf(request->why, sizeof(request->why), "simulated");
-    if (request->verb != RB_BUCKET_LIST) {
+    if (request->verb == RB_BUCKET_LIST || is_mark(request->name)) {
+        memcpy(flight->mark, request->name, sizeof(flight->mark));
+    } else {
         flight->object = bucket_object(bucket, request->name);
     }
-    if (request->verb == RB_BUCKET_PUT) {
+    if (flight->object == NULL) {
+        /* It has no rule. */
+    } else if (request->verb == RB_BUCKET_PUT) {
         take_bytes(w, flight->object, request);
     } else if (request->verb == RB_BUCKET_DELETE && flight->object->is_unknown) {
         seed_fail(&w->seed, "n%u deletes %s, which it cannot know", driver->host, request->name);
@@ -140,15 +187,14 @@ static enum rb_err submit(struct rb_bucket *head, struct rb_bucket_request *requ
     if (flight->fails) {
         flight->answer_ns +=
             seed_below(&w->seed, SEED_PICK(&w->seed, 1, 1, 1000, RB_BUCKET_TRY_NS / MS)) * MS;
-        leave_in_doubt(w, flight);
     }
-    request->may_recur =
-        request->verb == RB_BUCKET_PUT && seed_maybe(&w->seed, bucket->fail_permille);
-    if (request->may_recur) {
+    request->may_recur = flight->fails && leave_in_doubt(w, flight);
+    if (request->verb == RB_BUCKET_PUT && seed_maybe(&w->seed, bucket->fail_permille)) {
+        request->may_recur = true;
         struct flight *earlier = &bucket->flights[bucket->flight_count++];
         *earlier = *flight;
         earlier->request = NULL;
-        leave_in_doubt(w, earlier);
+        (void)leave_in_doubt(w, earlier);
     }
     return RB_OK;
 }
@@ -161,7 +207,7 @@ static void cancel(struct rb_bucket *head, struct rb_bucket_request *request)
         if (flight->request == request) {
             flight->request = NULL;
             if (!flight->fails && flight->effect_ns != UINT64_MAX) {
-                leave_in_doubt(w, flight);
+                (void)leave_in_doubt(w, flight);
             }
         }
     }
@@ -169,7 +215,10 @@ static void cancel(struct rb_bucket *head, struct rb_bucket_request *request)
 
 static void status(struct rb_bucket *head, struct rb_bucket_status *ret_status)
 {
-    *ret_status = (struct rb_bucket_status){ 0 };
+    const struct bucket_driver *driver = RB_CONTAINER(head, struct bucket_driver, head);
+    *ret_status = (struct rb_bucket_status){
+        .failing_ns = driver->failing_ns == 0 ? 0 : driver->world->now_ns - driver->failing_ns + 1
+    };
 }
 
 bool bucket_turn(struct world *w)
@@ -189,6 +238,10 @@ bool bucket_turn(struct world *w)
             flight->effect_ns = UINT64_MAX;
         }
         if (flight->request != NULL && w->now_ns >= flight->answer_ns) {
+            uint64_t *failing_ns = &bucket->drivers[flight->host].failing_ns;
+            *failing_ns = flight->fails && (bucket->down_hosts | bucket->fail_permille) != 0
+                              ? rb_or_default(*failing_ns, w->now_ns)
+                              : 0;
             flight->request->ended = answered = true;
             flight->request = NULL;
             node->turn_ns = 0;
@@ -206,11 +259,17 @@ bool bucket_turn(struct world *w)
 void bucket_heal(struct world *w)
 {
     sim_fault_note(&w->seed, FAULT_NONE, "the bucket");
-    w->bucket->down_hosts = w->bucket->fail_permille = 0;
+    w->bucket->down_hosts = w->bucket->fail_permille = w->bucket->bytes_per_s = 0;
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        w->bucket->drivers[i].failing_ns = 0; /* as the real driver's check finds */
+    }
     w->bucket->delay_ms = USUAL_DELAY_MS;
     for (uint32_t i = 0; i < w->bucket->flight_count; i++) {
         struct flight *flight = &w->bucket->flights[i];
         flight->answer_ns = flight->fails ? w->now_ns : flight->answer_ns;
+        if (flight->fails && flight->request != NULL && flight->effect_ns != UINT64_MAX) {
+            flight->request->may_recur = true;
+        }
     }
 }
 
@@ -229,7 +288,9 @@ void bucket_fault(struct world *w)
         bucket_heal(w);
         return;
     }
-    if (fault == FAULT_SLOW_BUCKET) {
+    if (fault == FAULT_SLOW_BUCKET && seed_chance(&w->seed, 400)) {
+        bucket->bytes_per_s = SEED_PICK(&w->seed, 10000, 125000);
+    } else if (fault == FAULT_SLOW_BUCKET) {
         bucket->delay_ms = SEED_PICK(&w->seed, 200, 2000);
     } else if (fault == FAULT_FAILING_BUCKET) {
         bucket->fail_permille = SEED_PICK(&w->seed, 100, 400);
@@ -238,8 +299,8 @@ void bucket_fault(struct world *w)
                                  ? (1u << w->server_count) - 1
                                  : 1u << seed_below(&w->seed, w->server_count);
     }
-    sim_fault_note(&w->seed, fault, "%u ms, %u permille, hosts %#x", bucket->delay_ms,
-                   bucket->fail_permille, bucket->down_hosts);
+    sim_fault_note(&w->seed, fault, "%u ms, %u B/s, %u permille, hosts %#x", bucket->delay_ms,
+                   bucket->bytes_per_s, bucket->fail_permille, bucket->down_hosts);
 }
 
 /* ---- start and end ---- */
@@ -256,8 +317,9 @@ void bucket_begin(struct world *w)
         *driver = (struct bucket_driver){ { &ops, "sim/", seed_has_keys(w->seed.number), "secret" },
                                           w,
                                           i };
-        w->servers[i].node.bucket =
-            (struct rb_jetstream_simulated_bucket){ &driver->head, interval_ns, object_bytes };
+        w->servers[i].node.bucket = (struct rb_jetstream_simulated_bucket){
+            &driver->head, interval_ns, w->seed.number % 2 * 10 * SECOND, object_bytes
+        };
     }
 }
 
@@ -270,5 +332,6 @@ void bucket_end(struct world *w)
     }
     free(w->bucket->objects);
     free(w->bucket->flights);
+    free(w->bucket->marks);
     free(w->bucket);
 }

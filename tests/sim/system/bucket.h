@@ -28,7 +28,8 @@ struct object {
 struct flight {
     struct rb_bucket_request *request; /* NULL: it has ended, or was cancelled */
     enum rb_bucket_verb verb;
-    struct object *object; /* NULL: a listing */
+    struct object *object; /* NULL: a listing, or a mark */
+    char mark[RB_BUCKET_NAME_MAX];
     uint32_t host;
     uint64_t term;                 /* of the replica on that host */
     uint64_t effect_ns, answer_ns; /* UINT64_MAX: no effect is to come */
@@ -40,9 +41,14 @@ struct bucket {
         struct rb_bucket head;
         struct world *world;
         uint32_t host;
+        uint64_t failing_ns; /* since when its requests fail; 0: the last one has succeeded */
+        uint64_t line_ns;    /* until when uploads occupy its line */
     } drivers[SERVERS_MAX];
     struct object **objects; /* by name */
     struct flight *flights;
+    char (*marks)[RB_BUCKET_NAME_MAX]; /* of owners and deletions, by name; they have no content */
+    uint32_t mark_count, mark_cap;
+    uint32_t bytes_per_s; /* of each server's line; 0: no limit */
     uint32_t object_count, object_cap, flight_count, flight_cap;
     uint32_t down_hosts; /* a bit for each that does not reach it */
     uint32_t fail_permille, delay_ms;

@@ -14,6 +14,7 @@
  */
 #include <stdlib.h>
 
+#include "base/number.h"
 #include "bucket.h"
 #include "js/remote/remote.h"
 
@@ -93,7 +94,10 @@ void objects_take(struct world *w, struct object *object)
         block.len = rb_js_block_bytes(block.bytes);
         is_whole = rb_js_block_open(&block, &unpacked, &content) == RB_OK &&
                    (!name.is_manifest || take_items(w, object, content));
-        if (is_whole && !name.is_manifest && block.offset + block.len < object->len) {
+        if (is_whole && !name.is_manifest && rb_get_le64(content.ptr) == name.history) {
+            break; /* its entry, which the directory follows */
+        }
+        if (is_whole && !name.is_manifest) {
             take_records(w, object, content);
         }
     }
@@ -181,6 +185,28 @@ void objects_lose_disk(struct world *w, uint32_t server, bool backup)
                              object->deleters == 1u << server;
         object->deleters &= ~(1u << server);
     }
+}
+
+/* A recovery takes over what the bucket has of a stream with a manifest, but no write that is still to land. */
+void objects_lose_all(struct world *w)
+{
+    for (uint32_t i = 0; i < w->bucket->object_count; i++) {
+        struct object *object = w->bucket->objects[i];
+        const struct stream *stream = object->stream;
+        object->is_orphan |= stream != NULL && (!object->exists || stream->state != STREAM_LIVE);
+        object->is_unknown = false;
+    }
+}
+
+const char *objects_newest_manifest(const struct world *w, const struct stream *stream)
+{
+    const char *name = NULL;
+    for (uint32_t i = 0; i < w->bucket->object_count; i++) {
+        const struct object *object = w->bucket->objects[i];
+        name =
+            object->stream == stream && object->exists && object->is_manifest ? object->name : name;
+    }
+    return name;
 }
 
 /* ---- quiet points ---- */

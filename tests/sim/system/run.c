@@ -451,10 +451,80 @@ static void replaced_while_away(struct world *w)
     (void)heal(w);
 }
 
+static bool is_in_bucket(const struct stream *stream)
+{
+    return stream->state == STREAM_LIVE && stream->local != NULL;
+}
+
+static bool has_replica(const struct world *w, const struct stream *stream)
+{
+    bool has = false;
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        has |= check_replica(w, i, stream->name) != NULL;
+    }
+    return has;
+}
+
+/* The workload rests meanwhile. The quiet point that follows compares the replicas with all that was acknowledged. */
+static void recover(struct world *w, struct stream *stream)
+{
+    char body[RB_BUCKET_NAME_MAX + 32];
+    (void)snprintf(body, sizeof(body), "{\"manifest\":\"%s\"}", objects_newest_manifest(w, stream));
+    for (uint32_t i = 0; i < 20 && !w->seed.failed && !has_replica(w, stream); i++) {
+        client_request(w, 0, "$JS.API.META.RECOVER", REQUEST_ADMIN, 0, 0, body);
+        for (uint32_t step = 0; step < 20; step++) {
+            sim_hosts_run(&w->hosts, SECOND / 20);
+        }
+    }
+    stream->state = STREAM_LIVE;
+}
+
+static void deleted_by_accident(struct world *w)
+{
+    struct stream *stream = w->streams;
+    while (stream < w->streams + w->stream_count && !is_in_bucket(stream)) {
+        stream++;
+    }
+    if (stream == w->streams + w->stream_count) {
+        return;
+    }
+    workload_delete(w, stream);
+    live(w, ROUND_NS / 2, (struct load){ 0 }, false);
+    recover(w, stream);
+    live(w, ROUND_NS / 2, messages_only, false);
+    settle(w);
+}
+
+static void all_disks_lost(struct world *w)
+{
+    for (struct stream *stream = w->streams; stream < w->streams + w->stream_count; stream++) {
+        stream->state =
+            is_in_bucket(stream) || stream->state == STREAM_GONE ? stream->state : STREAM_DELETED;
+    }
+    forget_deleted(w);
+    objects_lose_all(w);
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        sim_host_take_down(&w->hosts, i, FAULT_POWER_LOSS);
+        sim_hosts_make_disks(&w->hosts, w->servers[i].node.disks, NULL);
+    }
+    faults_heal(w);
+    for (struct stream *stream = w->streams; stream < w->streams + w->stream_count; stream++) {
+        if (is_in_bucket(stream)) {
+            recover(w, stream);
+        }
+    }
+    live(w, ROUND_NS / 2, messages_only, false);
+    settle(w);
+}
+
 static void finish_bucket(struct world *w)
 {
     objects_await_late_writes(w);
     settle(w);
+    const scenario losses[] = { deleted_by_accident, all_disks_lost, all_disks_lost };
+    for (uint32_t i = 0; i < _Countof(losses) && w->seed.number % 4 == 1 && !w->seed.failed; i++) {
+        losses[i](w);
+    }
     if (w->totals->evicted == 0 || w->totals->downloads == 0) {
         seed_fail(&w->seed, "no message was evicted and read from the bucket");
     }

@@ -42,6 +42,8 @@ static void ask(struct world *w, const struct stream *stream, const char *api, e
 
 /* ---- streams and consumers ---- */
 
+#define NO_LOCAL_LIMITS "\"ringbus.local_age\":\"\",\"ringbus.local_bytes\":\"\""
+
 /* The first stream keeps no message on its disks. */
 static void draw_local_limit(struct world *w, struct stream *stream)
 {
@@ -55,16 +57,17 @@ static void draw_local_limit(struct world *w, struct stream *stream)
 /* Sends the request that the stream's state waits for. */
 static void ask_change(struct world *w, struct stream *stream)
 {
-    char body[256];
+    char body[320];
     stream->asked_ns = w->now_ns;
     (void)snprintf(body, sizeof(body),
                    "{\"name\":\"%s\",\"num_replicas\":%u,\"subjects\":[\"s.%u.*\"],"
                    "\"duplicate_window\":3600000000000%s}",
                    stream->name, stream->replicas, index_of(w, stream),
-                   w->bucket == NULL ? ""
-                                     : SIM_TEXT(",\"compression\":\"%s\",\"metadata\":{%s}",
-                                                index_of(w, stream) % 3 == 2 ? "s2" : "none",
-                                                stream->local == NULL ? "" : stream->local->json));
+                   w->bucket == NULL
+                       ? ""
+                       : SIM_TEXT(",\"compression\":\"%s\",\"metadata\":{%s}",
+                                  index_of(w, stream) % 3 == 2 ? "s2" : "none",
+                                  stream->local == NULL ? NO_LOCAL_LIMITS : stream->local->json));
     if (stream->state == STREAM_CREATING) {
         ask(w, stream, "STREAM.CREATE", REQUEST_CREATE, 0, body);
     } else if (stream->state == STREAM_UPDATING) {

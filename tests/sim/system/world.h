@@ -268,6 +268,9 @@ static inline bool seed_has_upgrade(uint64_t number)
 /* bucket.c and objects.c (bucket.h) */
 void bucket_begin(struct world *w);
 void bucket_end(struct world *w);
+/** Call when all servers lose their disks, and streams without a local limit are GONE. */
+void objects_lose_all(struct world *w);
+const char *objects_newest_manifest(const struct world *w, const struct stream *stream);
 /** True if it has answered a request. */
 bool bucket_turn(struct world *w);
 /** Makes it slow, failing or unreachable, or heals it. */

@@ -77,8 +77,14 @@ TEST(escapes_all_but_unreserved_characters)
     rb_out_deinit(&out);
 }
 
-static struct rb_s3_credentials credentials;
+static struct rb_s3_source source;
 static char error[RB_S3_ERROR_MAX];
+
+static bool parse(struct rb_slice text, const char *profile)
+{
+    (void)snprintf(source.profile, sizeof(source.profile), "%s", profile);
+    return rb_s3_profile_parse(text, &source, error) == RB_S3_FOUND;
+}
 
 TEST(reads_one_profile_as_editors_write_it)
 {
@@ -86,19 +92,19 @@ TEST(reads_one_profile_as_editors_write_it)
         RB_S("\xef\xbb\xbf[default]\r\naws_access_key_id=A\r\n\taws_secret_access_key = s/+= \r\n"
              "# aws_access_key_id = old\r\naws_session_token = t==\r\nregion = x\r\n\r\n"
              " [ second ] ; note\nAWS_ACCESS_KEY_ID = B\naws_secret_access_key = u");
-    assert_true(rb_s3_credentials_parse(text, "default", &credentials, error));
-    assert_string_equal(credentials.access_key, "A");
-    assert_string_equal(credentials.secret_key, "s/+=");
-    assert_string_equal(credentials.session_token, "t==");
-    assert_true(rb_s3_credentials_parse(text, "second", &credentials, error));
-    assert_string_equal(credentials.access_key, "B");
-    assert_string_equal(credentials.secret_key, "u");
-    assert_string_equal(credentials.session_token, "");
+    assert_true(parse(text, "default"));
+    assert_string_equal(source.keys.access_key, "A");
+    assert_string_equal(source.keys.secret_key, "s/+=");
+    assert_string_equal(source.keys.session_token, "t==");
+    assert_true(parse(text, "second"));
+    assert_string_equal(source.keys.access_key, "B");
+    assert_string_equal(source.keys.secret_key, "u");
+    assert_string_equal(source.keys.session_token, "");
 }
 
 static void expect_refused(const char *text, const char *wanted)
 {
-    assert_false(rb_s3_credentials_parse(rb_slice_text(text), "p", &credentials, error));
+    assert_false(parse(rb_slice_text(text), "p"));
     assert_string_equal(error, wanted);
 }
 
@@ -112,7 +118,7 @@ TEST(refuses_a_profile_that_cannot_sign)
     expect_refused("[p]\naws_access_key_id\naws_secret_access_key=s",
                    "the access key is missing; line 2 has no \"=\"");
     (void)snprintf(text, sizeof(text), "[p]\naws_access_key_id=A\naws_secret_access_key=%0255d", 0);
-    assert_true(rb_s3_credentials_parse(rb_slice_text(text), "p", &credentials, error));
+    assert_true(parse(rb_slice_text(text), "p"));
     (void)snprintf(text, sizeof(text), "[p]\naws_secret_access_key=%0256d", 0);
     expect_refused(text, "aws_secret_access_key is longer than 255 bytes");
 }
@@ -126,10 +132,10 @@ TEST(reads_quotes_and_comments_as_amazons_tools)
         "t\raws_security_token: old\r",
     };
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
-        assert_true(rb_s3_credentials_parse(rb_slice_text(texts[i]), "p", &credentials, error));
-        assert_string_equal(credentials.access_key, "A");
-        assert_string_equal(credentials.secret_key, "s#;:=");
-        assert_string_equal(credentials.session_token, "t");
+        assert_true(parse(rb_slice_text(texts[i]), "p"));
+        assert_string_equal(source.keys.access_key, "A");
+        assert_string_equal(source.keys.secret_key, "s#;:=");
+        assert_string_equal(source.keys.session_token, "t");
     }
 }
 
@@ -142,14 +148,17 @@ TEST(names_the_line_that_it_cannot_use)
         { "\n[profile p]", "no such profile; line 2 has the word \"profile\"" },
         { "[P]", "no such profile; line 1 has its name in another letter case" },
         { "export AWS_ACCESS_KEY_ID=A", "no such profile; line 1 is a shell's" },
-        { "[P]\n[p]\nrole_arn = arn:aws:iam::1:role/a", "missing; line 3 asks for a role" },
-        { "[p]\ncredential_process = get", "missing; line 2 asks for a role, a process" },
+        { "[P]\n[p]\nrole_arn = arn:aws:iam::1:role/a",
+          "role_arn without web_identity_token_file is not" },
+        { "[p]\nrole_arn = r\nsource_profile = p\naws_access_key_id = A",
+          "source_profile is not supported" },
+        { "[p]\nsso_session = s", "sso_session is not supported" },
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        assert_false(rb_s3_credentials_parse(rb_slice_text(cases[i][0]), "p", &credentials, error));
+        assert_false(parse(rb_slice_text(cases[i][0]), "p"));
         assert_non_null(strstr(error, cases[i][1]));
     }
-    assert_false(rb_s3_credentials_parse(RB_S("\xff\xfe[\0p\0]\0"), "p", &credentials, error));
+    assert_false(parse(RB_S("\xff\xfe[\0p\0]\0"), "p"));
     assert_non_null(strstr(error, "UTF-16"));
 }
 

@@ -114,7 +114,7 @@ TEST(an_update_turns_it_on_and_off)
     struct server *follower = fill(w, STREAM(DIRECT SETTING("false")));
     for (uint32_t on = 1; on <= 2; on++) {
         servers_expect(&w->asker, "$JS.API.STREAM.UPDATE.S", NULL,
-                       on == 1 ? STREAM(DIRECT SETTING("true")) : STREAM(DIRECT "\"metadata\":{}"),
+                       on == 1 ? STREAM(DIRECT SETTING("true")) : STREAM(DIRECT SETTING("")),
                        "\"created\"");
         servers_run_for(&w->all, 2000);
         cut_off(w, follower, true);

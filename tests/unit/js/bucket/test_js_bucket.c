@@ -30,7 +30,7 @@ static struct rb_out block_of(struct rb_slice content, const uint8_t *with_key, 
     const size_t offset = rb_js_block_begin(&out);
     rb_out_put(&out, content);
     rb_js_block_end(&out, offset,
-                    &(struct rb_js_block_options){ &name, with_key, compresses, &env });
+                    &(struct rb_js_block_options){ &name, with_key, compresses, .env = &env });
     assert_false(out.failed);
     return out;
 }
@@ -147,8 +147,8 @@ TEST(an_entry_finds_the_block_of_a_sequence)
 
 TEST(items_of_a_manifest)
 {
-    static const uint8_t bytes[] = { 1,  1,  'A', 2,    '{', '}', 3, 4, 5,   6, 7,  8, 9,
-                                     10, 11, 2,   0x80, 1,   2,   3, 1, 'C', 0, 12, 5 };
+    static const uint8_t bytes[] = { 1,    1, 'A', 2, '{', '}', 3, 4,  5, 6,  7, 8,   9, 10,  11, 2,
+                                     0x80, 1, 2,   3, 1,   'C', 0, 12, 5, 13, 1, 'O', 1, 'p', 14 };
     const struct rb_js_manifest_item items[] = {
         { .kind = RB_JS_ITEM_HEAD,
           .head = { RB_S("A"),
@@ -164,7 +164,7 @@ TEST(items_of_a_manifest)
                       .deleted = 11 } } },
         { .kind = RB_JS_ITEM_RUN, .run = { 128, 2 } },
         { .kind = RB_JS_ITEM_CONSUMER, .consumer = { RB_S("C"), RB_S(""), 12 } },
-        { .kind = RB_JS_ITEM_END },
+        { .kind = RB_JS_ITEM_END, .end = { 13, RB_S("O"), RB_S("p"), 14 } },
     };
     struct rb_out out = { 0 };
     for (size_t i = 0; i < 4; i++) {

@@ -219,7 +219,7 @@ TEST(an_update_redirects_or_ends_waiting_letters)
     assert_string_equal(worker_pull(rig, 9), "3");
     worker_reply(rig, 3, "-NAK");
     worker_expect(rig, "\"num_ack_pending\":2");
-    assert_non_null(strstr(worker_configure(rig, CONSUMER "\"metadata\":{}"), "\"created\""));
+    assert_non_null(strstr(worker_configure(rig, CONSUMER TO("")), "\"created\""));
     worker_expect(rig, "\"num_ack_pending\":0");
     assert_int_equal(count(rig, "S"), 1); /* a work queue keeps what has used up max_deliver */
 }
@@ -248,8 +248,7 @@ TEST(the_term_of_a_removed_job_is_logged)
 
 TEST(wrong_settings_and_letters_are_refused)
 {
-    static const char *const wrong[] = { TO(""), TO("a.b"), TO("S"),
-                                         "\"ack_policy\":\"all\"," TO("D") };
+    static const char *const wrong[] = { TO("a.b"), TO("S"), "\"ack_policy\":\"all\"," TO("D") };
     static const char text[] = "NATS/1.0\r\nNats-Rollup: all\r\n\r\n";
     const struct rb_command steers = {
         .type = RB_COMMAND_LETTER,

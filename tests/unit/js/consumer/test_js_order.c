@@ -203,7 +203,6 @@ TEST(a_backlog_takes_no_memory_and_stops_no_other_key)
 TEST(wrong_settings_are_refused)
 {
     static const char *const wrong[] = {
-        ORDER(""),
         ORDER("0"),
         ORDER("33"),
         ORDER("1,1"),
@@ -226,8 +225,7 @@ TEST(wrong_settings_are_refused)
     assert_non_null(
         strstr(worker_configure(rig, "\"max_deliver\":2," ORDER("32,1")), "\"created\""));
     assert_non_null(strstr(worker_configure(rig, ORDER("1")), "order_by can not be updated"));
-    assert_non_null(
-        strstr(worker_configure(rig, "\"metadata\":{}"), "order_by can not be updated"));
+    assert_non_null(strstr(worker_configure(rig, ORDER("")), "order_by can not be updated"));
     assert_non_null(strstr(worker_configure(rig, "\"filter_subject\":\"s.a\"," ORDER("1,32")),
                            "filter subjects can not be updated"));
 }

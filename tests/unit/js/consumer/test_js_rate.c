@@ -157,7 +157,7 @@ TEST(an_update_takes_effect_at_once_and_gives_no_burst)
     configure(rig, RATE("100"));
     js_rig_advance(rig, 500 * MS);
     assert_in_range(count(rig, "in", NULL), 50, 53);
-    configure(rig, "\"metadata\":{}");
+    configure(rig, RATE(""));
     assert_int_equal(count(rig, "in", NULL), 400);
 }
 
@@ -178,13 +178,8 @@ TEST(a_restart_gives_no_burst)
 TEST(a_wrong_rate_is_refused)
 {
     static const char *const wrong[] = {
-        RATE(""),
-        RATE("0"),
-        RATE("-1"),
-        RATE("1.5"),
-        RATE("10/m"),
-        RATE("1000000001"),
-        RATE("18446744073709551617"),
+        RATE("0"),    RATE("-1"),         RATE("1.5"),
+        RATE("10/m"), RATE("1000000001"), RATE("18446744073709551617"),
     };
     struct js_rig *const rig = *state;
     for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {

@@ -264,7 +264,9 @@ TEST_WITH(facts, NULL, NULL)
         uint8_t *copy = malloc(i + 1); /* so that a sanitizer sees its end */
         memcpy(copy, bytes + 1, i);
         assert_int_equal(rb_js_facts_read(rb_slice_of(copy, i), &read),
-                         i == len - 40 ? RB_OK : RB_ERR_CORRUPT); /* those of 0.2.0 end there */
+                         i == len - 41 || i == len - 1 /* those of 0.2.0 and 0.5.0 end there */
+                             ? RB_OK
+                             : RB_ERR_CORRUPT);
         free(copy);
         bytes[1 + i] ^= 0xff;
         (void)rb_js_facts_read(rb_slice_of(bytes + 1, len), &read);
