@@ -12,7 +12,7 @@
  * 2. A user's name must not be found out by time. nats-server refuses an unknown name at once; here
  *    a refusal by name takes as long as a wrong password: when any user has a bcrypt password, each
  *    refusal by name that has not hashed yet hashes the costliest one. With different costs the
- *    cheaper users still differ.
+ *    cheaper users still differ, and so do those with two hashes.
  * 3. A wait holds the policy, and returns exactly once: from the helper threads, or from the ticket
  *    (custom.c).
  * 4. A user of the configuration without a password can be taken by name only while no listener
@@ -37,7 +37,7 @@ struct rb_auth_wait {
     struct rb_auth_context context; /* holds its policy */
     struct rb_verdict
         verdict; /* of the password: when it fits. ACCEPT, or REFUSE when nothing can fit */
-    struct rb_slice hash; /* in the policy */
+    struct rb_slice secrets[2]; /* in the policy; only hashes count */
     uint8_t pass[RB_PASSWORD_BYTES_MAX];
     size_t pass_len;
     bool pass_fits;
@@ -121,15 +121,19 @@ static void free_wait(struct rb_auth_wait *wait)
 static void run_password(struct rb_job *job)
 {
     struct rb_auth_wait *wait = (struct rb_auth_wait *)job;
-    if (!atomic_load_explicit(&wait->canceled, memory_order_relaxed)) {
+    for (size_t i = 0; i < _Countof(wait->secrets) && !wait->pass_fits &&
+                       !atomic_load_explicit(&wait->canceled, memory_order_relaxed);
+         i++) {
         wait->pass_fits =
-            rb_password_check_hash(wait->hash, rb_slice_of(wait->pass, wait->pass_len));
+            rb_password_check_hash(wait->secrets[i], rb_slice_of(wait->pass, wait->pass_len));
+        wait->verdict.password_id = rb_password_id(wait->secrets[i]);
     }
 }
 
-/* `verdict` when `pass` fits `hash`; comes later. */
-static struct rb_verdict hash_later(const struct judging *judging, struct rb_slice hash,
-                                    struct rb_slice pass, struct rb_verdict verdict)
+/* `verdict` when `pass` fits a hash among the two secrets; comes later. */
+static struct rb_verdict hash_later(const struct judging *judging, struct rb_slice secret,
+                                    struct rb_slice second, struct rb_slice pass,
+                                    struct rb_verdict verdict)
 {
     struct rb_auth_wait *wait = create_wait(judging);
     if (wait == NULL) {
@@ -137,7 +141,8 @@ static struct rb_verdict hash_later(const struct judging *judging, struct rb_sli
     }
     wait->job.run = run_password;
     wait->verdict = verdict;
-    wait->hash = hash;
+    wait->secrets[0] = secret;
+    wait->secrets[1] = second;
     /* One byte that is cut off can be a NUL, but those before it decide (password.c, invariant
      * 3). */
     wait->pass_len = pass.len < sizeof(wait->pass) ? pass.len : sizeof(wait->pass);
@@ -241,29 +246,37 @@ static struct rb_verdict slowly(const struct judging *judging, struct rb_verdict
 {
     struct rb_slice hash = judging->policy->slow_secret;
     bool delegated = judging->policy->callout != NULL; /* most names are unknown here, then */
-    return hash.len == 0 || delegated ? refusal
-                                      : hash_later(judging, hash, judging->request->pass, refusal);
+    return hash.len == 0 || delegated
+               ? refusal
+               : hash_later(judging, hash, RB_S(""), judging->request->pass, refusal);
 }
 
-/* `verdict` when `given` is `secret`. */
+/* `verdict` when `given` is `secret`, or `second` if that is not empty. */
 static struct rb_verdict check_secret(const struct judging *judging, struct rb_slice secret,
-                                      struct rb_slice given, struct rb_verdict verdict,
-                                      const char *reason)
+                                      struct rb_slice second, struct rb_slice given,
+                                      struct rb_verdict verdict, const char *reason)
 {
-    if (rb_password_is_hash(secret)) {
-        return hash_later(judging, secret, given, verdict);
+    const bool is_first = !rb_password_is_hash(secret) && rb_password_equal(secret, given);
+    const bool is_second =
+        second.len > 0 && !rb_password_is_hash(second) && rb_password_equal(second, given);
+    if (is_first || is_second) {
+        verdict.password_id = rb_password_id(given);
+        return verdict;
     }
-    return rb_password_equal(secret, given) ? verdict : refuse(reason);
+    return rb_password_is_hash(secret) || rb_password_is_hash(second)
+               ? hash_later(judging, secret, second, given, verdict)
+               : refuse(reason);
 }
 
 struct rb_verdict rb_auth_password(const struct rb_auth_context *context, struct rb_slice secret,
-                                   struct rb_slice given, struct rb_auth_wait **ret_wait)
+                                   struct rb_slice second, struct rb_slice given,
+                                   struct rb_auth_wait **ret_wait)
 {
     const struct judging judging = { .context = context,
                                      .policy = context->policy,
                                      .ret_wait = ret_wait };
-    return check_secret(&judging, secret, given, (struct rb_verdict){ .kind = RB_VERDICT_ACCEPT },
-                        "wrong password");
+    return check_secret(&judging, secret, second, given,
+                        (struct rb_verdict){ .kind = RB_VERDICT_ACCEPT }, "wrong password");
 }
 
 /* Every trusted key is tried, in the order of the configuration. */
@@ -329,8 +342,8 @@ static struct rb_verdict judge_mapped(const struct judging *judging)
     if (proxy_missing(judging, user->proxy_required)) {
         return refuse_without_proxy();
     }
-    return check_secret(judging, user->pass, request->pass, accept_user(judging, user),
-                        "wrong password");
+    return check_secret(judging, user->pass, user->second_pass, request->pass,
+                        accept_user(judging, user), "wrong password");
 }
 
 static struct rb_verdict judge_named(const struct judging *judging)
@@ -350,9 +363,10 @@ static struct rb_verdict judge_named(const struct judging *judging)
         rb_policy_user_mappable(judging->policy, user)) { /* invariant 4 */
         return slowly(judging, refuse("user requires a client certificate"));
     }
-    struct rb_verdict verdict = check_secret(judging, user->pass, request->pass,
+    struct rb_verdict verdict = check_secret(judging, user->pass, user->second_pass, request->pass,
                                              accept_user(judging, user), "wrong password");
-    return verdict.kind == RB_VERDICT_REFUSE && !rb_password_is_hash(user->pass)
+    return verdict.kind == RB_VERDICT_REFUSE && !rb_password_is_hash(user->pass) &&
+                   !rb_password_is_hash(user->second_pass)
                ? slowly(judging, verdict)
                : verdict;
 }
@@ -366,7 +380,7 @@ static struct rb_verdict judge_login(const struct judging *judging)
         return refuse_without_proxy();
     }
     if (login->token.len > 0 && request->token.len > 0) {
-        return check_secret(judging, login->token, request->token,
+        return check_secret(judging, login->token, RB_S(""), request->token,
                             accept_as(judging, RB_IDENTITY_TOKEN), "wrong token");
     }
     if (login->token.len > 0 || login->user.len == 0 || request->user.len == 0) {
@@ -379,7 +393,8 @@ static struct rb_verdict judge_login(const struct judging *judging)
         verdict =
             refuse("unknown user"); /* and the password is checked all the same: invariant 2 */
     }
-    return check_secret(judging, login->pass, request->pass, verdict, "wrong user or password");
+    return check_secret(judging, login->pass, login->second_pass, request->pass, verdict,
+                        "wrong user or password");
 }
 
 /* ------------------------------------------------------------------ the order */

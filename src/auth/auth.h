@@ -70,6 +70,8 @@ struct rb_verdict {
     enum rb_verdict_kind kind;
     enum rb_refusal refusal;
     enum rb_identity_kind identity;
+    uint32_t
+        password_id; /* rb_password_id() of the configured secret that fits; 0: none was checked */
     struct rb_slice account; /* its name, in the policy or in `custom`; empty: "$G" */
     uint64_t lifetime_ns;    /* the connection ends so long after its login; 0: never */
     const struct rb_policy_user
@@ -110,9 +112,13 @@ struct rb_auth_context {
 struct rb_verdict rb_auth_begin(const struct rb_auth_context *context,
                                 const struct rb_auth_request *request,
                                 struct rb_auth_wait **ret_wait);
-/** The same for a password alone: `secret` is configured, plain or hashed, and lives as long as the policy. */
+/**
+ * The same for a password alone. The secrets are configured, plain or hashed, and live as long as the policy. `second`
+ * is empty if there is only one.
+ */
 struct rb_verdict rb_auth_password(const struct rb_auth_context *context, struct rb_slice secret,
-                                   struct rb_slice given, struct rb_auth_wait **ret_wait);
+                                   struct rb_slice second, struct rb_slice given,
+                                   struct rb_auth_wait **ret_wait);
 const struct rb_auth_context *rb_auth_wait_context(const struct rb_auth_wait *wait);
 /** The wait a finished job belongs to. */
 struct rb_auth_wait *rb_auth_wait_of(struct rb_job *job);

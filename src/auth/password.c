@@ -33,6 +33,16 @@ bool rb_password_equal(struct rb_slice a, struct rb_slice b)
     return difference == 0;
 }
 
+uint32_t rb_password_id(struct rb_slice secret)
+{
+    return (uint32_t)rb_slice_hash(secret) | 1;
+}
+
+bool rb_password_is_listed(uint32_t id, struct rb_slice secret, struct rb_slice second)
+{
+    return id == rb_password_id(secret) || (second.len > 0 && id == rb_password_id(second));
+}
+
 bool rb_password_is_hash(struct rb_slice secret)
 {
     const uint8_t *p = secret.ptr;

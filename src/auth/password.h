@@ -11,6 +11,11 @@
 /** Equal bytes. The time depends on the lengths only. */
 bool rb_password_equal(struct rb_slice a, struct rb_slice b);
 
+/** Tells configured secrets apart, so that a connection can remember the one that it has matched. Never 0. */
+uint32_t rb_password_id(struct rb_slice secret);
+/** True if that is the id of `secret`, or of `second`, which is empty if there is none. */
+bool rb_password_is_listed(uint32_t id, struct rb_slice secret, struct rb_slice second);
+
 #define RB_PASSWORD_BYTES_MAX 72 /* of a password, as many count for bcrypt */
 #define RB_PASSWORD_SALT_BYTES 16
 #define RB_PASSWORD_HASH_CAP 61 /* bytes of a bcrypt hash with its NUL */

@@ -318,6 +318,7 @@ struct rb_js {
 
     struct rb_js_taking *taking;       /* takeover/home.c; NULL: no take-over is under way */
     struct rb_js_inplace *inplace;     /* inplace/turn.c; NULL: no recovery is under way */
+    struct rb_js_rebalance *rebalance; /* rebalance/run.c; NULL: no run, nor a recent one */
     struct rb_js_peers *peers;         /* others.c; NULL: none, or the log is not open yet */
     struct rb_js_snapshots *snapshots; /* others.c; NULL: none */
     struct rb_js_meta *meta;           /* NULL: the server is in no cluster */

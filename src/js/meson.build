@@ -43,6 +43,7 @@ libraries += {'src/js': {
     'control': ['admit.c', 'applied.c', 'forward.c', 'gather.c', 'gather_list.c', 'gather_reply.c', 'handoff.c', 'lead_advisories.c',
       'leaders.c', 'meta_rescue.c', 'pause.c', 'pass_on.c', 'responder.c', 'upgrade.c', 'usage.c', 'validate.c', 'validate_members.c', 'validate_rescue.c'],
     'inplace': ['answer.c', 'choose.c', 'job.c', 'job_objects.c', 'plan.c', 'turn.c'],
+    'rebalance': ['answer.c', 'plan.c', 'run.c', 'streams.c'],
     'api': ['api.c', 'api_account.c', 'api_consumer.c', 'api_info.c', 'api_list.c', 'api_message.c', 'api_pace.c', 'api_stream.c', 'direct.c',
       'direct_confirm.c', 'direct_listen.c', 'direct_multi.c', 'endpoints.c', 'follow.c', 'policy.c'],
     'move': ['arrive.c', 'copy.c', 'hold.c', 'migrate.c', 'migrate_steps.c', 'move.c'],

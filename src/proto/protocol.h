@@ -24,7 +24,8 @@ enum rb_feature {
     /* A link's peer is a ringbus. It knows the queues of a change of leader, marks repeats, tells its lag in a PONG,
      * translates the names of accounts, and takes holds. An older one counts as a nats-server. */
     RB_FEATURE_RINGBUS = RB_PROTOCOL_PREVIOUS,
-    RB_FEATURE_MARKS = RB_PROTOCOL_0_6, /* of a link's peer: cluster/link/marks.h */
+    RB_FEATURE_MARKS = RB_PROTOCOL_0_6,          /* of a link's peer: cluster/link/marks.h */
+    RB_FEATURE_REPEATED_LOGIN = RB_PROTOCOL_0_6, /* likewise: cluster/link/login.c */
     /* Stores of earlier releases may lack these: a cluster's, and then a stream's. */
     RB_FEATURE_ANY_HOME = RB_PROTOCOL_0_3,         /* a replica need not be in its account's home */
     RB_FEATURE_POSITION_DETAILS = RB_PROTOCOL_0_5, /* a checkpoint has them with their position */

@@ -131,7 +131,7 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
             rb_gateway_read_info(gateway, op.text);
             break;
         case RB_ROUTE_CONNECT:
-            rb_link_refuse_connect(link);
+            rb_link_take_repeated_login(link, op.text);
             break;
         case RB_ROUTE_PING:
             rb_link_write(link, RB_WIRE_PONG);

@@ -82,8 +82,9 @@ struct rb_gateways {
     struct rb_link_port port;         /* of inbound connections */
     struct rb_list all;               /* by conn.link_all, in the order of their cids */
     uint32_t inbound_count;           /* of those, established */
-    uint64_t login, logins;           /* its hash, and the count of the table as last seen */
-    uint64_t settled_login;           /* as in rb_link_options */
+    struct rb_link_logins accepted;
+    uint64_t logins;        /* the count of the table as last seen */
+    uint64_t settled_login; /* as in rb_link_options */
     bool stopping;
     bool peer_jetstream; /* another server of this cluster has had JetStream */
     uint64_t info_hash;  /* of the parts of INFO that change */

@@ -29,6 +29,7 @@ struct rb_link_options rb_gateways_link_options(const struct rb_gateways *gatewa
                                      .url_count = options->url_count,
                                      .user = options->user,
                                      .pass = options->pass,
+                                     .second_pass = options->second_pass,
                                      .tls_map = options->tls_map,
                                      .tls_known_urls = options->tls_known_urls,
                                      .settled_login = gateways->settled_login,
@@ -181,7 +182,8 @@ enum rb_err rb_gateways_create(struct rb_core *core, struct rb_gateway_table *ta
     rb_node_hash(core->options.info.server_name, core->cluster.node_hash);
     core->on_timer[RB_TIMER_CLUSTER] = rb_dialer_timer;
     const struct rb_link_options options = rb_gateways_link_options(gateways);
-    gateways->login = gateways->settled_login = rb_link_login_hash(&options);
+    gateways->accepted = rb_link_logins_of(&options);
+    gateways->settled_login = gateways->accepted.first;
     if (core->options.shard_index == 0) {
         rb_gateway_table_set_login(table, rb_link_login_mark(&options), false);
         configure(gateways);
@@ -204,16 +206,18 @@ void rb_gateways_destroy(struct rb_gateways *gateways)
 static void apply_login(struct rb_gateways *gateways, bool is_last_shard)
 {
     const struct rb_link_options options = rb_gateways_link_options(gateways);
-    const uint64_t login = rb_link_login_hash(&options);
-    if (login == gateways->login) {
+    const struct rb_link_logins logins = rb_link_logins_of(&options);
+    const enum rb_login_change change = rb_link_login_change(gateways->accepted, logins);
+    const bool shuts_out = change == RB_LOGIN_SHUTS_OUT;
+    if (change == RB_LOGIN_STAYS) {
         return;
     }
-    gateways->login = login;
-    for (uint32_t number = 0; login != 0 && number < RB_GATEWAYS_MAX; number++) {
+    gateways->accepted = logins;
+    for (uint32_t number = 0; shuts_out && number < RB_GATEWAYS_MAX; number++) {
         rb_gateway_slot_forget(&gateways->slots[number]);
     }
     if (is_last_shard) {
-        rb_gateway_table_set_login(gateways->table, rb_link_login_mark(&options), login != 0);
+        rb_gateway_table_set_login(gateways->table, rb_link_login_mark(&options), shuts_out);
         if (gateways->members != NULL) {
             rb_members_reload(gateways->members); /* routes carry such gossip, too */
         }

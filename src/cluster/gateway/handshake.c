@@ -82,7 +82,7 @@ void rb_gateways_send_news(struct rb_gateways *gateways)
     const uint64_t logins = gateways->logins;
     gateways->logins = rb_gateway_table_logins(gateways->table);
     if (gateways->logins != logins) {
-        gateways->settled_login = gateways->login;
+        gateways->settled_login = gateways->accepted.first;
     }
     gateways->info_hash = describe(gateways, true, &own);
     for (struct rb_gateway *gateway = NULL;

@@ -23,6 +23,7 @@ struct rb_gateway_options {
     const char *advertise; /* host or host:port; NULL: host and port */
     /** Credentials required of a server that dials; `pass` may be a bcrypt hash. NULL: none. */
     const char *user, *pass;
+    const char *second_pass; /* valid beside it, and never sent; NULL: none */
     uint64_t auth_timeout_ns, tls_timeout_ns;
     bool tls_map, tls_known_urls; /* as in a cluster block */
     bool reject_unknown;

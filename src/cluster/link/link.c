@@ -209,7 +209,7 @@ static void on_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
     if (link->kind->verdict != NULL) {
         link->kind->verdict(link, verdict);
     } else {
-        rb_link_finish_login(link, verdict->kind == RB_VERDICT_ACCEPT);
+        rb_link_take_verdict(link, verdict);
     }
     rb_link_check(link);
 }

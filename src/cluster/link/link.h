@@ -49,6 +49,8 @@ struct rb_link_kind {
     void (*slow)(struct rb_link *link);
     /** Takes the verdict on a login that the kind has awaited. May be NULL. */
     void (*verdict)(struct rb_link *link, const struct rb_verdict *verdict);
+    /** Sends the JSON of a CONNECT on an open link. NULL: as a line. */
+    void (*repeat_login)(struct rb_link *link, struct rb_slice json);
     /** The link ends, and still has its state. */
     void (*end)(struct rb_link *link);
     /** Nothing of the link is under way any more. May be NULL. */
@@ -109,9 +111,12 @@ struct rb_link {
     uint64_t secured_ns;               /* when it came to LOGIN or OPEN */
     uint64_t stuck_send_ns;            /* start of the send that last missed its deadline */
     char why[RB_WHY_MAX]; /* it ends, where that says more than the reason of the close */
-    /* Of an accepted link: hashes of the credentials that it gave, and of the options that took them. */
-    uint64_t offered_login, accepted_login;
-    uint64_t dialled_login; /* of a dialled link: the options' settled_login at its begin */
+    /* Hashes: of the credentials that the dialer gave last, 0 for none; of the configured ones that it has matched. */
+    uint64_t offered_login, matched_login;
+    struct rb_link_logins logins; /* of the options, at its login or the last reload */
+    uint64_t certified_by;        /* of an accepted link: the hash of those options */
+    bool repeats_login;           /* the verdict that it awaits is about a repeated one */
+    uint64_t dialled_login;       /* of a dialled link: the options' settled_login at its begin */
     /* What the peer says of itself, in CONNECT or INFO. */
     char peer_id[RB_LINK_TEXT_MAX], peer_name[RB_LINK_TEXT_MAX], peer_cluster[RB_LINK_TEXT_MAX];
     bool peer_cluster_dynamic;
@@ -215,8 +220,6 @@ void rb_link_send_connect(struct rb_link *link, struct rb_route_connect *connect
 /** Returns the configured URL with that host and port; NULL: there is none. */
 const struct rb_cluster_route *rb_link_configured(const struct rb_link_port *port, const char *host,
                                                   uint16_t host_port);
-/** Continues after the credentials of CONNECT were checked. */
-void rb_link_finish_login(struct rb_link *link, bool accepted);
 /**
  * Ends a route, gateway or replication link that the present options would not let in.
  * False: it ends for that reason.
@@ -225,6 +228,10 @@ bool rb_link_revalidate(struct rb_link *link);
 void rb_link_revalidate_all(struct rb_list *links);
 /** Ends a link on which a CONNECT is malformed, or out of place. */
 void rb_link_refuse_connect(struct rb_link *link);
+/** Takes the JSON of a CONNECT on an open link, by which a ringbus that has dialled gives its new password. */
+void rb_link_take_repeated_login(struct rb_link *link, struct rb_slice json);
+/** Takes the verdict on a password that the link has awaited. */
+void rb_link_take_verdict(struct rb_link *link, const struct rb_verdict *verdict);
 /** Refuses a peer that has not identified itself in time. */
 void rb_link_time_out(struct rb_link *link);
 

@@ -1,4 +1,8 @@
-/* login.c - INFO and CONNECT, with which two servers say who they are, and the check of a login. */
+/* login.c - INFO and CONNECT, with which two servers say who they are, and the check of a login.
+ *
+ * An accepted link stays while a password that it has given is configured. So when a reload changes the password that a
+ * dialer sends, it repeats its CONNECT on the open link. It does not after a change that is to shut others out.
+ */
 #include "cluster/link/login.h"
 
 #include <stdio.h>
@@ -72,6 +76,12 @@ static struct rb_slice own_password(const struct rb_link_options *options)
     return rb_slice_text(options->pass);
 }
 
+static uint64_t hash_login(struct rb_slice user, struct rb_slice pass)
+{
+    const uint64_t pair[] = { rb_slice_hash(user), rb_slice_hash(pass) };
+    return rb_slice_hash(rb_slice_of(pair, sizeof(pair)));
+}
+
 /* The credentials are those of the endpoint's configured URL, else this server's own. */
 static void set_credentials(const struct rb_link *link, struct rb_route_connect *connect)
 {
@@ -95,6 +105,8 @@ void rb_link_send_connect(struct rb_link *link, struct rb_route_connect *connect
     }
     if (log_in) {
         set_credentials(link, connect);
+        link->offered_login = hash_login(connect->user, connect->pass);
+        link->logins = rb_link_logins_of(&options);
     }
     connect->name = core->options.info.server_id;
     connect->headers = core->options.headers;
@@ -105,13 +117,36 @@ void rb_link_send_connect(struct rb_link *link, struct rb_route_connect *connect
                        buf == NULL ? 0 : rb_route_connect_format(buf->data, buf->cap, connect));
 }
 
-/* The login of an accepted link */
-
-static uint64_t hash_login(struct rb_slice user, struct rb_slice pass)
+static void repeat_login(struct rb_link *link)
 {
-    const uint64_t pair[] = { rb_slice_hash(user), rb_slice_hash(pass) };
-    return rb_slice_hash(rb_slice_of(pair, sizeof(pair)));
+    const struct rb_link_options options = rb_link_options(link);
+    const struct rb_link_logins before = link->logins;
+    struct rb_route_connect connect = {};
+    if (link->offered_login == 0 || link->dialer == nullptr ||
+        !rb_protocol_has(link->protocol, RB_FEATURE_REPEATED_LOGIN)) {
+        return;
+    }
+    set_credentials(link, &connect);
+    link->logins = rb_link_logins_of(&options);
+    if (rb_link_login_change(before, link->logins) == RB_LOGIN_SHUTS_OUT) {
+        link->offered_login = 0;
+    }
+    if (link->offered_login == 0 || link->offered_login == hash_login(connect.user, connect.pass)) {
+        return;
+    }
+    link->offered_login = hash_login(connect.user, connect.pass);
+    struct rb_buf *const buf = rb_buf_acquire(&link->conn.core->bufs, RB_LINK_INFO_BYTES_MAX);
+    const size_t len = buf == nullptr ? 0 : rb_route_connect_format(buf->data, buf->cap, &connect);
+    if (len == 0 || link->kind->repeat_login == nullptr) {
+        rb_link_write_line(link, buf, len);
+        return;
+    }
+    const size_t verb_len = strlen("CONNECT ");
+    link->kind->repeat_login(link, rb_slice_of(buf->data + verb_len, len - verb_len));
+    rb_buf_release(buf);
 }
+
+/* The login of an accepted link */
 
 static bool goes_by_certificate(const struct rb_link_options *options)
 {
@@ -135,6 +170,24 @@ uint64_t rb_link_login_hash(const struct rb_link_options *options)
     return login.user == NULL && !goes_by_certificate(&login) ? 0 : hash_options(&login);
 }
 
+struct rb_link_logins rb_link_logins_of(const struct rb_link_options *options)
+{
+    struct rb_link_options second = *options;
+    second.pass = options->second_pass != nullptr ? options->second_pass : options->pass;
+    return (struct rb_link_logins){ rb_link_login_hash(options), rb_link_login_hash(&second) };
+}
+
+enum rb_login_change rb_link_login_change(struct rb_link_logins before, struct rb_link_logins now)
+{
+    if (now.first == before.first && now.second == before.second) {
+        return RB_LOGIN_STAYS;
+    }
+    const bool overlaps = now.first == 0 || now.first == before.first ||
+                          now.first == before.second || now.second == before.first ||
+                          now.second == before.second;
+    return overlaps ? RB_LOGIN_OVERLAPS : RB_LOGIN_SHUTS_OUT;
+}
+
 struct rb_login_mark rb_link_login_mark(const struct rb_link_options *options)
 {
     struct rb_login_mark mark = { "" };
@@ -150,33 +203,7 @@ struct rb_login_mark rb_link_login_mark(const struct rb_link_options *options)
     return mark;
 }
 
-static enum rb_verdict_kind authenticate(struct rb_link *link,
-                                         const struct rb_route_connect *connect)
-{
-    struct rb_conn *conn = &link->conn;
-    struct rb_link_options options = rb_link_options(link);
-    const struct rb_auth_context context = rb_conn_auth_context(conn);
-    struct rb_auth_wait *wait;
-    link->offered_login = hash_login(connect->user, connect->pass);
-    link->accepted_login = hash_options(&options);
-    if (goes_by_certificate(&options)) {
-        return rb_link_is_certified(link) ? RB_VERDICT_ACCEPT : RB_VERDICT_REFUSE;
-    }
-    if (options.user == NULL) {
-        return RB_VERDICT_ACCEPT;
-    }
-    if (!rb_is_text(options.user, connect->user)) {
-        return RB_VERDICT_REFUSE;
-    }
-    struct rb_slice pass = rb_slice_text(options.pass == NULL ? "" : options.pass);
-    enum rb_verdict_kind kind = rb_auth_password(&context, pass, connect->pass, &wait).kind;
-    if (kind == RB_VERDICT_LATER) {
-        rb_conn_await_verdict(conn, wait);
-    }
-    return kind;
-}
-
-void rb_link_finish_login(struct rb_link *link, bool accepted)
+static void finish_login(struct rb_link *link, bool accepted)
 {
     struct rb_link_options options = rb_link_options(link);
     if (accepted) {
@@ -192,20 +219,89 @@ void rb_link_finish_login(struct rb_link *link, bool accepted)
     rb_link_refuse(link, RB_CLOSE_AUTH, reads_frames ? NULL : "Authorization Violation");
 }
 
+static struct rb_verdict judge_credentials(struct rb_link *link,
+                                           const struct rb_route_connect *connect,
+                                           struct rb_auth_wait **ret_wait)
+{
+    const struct rb_link_options options = rb_link_options(link);
+    const struct rb_auth_context context = rb_conn_auth_context(&link->conn);
+    if (goes_by_certificate(&options)) {
+        return (struct rb_verdict){ rb_link_is_certified(link) ? RB_VERDICT_ACCEPT
+                                                               : RB_VERDICT_REFUSE };
+    }
+    if (options.user == NULL) {
+        return (struct rb_verdict){ RB_VERDICT_ACCEPT };
+    }
+    if (!rb_is_text(options.user, connect->user)) {
+        return (struct rb_verdict){ RB_VERDICT_REFUSE };
+    }
+    return rb_auth_password(&context, rb_slice_text(options.pass),
+                            rb_slice_text(options.second_pass), connect->pass, ret_wait);
+}
+
+static void authenticate(struct rb_link *link, const struct rb_route_connect *connect)
+{
+    const struct rb_link_options options = rb_link_options(link);
+    struct rb_auth_wait *wait = nullptr;
+    link->offered_login = hash_login(connect->user, connect->pass);
+    link->certified_by = hash_options(&options);
+    const struct rb_verdict verdict = judge_credentials(link, connect, &wait);
+    if (verdict.kind == RB_VERDICT_LATER) {
+        rb_conn_await_verdict(&link->conn, wait);
+    } else {
+        rb_link_take_verdict(link, &verdict);
+    }
+}
+
+/* A repeated login that fails changes nothing, since this server may get its reload later. */
+void rb_link_take_verdict(struct rb_link *link, const struct rb_verdict *verdict)
+{
+    const struct rb_link_options options = rb_link_options(link);
+    if (verdict->kind == RB_VERDICT_ACCEPT && verdict->password_id != 0) {
+        const struct rb_slice first = rb_slice_text(options.pass);
+        link->matched_login =
+            hash_login(rb_slice_text(options.user), verdict->password_id == rb_password_id(first)
+                                                        ? first
+                                                        : rb_slice_text(options.second_pass));
+    }
+    if (!link->repeats_login) {
+        finish_login(link, verdict->kind == RB_VERDICT_ACCEPT);
+    }
+}
+
+void rb_link_take_repeated_login(struct rb_link *link, struct rb_slice json)
+{
+    struct rb_route_connect connect;
+    const bool may = !link->dialled && (link->hello.version != 0 ||
+                                        rb_protocol_has(link->protocol, RB_FEATURE_REPEATED_LOGIN));
+    struct rb_arena *const doc = may ? rb_route_connect_parse(json, &connect) : nullptr;
+    if (doc == nullptr) {
+        rb_link_refuse_connect(link);
+        return;
+    }
+    link->repeats_login = true;
+    authenticate(link, &connect);
+    rb_arena_destroy(doc);
+}
+
 /* No password is kept, so a new bcrypt hash fits none. */
+static bool has_given(const struct rb_link *link, const char *user, const char *secret)
+{
+    const uint64_t login = hash_login(rb_slice_text(user), rb_slice_text(secret));
+    return login == link->matched_login ||
+           (login == link->offered_login && !rb_password_is_hash(rb_slice_text(secret)));
+}
+
 static bool keeps_login(struct rb_link *link)
 {
     const struct rb_link_options options = rb_link_options(link);
-    const uint64_t before = link->accepted_login;
-    link->accepted_login = hash_options(&options);
-    if (link->accepted_login == before) {
-        return true;
-    }
+    const uint64_t before = link->certified_by;
+    link->certified_by = hash_options(&options);
     if (goes_by_certificate(&options)) {
-        return rb_link_is_certified(link);
+        return link->certified_by == before || rb_link_is_certified(link);
     }
-    return options.user == NULL || (link->offered_login == link->accepted_login &&
-                                    !rb_password_is_hash(rb_slice_text(options.pass)));
+    return options.user == NULL || has_given(link, options.user, options.pass) ||
+           (options.second_pass != NULL && has_given(link, options.user, options.second_pass));
 }
 
 bool rb_link_revalidate(struct rb_link *link)
@@ -213,9 +309,11 @@ bool rb_link_revalidate(struct rb_link *link)
     if (!rb_conn_open(&link->conn) || link->state < RB_LINK_LOGIN) {
         return true;
     }
-    if (rb_link_check_certificate(link) && !link->dialled && link->state == RB_LINK_OPEN &&
-        !keeps_login(link)) {
-        rb_link_finish_login(link, false);
+    const bool is_open = rb_link_check_certificate(link) && link->state == RB_LINK_OPEN;
+    if (is_open && link->dialled) {
+        repeat_login(link);
+    } else if (is_open && !keeps_login(link)) {
+        finish_login(link, false);
     }
     return rb_conn_open(&link->conn);
 }
@@ -244,10 +342,7 @@ static struct rb_slice read_login(struct rb_link *link, struct rb_slice input)
     link->peer_cluster_dynamic = connect.cluster_dynamic;
     link->hello = connect.hello;
     if (link->port->screen(link, &connect)) {
-        enum rb_verdict_kind verdict = authenticate(link, &connect);
-        if (verdict != RB_VERDICT_LATER) {
-            rb_link_finish_login(link, verdict == RB_VERDICT_ACCEPT);
-        }
+        authenticate(link, &connect);
     }
     rb_arena_destroy(doc);
     return link->state == RB_LINK_OPEN ? link->kind->input(link, input) : input;

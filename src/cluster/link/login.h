@@ -6,6 +6,14 @@
 
 /** Hashes the login that a port demands; 0: the port is open. */
 uint64_t rb_link_login_hash(const struct rb_link_options *options);
+struct rb_link_logins rb_link_logins_of(const struct rb_link_options *options);
+
+enum rb_login_change : uint8_t {
+    RB_LOGIN_STAYS,
+    RB_LOGIN_OVERLAPS, /* a password stays valid, or none is needed: servers that this one has dialled stay trusted */
+    RB_LOGIN_SHUTS_OUT,
+};
+enum rb_login_change rb_link_login_change(struct rb_link_logins before, struct rb_link_logins now);
 
 /**
  * Gossip between ringbus servers has the sender's mark as its "nonce". A mark has only 16 bits of

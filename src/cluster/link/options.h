@@ -34,12 +34,17 @@ struct rb_link_proxy {
     uint64_t timeout_ns;
 };
 
+/** Hashes of a block's login with its first and its second password; equal if it has one. 0: it needs no login. */
+struct rb_link_logins {
+    uint64_t first, second;
+};
+
 /** A view of the current settings, valid until a reload. members/options.h explains the fields. */
 struct rb_link_options {
     struct rb_tls_context *tls_accept, *tls_dial; /* NULL: links are plain */
     const struct rb_cluster_route *urls;
     uint32_t url_count;
-    const char *user, *pass;
+    const char *user, *pass, *second_pass;
     bool tls_map, tls_known_urls;
     uint64_t settled_login; /* the hash of the last login that all shards have applied */
     uint64_t auth_timeout_ns, tls_timeout_ns, write_deadline_ns, permissions_bytes;

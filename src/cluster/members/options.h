@@ -31,6 +31,7 @@ struct rb_cluster_options {
     uint32_t route_count;
     /** Credentials required of a server that dials; `pass` may be a bcrypt hash. NULL: none. */
     const char *user, *pass;
+    const char *second_pass; /* valid beside it, and never sent; NULL: none */
     uint64_t auth_timeout_ns;
     uint64_t tls_timeout_ns;
     /**

@@ -85,7 +85,7 @@ static enum rb_frame_read check_frame(struct rb_frame_reader *reader, const uint
         reader->wrong = "wrong checksum";
         return RB_FRAME_READ_BROKEN;
     }
-    if (head.kind < RB_FRAME_DATA || head.kind > RB_FRAME_PONG) {
+    if (head.kind < RB_FRAME_DATA || head.kind > RB_FRAME_LOGIN) {
         reader->wrong = "unknown kind";
         return RB_FRAME_READ_BROKEN;
     }

@@ -16,7 +16,8 @@
 /** The field stays where it is in all versions. */
 #define RB_FRAME_VERSION 1
 
-enum rb_frame_kind { RB_FRAME_DATA = 1, RB_FRAME_PING, RB_FRAME_PONG };
+/** LOGIN has the JSON of a CONNECT (RB_FEATURE_REPEATED_LOGIN). */
+enum rb_frame_kind { RB_FRAME_DATA = 1, RB_FRAME_PING, RB_FRAME_PONG, RB_FRAME_LOGIN };
 
 struct rb_frame {
     enum rb_frame_kind kind;

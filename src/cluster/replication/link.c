@@ -137,6 +137,8 @@ struct rb_slice rb_replication_link_input(struct rb_link *link, struct rb_slice 
                 receive_data(self, &frame);
             } else if (frame.kind == RB_FRAME_PING) {
                 write_empty(self, RB_FRAME_PONG);
+            } else if (frame.kind == RB_FRAME_LOGIN) {
+                rb_link_take_repeated_login(link, frame.body);
             } else {
                 rb_link_pong(link);
             }

@@ -94,6 +94,7 @@ static void read_info(struct rb_link *link, struct rb_slice json)
                        .serial = ++home->serial }
         };
         rb_replication_link_set_state(rb_replication_link_of(link), RB_REPLICATION_AWAITS_OK);
+        link->protocol = info.protocol;
         rb_link_send_connect(link, &connect, true);
     }
     rb_arena_destroy(doc);
@@ -140,12 +141,21 @@ static void fire_timer(struct rb_link *link)
     }
 }
 
+static void write_login(struct rb_link *link, struct rb_slice json)
+{
+    if (!rb_replication_link_write(rb_replication_link_of(link), RB_FRAME_LOGIN, 0, &json,
+                                   json.len)) {
+        rb_conn_want_end(&link->conn, RB_CLOSE_MEMORY, true);
+    }
+}
+
 static const struct rb_link_kind outbound = {
     .bytes = sizeof(struct rb_replication_link),
     .pending_max = 2 * (uint64_t)RB_REPLICATION_PENDING_MAX, /* send() refuses long before */
     .input = read_input,
     .timer = fire_timer,
     .sent = report_room,
+    .repeat_login = write_login,
     .end = rb_replication_link_end,
     .check = rb_replication_link_check,
 };

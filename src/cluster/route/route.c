@@ -144,7 +144,7 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
             rb_route_read_info(route, op.text, &input);
             break;
         case RB_ROUTE_CONNECT:
-            rb_link_refuse_connect(link);
+            rb_link_take_repeated_login(link, op.text);
             break;
         case RB_ROUTE_PING:
             rb_link_answer_ping(link, rb_protocol_has(route->link.protocol, RB_FEATURE_RINGBUS),

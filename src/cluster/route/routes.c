@@ -217,6 +217,7 @@ static struct rb_link_options link_options(const struct rb_link_port *port)
         .url_count = options->route_count,
         .user = options->user,
         .pass = options->pass,
+        .second_pass = options->second_pass,
         .tls_map = options->tls_map,
         .tls_known_urls = options->tls_known_urls,
         .settled_login = RB_CONTAINER(port, const struct rb_routes, port)->terms.login,
@@ -248,7 +249,8 @@ void rb_routes_init(struct rb_routes *routes, struct rb_core *core, struct rb_me
     rb_move_configure(routes);
     rb_discovery_set_routes(members, rb_routes_options(routes));
     routes->terms = rb_retire_terms(routes);
-    routes->login = routes->terms.login;
+    const struct rb_link_options options = link_options(&routes->port);
+    routes->logins = rb_link_logins_of(&options);
     core->cluster = (struct rb_core_cluster){ .interest = rb_routes_send_interest,
                                               .listeners = rb_routes_listeners,
                                               .lame_duck = enter_lame_duck,
@@ -295,14 +297,15 @@ static void revalidate(struct rb_routes *routes)
         }
     }
     const struct rb_link_options options = link_options(&routes->port);
-    const uint64_t login = rb_link_login_hash(&options);
-    if (login == 0) {
+    const struct rb_link_logins logins = rb_link_logins_of(&options);
+    const enum rb_login_change change = rb_link_login_change(routes->logins, logins);
+    if (change == RB_LOGIN_OVERLAPS) {
         routes->demanded = (struct rb_login_mark){ "" };
-    } else if (login != routes->login) {
+    } else if (change == RB_LOGIN_SHUTS_OUT) {
         routes->demanded = rb_link_login_mark(&options);
         forget_discovered(routes);
     }
-    routes->login = login;
+    routes->logins = logins;
 }
 
 void rb_routes_changed(struct rb_routes *routes)

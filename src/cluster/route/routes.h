@@ -33,7 +33,7 @@ struct rb_routes {
     struct rb_route *table[RB_PEERS_MAX][RB_ROUTE_SLOTS_MAX];
     uint64_t seen, reloads; /* the members' changes and reloads so far */
     struct rb_route_terms terms;
-    uint64_t login; /* a hash; unlike `terms` it does not wait for the other shards */
+    struct rb_link_logins logins;  /* unlike `terms` they do not wait for the other shards */
     struct rb_login_mark demanded; /* of gossip, once a reload has changed the login */
     struct rb_url_list *urls[2];   /* for clients, and for those by websocket; NULL: none */
     struct rb_perms *perms;        /* made of `perms_of`; NULL: not made */

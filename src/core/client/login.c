@@ -185,6 +185,7 @@ bool rb_conn_set_identity(struct rb_conn *conn, struct rb_account *account,
     }
     conn->client.expires_ns = verdict->lifetime_ns == 0 ? 0 : core->now_ns + verdict->lifetime_ns;
     conn->client.user = verdict->user;
+    conn->client.password_id = verdict->password_id;
     conn->round = conn->core->reload.round;
     conn->client.identity_kind = (uint8_t)verdict->identity;
     return true;

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "auth/password.h"
 #include "base/steps.h"
 #include "core/client/pending.h"
 #include "core/conn/codec.h"
@@ -21,6 +22,12 @@ static bool proxy_trusted(const struct rb_policy *policy, struct rb_slice key)
     return key.len == 0 || rb_slices_have(policy->proxies, policy->proxy_count, key);
 }
 
+/* A connection that gave no password counts as if it had given the first. */
+static uint32_t password_id_of(const struct rb_conn *conn, struct rb_slice first)
+{
+    return conn->client.password_id != 0 ? conn->client.password_id : rb_password_id(first);
+}
+
 /* Finds the user that `conn` logged in as in the new policy. */
 static enum standing find_again(const struct rb_conn *conn, const struct rb_policy *before,
                                 const struct rb_policy *policy,
@@ -35,23 +42,28 @@ static enum standing find_again(const struct rb_conn *conn, const struct rb_poli
         !rb_slice_equal(before->accounts[was->account].name, policy->accounts[now->account].name)) {
         return GONE;
     }
-    return rb_slice_equal(was->pass, now->pass) ? STANDS : CHANGED;
+    return rb_password_is_listed(password_id_of(conn, was->pass), now->pass, now->second_pass)
+               ? STANDS
+               : CHANGED;
 }
 
 /* Handles a login by `authorization { user, password }`: the same, or a user of "$G" with the same
  * secret, may stay. nats-server treats any other change, also one of the password, like a removed
  * user. */
-static enum standing single_user(const struct rb_policy *policy, const struct rb_policy_login *was,
+static enum standing single_user(const struct rb_policy *policy, uint32_t password_id,
+                                 const struct rb_policy_login *was,
                                  const struct rb_policy_login *now,
                                  const struct rb_policy_user **ret_user)
 {
     const struct rb_policy_user *user = rb_policy_user_by_name(policy, was->user);
     if (user != NULL && user->account == 0) {
         *ret_user = user;
-        return rb_slice_equal(was->pass, user->pass) ? STANDS : CHANGED;
+        return rb_password_is_listed(password_id, user->pass, user->second_pass) ? STANDS : CHANGED;
     }
-    return rb_slice_equal(was->user, now->user) && rb_slice_equal(was->pass, now->pass) ? STANDS
-                                                                                        : GONE;
+    return rb_slice_equal(was->user, now->user) &&
+                   rb_password_is_listed(password_id, now->pass, now->second_pass)
+               ? STANDS
+               : GONE;
 }
 
 static enum standing stand(const struct rb_conn *conn, const struct rb_policy *before,
@@ -69,7 +81,7 @@ static enum standing stand(const struct rb_conn *conn, const struct rb_policy *b
         if (conn->client.user != NULL) {
             return find_again(conn, before, policy, ret_user);
         }
-        return single_user(policy, was, now, ret_user);
+        return single_user(policy, password_id_of(conn, was->pass), was, now, ret_user);
     case RB_IDENTITY_TOKEN:
         /* Two configurations without a token are no reason to stay: the connection may be older
          * than both. */

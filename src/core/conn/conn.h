@@ -218,6 +218,7 @@ struct rb_conn_client {
     uint32_t max_payload, max_subs; /* of this connection; subs 0: no limit */
     uint32_t window_limit_bytes;    /* of its socket (sockets.h); 0: none */
     uint32_t gate_bytes;            /* that it has sent since `gate` closed */
+    uint32_t password_id;           /* as in rb_verdict */
     uint64_t gate;                  /* the ticket of the last gate that closed for it (gates.h) */
     uint64_t free_ns;               /* when the floor has caught up with its input (stall.h) */
     struct rb_throttle *throttle;   /* throttle.h; NULL: it has no rate limit */

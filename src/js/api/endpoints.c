@@ -3,6 +3,7 @@
 #include "js/backup/backup.h"
 #include "js/control/control.h"
 #include "js/inplace/inplace.h"
+#include "js/rebalance/rebalance.h"
 #include "js/leader/letters.h"
 #include "js/stream/metadata.h"
 
@@ -73,9 +74,12 @@ const struct rb_js_endpoint rb_js_endpoints[] = {
       RB_JS_SYSTEM_ONLY | RB_JS_LATE | RB_JS_OF_META, rb_js_api_account_purge },
     { "META.RECOVER", "meta_recover", "", OF_CLUSTER & ~RB_JS_IN_CLUSTER, rb_js_inplace_request },
     { "META.LEADER.STEPDOWN", "meta_leader_stepdown", "", OF_CLUSTER, rb_js_control_meta_stepdown },
+    { "META.REBALANCE", "meta_rebalance", "", OF_CLUSTER, rb_js_rebalance_request },
     { "META.UPGRADE", "meta_upgrade", "", OF_CLUSTER, rb_js_control_upgrade },
     { "SERVER.REMOVE", "meta_server_remove", "", OF_CLUSTER, rb_js_control_server_remove },
     { "SERVER.EVACUATE", "meta_server_evacuate", "", OF_CLUSTER, rb_js_control_server_evacuate },
+    { "SERVER.CANCEL_EVACUATE", "meta_server_cancel_evacuate", "", OF_CLUSTER,
+      rb_js_control_cancel_evacuate },
     { "META.RESCUE", "meta_rescue", "", (OF_CLUSTER & ~RB_JS_OF_META) | RB_JS_OF_EACH,
       rb_js_control_meta_rescue },
     { "ACCOUNT.STREAM.MOVE.*.*", "stream_update", "", OF_CLUSTER | RB_JS_OF_ACCOUNT,

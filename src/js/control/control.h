@@ -44,6 +44,7 @@ void rb_js_control_meta_stepdown(struct rb_js_request *request);
 void rb_js_control_give_lead(struct rb_js_request *request, struct rb_slice server);
 void rb_js_control_server_remove(struct rb_js_request *request);
 void rb_js_control_server_evacuate(struct rb_js_request *request);
+void rb_js_control_cancel_evacuate(struct rb_js_request *request);
 void rb_js_control_peer_remove(struct rb_js_request *request);
 void rb_js_control_cancel_move(struct rb_js_request *request);
 void rb_js_control_consumer_peer_remove(struct rb_js_request *request);

@@ -296,9 +296,32 @@ void rb_js_control_server_remove(struct rb_js_request *request)
     }
 }
 
+static bool is_evacuated(struct rb_js_request *request, const struct begun *begun)
+{
+    const struct rb_js_server *const server =
+        rb_js_server_numbered(rb_js_meta_servers(request->js), begun->server.number);
+    return server != nullptr && server->empties;
+}
+
+static bool is_readmitted(struct rb_js_request *request, const struct begun *begun)
+{
+    return !is_evacuated(request, begun);
+}
+
+void rb_js_control_cancel_evacuate(struct rb_js_request *request)
+{
+    const struct rb_js_server *const server = change_server(request, rb_js_meta_readmit);
+    if (server != nullptr) {
+        answer_after_effect(request,
+                            &(struct begun){ .has_happened = is_readmitted, .server = *server });
+    }
+}
+
 void rb_js_control_server_evacuate(struct rb_js_request *request)
 {
-    if (change_server(request, rb_js_meta_empty) != NULL) {
-        rb_js_answer_success(request);
+    const struct rb_js_server *const server = change_server(request, rb_js_meta_empty);
+    if (server != nullptr) {
+        answer_after_effect(request,
+                            &(struct begun){ .has_happened = is_evacuated, .server = *server });
     }
 }

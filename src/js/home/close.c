@@ -15,6 +15,7 @@
 #include "js/consumer/consumer.h"
 #include "js/home/home_inside.h"
 #include "js/inplace/inplace.h"
+#include "js/rebalance/rebalance.h"
 #include "js/leader/leader.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
@@ -320,6 +321,7 @@ void rb_js_destroy(struct rb_js *js)
     rb_js_remotes_deinit(js);
     rb_js_takeover_end(js);
     rb_js_inplace_end(js);
+    rb_js_rebalance_end(js);
     rb_js_scrub_end(js);
     rb_js_api_abandon(js);
     rb_js_calls_deinit(js);

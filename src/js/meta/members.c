@@ -94,12 +94,15 @@ static void forget_server(struct rb_js_meta *meta, uint64_t node)
     (void)rb_js_members_propose(meta, meta->group.told_term, &server);
 }
 
-/* Servers that have given away what others could take. */
+/* Servers that have given away what others could take, and have started again. */
 static void end_emptying(struct rb_js_meta *meta)
 {
     const struct rb_js_gone_servers *gone = &meta->members.gone;
     for (uint32_t i = 0; i < gone->count; i++) {
-        if (gone->items[i].kind == RB_JS_GONE_EMPTIES &&
+        const struct rb_js_server *const server =
+            rb_js_server_numbered(&meta->view.servers, gone->items[i].node);
+        if (gone->items[i].kind == RB_JS_GONE_EMPTIES && server != nullptr && server->online &&
+            rb_js_life_of(server) != gone->items[i].incarnation &&
             rb_js_feed_replaced(meta->feed, gone->version)) {
             forget_server(meta, gone->items[i].node);
             return;

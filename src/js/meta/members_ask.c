@@ -68,13 +68,23 @@ static enum rb_err record_server(struct rb_js *js, uint64_t number, enum rb_js_g
     if (server == NULL) {
         return RB_ERR_MISSING;
     }
-    const struct rb_js_gone_server gone = { number, server->incarnations[0], kind };
+    if (kind == RB_JS_GONE_NOT && !server->empties) { /* one that is being removed stays so */
+        return RB_OK;
+    }
+    const struct rb_js_gone_server gone = {
+        number, kind == RB_JS_GONE_EMPTIES ? rb_js_life_of(server) : server->incarnations[0], kind
+    };
     return rb_js_members_propose(js->meta, js->meta->term, &gone) ? RB_OK : RB_ERR_MEMORY;
 }
 
 enum rb_err rb_js_meta_remove(struct rb_js *js, uint64_t number)
 {
     return record_server(js, number, RB_JS_GONE_REMOVED);
+}
+
+enum rb_err rb_js_meta_readmit(struct rb_js *js, uint64_t number)
+{
+    return record_server(js, number, RB_JS_GONE_NOT);
 }
 
 enum rb_err rb_js_meta_empty(struct rb_js *js, uint64_t number)

@@ -303,6 +303,7 @@ void rb_js_meta_unable(struct rb_js_assignment *assignment);
  * ones until that is done and it has started again, or until rb_js_meta_readmit().
  */
 [[nodiscard]] enum rb_err rb_js_meta_empty(struct rb_js *js, uint64_t number);
+[[nodiscard]] enum rb_err rb_js_meta_readmit(struct rb_js *js, uint64_t number);
 /** True if that server was removed for good. */
 bool rb_js_meta_removed(const struct rb_js *js, uint64_t number);
 

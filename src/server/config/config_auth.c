@@ -13,7 +13,7 @@
 
 /** Keys of an `authorization` block besides users. */
 struct authorization {
-    struct rb_slice user, pass, token;
+    struct rb_slice user, pass, second_pass, token;
 
     const struct rb_permissions *permissions;
 };
@@ -52,6 +52,13 @@ static void put_text(struct rb_load *load, const struct rb_conf_entry *entry, co
     snprintf(out, RB_CONFIG_TEXT_MAX, "%.*s", RB_S_ARG(text));
 }
 
+static void read_login_passwords(struct rb_load *load, const struct rb_conf_entry *entry,
+                                 void *base)
+{
+    struct authorization *const auth = base;
+    rb_load_passwords(load, entry, &auth->pass, &auth->second_pass);
+}
+
 static void note_timeout(const struct rb_diff *diff)
 {
     rb_diff_note(diff, "Reloaded: authorization timeout = %g",
@@ -68,8 +75,8 @@ static void note_nkeys(const struct rb_diff *diff)
 static const struct rb_option authorization_options[] = {
     { "user username", LIVE_AS("Reloaded: authorization username"), READ(SLICE, user),
       OF_CONFIG(user), .unshown = true },
-    { "pass password", LIVE_AS("Reloaded: authorization password"), READ(SLICE, pass),
-      OF_CONFIG(pass), .unshown = true },
+    { "pass password", LIVE_AS("Reloaded: authorization password"), CALL(read_login_passwords),
+      OF_CONFIG(pass), AND_POLICY(login.second_pass), .unshown = true },
     { "token", LIVE_AS("Reloaded: authorization token"), READ(SLICE, token), OF_CONFIG(token),
       .unshown = true },
     { "timeout", COMPARED(note_timeout), CALL(read_auth_timeout), OF_CONFIG(auth_timeout_ns) },
@@ -96,6 +103,8 @@ void rb_load_authorization(struct rb_load *load, const struct rb_conf_entry *ent
     load->policy->default_permissions = auth.permissions;
     put_text(load, entry, "user", auth.user, config->user);
     put_text(load, entry, "password", auth.pass, config->pass);
+    load->policy->login.pass = auth.pass;
+    load->policy->login.second_pass = auth.second_pass;
     put_text(load, entry, "token", auth.token, config->token);
     bool named = auth.user.len > 0 || auth.pass.len > 0, users = load->user_count > 0;
     if (users && auth.user.len == 0) {
@@ -273,7 +282,8 @@ void rb_load_proxies(struct rb_load *load, const struct rb_conf_entry *entry, vo
 bool rb_same_login(const struct rb_policy_login *x, const struct rb_policy_login *y)
 {
     return rb_slice_equal(x->user, y->user) && rb_slice_equal(x->pass, y->pass) &&
-           rb_slice_equal(x->token, y->token) && x->timeout_ns == y->timeout_ns;
+           rb_slice_equal(x->second_pass, y->second_pass) && rb_slice_equal(x->token, y->token) &&
+           x->timeout_ns == y->timeout_ns;
 }
 
 /** The name of a no_auth_user; empty: none. */

@@ -84,6 +84,7 @@ static void set_cluster_authorization(struct rb_load *load, const struct rb_conf
     rb_load_server_login(load, entry, &login);
     options->user = login.user;
     options->pass = login.pass;
+    options->second_pass = login.second_pass;
     options->auth_timeout_ns = login.timeout_ns;
     if (login.permissions != NULL) {
         rb_load_warning(load, entry,
@@ -194,6 +195,14 @@ static bool has_route(const struct rb_cluster_options *options,
     return false;
 }
 
+static bool same_cluster_login(const struct rb_diff *diff)
+{
+    const struct rb_cluster_options *const a = diff->before, *const b = diff->after;
+    return rb_same_string(a->user, b->user) && rb_same_string(a->pass, b->pass) &&
+           rb_same_string(a->second_pass, b->second_pass) &&
+           a->auth_timeout_ns == b->auth_timeout_ns;
+}
+
 /* The order does not count. */
 static bool same_routes(const struct rb_diff *diff)
 {
@@ -229,8 +238,8 @@ static const struct rb_option cluster_options[] = {
     { "host net", RESTART, READ(TEXT, host), OF(options.host) },
     { "port", RESTART, FIELD(PORT, options.port) },
     { "name", RESTART, CALL(set_cluster_name), OF(options.name) },
-    { "authorization", LIVE, CALL(set_cluster_authorization), OF(options.user), AND(options.pass),
-      AND_ALSO(options.auth_timeout_ns), .unshown = true },
+    { "authorization", LIVE, CALL(set_cluster_authorization), .same = same_cluster_login,
+      .unshown = true },
     { "routes", LIVE_AS("Reloaded: cluster routes"), CALL(set_routes), .same = same_routes },
     { "tls", LIVE, CALL(set_cluster_tls), .same = same_cluster_tls },
     { "cluster_advertise advertise", LIVE, FIELD(STRING, options.advertise) },

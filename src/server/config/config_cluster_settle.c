@@ -75,6 +75,7 @@ static enum rb_err lay_listen(struct rb_config *config, struct rb_cluster_option
     options->port = url.port;
     options->user = url.user;
     options->pass = url.pass;
+    options->second_pass = nullptr;
     return RB_OK;
 }
 
@@ -209,6 +210,7 @@ enum rb_err rb_config_lay_cluster(struct rb_config *config,
     if (err != RB_OK) {
         return err;
     }
+    options->second_pass = overlay->pass == nullptr ? options->second_pass : nullptr;
     if (!overlay_text(config, overlay->name, &options->name) ||
         !overlay_text(config, overlay->host, &options->host) ||
         !overlay_text(config, overlay->user, &options->user) ||

@@ -151,6 +151,7 @@ static void set_gateway_authorization(struct rb_load *load, const struct rb_conf
     rb_load_server_login(load, entry, &login);
     options->user = none_if_empty(login.user);
     options->pass = options->user == NULL ? NULL : login.pass;
+    options->second_pass = login.second_pass;
     options->auth_timeout_ns = login.timeout_ns;
     if (options->user == NULL && login.pass[0] != 0) {
         rb_load_error(load, entry,
@@ -186,7 +187,8 @@ static void compare_gateway_authorization(const struct rb_diff *diff)
     const struct rb_gateway_options *const a = diff->before, *const b = diff->after;
     if (a->auth_timeout_ns != b->auth_timeout_ns) {
         rb_diff_refuse(diff, "Gateway: field \"authorization.timeout\"");
-    } else if (!rb_same_string(a->user, b->user) || !rb_same_string(a->pass, b->pass)) {
+    } else if (!rb_same_string(a->user, b->user) || !rb_same_string(a->pass, b->pass) ||
+               !rb_same_string(a->second_pass, b->second_pass)) {
         rb_diff_note(diff, "Reloaded: gateway authorization");
     }
 }

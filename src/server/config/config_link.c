@@ -108,12 +108,22 @@ static void note_permissions(struct rb_load *load, const struct rb_conf_entry *e
 
 #define BLOCK struct rb_load_login
 
+static void read_server_passwords(struct rb_load *load, const struct rb_conf_entry *entry,
+                                  void *base)
+{
+    struct rb_load_login *const login = base;
+    struct rb_slice first = RB_S(""), second = RB_S("");
+    rb_load_passwords(load, entry, &first, &second);
+    login->pass = (const char *)first.ptr;
+    login->second_pass = second.len > 0 ? (const char *)second.ptr : nullptr;
+}
+
 void rb_load_server_login(struct rb_load *load, const struct rb_conf_entry *entry,
                           struct rb_load_login *login)
 {
     static const struct rb_option options[] = {
         { "user username", ELSEWHERE, FIELD(STRING, user) },
-        { "pass password", ELSEWHERE, FIELD(STRING, pass) },
+        { "pass password", ELSEWHERE, CALL(read_server_passwords) },
         { "timeout", ELSEWHERE, CALL_ON(rb_load_set_auth_timeout, timeout_ns) },
         { "users token auth_callout auth_hook", ELSEWHERE, CALL(refuse_login) },
         { "default_permissions default_permission permissions", ELSEWHERE, CALL(note_permissions) },

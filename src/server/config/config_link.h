@@ -38,7 +38,7 @@ void rb_load_unused_keys(struct rb_load *load, const struct rb_conf_entry *block
 /** The authorization block of routes or gateways. */
 struct rb_load_login {
     const char *what; /* "Cluster" or "Gateway"; set by the caller */
-    const char *user, *pass;
+    const char *user, *pass, *second_pass;
     uint64_t timeout_ns;
     const struct rb_conf_entry *block, *permissions; /* the latter is not read yet; NULL: none */
 };

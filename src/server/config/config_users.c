@@ -304,12 +304,18 @@ static bool grow_users(struct rb_load *load)
     return true;
 }
 
+static void read_user_passwords(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_policy_user *const user = base;
+    rb_load_passwords(load, entry, &user->pass, &user->second_pass);
+}
+
 static void read_user(struct rb_load *load, const struct rb_conf_entry *told_at,
                       const struct rb_conf_entry *entry)
 {
     static const struct rb_option options[] = {
         { "user username", POLICY, FIELD(SLICE, name) },
-        { "pass password", POLICY, FIELD(SLICE, pass) },
+        { "pass password", POLICY, CALL(read_user_passwords) },
         { "nkey", POLICY, CALL(read_nkey) },
         { "permissions permission authorization", POLICY,
           CALL_ON(rb_load_set_permissions, permissions) },

@@ -325,6 +325,23 @@ bool rb_load_slice(struct rb_load *load, const struct rb_conf_entry *entry,
     return true;
 }
 
+void rb_load_passwords(struct rb_load *load, const struct rb_conf_entry *entry,
+                       struct rb_slice *ret_first, struct rb_slice *ret_second)
+{
+    const char **texts;
+    uint32_t count;
+    if (!rb_load_strings(load, entry, &texts, &count)) {
+        return;
+    }
+    if (entry->value->kind == RB_CONF_ARRAY &&
+        (count == 0 || count > 2 || texts[0][0] == '\0' || texts[count - 1][0] == '\0')) {
+        rb_load_error(load, entry, "a list of passwords needs one or two, and none that is empty");
+        return;
+    }
+    *ret_first = rb_slice_text(texts[0]);
+    *ret_second = count == 2 ? rb_slice_text(texts[1]) : RB_S("");
+}
+
 bool rb_load_strings(struct rb_load *load, const struct rb_conf_entry *entry,
                      const char ***ret_strings, uint32_t *ret_count)
 {

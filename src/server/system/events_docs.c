@@ -61,7 +61,7 @@ void rb_event_server(struct rb_out *json, const struct rb_event_origin *origin, 
     rb_json_set_text(json, "id", origin->shared->server_id);
     rb_json_opt_text(json, "cluster", rb_event_cluster(origin).text);
     rb_json_opt_string(json, "domain", origin->settings->options.info.domain);
-    rb_json_set_text(json, "ver", RB_NATS_VERSION);
+    rb_json_set_text(json, "ver", RB_NATS_VERSION "+ringbus." RB_VERSION);
     rb_doc_tags(json, origin->settings->lists);
     set_features(json, origin->shared);
     rb_json_set_bool(json, "jetstream", jetstream);

@@ -172,7 +172,7 @@ TEST(wrong_heads)
     memcpy(frame + 8, &len, sizeof(len));
     expect_broken(f, 0, HEAD, "longer than allowed");
     f->len = f->count = 0;
-    (void)put_frame(f, (enum rb_frame_kind)4, 0, 0);
+    (void)put_frame(f, RB_FRAME_LOGIN + 1, 0, 0);
     expect_broken(f, 0, HEAD, "unknown kind");
 }
 

@@ -99,11 +99,11 @@ TEST(emptied)
         (void)snprintf(subject, sizeof(subject), "r%u", i);
         cluster_expect(w, subject, "x", "\"seq\":2");
     }
-    assert_int_equal(cluster_voters(w), 4); /* it is a member as before, and may get new streams */
+    assert_int_equal(cluster_voters(w), 4); /* it is a member as before */
     struct rb_js_server servers[8];
     uint32_t count = rb_js_feed_servers(cluster_lead(w)->rig.feed, servers, 8);
     for (uint32_t i = 0; i < count; i++) {
-        assert_false(servers[i].empties);
+        assert_int_equal(servers[i].empties, servers[i].number == w->servers.server[from].node);
     }
     cluster_end(w);
 }
@@ -119,9 +119,12 @@ TEST(not_emptied)
     cluster_run(w, 10000);
     assert_int_equal(cluster_replicas(w, "S", 1, UINT32_MAX), 3);
     assert_int_equal(cluster_assignment(cluster_lead(w), "S")->doc->leaving.count, 0);
-    cluster_expect(w, "$JS.API.STREAM.CREATE.T",
-                   "{\"name\":\"T\",\"subjects\":[\"t\"],\"num_replicas\":3}",
-                   "\"did_create\":true");
+    static const char other[] = "{\"name\":\"T\",\"subjects\":[\"t\"],\"num_replicas\":3}";
+    cluster_expect(w, "$JS.API.STREAM.CREATE.T", other, "server was evacuated");
+    js_rig_begin(&cluster_lead(w)->rig);
+    assert_int_equal(rb_js_meta_readmit(cluster_lead(w)->rig.js, w->servers.server[0].node), RB_OK);
+    cluster_run(w, 2000);
+    cluster_expect(w, "$JS.API.STREAM.CREATE.T", other, "\"did_create\":true");
     cluster_end(w);
 }
 

@@ -251,7 +251,7 @@ TEST(errors_hold_no_secrets)
         "authorization {user: a, pass: hush, token: hush}",
         "authorization {users: [{user: a, pass: hush}, {user: a, pass: hush}]}",
         "authorization {users: [{pass: hush}]}",
-        "authorization {pass: [hush]}",
+        "authorization {pass: [hush, hush, hush]}",
         "authorization {users: [{user: u, pass: {x: hush}}]}",
     };
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
