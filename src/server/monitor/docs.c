@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/account/records.h"
+#include "server/monitor/findings.h"
 
 void rb_doc_head(const struct rb_monitor_view *view, struct rb_out *json)
 {
@@ -333,6 +334,37 @@ bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
     default:
         return false;
     }
+}
+
+enum rb_err rb_doc_collect(const struct rb_monitor_source *source, struct rb_monitor_view *view,
+                           const struct rb_report_request *request)
+{
+    const enum rb_err err = source->collect(source->ctx, request, &view->report);
+    return err == RB_OK && view->report->incomplete ? RB_ERR_MEMORY : err;
+}
+
+/* A server that lacks memory must still tell its own figures and findings. */
+enum rb_err rb_collect_metrics(const struct rb_monitor_source *source, struct rb_monitor_view *view,
+                               struct rb_out *out)
+{
+    struct rb_report_request wanted = { .conns = RB_CONNS_OPEN,
+                                        .conn_sum = true,
+                                        .conn_account = -1,
+                                        .accounts = true,
+                                        .sub_account = -1,
+                                        .urls = view->cluster_name[0] != '\0',
+                                        .routes = view->cluster_name[0] != '\0',
+                                        .leafs = true };
+    enum rb_err err;
+    rb_findings_plan(view, true, &wanted);
+    do {
+        rb_out_deinit(out);
+        err = rb_doc_collect(source, view, &wanted);
+        if (err == RB_OK) {
+            rb_page_metrics(view, out);
+        }
+    } while ((err == RB_ERR_MEMORY || out->failed) && rb_findings_want_less(&wanted));
+    return err;
 }
 
 bool rb_doc_build(enum rb_monitor_doc kind, const struct rb_monitor_view *view,

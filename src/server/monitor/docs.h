@@ -82,7 +82,7 @@ struct rb_doc_options {
     char view[RB_DOC_TEXT_MAX], server[RB_DOC_TEXT_MAX];
     char search[RB_DOC_TEXT_MAX], column[RB_DOC_TEXT_MAX], after[RB_DOC_TEXT_MAX];
     bool descending, of_cluster, hurry;
-    bool for_peer; /* another server has asked, for its own dashboard */
+    bool for_peer; /* the page has another server's answer first */
 };
 #define RB_DOC_ACCOUNTS_MAX 1024 /* in one accstatz request */
 
@@ -99,6 +99,10 @@ bool rb_doc_from_json(enum rb_monitor_doc kind, struct rb_slice body,
 /** Sets the parts that `collect` must bring. False: no report is needed. */
 bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
                  const struct rb_doc_options *options, struct rb_report_request *request);
+/** Sets view->report. Errors: those of `source`; RB_ERR_MEMORY also for an incomplete report. */
+[[nodiscard]] enum rb_err rb_doc_collect(const struct rb_monitor_source *source,
+                                         struct rb_monitor_view *view,
+                                         const struct rb_report_request *request);
 /**
  * Writes the document as one JSON value. `system`: for a system request (healthz then holds
  * status_code).
@@ -157,6 +161,9 @@ bool rb_doc_dashboardz(const struct rb_monitor_view *view, const struct rb_doc_o
 void rb_page_root(const struct rb_monitor_view *view, const char *base_path, struct rb_out *out);
 void rb_page_stacksz(struct rb_out *out);
 void rb_page_metrics(const struct rb_monitor_view *view, struct rb_out *out);
+/** Collects their report and writes the metrics; fewer of them if not all fit. Errors: as rb_doc_collect. */
+[[nodiscard]] enum rb_err rb_collect_metrics(const struct rb_monitor_source *source,
+                                             struct rb_monitor_view *view, struct rb_out *out);
 /** The dashboard's HTML, static. */
 struct rb_slice rb_page_dashboard(void);
 

@@ -397,17 +397,18 @@ static bool take_accounts(const json_t *value, struct rb_doc_options *options,
     return true;
 }
 
-/* The query of a browser, which another server has passed on. So options of a later release pass an earlier one. */
-static bool take_peers_query(const json_t *query, struct rb_doc_options *options,
+/* The query of a browser, which another server or ringbus-monitor has passed on. So options of a later release pass an earlier one. */
+static bool take_peers_query(const json_t *body, struct rb_doc_options *options,
                              struct rb_doc_error *error)
 {
+    const json_t *query = json_object_get(body, "query");
     if (query != NULL && !json_is_string(query)) {
         return mismatch(error, "query", query, "string");
     }
     const bool good = rb_doc_from_query(
         RB_DOC_DASHBOARDZ, rb_slice_of(json_string_value(query), json_string_length(query)),
         options, error);
-    options->for_peer = query != NULL;
+    options->for_peer = query != NULL && !json_is_true(json_object_get(body, "first"));
     return good;
 }
 
@@ -452,7 +453,7 @@ bool rb_doc_from_json(enum rb_monitor_doc kind, struct rb_slice body,
     }
     bool ok = true;
     if (json_is_object(json) && kind == RB_DOC_DASHBOARDZ) {
-        ok = take_peers_query(json_object_get(json, "query"), options, error);
+        ok = take_peers_query(json, options, error);
     } else if (json_is_object(json)) {
         ok = take_object(kind, json, options, error);
     } else if (!json_is_null(json)) {

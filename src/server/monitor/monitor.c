@@ -25,7 +25,6 @@
 #include "base/thread.h"
 #include "server/monitor/access.h"
 #include "server/monitor/docs.h"
-#include "server/monitor/findings.h"
 #include "server/monitor/http_host.h"
 #include "server/monitor/peer_pages.h"
 #include "tls/tls.h"
@@ -152,14 +151,9 @@ static bool open_view(struct page_maker *reader, struct rb_monitor_view *view,
     return true;
 }
 
-static bool collect(const struct page_maker *reader, struct rb_monitor_view *view,
-                    const struct rb_report_request *request, struct rb_http_response *response)
+/* False: `response` says why the shards gave no report. */
+static bool is_collected(enum rb_err err, struct rb_http_response *response)
 {
-    const struct rb_monitor_source *source = &reader->source;
-    enum rb_err err = source->collect(source->ctx, request, &view->report);
-    if (err == RB_OK && view->report->incomplete) {
-        err = RB_ERR_MEMORY;
-    }
     if (err == RB_ERR_MEMORY) {
         response->body.failed = response->body.refused = true; /* see hand_over() */
     } else if (err != RB_OK) {
@@ -193,7 +187,8 @@ static void serve_doc(const struct page_maker *reader, enum rb_monitor_page page
         rb_http_plain(response, error.status, error.text);
         return;
     }
-    if (rb_doc_plan(kind, view, &options, &wanted) && !collect(reader, view, &wanted, response)) {
+    if (rb_doc_plan(kind, view, &options, &wanted) &&
+        !is_collected(rb_doc_collect(&reader->source, view, &wanted), response)) {
         return;
     }
     response->body.indent = options.of_cluster ? 0 : page_table[page].indent;
@@ -219,28 +214,6 @@ static void serve_doc(const struct page_maker *reader, enum rb_monitor_page page
     }
 }
 
-/* A server that lacks memory must still tell its own figures and findings. */
-static void serve_metrics(const struct page_maker *reader, struct rb_monitor_view *view,
-                          struct rb_http_response *response)
-{
-    struct rb_report_request wanted = { .conns = RB_CONNS_OPEN,
-                                        .conn_sum = true,
-                                        .conn_account = -1,
-                                        .accounts = true,
-                                        .sub_account = -1,
-                                        .urls = view->cluster_name[0] != '\0',
-                                        .routes = view->cluster_name[0] != '\0',
-                                        .leafs = true };
-    rb_findings_plan(view, true, &wanted);
-    do {
-        rb_out_deinit(&response->body);
-        if (collect(reader, view, &wanted, response)) {
-            response->content_type = "text/plain; version=0.0.4; charset=utf-8";
-            rb_page_metrics(view, &response->body);
-        }
-    } while (response->body.failed && rb_findings_want_less(&wanted));
-}
-
 static void serve_page(const struct page_maker *reader, enum rb_monitor_page page,
                        struct rb_monitor_view *view, struct rb_http_response *response)
 {
@@ -260,7 +233,8 @@ static void serve_page(const struct page_maker *reader, enum rb_monitor_page pag
         rb_page_stacksz(&response->body);
         break;
     case RB_PAGE_METRICS:
-        serve_metrics(reader, view, response);
+        response->content_type = "text/plain; version=0.0.4; charset=utf-8";
+        (void)is_collected(rb_collect_metrics(&reader->source, view, &response->body), response);
         break;
     default:
         break;

@@ -31,6 +31,8 @@ enum rb_request_kind : uint8_t {
     RB_REQUEST_USER,
     RB_REQUEST_DOC, /* the service thread answers the rest */
     RB_REQUEST_PROFILEZ,
+    RB_REQUEST_METRICS, /* the answers of these two are the monitor's pages, without an envelope */
+    RB_REQUEST_DASHBOARD,
     RB_REQUEST_ACCOUNT_DOC, /* limited to the account that the subject names */
     RB_REQUEST_ACCOUNT_INFO,
     RB_REQUEST_STATZ, /* of accounts */

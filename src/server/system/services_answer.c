@@ -87,13 +87,24 @@ static bool fail_memory(struct answer *a)
     return fail(a, 503, RB_PAGE_REFUSED, true);
 }
 
-static bool finish(struct answer *a)
+static bool fail_report(struct answer *a, enum rb_err err)
 {
-    rb_json_object_end(a->out);
+    return err == RB_ERR_MEMORY ? fail_memory(a) : fail(a, 500, rb_err_text(err), true);
+}
+
+/* Replaces an answer that did not fit by an error. */
+static bool check_room(struct answer *a)
+{
     if (a->out->refused) {
         return fail_memory(a);
     }
     return a->out->failed ? fail(a, 500, "the answer is too large", false) : true;
+}
+
+static bool finish(struct answer *a)
+{
+    rb_json_object_end(a->out);
+    return check_room(a);
 }
 
 /* Documents of the monitor */
@@ -124,7 +135,7 @@ static bool build(struct answer *a, struct rb_monitor_view *view,
     if (rb_doc_plan(a->request->doc, view, options, &wanted)) {
         enum rb_err err = a->by->source.collect(a->by->source.ctx, &wanted, &view->report);
         if (err != RB_OK) {
-            return err == RB_ERR_MEMORY ? fail_memory(a) : fail(a, 500, rb_err_text(err), true);
+            return fail_report(a, err);
         }
     }
     a->out->budget = wanted.for_probe ? NULL : a->by->source.budget;
@@ -216,6 +227,21 @@ static bool answer_doc(struct answer *a)
     return answered;
 }
 
+static bool answer_metrics(struct answer *a)
+{
+    const struct rb_monitor_source *source = &a->by->source;
+    struct rb_monitor_view view;
+    uint64_t page_requests[RB_PAGE_COUNTED];
+    enum rb_err err = source->open(source->ctx, &view);
+    if (err == RB_OK) {
+        fill_process(a->by, &view, page_requests);
+        a->out->budget = source->budget;
+        err = rb_collect_metrics(source, &view, a->out);
+        source->close(source->ctx, &view);
+    }
+    return err == RB_OK ? check_room(a) : fail_report(a, err);
+}
+
 /* Answers in nats-server's form that Go's runtime profiles do not exist here. */
 static bool answer_profilez(struct answer *a)
 {
@@ -295,6 +321,11 @@ static bool dispatch(struct answer *a)
     switch (a->request->kind) {
     case RB_REQUEST_PROFILEZ:
         return answer_profilez(a);
+    case RB_REQUEST_METRICS:
+        return answer_metrics(a);
+    case RB_REQUEST_DASHBOARD:
+        rb_out_put(a->out, rb_page_dashboard());
+        return check_room(a);
     case RB_REQUEST_RELOAD:
         return answer_reload(a);
     case RB_REQUEST_KICK:
