@@ -5,7 +5,8 @@ kind: Secret
 metadata:
   name: ringbus-cluster
 stringData:
-  password: "change me"   # any text without a single quote
+  password: "change me"   # of the routes; any text without a single quote
+  monitor-password: "change me, too"   # of ringbus-monitor's user; the same kind of text
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -30,6 +31,17 @@ data:
         "nats://ringbus-1.ringbus-cluster:6222"
         "nats://ringbus-2.ringbus-cluster:6222"
       ]
+    }
+    # The system account, with a user that may only read metrics and the dashboard. Clients need no login until you add an account.
+    accounts {
+      $SYS { users: [{
+        user: monitor, password: $QUOTED_MONITOR_PASSWORD
+        permissions {
+          publish: ["$SYS.REQ.SERVER.PING.STATSZ", "$SYS.REQ.SERVER.*.METRICS",
+                    "$SYS.REQ.SERVER.*.DASHBOARD", "$SYS.REQ.SERVER.*.DASHBOARDZ"]
+          subscribe: "_MONITOR.>"
+        }
+      }] }
     }
 ---
 apiVersion: v1
@@ -91,7 +103,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: PASSWORD
               valueFrom: {secretKeyRef: {name: ringbus-cluster, key: password}}
-            # The server reads a variable as configuration, so the password gets quotes.
+            - name: MONITOR_PASSWORD
+              valueFrom: {secretKeyRef: {name: ringbus-cluster, key: monitor-password}}
+            # The server reads a variable as configuration, so the passwords get quotes.
+            - {name: QUOTED_MONITOR_PASSWORD, value: "'$(MONITOR_PASSWORD)'"}
             - {name: QUOTED_PASSWORD, value: "'$(PASSWORD)'"}
           ports:
             - {name: clients, containerPort: 4222}
@@ -127,3 +142,51 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 20Gi}
+---
+# Prometheus scrapes all servers here, as prometheus-cluster.yml does.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ringbus-monitor
+spec:
+  selector: {app: ringbus-monitor}
+  ports:
+    - {name: metrics, port: 8225}
+---
+# Its pod waits for the Secret ringbus-monitor, with tls.crt, tls.key and token (docs/containers.md).
+# For the dashboard: kubectl port-forward deployment/ringbus-monitor 8224
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: ringbus-monitor
+spec:
+  replicas: 1
+  selector:
+    matchLabels: {app: ringbus-monitor}
+  template:
+    metadata:
+      labels: {app: ringbus-monitor}
+    spec:
+      terminationGracePeriodSeconds: 1   # it has no state, and ignores the image's stop signal
+      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532}
+      containers:
+        - name: monitor
+          image: localhost/ringbus:0.6.0
+          command: [ringbus-monitor, "-s=nats://ringbus:4222", -user=monitor, "-metrics=:8225", -metrics-token=/etc/ringbus-monitor/token,
+                    -metrics-cert=/etc/ringbus-monitor/tls.crt, -metrics-key=/etc/ringbus-monitor/tls.key]
+          env:
+            - name: NATS_PASSWORD
+              valueFrom: {secretKeyRef: {name: ringbus-cluster, key: monitor-password}}
+          ports:
+            - {name: metrics, containerPort: 8225}
+          resources:
+            requests: {cpu: 50m, memory: 128Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: access, mountPath: /etc/ringbus-monitor, readOnly: true}
+      volumes:
+        - name: access
+          secret: {secretName: ringbus-monitor}

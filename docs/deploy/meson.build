@@ -1,6 +1,6 @@
 # Files that are installed beside the program and the library.
 install_man('ringbus.1')
-install_data('../../LICENSE', 'ringbus.conf', 'cluster.conf', 'ringbus-cluster.conf', 'prometheus.yml', 'prometheus-rules.yml',
+install_data('../../LICENSE', 'ringbus.conf', 'cluster.conf', 'ringbus-cluster.conf', 'prometheus.yml', 'prometheus-cluster.yml', 'prometheus-rules.yml',
   install_dir: get_option('datadir') / 'doc' / 'ringbus')
 install_subdir('..', strip_directory: true, exclude_files: 'deploy/meson.build', install_dir: get_option('datadir') / 'doc' / 'ringbus')
 # activate-monitor.sh looks for its drop-in beside itself.

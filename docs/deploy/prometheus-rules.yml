@@ -8,7 +8,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "the monitor of {{ $labels.instance }} does not answer"}
-      - alert: RingbusGone # the agent went with the machine or pod, so "up" ends without a 0
+      - alert: RingbusGone # its target has gone, as after a restart of ringbus-monitor, so "up" ends without a 0
         expr: group by (job, instance) (last_over_time(up{job=~"ringbus.*"}[1d])) unless on (job, instance) up{job=~"ringbus.*"}
         for: 2m
         labels: {severity: critical}

@@ -6,7 +6,7 @@ import subprocess
 
 # program: its name, the command that prints its version, and the oldest release that serves
 RELEASES = {"go": ("Go", "go version", (1, 27)), "node": ("Node.js", "node --version", (26,))}
-BUILT_WITH_GO = ("actionlint", "callout", "etcdraft", "interop", "nats", "nats-server", "nsc")
+BUILT_WITH_GO = ("actionlint", "callout", "etcdraft", "interop", "nats", "nats-server", "nsc", "ringbus-monitor")
 
 
 def needs(tool):

@@ -30,7 +30,8 @@ def variables(password):
     """The container's environment in kubernetes.yaml; `password` None: the manifest's own."""
     with open(os.path.join(DEPLOY, "kubernetes.yaml"), encoding="utf-8") as file:
         text = file.read()
-    found = {"NAME": "ringbus-0", "PASSWORD": password or re.search(r'^  password: "(.*)"', text, re.M).group(1)}
+    found = {"NAME": "ringbus-0", "PASSWORD": password or re.search(r'^  password: "(.*)"', text, re.M).group(1),
+             "MONITOR_PASSWORD": password or re.search(r'^  monitor-password: "(.*)"', text, re.M).group(1)}
     for name, value in re.findall(r'\{name: (\w+), value: "(.*)"\}', text):
         found[name] = re.sub(r"\$\((\w+)\)", lambda used: found[used.group(1)], value)
     return found
@@ -56,6 +57,12 @@ def test_configurations(binary):
         check_config(binary, block("compose.yaml", "content").replace("$$", "$"), directory)
 
 
+def test_monitor_has_one_user():
+    """test_remote_monitor.py runs ringbus-monitor as the user of the manual."""
+    texts = [(DEPLOY / name).read_text().replace("$$", "$") for name in ("kubernetes.yaml", "compose.yaml", "../monitoring.md")]
+    assert len({tuple(re.search(r"permissions \{.*?\}", text, re.S)[0].split()) for text in texts}) == 1
+
+
 def test_schemas():
     check_schema("check-jsonschema", "--builtin-schema", "vendor.compose-spec", os.path.join(DEPLOY, "compose.yaml"))
     check_schema("kubernetes-validate", "--strict", "-k", "1.37", os.path.join(DEPLOY, "kubernetes.yaml"))
@@ -64,7 +71,7 @@ def test_schemas():
 @pytest.mark.parametrize("name", ["kubernetes.yaml", "helm-values.yaml"])
 def test_memory_request_is_the_limit(name: str) -> None:
     """The budget follows the limit, and a pod above its request is evicted first."""
-    memory = dict(re.findall(r"(requests|limits): \{.*memory: (\w+)", (DEPLOY / name).read_text()))
+    memory = dict(re.findall(r"(requests|limits): \{.*memory: (\w+)", (DEPLOY / name).read_text().partition("name: ringbus-monitor")[0]))
     assert len(memory) == 2 and memory["requests"] == memory["limits"], memory
 
 
