@@ -288,7 +288,9 @@ bool rb_auth_check_proxy(const struct rb_policy *policy, const struct rb_auth_re
         return true;
     }
     for (uint32_t i = 0; i < policy->proxy_count; i++) {
-        if (rb_nkey_verify_text(policy->proxies[i], request->nonce, request->proxy_sig, false)) {
+        if ((rb_nkey_algorithm_of(policy->proxies[i]) & policy->barred_algorithms) == 0 &&
+            rb_nkey_verify_nonce(policy->proxies[i], request->nonce, request->proxy_sig,
+                                 RB_NKEY_FOR_PROXY)) {
             *ret_key = policy->proxies[i];
             return true;
         }
@@ -319,8 +321,14 @@ static struct rb_verdict judge_nkey(const struct judging *judging, struct rb_sli
     if (proxy_missing(judging, user->proxy_required)) {
         return refuse_without_proxy();
     }
-    if (user != no_auth_user_of(judging->policy, request->type) &&
-        !rb_nkey_verify_text(user->nkey, request->nonce, request->sig, true)) {
+    if (user == no_auth_user_of(judging->policy, request->type)) {
+        return accept_user(judging, user);
+    }
+    if ((rb_nkey_algorithm_of(user->nkey) & judging->policy->barred_algorithms) != 0) {
+        return refuse(RB_AUTH_BARRED_ALGORITHM);
+    }
+    if (!rb_nkey_verify_nonce(user->nkey, request->nonce, request->sig,
+                              rb_nkey_use_of(request->type))) {
         return refuse(request->sig.len == 0 ? "signature missing" : "signature not verified");
     }
     return accept_user(judging, user);

@@ -221,7 +221,7 @@ static enum rb_auth_result fill_grant(struct rb_auth_custom *custom, const struc
 {
     if (grant->account != NULL && grant->account[0] != '\0') {
         struct rb_slice account = rb_slice_text(grant->account);
-        bool resolvable = policy->trust != NULL && rb_nkey_is_public(account, RB_NKEY_ACCOUNT);
+        bool resolvable = policy->trust != NULL && rb_nkey_is_id(account, RB_NKEY_ACCOUNT);
         if (!resolvable && rb_policy_account_by_name(policy, account) < 0) {
             return RB_AUTH_UNKNOWN_ACCOUNT;
         }
@@ -376,9 +376,11 @@ static void wipe_offer(struct rb_auth_offer *offer)
 
 bool rb_auth_offer_signed(const struct rb_auth_offer *offer)
 {
+    const bool is_leaf = rb_slice_starts(rb_slice_text(offer->connection_type), RB_S("LEAFNODE"));
     return rb_nkey_is_public(rb_slice_text(offer->nkey), RB_NKEY_USER) &&
-           rb_nkey_verify_text(rb_slice_text(offer->nkey), rb_slice_text(offer->nonce),
-                               rb_slice_text(offer->signature), true);
+           rb_nkey_verify_nonce(rb_slice_text(offer->nkey), rb_slice_text(offer->nonce),
+                                rb_slice_text(offer->signature),
+                                is_leaf ? RB_NKEY_FOR_LEAF : RB_NKEY_FOR_CLIENT);
 }
 
 /* ------------------------------------------------------------------ the ticket */

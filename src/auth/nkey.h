@@ -1,8 +1,11 @@
-/* nkey.h - nkeys: Ed25519 keys as text; the first letter names the kind of owner
+/* nkey.h - nkeys: Ed25519 and ML-DSA keys as text; the first letter names the kind of owner
  * (docs/internals/connections.md).
  *
  *   public key, 56 characters: base32( prefix | 32 bytes | CRC-16 )
  *   seed,       58 characters: base32( 'S' and prefix, 2 bytes | 32 bytes | CRC-16 )
+ *
+ * The text of an ML-DSA key goes on with "PQ" and a digit, and has 2,108 to 4,156 characters. So JWTs name it by its *id*, a digest of
+ * 60, 85 or 111 characters. The id of an Ed25519 key is that key.
  */
 #pragma once
 
@@ -14,10 +17,13 @@
 #include "ringbus/slice.h"
 
 #define RB_NKEY_PUBLIC_LEN 56
+#define RB_NKEY_PUBLIC_LEN_MAX 4156
+#define RB_NKEY_ID_LEN_MAX 111
 #define RB_NKEY_SEED_LEN 58
 #define RB_NKEY_RAW_BYTES 32
 #define RB_NKEY_SIGNATURE_BYTES 64
 #define RB_NKEY_SIGNATURE_LEN 86 /* base64url without padding */
+#define RB_NKEY_SIGNATURE_LEN_MAX 6170
 
 /** Prefix bytes; the letter is the first of the text. */
 enum rb_nkey_kind {
@@ -29,25 +35,48 @@ enum rb_nkey_kind {
     RB_NKEY_CURVE = 23 << 3,    /* X: X25519, for sealing, not for signing */
 };
 
-/** A key pair. Wipe it with rb_nkey_wipe. */
+/** Each is a bit, so that a uint8_t holds a set of them. */
+enum rb_nkey_algorithm : uint8_t {
+    RB_NKEY_NO_ALGORITHM = 0,
+    RB_NKEY_ML_DSA_44 = 1,
+    RB_NKEY_ML_DSA_65 = 2,
+    RB_NKEY_ML_DSA_87 = 4,
+    RB_NKEY_ED25519 = 8,
+};
+#define RB_NKEY_ML_DSA (RB_NKEY_ML_DSA_44 | RB_NKEY_ML_DSA_65 | RB_NKEY_ML_DSA_87)
+
+/** The algorithm of a public key or an id that is known to be valid. */
+enum rb_nkey_algorithm rb_nkey_algorithm_of(struct rb_slice text);
+static inline bool rb_nkey_is_ml_dsa(struct rb_slice text)
+{
+    return (rb_nkey_algorithm_of(text) & RB_NKEY_ML_DSA) != 0;
+}
+/** By its name in a JWT's header and in allowed_algorithms. */
+enum rb_nkey_algorithm rb_nkey_algorithm_named(struct rb_slice name);
+const char *rb_nkey_algorithm_name(enum rb_nkey_algorithm algorithm);
+
+/** A key pair of Ed25519 or X25519. Wipe it with rb_nkey_wipe. */
 struct rb_nkey {
     enum rb_nkey_kind kind;
     uint8_t seed[RB_NKEY_RAW_BYTES], public_key[RB_NKEY_RAW_BYTES];
 };
 
-/** RB_ERR_INVALID: not a public key of any kind, a wrong checksum, lower case, another length. */
+/** RB_ERR_INVALID: no public key of Ed25519 or X25519, a wrong checksum, lower case, another length. */
 [[nodiscard]] enum rb_err rb_nkey_decode_public(struct rb_slice text, enum rb_nkey_kind *ret_kind,
                                                 uint8_t ret_key[RB_NKEY_RAW_BYTES]);
-/** True for a public key of that kind. */
+/** True for a public key of that kind. For one of ML-DSA only if OpenSSL can verify with it. */
 bool rb_nkey_is_public(struct rb_slice text, enum rb_nkey_kind kind);
-/** True for a public key of any kind. */
+/** The same for any kind. */
 bool rb_nkey_is_any_public(struct rb_slice text);
-#define RB_NKEY_ALGORITHMS_HINT ": ringbus supports Ed25519 and X25519, not ML-DSA or X-Wing"
-/** Returns the end of an error about a key: the hint if the key is too long for those, else "". */
-static inline const char *rb_nkey_hint(struct rb_slice text)
-{
-    return text.len > RB_NKEY_SEED_LEN ? RB_NKEY_ALGORITHMS_HINT : "";
-}
+/** True for the id of a key of that kind. */
+bool rb_nkey_is_id(struct rb_slice text, enum rb_nkey_kind kind);
+/** Returns the id of a public key of ML-DSA, in `room`, and any other text as it is. */
+struct rb_slice rb_nkey_id(struct rb_slice text, char room[RB_NKEY_ID_LEN_MAX + 1]);
+#define RB_NKEY_NEEDS_OPENSSL "ML-DSA needs OpenSSL 3.5 or later"
+/** Returns the end of an error about a key, id or seed that is refused: ": " and a likely reason, or "". */
+const char *rb_nkey_hint(struct rb_slice text);
+/** True for a text that looks like a seed, which no message may show. */
+bool rb_nkey_is_secret(struct rb_slice text);
 void rb_nkey_encode_public(enum rb_nkey_kind kind, const uint8_t key[RB_NKEY_RAW_BYTES],
                            char ret_text[RB_NKEY_PUBLIC_LEN + 1]);
 
@@ -76,6 +105,21 @@ void rb_nkey_encode_signature(const uint8_t signature[RB_NKEY_SIGNATURE_BYTES],
 /** True when the owner of public key `key` has signed `message`. All as text. */
 bool rb_nkey_verify_text(struct rb_slice key, struct rb_slice message, struct rb_slice signature,
                          bool padded);
+
+/** For whom a nonce is signed. A signature of ML-DSA holds only for that use. */
+enum rb_nkey_use : uint8_t { RB_NKEY_FOR_CLIENT, RB_NKEY_FOR_LEAF, RB_NKEY_FOR_PROXY };
+
+/** As rb_nkey_verify_text, for a signature in CONNECT. */
+bool rb_nkey_verify_nonce(struct rb_slice key, struct rb_slice nonce, struct rb_slice signature,
+                          enum rb_nkey_use use);
+
+/** The texts with which a seed's owner logs in. */
+struct rb_nkey_proof {
+    char key[RB_NKEY_PUBLIC_LEN_MAX + 1], signature[RB_NKEY_SIGNATURE_LEN_MAX + 1];
+};
+/** Signs a hub's nonce with a seed of either algorithm. False: `seed` is none that can sign here. */
+[[nodiscard]] bool rb_nkey_prove_leaf(struct rb_slice seed, struct rb_slice nonce,
+                                      struct rb_nkey_proof *ret_proof);
 
 #define RB_NKEY_BOX_BYTES 44 /* that a box has beside its message */
 

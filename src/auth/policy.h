@@ -13,6 +13,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
+#include "auth/nkey.h"
 #include "auth/rates.h"
 #include "ringbus/errors.h"
 #include "ringbus/mem.h"
@@ -40,6 +41,13 @@ enum {
     RB_TYPE_LINK = RB_TYPE_ROUTE | RB_TYPE_GATEWAY | RB_TYPE_LEAF, /* between servers */
 };
 /** Their names, by the number of the bit. */
+static inline enum rb_nkey_use rb_nkey_use_of(uint32_t type)
+{
+    return (type & RB_TYPE_LEAF) != 0 ? RB_NKEY_FOR_LEAF : RB_NKEY_FOR_CLIENT;
+}
+
+#define RB_AUTH_BARRED_ALGORITHM "allowed_algorithms lacks the algorithm of the user's key"
+
 #define RB_TYPE_NAMES                                                                              \
     { "STANDARD", "WEBSOCKET", "LEAFNODE", "LEAFNODE_WS", "MQTT", "MQTT_WS", "IN_PROCESS" }
 
@@ -204,7 +212,8 @@ struct rb_policy {
      * checked against them. */
     const struct rb_slice *proxies;
     uint32_t proxy_count;
-    bool tls_map;                         /* tls { verify_and_map } of the client listener */
+    uint8_t barred_algorithms; /* those of enum rb_nkey_algorithm that allowed_algorithms lacks */
+    bool tls_map;              /* tls { verify_and_map } of the client listener */
     bool websocket_tls_map, mqtt_tls_map; /* of those listeners */
     bool leaf_tls_map;                    /* of leaf nodes, if they log in as these users */
     bool custom;                          /* an embedding program's callback decides alone */

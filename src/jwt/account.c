@@ -84,7 +84,7 @@ const struct rb_jwt_revocations *rb_jwt_read_revocations(struct rb_jwt_reader *r
             rb_jwt_fail(reader, "the revocation of \"%s\" is not an integer", key);
         }
         list->items[list->count++] =
-            (struct rb_jwt_revocation){ rb_jwt_copy(reader, rb_slice_text(key)),
+            (struct rb_jwt_revocation){ rb_jwt_id(reader, rb_jwt_copy(reader, rb_slice_text(key))),
                                         json_integer_value(value) };
     }
     qsort(list->items, list->count, sizeof(list->items[0]), by_key);
@@ -137,7 +137,14 @@ static void read_scope(struct rb_jwt_reader *reader, json_t *scope, struct rb_jw
     free(text);
 }
 
-static void read_signers(struct rb_jwt_reader *reader, struct rb_jwt_account *claims, bool strict)
+static bool is_allowed(const struct rb_jwt_account *claims, struct rb_slice key)
+{
+    return (rb_nkey_algorithm_of(key) & claims->barred_algorithms) == 0;
+}
+
+/* `own`: the id of the account's own key. */
+static void read_signers(struct rb_jwt_reader *reader, struct rb_jwt_account *claims,
+                         struct rb_slice own, bool strict)
 {
     json_t *array = rb_jwt_array(reader, reader->nats, "signing_keys");
     size_t count = json_array_size(array);
@@ -154,16 +161,20 @@ static void read_signers(struct rb_jwt_reader *reader, struct rb_jwt_account *cl
         } else {
             read_scope(reader, rb_jwt_item(reader, array, i, "signing_keys"), signer);
         }
-        rb_jwt_need_key(reader, signer->key, RB_NKEY_ACCOUNT, "signing key");
+        rb_jwt_need_public(reader, &claims->jwt, signer->key, RB_NKEY_ACCOUNT, "signing key");
+        signer->public_key = signer->key;
+        signer->key = rb_jwt_id(reader, signer->key);
         if (signer->scope != NULL && signer->scope->flaw != NULL) {
             (void)rb_jwt_leave_out(reader, claims, "signing key", signer->key, signer->scope->flaw);
         }
-        claims->signer_count += !rb_slice_equal(signer->key, claims->jwt.subject) ||
-                                rb_jwt_leave_out(reader, claims, "signing key", signer->key,
-                                                 "it is the account's identity key");
+        claims->signer_count += !rb_slice_equal(signer->key, own)
+                                    ? is_allowed(claims, signer->key)
+                                    : rb_jwt_leave_out(reader, claims, "signing key", signer->key,
+                                                       "it is the account's identity key");
     }
-    if (!strict) {
-        signers[claims->signer_count++] = (struct rb_jwt_signer){ .key = claims->jwt.subject };
+    if (!strict && is_allowed(claims, own)) {
+        signers[claims->signer_count++] =
+            (struct rb_jwt_signer){ .key = own, .public_key = claims->jwt.public_key };
     }
     qsort(signers, claims->signer_count, sizeof(*signers), by_key);
     for (uint32_t i = 1; i < claims->signer_count; i++) {
@@ -296,8 +307,16 @@ static void read_callout(struct rb_jwt_reader *reader, struct rb_jwt_account *cl
                                .users = rb_jwt_texts(reader, object, "auth_users") };
     read.accounts = rb_jwt_texts(reader, object, "allowed_accounts");
     read.xkey = rb_jwt_text(reader, object, "xkey");
+    bool has_ed25519 = false;
     for (uint32_t i = 0; i < read.users.count; i++) {
         rb_jwt_need_key(reader, read.users.items[i], RB_NKEY_USER, "auth user");
+        has_ed25519 |= !rb_nkey_is_ml_dsa(read.users.items[i]);
+    }
+    /* nats-server signs its requests with ML-DSA in these cases, and a service may rely on that. */
+    if (read.users.count > 0 &&
+        (!has_ed25519 || (claims->barred_algorithms & RB_NKEY_ED25519) != 0)) {
+        rb_jwt_fail(reader, RB_CALLOUT_NOT_ML_DSA
+                    ": it needs an auth user of Ed25519, and allowed_algorithms must allow that");
     }
     for (uint32_t i = 0; i < read.accounts.count; i++) {
         if (read.accounts.count > 1 || !rb_slice_equal(read.accounts.items[i], RB_S("*"))) {
@@ -352,7 +371,9 @@ static void read_claims(struct rb_jwt_reader *reader, const struct rb_trust *tru
     *account = (struct rb_policy_account){ .name = claims->jwt.subject,
                                            .id = UINT32_MAX,
                                            .claims = claims };
-    rb_jwt_need_key(reader, account->name, RB_NKEY_ACCOUNT, "its subject");
+    rb_jwt_need_signature(reader, &claims->jwt, rb_trust_public_key(trust, claims->jwt.issuer));
+    rb_jwt_read_subject(reader, &claims->jwt, RB_NKEY_ACCOUNT);
+    claims->barred_algorithms = trust->barred_algorithms;
     const int64_t end_s = rb_trust_expiry(trust, claims->jwt.issuer);
     if (end_s != 0 && (claims->jwt.expires_s == 0 || end_s < claims->jwt.expires_s)) {
         claims->jwt.expires_s = end_s;
@@ -365,7 +386,9 @@ static void read_claims(struct rb_jwt_reader *reader, const struct rb_trust *tru
     rb_jwt_read_imports(reader, claims);
     rb_jwt_read_mappings(reader, claims, account);
     read_limits(reader, claims, account);
-    read_signers(reader, claims, claims->strict || level == RB_TRUST_STRICT);
+    const struct rb_slice own = rb_jwt_id(reader, claims->jwt.public_key);
+    read_signers(reader, claims, own, claims->strict || level == RB_TRUST_STRICT);
+    claims->strict |= !rb_slice_equal(own, account->name) || !is_allowed(claims, own);
     read_callout(reader, claims);
     read_trace(reader, claims, account);
     claims->revocations = rb_jwt_read_revocations(reader, reader->nats);
@@ -412,10 +435,14 @@ bool rb_jwt_account_fits(const struct rb_jwt_account *account, const struct rb_t
            account->operator_expires_s == rb_trust_expiry(trust, account->jwt.issuer);
 }
 
-bool rb_jwt_account_glance(struct rb_arena *arena, struct rb_slice token, struct rb_jwt *ret_jwt,
+bool rb_jwt_account_glance(struct rb_arena *arena, struct rb_slice token,
+                           const struct rb_trust *trust, struct rb_jwt *ret_jwt,
                            char why[RB_JWT_WHY_MAX])
 {
     struct rb_jwt_reader reader = { .arena = arena, .why = why };
-    (void)rb_jwt_open(&reader, token, "account", RB_NKEY_OPERATOR, ret_jwt);
+    if (rb_jwt_open(&reader, token, "account", RB_NKEY_OPERATOR, ret_jwt) &&
+        rb_trust_level(trust, ret_jwt->issuer) != RB_TRUST_NONE) {
+        rb_jwt_need_signature(&reader, ret_jwt, rb_trust_public_key(trust, ret_jwt->issuer));
+    }
     return rb_jwt_close(&reader);
 }

@@ -4,7 +4,7 @@
  *                                                                          that exporters permit
  *
  * In both, accounts[0] is the account. The first is made once for a token. The second is made anew
- * when an exporter changes or an activation token expires, and checks no signature.
+ * when an exporter changes or an activation token expires, and checks only the activation tokens of ML-DSA.
  */
 #pragma once
 
@@ -24,7 +24,7 @@ struct rb_jwt_revocations {
 };
 
 struct rb_jwt_signer {
-    struct rb_slice key;
+    struct rb_slice key, public_key;  /* its id, and all of it */
     const struct rb_jwt_rules *scope; /* NULL: its users have rules of their own */
     uint64_t scope_hash;              /* of the scope's template; 0: none */
 };
@@ -47,9 +47,10 @@ struct rb_jwt_account {
     const struct rb_jwt_revocations *revocations;     /* of users; NULL: none */
     const struct rb_permissions *default_permissions; /* NULL: everything */
     const struct rb_callout *callout;                 /* NULL: none */
-    const char *left_out; /* the first part that is unusable; NULL: none */
+    const char *left_out;      /* the first part that is unusable; NULL: none */
+    uint8_t barred_algorithms; /* as in rb_policy; `signers` has none of them */
     bool no_bearers;
-    bool strict; /* only its signing keys may sign */
+    bool strict; /* only `signers` may sign, also where the account's name is a key */
 };
 
 /**
@@ -58,8 +59,9 @@ struct rb_jwt_account {
  */
 struct rb_policy *rb_jwt_account_read(struct rb_slice token, const struct rb_trust *trust,
                                       char why[RB_JWT_WHY_MAX]);
-/** Checks only that the token is an account's, with the right signature. It lies in `arena`. */
-bool rb_jwt_account_glance(struct rb_arena *arena, struct rb_slice token, struct rb_jwt *ret_jwt,
+/** Checks only that the token is an account's, and its signature where the key is known. It lies in `arena`. */
+bool rb_jwt_account_glance(struct rb_arena *arena, struct rb_slice token,
+                           const struct rb_trust *trust, struct rb_jwt *ret_jwt,
                            char why[RB_JWT_WHY_MAX]);
 
 /** False: `trust` says something else about the account's issuer, so the token must be read again. */

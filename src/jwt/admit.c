@@ -24,6 +24,9 @@ static bool apply_scope(struct rb_jwt_user *user, const struct rb_jwt_account *a
     if (signer == NULL) {
         return rb_jwt_refuse(why, "User JWT issuer is not known");
     }
+    if (!rb_jwt_is_signed_by(&user->jwt, signer->public_key)) {
+        return rb_jwt_refuse(why, "User JWT not valid: " RB_JWT_BAD_SIGNATURE);
+    }
     user->scope_hash = signer->scope_hash;
     if (signer->scope == NULL) {
         return true;
@@ -150,7 +153,15 @@ static const char *why_refused(const struct rb_jwt_user *user, const struct rb_j
     if ((user->rules.types & login->type) == 0) {
         return "Connection type not allowed";
     }
-    if (proves && !rb_nkey_verify_text(user->jwt.subject, login->nonce, login->signature, true)) {
+    if (account == NULL && rb_nkey_is_ml_dsa(user->jwt.issuer)) {
+        return "User JWT issuer is not known";
+    }
+    if (proves && account != NULL &&
+        (rb_nkey_algorithm_of(user->jwt.subject) & account->barred_algorithms) != 0) {
+        return RB_AUTH_BARRED_ALGORITHM;
+    }
+    if (proves && !rb_nkey_verify_nonce(user->jwt.public_key, login->nonce, login->signature,
+                                        rb_nkey_use_of(login->type))) {
         return login->signature.len == 0 ? "Signature missing" : "Signature not verified";
     }
     return account != NULL && rb_jwt_is_revoked(account->revocations, &user->jwt)

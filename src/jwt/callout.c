@@ -202,6 +202,9 @@ static struct rb_slice read_answer(struct rb_jwt_reader *reader,
     struct rb_jwt_reader inner = { .arena = reader->arena, .why = why };
     struct rb_jwt answer = { 0 };
     (void)rb_jwt_open(&inner, token, "authorization_response", RB_NKEY_ACCOUNT, &answer);
+    if (rb_nkey_is_ml_dsa(answer.issuer)) {
+        rb_jwt_fail(&inner, RB_CALLOUT_NOT_ML_DSA);
+    }
     struct rb_slice error = rb_jwt_text(&inner, inner.nats, "error");
     struct rb_slice user = rb_jwt_text(&inner, inner.nats, "jwt");
     const char *problem = rb_jwt_close(&inner) ? rb_jwt_why_untimely(&answer, login->now_s) : why;

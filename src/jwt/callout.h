@@ -9,6 +9,7 @@
 struct rb_jwt_account;
 struct rb_jwt_user;
 
+#define RB_CALLOUT_NOT_ML_DSA "ringbus does not support an auth callout that is signed with ML-DSA"
 #define RB_CALLOUT_SUBJECT "$SYS.REQ.USER.AUTH"
 #define RB_CALLOUT_INBOX "$SYS._INBOX."
 

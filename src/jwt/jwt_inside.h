@@ -43,7 +43,12 @@ int64_t rb_jwt_int(struct rb_jwt_reader *reader, json_t *object, const char *key
 /** Reads a limit of connections, subscriptions or bytes: -1 is none, and less permits nothing. */
 int64_t rb_jwt_limit(struct rb_jwt_reader *reader, json_t *object, const char *key, int64_t absent);
 bool rb_jwt_bool(struct rb_jwt_reader *reader, json_t *object, const char *key);
-/** Fails unless `key` is a public key of that kind. `what` names its place. */
+/** Fails, since `key` is none of that kind. `what` names its place. */
+void rb_jwt_fail_key(struct rb_jwt_reader *reader, struct rb_slice key, enum rb_nkey_kind kind,
+                     const char *what);
+/** Returns the id of a public key, in the arena; any other text as it is. */
+struct rb_slice rb_jwt_id(struct rb_jwt_reader *reader, struct rb_slice key);
+/** Fails unless `key` is the id of a key of that kind. */
 void rb_jwt_need_key(struct rb_jwt_reader *reader, struct rb_slice key, enum rb_nkey_kind kind,
                      const char *what);
 /** True for a subject that a JWT may have. Some are of no use to a server, such as "a.>.b". */
@@ -56,11 +61,20 @@ void rb_jwt_check_info(struct rb_jwt_reader *reader, json_t *object);
 /* token.c */
 
 /**
- * Checks header, type and signature of a token, and reads the common claims. `type` NULL: any.
+ * Checks header and type of a token, and a signature of Ed25519, and reads the common claims. `type` NULL: any.
  * Call rb_jwt_close in every case.
  */
 bool rb_jwt_open(struct rb_jwt_reader *reader, struct rb_slice token, const char *type,
                  enum rb_nkey_kind issuer, struct rb_jwt *ret_jwt);
+#define RB_JWT_BAD_SIGNATURE "claim failed V2 signature verification"
+/** Fails unless rb_jwt_is_signed_by(). */
+void rb_jwt_need_signature(struct rb_jwt_reader *reader, const struct rb_jwt *jwt,
+                           struct rb_slice key);
+/** Fails unless `key` is a whole public key of that kind, for which the issuer of `jwt` may vouch. */
+void rb_jwt_need_public(struct rb_jwt_reader *reader, const struct rb_jwt *jwt, struct rb_slice key,
+                        enum rb_nkey_kind kind, const char *what);
+/** Checks the subject of an operator, account or user, and sets jwt->public_key. */
+void rb_jwt_read_subject(struct rb_jwt_reader *reader, struct rb_jwt *jwt, enum rb_nkey_kind kind);
 /** Frees the JSON tree. False: the reader has failed. */
 bool rb_jwt_close(struct rb_jwt_reader *reader);
 /** Makes a token of `claims` in the arena. Empty: memory refused. */

@@ -30,6 +30,13 @@ static void note_due(int64_t at_s, int64_t now_s, int64_t *due_s)
     }
 }
 
+static bool has_signed(const struct rb_jwt_account *exporter, const struct rb_jwt *token)
+{
+    const struct rb_jwt_signer *signer = rb_jwt_signer(exporter, token->issuer);
+    return signer != NULL && signer->scope == NULL &&
+           rb_jwt_is_signed_by(token, signer->public_key);
+}
+
 /* Returns why `export` is not for this import; NULL: it is. */
 static const char *why_denied(const struct rb_export *export, const struct rb_jwt_account *exporter,
                               const struct rb_jwt_import *import, struct rb_slice importer,
@@ -51,6 +58,9 @@ static const char *why_denied(const struct rb_export *export, const struct rb_jw
     if ((token->issuer_account.len > 0 || exporter->strict) &&
         rb_jwt_signer(exporter, token->issuer) == NULL) {
         return "the activation token's issuer is no signing key of the exporter";
+    }
+    if (rb_nkey_is_ml_dsa(token->issuer) && !has_signed(exporter, token)) {
+        return "no key of the exporter without a scope has signed the activation token";
     }
     if (rb_jwt_why_untimely(token, now_s) != NULL) {
         return rb_jwt_has_expired(token, now_s) ? "the activation token has expired"

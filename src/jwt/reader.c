@@ -157,18 +157,30 @@ static int shown(struct rb_slice text)
     return text.len < SHOWN_MAX ? (int)text.len : SHOWN_MAX;
 }
 
+void rb_jwt_fail_key(struct rb_jwt_reader *reader, struct rb_slice key, enum rb_nkey_kind kind,
+                     const char *what)
+{
+    rb_jwt_fail(reader, "%s \"%.*s\" is not a valid %s public key%s", what,
+                rb_nkey_is_secret(key) ? 2 : shown(key), (const char *)key.ptr,
+                kind == RB_NKEY_OPERATOR  ? "operator"
+                : kind == RB_NKEY_ACCOUNT ? "account"
+                : kind == RB_NKEY_USER    ? "user"
+                                          : "curve",
+                rb_nkey_hint(key));
+}
+
+struct rb_slice rb_jwt_id(struct rb_jwt_reader *reader, struct rb_slice key)
+{
+    char room[RB_NKEY_ID_LEN_MAX + 1];
+    const struct rb_slice id = rb_nkey_id(key, room);
+    return id.ptr == key.ptr ? key : rb_jwt_copy(reader, id);
+}
+
 void rb_jwt_need_key(struct rb_jwt_reader *reader, struct rb_slice key, enum rb_nkey_kind kind,
                      const char *what)
 {
-    if (!rb_nkey_is_public(key, kind)) {
-        bool secret = key.len == RB_NKEY_SEED_LEN && key.ptr[0] == 'S';
-        rb_jwt_fail(reader, "%s \"%.*s\" is not a valid %s public key%s", what,
-                    secret ? 2 : shown(key), (const char *)key.ptr,
-                    kind == RB_NKEY_OPERATOR  ? "operator"
-                    : kind == RB_NKEY_ACCOUNT ? "account"
-                    : kind == RB_NKEY_USER    ? "user"
-                                              : "curve",
-                    rb_nkey_hint(key));
+    if (!rb_nkey_is_id(key, kind)) {
+        rb_jwt_fail_key(reader, key, kind, what);
     }
 }
 

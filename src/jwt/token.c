@@ -3,6 +3,7 @@
  * 1. Version 1 has "type", "tags" and "issuer_account" at the top, and signs the claims alone.
  *    Version 2 has them in "nats", and signs header and claims.
  * 2. The claims decide the version, as in nats-server. Only a token of any type goes by its header.
+ * 3. A key of Ed25519 vouches for no key of ML-DSA, which would then be no stronger.
  */
 #include "jwt/jwt_inside.h"
 
@@ -10,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "auth/mldsa.h"
 #include "json/tree.h"
 
 #define BASE64 sodium_base64_VARIANT_URLSAFE_NO_PADDING
@@ -46,23 +48,26 @@ static json_t *load_part(struct rb_jwt_reader *reader, struct rb_slice part, con
     return value;
 }
 
-/* True if the header names the algorithm of version 1. */
-static bool read_header(struct rb_jwt_reader *reader, struct rb_slice part)
+/* Returns its algorithm, and sets the version that this implies. */
+static enum rb_nkey_algorithm read_header(struct rb_jwt_reader *reader, struct rb_slice part)
 {
+    reader->version = 2;
     if (rb_slice_equal(part, RB_S(HEADER))) {
-        return false;
+        return RB_NKEY_ED25519;
     }
     json_t *header = load_part(reader, part, "header");
-    struct rb_slice algorithm = rb_jwt_peek(reader, header, "alg");
-    bool old = rb_slice_equal_fold(algorithm, RB_S("ed25519"));
+    const struct rb_slice name = rb_jwt_peek(reader, header, "alg");
+    const enum rb_nkey_algorithm algorithm = rb_nkey_algorithm_named(name);
+    reader->version -= rb_slice_equal_fold(name, RB_S("ed25519"));
     if (!rb_slice_equal_fold(rb_jwt_peek(reader, header, "typ"), RB_S("JWT"))) {
         rb_jwt_fail(reader, "its header does not have the type \"JWT\"");
-    } else if (!old && !rb_slice_equal_fold(algorithm, RB_S("ed25519-nkey"))) {
-        rb_jwt_fail(reader, "unexpected \"%.*s\" algorithm" RB_NKEY_ALGORITHMS_HINT,
-                    RB_S_ARG(algorithm));
+    } else if (algorithm == RB_NKEY_NO_ALGORITHM) {
+        rb_jwt_fail(reader, "unexpected \"%.*s\" algorithm", RB_S_ARG(name));
+    } else if (algorithm != RB_NKEY_ED25519 && !rb_mldsa_available()) {
+        rb_jwt_fail(reader, RB_NKEY_NEEDS_OPENSSL);
     }
     json_decref(header);
-    return old;
+    return algorithm;
 }
 
 static void read_type(struct rb_jwt_reader *reader, const char *wanted)
@@ -96,6 +101,56 @@ static void read_common(struct rb_jwt_reader *reader, struct rb_jwt *jwt)
     }
 }
 
+static bool is_covered(const struct token_parts *parts, int64_t version, struct rb_slice key)
+{
+    const struct rb_slice both =
+        rb_slice_of(parts->header.ptr, parts->header.len + 1 + parts->claims.len);
+    return rb_nkey_verify_text(key, version == 1 ? parts->claims : both, parts->signature, false);
+}
+
+bool rb_jwt_is_signed_by(const struct rb_jwt *jwt, struct rb_slice key)
+{
+    struct token_parts parts;
+    return !rb_nkey_is_ml_dsa(jwt->issuer) ||
+           (split(jwt->text, &parts) && is_covered(&parts, 2, key));
+}
+
+void rb_jwt_need_signature(struct rb_jwt_reader *reader, const struct rb_jwt *jwt,
+                           struct rb_slice key)
+{
+    if (!reader->failed && !rb_jwt_is_signed_by(jwt, key)) {
+        rb_jwt_fail(reader, RB_JWT_BAD_SIGNATURE);
+    }
+}
+
+/* Invariant 3 */
+void rb_jwt_need_public(struct rb_jwt_reader *reader, const struct rb_jwt *jwt, struct rb_slice key,
+                        enum rb_nkey_kind kind, const char *what)
+{
+    if (!rb_nkey_is_public(key, kind)) {
+        rb_jwt_fail_key(reader, key, kind, what);
+    } else if (rb_nkey_is_ml_dsa(key) && !rb_nkey_is_ml_dsa(jwt->issuer)) {
+        rb_jwt_fail(reader, "%s is of ML-DSA, so the issuer cannot be of Ed25519", what);
+    }
+}
+
+void rb_jwt_read_subject(struct rb_jwt_reader *reader, struct rb_jwt *jwt, enum rb_nkey_kind kind)
+{
+    char room[RB_NKEY_ID_LEN_MAX + 1];
+    const struct rb_slice given = rb_jwt_text(reader, reader->nats, "public_key");
+    rb_jwt_need_key(reader, jwt->subject, kind, "its subject");
+    jwt->public_key = given.len > 0 ? given : jwt->subject;
+    if (given.len == 0 && !rb_nkey_is_ml_dsa(jwt->subject)) {
+        return;
+    }
+    rb_jwt_need_public(reader, jwt, given, kind, "public_key");
+    /* An account keeps its name when it gets a new key of ML-DSA. */
+    if (!rb_slice_equal(rb_nkey_id(given, room), jwt->subject) &&
+        (kind != RB_NKEY_ACCOUNT || !rb_nkey_is_ml_dsa(given))) {
+        rb_jwt_fail(reader, "public_key is not the key of its subject");
+    }
+}
+
 bool rb_jwt_open(struct rb_jwt_reader *reader, struct rb_slice token, const char *type,
                  enum rb_nkey_kind issuer, struct rb_jwt *ret_jwt)
 {
@@ -109,7 +164,7 @@ bool rb_jwt_open(struct rb_jwt_reader *reader, struct rb_slice token, const char
         rb_jwt_fail(reader, "expected 3 chunks");
         return false;
     }
-    reader->version = read_header(reader, parts.header) ? 1 : 2;
+    const enum rb_nkey_algorithm algorithm = read_header(reader, parts.header);
     reader->root = reader->failed ? NULL : load_part(reader, parts.claims, "claims");
     reader->nats = rb_jwt_object(reader, reader->root, "nats");
     if (type != NULL) {
@@ -117,10 +172,12 @@ bool rb_jwt_open(struct rb_jwt_reader *reader, struct rb_slice token, const char
     }
     ret_jwt->issuer = rb_jwt_text(reader, reader->root, "iss");
     rb_jwt_need_key(reader, ret_jwt->issuer, issuer, "its issuer");
-    struct rb_slice covered = reader->version == 1
-                                  ? parts.claims
-                                  : rb_slice_of(token.ptr, parts.header.len + 1 + parts.claims.len);
-    if (!reader->failed && !rb_nkey_verify_text(ret_jwt->issuer, covered, parts.signature, false)) {
+    if (algorithm != rb_nkey_algorithm_of(ret_jwt->issuer)) {
+        rb_jwt_fail(reader, "its header has another algorithm than its issuer's key");
+    } else if (algorithm != RB_NKEY_ED25519 && reader->version == 1) {
+        rb_jwt_fail(reader, "a JWT of version 1 cannot be signed with ML-DSA");
+    } else if (algorithm == RB_NKEY_ED25519 && !reader->failed &&
+               !is_covered(&parts, reader->version, ret_jwt->issuer)) {
         rb_jwt_fail(reader, "claim failed V%d signature verification", (int)reader->version);
     }
     if (!reader->failed) {

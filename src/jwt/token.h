@@ -1,6 +1,9 @@
 /* token.h - what all NATS JWTs have in common (docs/internals/operator.md).
  *
- *   base64url(header) . base64url(claims) . base64url(Ed25519 signature by the issuer)
+ *   base64url(header) . base64url(claims) . base64url(signature by the issuer)
+ *
+ * A token names keys by their ids (auth/nkey.h). So one of Ed25519 has its issuer's key, and is verified when it is read. The key
+ * for one of ML-DSA is in the issuer's own JWT: whoever finds the issuer trustworthy also calls rb_jwt_is_signed_by().
  *
  * The functions of this folder do no I/O and read no clock. One that fails writes the reason into
  * `why`, as one line that is fit for the log.
@@ -19,17 +22,21 @@ struct rb_jwt_texts {
     uint32_t count;
 };
 
-/** The common claims of a token whose signature is right. Times are seconds since 1970; 0: none. */
+/** The common claims of a token. Times are seconds since 1970; 0: none. */
 struct rb_jwt {
     struct rb_slice text; /* the whole token */
     struct rb_slice issuer, subject, name, audience;
     struct rb_slice
-        issuer_account; /* whose signing key `issuer` is; empty: `issuer` is no such key */
+        issuer_account;         /* whose signing key `issuer` is; empty: `issuer` is no such key */
+    struct rb_slice public_key; /* the whole key of an operator, account or user */
     struct rb_jwt_texts tags;
     int64_t issued_s, expires_s, not_before_s;
 };
 
 bool rb_jwt_texts_have(const struct rb_jwt_texts *texts, struct rb_slice text);
+
+/** `key` is the public key whose id is the token's issuer; it may be empty. */
+bool rb_jwt_is_signed_by(const struct rb_jwt *jwt, struct rb_slice key);
 
 /** The account for which the issuer has signed. */
 static inline struct rb_slice rb_jwt_signed_for(const struct rb_jwt *jwt)

@@ -26,7 +26,7 @@ struct rb_jwt_user *rb_jwt_user_read(struct rb_slice token, char why[RB_JWT_WHY_
     if (user != NULL && rb_jwt_open(&reader, token, "user", RB_NKEY_ACCOUNT, &user->jwt)) {
         user->arena = reader.arena;
         user->ref_count = 1;
-        rb_jwt_need_key(&reader, user->jwt.subject, RB_NKEY_USER, "its subject");
+        rb_jwt_read_subject(&reader, &user->jwt, RB_NKEY_USER);
         user->tags_json = write_tags(&reader, &user->jwt.tags);
         user->rates = rb_jwt_read_rates(&reader, &user->jwt, "user");
         rb_jwt_read_rules(&reader, reader.nats, reader.version == 1 ? -1 : 0, &user->rules);

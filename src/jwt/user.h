@@ -52,7 +52,7 @@ struct rb_jwt_user {
     struct rb_jwt_user *sentinel; /* with which that client came; holds a count. NULL: none */
 };
 
-/** Checks signature and fields, but not the times. Gives one count. NULL: it is refused. */
+/** Checks the fields, but leaves the times and a signature of ML-DSA to rb_jwt_admit. Gives one count. NULL: it is refused. */
 struct rb_jwt_user *rb_jwt_user_read(struct rb_slice token, char why[RB_JWT_WHY_MAX]);
 void rb_jwt_user_release(struct rb_jwt_user *user); /* NULL is allowed */
 
@@ -76,7 +76,7 @@ enum rb_jwt_admission { RB_JWT_ADMITTED, RB_JWT_REFUSED, RB_JWT_NEEDS_PROXY };
 
 /**
  * Decides a login, and applies the scope of the user's signing key. `account` NULL: the caller has
- * checked the issuer. *ret_lifetime_ns: until the user expires or its hours end; 0: for ever.
+ * checked the issuer, and ML-DSA is refused. *ret_lifetime_ns: until the user expires or its hours end; 0: for ever.
  */
 enum rb_jwt_admission rb_jwt_admit(struct rb_jwt_user *user, const struct rb_jwt_account *account,
                                    const struct rb_jwt_login *login, uint64_t *ret_lifetime_ns,

@@ -39,6 +39,8 @@ def claims_of(token):
 class Key:
     """A key pair; `kind` is the first letter of its public key."""
 
+    algorithm = "ed25519-nkey"
+
     def __init__(self, kind):
         prefix, seed = PREFIXES[kind], os.urandom(32)
         public, self.secret = ctypes.create_string_buffer(32), ctypes.create_string_buffer(seed, 64)
@@ -73,7 +75,7 @@ class Key:
         else:
             nats |= {"type": kind, "version": version}
         claims = {"jti": base64url(os.urandom(12)), "iat": now(), "iss": self.public, "sub": subject, "nats": nats} | top
-        header = {"typ": "JWT", "alg": alg or ("ed25519" if version == 1 else "ed25519-nkey")}
+        header = {"typ": "JWT", "alg": alg or ("ed25519" if version == 1 else self.algorithm)}
         parts = [base64url(json.dumps(part, separators=(",", ":")).encode()) for part in (header, claims)]
         return "%s.%s" % (".".join(parts), self.sign(parts[1] if version == 1 else ".".join(parts)))
 

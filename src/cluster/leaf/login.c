@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "auth/creds.h"
+#include "auth/mldsa.h"
 #include "auth/nkey.h"
 #include "core/account/perms.h"
 #include "core/client/identity.h"
@@ -53,6 +54,7 @@ static bool fill_policy(struct rb_policy *policy, const struct rb_leaf_options *
     policy->user_count = policy->account_count = options->user_count;
     policy->proxies = proxies;
     policy->proxy_count = server->proxy_count;
+    policy->barred_algorithms = server->barred_algorithms;
     policy->leaf_tls_map = options->tls_map;
     return ok && rb_policy_seal(policy) == RB_OK;
 }
@@ -146,7 +148,7 @@ static const char *read_credentials(const char *path, uint8_t text[CREDENTIALS_B
 
 /* The texts of a signed login. */
 struct proof {
-    char nkey[RB_NKEY_PUBLIC_LEN + 1], sig[RB_NKEY_SIGNATURE_LEN + 1];
+    struct rb_nkey_proof texts;
     uint8_t file[CREDENTIALS_BYTES_MAX];
 };
 
@@ -155,26 +157,21 @@ static bool prove(struct rb_leaf *leaf, const struct rb_leaf_remote *remote, str
                   struct rb_connect *login)
 {
     struct rb_slice seed = rb_slice_text(remote->nkey_seed), nonce = leaf->info->nonce;
-    struct rb_nkey nkey;
-    uint8_t signature[RB_NKEY_SIGNATURE_BYTES];
     const char *problem =
         remote->credentials == NULL
             ? NULL
             : read_credentials(remote->credentials, proof->file, &login->jwt, &seed);
-    if (problem == NULL && (rb_nkey_from_seed(seed, &nkey) != RB_OK ||
-                            rb_nkey_sign(&nkey, nonce, signature) != RB_OK)) {
-        problem = "has a malformed seed";
-    }
-    if (problem != NULL) {
-        (void)snprintf(leaf->link.why, sizeof(leaf->link.why), "%.120s %s",
-                       remote->credentials != NULL ? remote->credentials : "the remote", problem);
+    if (problem != NULL || !rb_nkey_prove_leaf(seed, nonce, &proof->texts)) {
+        (void)snprintf(leaf->link.why, sizeof(leaf->link.why), "%.110s %s",
+                       remote->credentials != NULL ? remote->credentials : "the remote",
+                       problem != NULL ? problem
+                       : rb_nkey_is_ml_dsa(seed) && !rb_mldsa_available()
+                           ? "cannot sign: " RB_NKEY_NEEDS_OPENSSL
+                           : "has a malformed seed");
         return false;
     }
-    rb_nkey_encode_signature(signature, proof->sig);
-    rb_nkey_encode_public(nkey.kind, nkey.public_key, proof->nkey);
-    rb_nkey_wipe(&nkey);
-    login->sig = rb_slice_text(proof->sig);
-    login->nkey = remote->credentials == NULL ? rb_slice_text(proof->nkey) : RB_S("");
+    login->sig = rb_slice_text(proof->texts.signature);
+    login->nkey = remote->credentials == NULL ? rb_slice_text(proof->texts.key) : RB_S("");
     return true;
 }
 

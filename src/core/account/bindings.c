@@ -156,7 +156,7 @@ const struct rb_binding *rb_binding_find(const struct rb_core *core, struct rb_s
 
 bool rb_binding_is_global(const struct rb_core *core, struct rb_slice hub, struct rb_slice name)
 {
-    bool global = core->settings->policy->trust != NULL && rb_nkey_is_public(name, RB_NKEY_ACCOUNT);
+    bool global = core->settings->policy->trust != NULL && rb_nkey_is_id(name, RB_NKEY_ACCOUNT);
     const struct rb_binding *one;
     for (uint32_t i = 0; global && (one = rb_binding_at(core, i)) != NULL; i++) {
         global = (one->hub[0] != '\0' && hub.len > 0 && !is(one->hub, hub)) ||

@@ -142,15 +142,23 @@ static void run(struct rb_pending_login *login)
     }
 }
 
+/* As how many logins it counts. Signatures of ML-DSA take longer, about as they are longer. */
+static uint32_t weight_of(const struct rb_pending_login *login)
+{
+    const struct rb_auth_request *request = &login->request;
+    return 1 + (uint32_t)((request->jwt.len + request->sig.len + request->proxy_sig.len) / 3072);
+}
+
 static bool run_due(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_core *core = RB_CONTAINER(chore, struct rb_client_room, login_chore)->core;
-    for (uint32_t i = 0; i <= steps / LOGIN_STEPS && !core->mail_tight; i++) {
+    for (uint32_t done = 0; done <= steps / LOGIN_STEPS && !core->mail_tight;) {
         struct rb_list *link = rb_list_pop(&core->client_room->due_logins);
         if (link == NULL) {
             break;
         }
         struct rb_pending_login *login = RB_CONTAINER(link, struct rb_pending_login, link);
+        done += weight_of(login);
         if (rb_conn_open(login->conn)) {
             run(login);
         }
@@ -171,10 +179,10 @@ void rb_login_resume(struct rb_pending_login *login, enum rb_login_state state)
 /* Events */
 
 /* Counts a CONNECT of this turn. False: the chore takes its first steps (invariant 2). */
-static bool may_run_at_once(struct rb_core *core)
+static bool may_run_at_once(struct rb_core *core, uint32_t weight)
 {
     core->client_room->turn_logins =
-        core->client_room->login_turn == core->turn ? core->client_room->turn_logins + 1 : 1;
+        weight + (core->client_room->login_turn == core->turn ? core->client_room->turn_logins : 0);
     core->client_room->login_turn = core->turn;
     return core->client_room->turn_logins <= LOGINS_AT_ONCE &&
            rb_list_empty(&core->client_room->due_logins);
@@ -205,7 +213,7 @@ bool rb_login_begin(struct rb_conn *conn, const struct rb_auth_context *context,
         login->verdict.refusal = RB_REFUSAL_PROXY_NOT_TRUSTED;
         rb_login_refuse(login);
     }
-    if (may_run_at_once(conn->core)) {
+    if (may_run_at_once(conn->core, weight_of(login))) {
         run(login);
     } else {
         hold_input(conn);
@@ -226,7 +234,7 @@ bool rb_login_goes_on(struct rb_conn *conn, const struct rb_verdict *verdict)
             verdict->kind != RB_VERDICT_ACCEPT && verdict->refusal == RB_REFUSAL_PROXY_REQUIRED;
         rb_callout_begin(login, rb_account_find(conn->core, policy->callout->account));
     } else if (policy->trust != NULL && verdict->kind == RB_VERDICT_ACCEPT &&
-               rb_nkey_is_public(verdict->account, RB_NKEY_ACCOUNT)) {
+               rb_nkey_is_id(verdict->account, RB_NKEY_ACCOUNT)) {
         login->verdict = *verdict; /* the embedding program has named the account */
         (void)rb_auth_custom_hold(verdict->custom);
         login->state = RB_LOGIN_FIND_ACCOUNT;

@@ -51,6 +51,31 @@ static void write_messages(const struct rb_load *load, char error[RB_CONFIG_ERRO
 
 /* ------------------------------------------------------------------ loading */
 
+/** True if a CONNECT may bring a JWT, or a signature of ML-DSA. */
+static bool expects_long_logins(const struct rb_load *load)
+{
+    const struct rb_policy *policy = load->policy;
+    bool expects = policy->trust != NULL || policy->callout != NULL;
+    for (uint32_t i = 0; i < load->user_count; i++) {
+        expects |= rb_nkey_is_ml_dsa(load->users[i].user.nkey);
+    }
+    for (uint32_t i = 0; i < policy->proxy_count; i++) {
+        expects |= rb_nkey_is_ml_dsa(policy->proxies[i]);
+    }
+    return expects;
+}
+
+/** A max_control_line below its default shows that short lines are wanted. */
+static void widen_connect_line(struct rb_load *load)
+{
+    constexpr uint32_t long_line_bytes = 64 << 10;
+    struct rb_config *config = load->config;
+    if (config->max_connect_line == 0 && config->max_control_line >= RB_CONTROL_LINE_DEFAULT &&
+        config->max_control_line < long_line_bytes && expects_long_logins(load)) {
+        config->max_connect_line = long_line_bytes;
+    }
+}
+
 /** Returns the index of the user or nkey; an error when there is none. */
 static int32_t find_no_auth_user(struct rb_load *load, const struct rb_conf_entry *entry)
 {
@@ -117,6 +142,7 @@ static void read_blocks(struct rb_load *load, bool gets_cert)
     rb_load_check_callout(load);
     rb_load_operator_accounts(load);
     rb_load_bucket_defaults(load);
+    widen_connect_line(load);
     if (blocks->no_auth_user != NULL) {
         load->policy->login.no_auth_user = find_no_auth_user(load, blocks->no_auth_user);
     }

@@ -6,8 +6,18 @@
 
 static void read_issuers(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
-    *(struct rb_jwt_texts *)field = rb_load_keys(
-        load, entry, RB_NKEY_ACCOUNT, "Expected callout user to be a valid public account nkey");
+    struct rb_jwt_texts *issuers = field;
+    *issuers = rb_load_keys(load, entry, RB_NKEY_ACCOUNT,
+                            "Expected callout user to be a valid public account nkey");
+    for (uint32_t i = 0; i < issuers->count; i++) {
+        if (rb_nkey_is_ml_dsa(issuers->items[i]) ||
+            (load->policy->barred_algorithms & RB_NKEY_ED25519) != 0) {
+            rb_load_error(
+                load, entry,
+                RB_CALLOUT_NOT_ML_DSA
+                ": its issuer must be of Ed25519, and allowed_algorithms must allow that");
+        }
+    }
 }
 
 static void read_xkey(struct rb_load *load, const struct rb_conf_entry *entry, void *field)

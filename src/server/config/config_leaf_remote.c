@@ -101,16 +101,17 @@ static void set_credentials(struct rb_load *load, const struct rb_conf_entry *en
 static void set_seed(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_slice seed;
-    struct rb_nkey nkey;
+    struct rb_nkey_proof proof;
     if (!rb_load_slice(load, entry, &seed)) {
         return;
     }
-    if (rb_nkey_from_seed(seed, &nkey) == RB_OK && nkey.kind == RB_NKEY_USER) {
+    if (rb_nkey_prove_leaf(seed, RB_S("trial"), &proof) &&
+        rb_nkey_is_public(rb_slice_text(proof.key), RB_NKEY_USER)) {
         REMOTE(base)->nkey_seed = (const char *)seed.ptr;
     } else { /* a seed with a typing error is still a secret */
-        rb_load_error(load, entry, "Remote leafnode nkey is not a valid seed: \"[REDACTED]\"");
+        rb_load_error(load, entry, "Remote leafnode nkey is not a valid seed: \"[REDACTED]\"%s",
+                      rb_nkey_hint(seed));
     }
-    rb_nkey_wipe(&nkey);
 }
 
 static void set_remote_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)

@@ -37,8 +37,8 @@ struct rb_jwt_texts rb_load_keys(struct rb_load *load, const struct rb_conf_entr
     struct rb_slice *keys = rb_load_take(load, count * sizeof(*keys));
     for (uint32_t i = 0; keys != NULL && i < count; i++) {
         keys[i] = rb_slice_text(strings[i]);
-        bool seed = keys[i].len == RB_NKEY_SEED_LEN && strings[i][0] == 'S';
-        if (!rb_nkey_is_public(keys[i], kind)) {
+        bool seed = rb_nkey_is_secret(keys[i]);
+        if (!(kind == RB_NKEY_OPERATOR ? rb_nkey_is_public : rb_nkey_is_id)(keys[i], kind)) {
             rb_load_error(
                 load, entry, "%s, got \"%.*s\"%s", words, seed ? 2 : RB_SHOWN_MAX, strings[i],
                 seed ? "...: that is a seed, which must stay secret" : rb_nkey_hint(keys[i]));
@@ -105,6 +105,16 @@ static void check_version(struct rb_load *load, const struct rb_jwt_operator *re
     }
 }
 
+static void check_algorithm(struct rb_load *load, const struct rb_jwt *jwt)
+{
+    if (((rb_nkey_algorithm_of(jwt->subject) | rb_nkey_algorithm_of(jwt->issuer)) &
+         load->policy->barred_algorithms) != 0) {
+        rb_load_error(load, load->blocks.operators,
+                      "allowed_algorithms lacks the algorithm of operator %.*s",
+                      RB_S_ARG(jwt->subject));
+    }
+}
+
 static void read_operators(struct rb_load *load, struct rb_trust *trust)
 {
     const struct rb_conf_entry *entry = load->blocks.operators;
@@ -122,6 +132,7 @@ static void read_operators(struct rb_load *load, struct rb_trust *trust)
         }
         if (token.len > 0 &&
             rb_jwt_operator_read(load->arena, token, &operators[trust->operator_count], why)) {
+            check_algorithm(load, &operators[trust->operator_count].jwt);
             check_version(load, &operators[trust->operator_count++]);
         } else {
             rb_load_error(load, entry, "error parsing operator JWT: %s", why);
@@ -213,8 +224,12 @@ void rb_load_operator(struct rb_load *load)
     }
     load->policy->trust = trust;
     read_operators(load, trust);
-    trust->keys = rb_load_keys(load, blocks->trusted_keys, RB_NKEY_OPERATOR,
-                               "trust key required to be a valid public operator nkey");
+    trust->barred_algorithms = load->policy->barred_algorithms;
+    trust->public_keys = rb_load_keys(load, blocks->trusted_keys, RB_NKEY_OPERATOR,
+                                      "trust key required to be a valid public operator nkey");
+    if (!rb_trust_name_keys(load->arena, trust)) {
+        rb_load_error(load, blocks->trusted_keys, "out of memory");
+    }
     trust->pinned_accounts = rb_load_keys(load, blocks->pinned_accounts, RB_NKEY_ACCOUNT,
                                           "pinned account key is not a valid public account nkey");
     read_sentinel(load, trust);
@@ -243,7 +258,7 @@ static bool add_placeholder(struct rb_policy *policy, struct rb_policy_account *
     for (uint32_t i = 0; i < policy->account_count; i++) {
         known = known || rb_slice_equal(accounts[i].name, key);
     }
-    bool valid = rb_nkey_is_public(key, RB_NKEY_ACCOUNT);
+    bool valid = rb_nkey_is_id(key, RB_NKEY_ACCOUNT);
     if (valid && !known) {
         accounts[policy->account_count++] = rb_config_plain_account(key);
     }

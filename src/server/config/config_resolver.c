@@ -189,10 +189,10 @@ static enum preload_result examine(const struct rb_trust *trust, const struct rb
     struct rb_jwt jwt;
     (void)rb_arena_create(GLANCE_BYTES, &arena); /* the JWT is refused without one */
     enum preload_result finding =
-        !rb_jwt_account_glance(arena, preload->token, &jwt, why) ? PRELOAD_INVALID
-        : !rb_slice_equal(jwt.subject, preload->account)         ? PRELOAD_OF_ANOTHER
-        : rb_trust_level(trust, jwt.issuer) < RB_TRUST_STRICT    ? PRELOAD_FOREIGN
-                                                                 : PRELOAD_GOOD;
+        !rb_jwt_account_glance(arena, preload->token, trust, &jwt, why) ? PRELOAD_INVALID
+        : !rb_slice_equal(jwt.subject, preload->account)                ? PRELOAD_OF_ANOTHER
+        : rb_trust_level(trust, jwt.issuer) < RB_TRUST_STRICT           ? PRELOAD_FOREIGN
+                                                                        : PRELOAD_GOOD;
     rb_arena_destroy(arena);
     return finding;
 }
@@ -274,7 +274,8 @@ static void read_preloads(struct rb_load *load, const struct rb_conf_entry *entr
             return;
         }
         struct rb_preload *preload = &preloads[resolver->preload_count++];
-        preload->account = rb_load_copy(load, e->key);
+        char id[RB_NKEY_ID_LEN_MAX + 1];
+        preload->account = rb_load_copy(load, rb_nkey_id(e->key, id));
         preload->token = rb_load_copy(load, rb_creds_token(e->value->text));
     }
     check_preloads(load, entry->value, preloads);

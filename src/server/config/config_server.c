@@ -283,7 +283,6 @@ static void set_prof_port(struct rb_load *load, const struct rb_conf_entry *entr
     }
 }
 
-/** Keys are Ed25519, so a list that allows just that is in force. */
 static void set_allowed_algorithms(struct rb_load *load, const struct rb_conf_entry *entry,
                                    void *base)
 {
@@ -295,14 +294,16 @@ static void set_allowed_algorithms(struct rb_load *load, const struct rb_conf_en
     if (count == 0) {
         rb_load_error(load, entry, "allowed_algorithms cannot be empty");
     }
+    uint8_t barred = RB_NKEY_ML_DSA | RB_NKEY_ED25519;
     for (uint32_t i = 0; i < count; i++) {
-        if (strcasecmp(names[i], "ed25519") != 0 && strcasecmp(names[i], "ed25519-nkey") != 0) {
-            rb_load_error(load, entry,
-                          "option \"%.*s\" with the value \"%s\" is not supported by ringbus: "
-                          "only ed25519 is",
-                          RB_KEY(entry), names[i]);
+        const enum rb_nkey_algorithm algorithm = rb_nkey_algorithm_named(rb_slice_text(names[i]));
+        if (algorithm == RB_NKEY_NO_ALGORITHM) {
+            rb_load_error(load, entry, "unsupported algorithm \"%s\" in allowed_algorithms",
+                          names[i]);
         }
+        barred &= (uint8_t)~algorithm;
     }
+    load->policy->barred_algorithms = barred;
 }
 
 static void note_stalls(const struct rb_diff *diff)
@@ -421,7 +422,7 @@ const struct rb_option rb_top_options[] = {
     /* known to nats-server 2.15 */
     { "disable_sublist_cache no_sublist_cache", NO_EFFECT, TUNING(BOOL) },
     { "prof_block_rate connect_error_reports reconnect_error_reports", NO_EFFECT, TUNING(INT) },
-    { "allowed_algorithms", NO_EFFECT, CALL(set_allowed_algorithms) },
+    { "allowed_algorithms", RESTART, CALL(set_allowed_algorithms), OF_POLICY(barred_algorithms) },
     { "prof_port", NO_EFFECT, CALL(set_prof_port) },
     { NULL },
 };

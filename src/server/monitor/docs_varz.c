@@ -370,15 +370,40 @@ static void set_operators(const struct rb_trust *trust, struct rb_out *json)
     rb_json_array_end(json);
 }
 
+static uint32_t algorithms_of(const struct rb_jwt_texts *keys)
+{
+    uint32_t used = 0;
+    for (uint32_t i = 0; i < keys->count; i++) {
+        used |= rb_nkey_algorithm_of(keys->items[i]);
+    }
+    return used;
+}
+
+/* Those of the server's own key and of the operators' keys. */
+static void set_algorithms(const struct rb_trust *trust, struct rb_out *json)
+{
+    uint32_t used = RB_NKEY_ED25519 | (trust == NULL ? 0 : algorithms_of(&trust->keys));
+    for (uint32_t i = 0; trust != NULL && i < trust->operator_count; i++) {
+        used |= rb_nkey_algorithm_of(trust->operators[i].jwt.subject) |
+                algorithms_of(&trust->operators[i].signing_keys);
+    }
+    rb_json_set_array(json, "key_algorithms");
+    for (uint32_t algorithm = 1; algorithm <= used; algorithm *= 2) {
+        if ((used & algorithm) != 0) {
+            rb_json_string(
+                json, rb_slice_text(rb_nkey_algorithm_name((enum rb_nkey_algorithm)algorithm)));
+        }
+    }
+    rb_json_array_end(json);
+}
+
 static void set_config(const struct rb_monitor_view *view, struct rb_out *json)
 {
     const struct rb_policy *policy = view->config->policy;
     rb_json_set_time(json, "config_load_time", view->config_load_wall_ns);
     rb_json_set_text(json, "config_digest", view->config->config_digest);
     rb_doc_tags(json, view->config->lists);
-    rb_json_set_array(json, "key_algorithms");
-    rb_json_string(json, RB_S("ed25519"));
-    rb_json_array_end(json);
+    set_algorithms(policy->trust, json);
     if (policy->trust != NULL && policy->trust->operator_count > 0) {
         set_operators(policy->trust, json);
     }

@@ -15,7 +15,7 @@
 #include "base/files.h"
 
 #define DELETIONS "deletions"
-#define NAME_BYTES 96
+#define NAME_BYTES (RB_NKEY_ID_LEN_MAX + 40)
 
 static const char *name_of(enum rb_jwt_shelf shelf, const char *account, char name[NAME_BYTES])
 {
@@ -126,17 +126,17 @@ bool rb_jwt_directory_walk(const struct rb_jwt_directory *directory, enum rb_jwt
         return closing(fd, shelf == RB_SHELF_DELETIONS && errno == ENOENT);
     }
     for (const struct dirent *entry; (entry = readdir(folder)) != NULL;) {
-        char key[RB_NKEY_PUBLIC_LEN + 1];
-        if (strlen(entry->d_name) < RB_NKEY_PUBLIC_LEN) {
+        char key[RB_NKEY_ID_LEN_MAX + 1] = "";
+        const size_t len = strcspn(entry->d_name, ".");
+        if (len > RB_NKEY_ID_LEN_MAX) {
             continue;
         }
-        const char *suffix = entry->d_name + RB_NKEY_PUBLIC_LEN;
-        memcpy(key, entry->d_name, RB_NKEY_PUBLIC_LEN);
-        key[RB_NKEY_PUBLIC_LEN] = '\0';
+        const char *suffix = entry->d_name + len;
+        memcpy(key, entry->d_name, len);
         if (strcmp(suffix, ".tmp") == 0 && rb_nkey_is_public(rb_slice_text(key), RB_NKEY_SERVER)) {
             (void)unlinkat(fd, entry->d_name, 0);
         } else if (strcmp(suffix, shelf == RB_SHELF_ACCOUNTS ? ".jwt" : "") == 0 &&
-                   rb_nkey_is_public(rb_slice_text(key), RB_NKEY_ACCOUNT)) {
+                   rb_nkey_is_id(rb_slice_text(key), RB_NKEY_ACCOUNT)) {
             visit(ctx, key);
         }
     }

@@ -100,11 +100,11 @@ static struct rb_resolver_entry *need(struct rb_loader *loader, struct rb_slice 
 {
     struct rb_resolver_entry *entry = rb_loader_find(loader, account);
     if (entry == NULL) {
-        entry = rb_nkey_is_public(account, RB_NKEY_ACCOUNT) ? calloc(1, sizeof(*entry)) : NULL;
+        entry = rb_nkey_is_id(account, RB_NKEY_ACCOUNT) ? calloc(1, sizeof(*entry)) : NULL;
         if (entry == NULL) {
             return NULL;
         }
-        memcpy(entry->name, account.ptr, RB_NKEY_PUBLIC_LEN);
+        memcpy(entry->name, account.ptr, account.len);
         entry->id = RB_ACCOUNT_NONE;
         rb_list_init(&entry->queued);
         rb_list_init(&entry->dirty);

@@ -119,7 +119,8 @@ static void begin_update(struct rb_resolver *resolver, struct rb_resolver_job *j
     const struct rb_policy *read =
         rb_request_read(resolver, resolver->loading.config, job->msg.account, job->msg.body, why);
     if (read != NULL) {
-        memcpy(job->account, read->accounts[0].name.ptr, RB_NKEY_PUBLIC_LEN);
+        (void)snprintf(job->account, sizeof(job->account), "%.*s",
+                       RB_S_ARG(read->accounts[0].name));
     }
     if (read == NULL || !may_be_pushed(resolver, read, why)) {
         rb_policy_release(read);

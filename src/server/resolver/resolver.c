@@ -55,8 +55,8 @@ struct rb_resolver_job *rb_resolver_job_of(const struct rb_claims_msg *msg)
     if (job != NULL) {
         *job =
             (struct rb_resolver_job){ .bytes = bytes, .msg = copy_msg(msg, (uint8_t *)(job + 1)) };
-        if (rb_nkey_is_public(msg->account, RB_NKEY_ACCOUNT)) {
-            memcpy(job->account, msg->account.ptr, RB_NKEY_PUBLIC_LEN);
+        if (rb_nkey_is_id(msg->account, RB_NKEY_ACCOUNT)) {
+            memcpy(job->account, msg->account.ptr, msg->account.len);
         }
     }
     return job;

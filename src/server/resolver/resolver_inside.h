@@ -31,7 +31,7 @@ struct rb_resolver_job {
     rb_resolver_run *run;
     size_t bytes;
     struct rb_claims_msg msg; /* its `account` is `account` below, once that is known to be a key */
-    char account[RB_NKEY_PUBLIC_LEN + 1];
+    char account[RB_NKEY_ID_LEN_MAX + 1];
     uint32_t shard; /* of a login */
     uint64_t cid;
     bool loaded; /* when the message came, its account had a JWT in force, issued at `issued_s` */
@@ -81,7 +81,7 @@ enum rb_fetch_state { RB_FETCH_IDLE, RB_FETCH_QUEUED, RB_FETCH_AWAY };
 
 /** An account that is in use or wanted. */
 struct rb_resolver_entry {
-    char name[RB_NKEY_PUBLIC_LEN + 1];
+    char name[RB_NKEY_ID_LEN_MAX + 1];
     bool awaited;   /* not only by a login: it stays without a JWT, and is asked for again */
     bool imported;  /* an account was linked with it as it is, or without it */
     bool changed;   /* since the last scan for its importers */

@@ -85,7 +85,7 @@ static struct rb_slice own_hash(struct rb_resolver *resolver)
 
 struct aged {
     struct timespec used;
-    char account[RB_NKEY_PUBLIC_LEN + 1];
+    char account[RB_NKEY_ID_LEN_MAX + 1];
 };
 
 struct ages {
@@ -103,7 +103,7 @@ static void note_age(void *ctx, const char *account)
         ages->items[ages->count].used = is_needed(ages->resolver, account)
                                             ? (struct timespec){ .tv_sec = INT64_MAX }
                                             : file.status.st_mtim;
-        memcpy(ages->items[ages->count++].account, account, RB_NKEY_PUBLIC_LEN);
+        memcpy(ages->items[ages->count++].account, account, strlen(account) + 1);
     }
     free(file.bytes);
 }
@@ -229,13 +229,13 @@ static bool has_later(struct rb_resolver *resolver, const char *account,
 static enum merged merge(struct rb_resolver *resolver, struct rb_slice name, struct rb_slice token,
                          char why[RB_JWT_WHY_MAX])
 {
-    char account[RB_NKEY_PUBLIC_LEN + 1] = "";
+    char account[RB_NKEY_ID_LEN_MAX + 1] = "";
     struct rb_jwt_file old;
-    if (!rb_nkey_is_public(name, RB_NKEY_ACCOUNT)) {
+    if (!rb_nkey_is_id(name, RB_NKEY_ACCOUNT)) {
         (void)rb_jwt_refuse(why, "key to merge is not a valid public account key");
         return MERGE_REFUSED;
     }
-    memcpy(account, name.ptr, RB_NKEY_PUBLIC_LEN);
+    memcpy(account, name.ptr, name.len);
     bool same = rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, account, &old) &&
                 rb_slice_equal(old.token, token);
     const struct rb_policy *read =

@@ -217,7 +217,7 @@ static void take_count(struct rb_events *events, struct far_server *server,
     struct rb_core *core = events->core;
     struct rb_account *account = name.len == 0 ? NULL : rb_account_find(core, name);
     if (account == NULL && core->settings->policy->trust != NULL && server->until_ns == 0 &&
-        rb_nkey_is_public(name, RB_NKEY_ACCOUNT)) {
+        rb_nkey_is_id(name, RB_NKEY_ACCOUNT)) {
         account = rb_account_named(core, name, RB_ACCOUNTS_MAX); /* invariant 6 */
     }
     struct far_count *count = account == NULL || server->lame_duck

@@ -271,6 +271,7 @@ TABLES = {
         "max_connections": Change(1, refuses_second_client), "max_subscriptions": 1, "max_sub_tokens": 5,
         "max_control_line": Change(200, answers("maximum control line", b"SUB %s 1\r\n" % (b"a" * 300))),
         "max_connect_line": Change(200, answers("maximum control line", **LONG_CONNECT)),
+        "allowed_algorithms": Change(["ed25519"]),
         "max_payload": Change(4, answers("Maximum Payload", b"PUB a 5\r\n12345\r\n")), "max_pending": 1 << 30, "max_closed_clients": 5,
         "ping_interval": Change("7m", varz("ping_interval", 420 * S)), "ping_max": Change(7, varz("ping_max", 7)),
         "write_deadline": Change("7m", varz("write_deadline", 420 * S)),

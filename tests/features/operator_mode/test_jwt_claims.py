@@ -4,9 +4,8 @@ import pathlib
 
 import pytest
 
-from harness import server as servers
 from harness.operators import OperatorSite, reaches
-from harness.tokens import JETSTREAM, Account, Key, key_text, scope
+from harness.tokens import JETSTREAM, Account, Key, scope
 
 pytestmark = pytest.mark.paired
 
@@ -118,19 +117,3 @@ def test_operator_lists_itself(binary):
         node = site.serve(binary, direct, listed.change(signing_keys=[listed.public]), kind="MEMORY")
         site.refuses(node, direct.user(signer), "operator requires issuer to be a signing key")
         site.refuses(node, listed.user(), "User JWT issuer is not known")
-
-
-def test_other_algorithms(binary):
-    with OperatorSite() as site:
-        account, words = site.account(), "not ML-DSA or X-Wing"
-        signing, curve = key_text(bytes(1 + 1952)), key_text(b"\xb8" + bytes(1216))  # their sizes
-        node = site.serve(binary, account, text="max_connect_line: 20000\n")
-        site.refuses(node, account.user(top={"alg": "ML-DSA-65"}), words)
-        site.refuses(node, account.user(top={"iss": signing}), words)
-        assert words in site.admin(node).request("$SYS.REQ.CLAIMS.UPDATE", account.change(authorization={"xkey": curve}).jwt), "a push names no cause"
-        assert [node.page("/varz")[name] for name in ("max_connect_line", "key_algorithms")] == [20000, ["ed25519"]]
-        path = pathlib.Path(site.folder, "keys.conf")
-        for text in ("trusted_keys: %s", "authorization { users: [{ nkey: %s }] }", "accounts { A { nkey: %s } }"):
-            path.write_text(text % signing + "\n")
-            code, said = servers.try_config(binary, str(path), site.folder)
-            assert code == 1 and words in said, said
