@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes a container image with the program, the shared libraries that it and libcurl need, certificate authorities and time zones: no daemon, no base image.
+"""Writes a container image with the server, ringbus-monitor, the shared libraries that the server and libcurl need, certificate authorities and time zones: no daemon, no base image.
 
 The file is an OCI layout, which podman, skopeo and containerd read, and has the index that "docker load" wants, too. The same input
 gives the same bytes."""
@@ -74,9 +74,10 @@ class Layer:
         return out.getvalue()
 
 
-def fill(layer: Layer, program: Path, config: Path, licence: Path) -> None:
+def fill(layer: Layer, program: Path, monitor: Path, config: Path, licence: Path) -> None:
     """Everything that the program needs to run as a user without rights."""
     layer.add('usr/bin/ringbus', program.read_bytes(), 0o755)
+    layer.add('usr/bin/ringbus-monitor', monitor.read_bytes(), 0o755)
     layer.add('usr/bin/nats-server', kind=tarfile.SYMTYPE, mode=0o777, link='ringbus')  # the Helm chart calls it before a stop
     layer.add('usr/share/doc/ringbus/copyright', licence.read_bytes())
     needed = libraries(program)
@@ -104,13 +105,13 @@ def digest(data: bytes) -> str:
 def main() -> None:
     """Reads the arguments and writes the image."""
     parser = argparse.ArgumentParser(description=__doc__)
-    for name in ('program', 'config', 'license', 'out'):
+    for name in ('program', 'monitor', 'config', 'license', 'out'):
         parser.add_argument('--' + name, type=Path, required=True)
     parser.add_argument('--version', required=True)
     parser.add_argument('--arch', required=True)
     args = parser.parse_args()
     layer = Layer()
-    fill(layer, args.program, args.config, args.license)
+    fill(layer, args.program, args.monitor, args.config, args.license)
     plain = layer.bytes()
     packed = gzip.compress(plain, 9, mtime=0)
     image = json.dumps({

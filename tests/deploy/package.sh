@@ -62,14 +62,20 @@ image() {
         grep -q "\"io.containerd.image.name\": \"$name\"" "$scratch/oci/index.json" &&
         grep -q "BEGIN CERTIFICATE" "$scratch/image/etc/ssl/certs/ca-certificates.crt" &&
         echo "$bucket" >"$scratch/image/tmp/bucket.conf" && chroot "$scratch/image" /usr/bin/ringbus -t -c /tmp/bucket.conf &&
+        chroot "$scratch/image" /usr/bin/ringbus-monitor -version | grep -x "ringbus-monitor ${name##*:}" &&
         serves "$scratch/image" 65532:65532 /usr/bin/nats-server -c /etc/ringbus/ringbus.conf
 }
 
 static_program() {
-    "$(dirname "$0")/hardened.sh" "$packages"/ringbus-*-linux-* &&
+    "$(dirname "$0")/hardened.sh" "$packages"/ringbus-[0-9]*-linux-* &&
         echo "$bucket" >"$scratch/bucket.conf" &&
-        env "$packages"/ringbus-*-linux-* -t -c "$scratch/bucket.conf" 2>&1 | grep 'object_storage: the static program' &&
-        unshare --net python3 "$(dirname "$0")/static.py" "$packages"/ringbus-*-linux-*
+        env "$packages"/ringbus-[0-9]*-linux-* -t -c "$scratch/bucket.conf" 2>&1 | grep 'object_storage: the static program' &&
+        unshare --net python3 "$(dirname "$0")/static.py" "$packages"/ringbus-[0-9]*-linux-*
+}
+
+# Every file has its line.
+checksums() {
+    (cd "$packages" && sha256sum --strict -c SHA256SUMS && [ "$(wc -l <SHA256SUMS)" -eq "$(find . -type f ! -name SHA256SUMS | wc -l)" ])
 }
 
 debian() {
@@ -111,10 +117,11 @@ source_archive() {
         chroot "$scratch/debian" sh -c 'cd /source && ./dev build && build/ringbus -v'
 }
 
+check "checksums" checksums
 if [ "$(id -u)" -ne 0 ] || ! unshare --net true 2>/dev/null; then
-    skip "everything" "it needs root and network namespaces"
+    skip "the rest" "it needs root and network namespaces"
 elif ! command -v ip >/dev/null || ! command -v curl >/dev/null; then
-    skip "everything" "it needs curl and ip (iproute2)"
+    skip "the rest" "it needs curl and ip (iproute2)"
 else
     check "container image" image
     check "static program" static_program

@@ -123,7 +123,7 @@ package)
     made=build/package
     debian trixie
     cp "$made"/ringbus_*.deb "$system/tmp/ringbus.deb"
-    cp "$made"/ringbus-*-linux-amd64 "$system/tmp/ringbus-static"
+    cp "$made"/ringbus-[0-9]*-linux-amd64 "$system/tmp/ringbus-static"
     apt_install --reinstall /tmp/ringbus.deb python3
     smoke /usr/bin/ringbus
     inside apt-get purge -y -q ringbus
