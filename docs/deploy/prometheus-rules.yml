@@ -132,9 +132,9 @@ groups:
         expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="objects_held_up"})
         for: 5m
         annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} cannot upload, recall or delete objects"}
-      - alert: RingbusBackupOverdue
-        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="backup_overdue"})
-        annotations: {summary: "the bucket lacks recent changes of stream {{ $labels.stream_name }} of {{ $labels.account }}"}
       - alert: RingbusBackupIncomplete
         expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="backup_incomplete"})
         annotations: {summary: "the last backup of stream {{ $labels.stream_name }} of {{ $labels.account }} left out damaged messages"}
+      - alert: RingbusBackupOverdue
+        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="backup_overdue"})
+        annotations: {summary: "the bucket lacks recent changes of stream {{ $labels.stream_name }} of {{ $labels.account }}"}
