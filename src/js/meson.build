@@ -31,7 +31,7 @@ libraries += {'src/js': {
       'spill.c', 'staging.c', 'steps.c', 'transit.c', 'update.c', 'version.c'],
     'snapshot': ['files.c', 'frame.c', 'install.c', 'receive.c', 'repair.c', 'room.c', 'send.c', 'snapshots.c'],
     'meta': ['adopt.c', 'assign.c', 'assignment.c', 'check.c', 'claims.c', 'clone.c', 'edge.c', 'facts.c', 'feed.c', 'form.c',
-      'found.c', 'group.c', 'identity.c', 'lead.c', 'lead_log.c', 'listed.c', 'members.c', 'members_ask.c', 'meta.c', 'name.c', 'place.c', 'record.c', 'rehome.c',
+      'found.c', 'group.c', 'identity.c', 'lead.c', 'lead_log.c', 'listed.c', 'majority.c', 'members.c', 'members_ask.c', 'meta.c', 'name.c', 'place.c', 'record.c', 'rehome.c',
       'peer_usage.c', 'replace.c', 'reports.c', 'rescue.c', 'spread.c', 'tick.c', 'version.c', 'balance.c', 'bucket_leads.c'],
     'request': ['answer.c', 'checks.c', 'cluster_info.c', 'documents.c', 'raft_info.c', 'remove.c', 'request.c'],
     'backup': ['archive_sort.c', 'archiver.c', 'backup.c', 'fill.c', 'restore.c', 'restore_consumer.c', 'restore_doc.c', 'restore_entry.c',

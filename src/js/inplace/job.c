@@ -16,6 +16,7 @@
 #include "js/backup/fill.h"
 #include "js/control/control.h"
 #include "js/lifecycle/lifecycle.h"
+#include "js/meta/assignment.h"
 #include "js/meta/meta.h"
 
 constexpr uint64_t JOB_POLL_NS = RB_SECOND_NS / 500;
@@ -435,9 +436,18 @@ static enum rb_err save_stream(struct inplace_job *job)
     return RB_OK;
 }
 
+/* A stream for which the cluster has too few servers counts as recovered, and the log says what it lacks. */
+static bool awaits_replicas(const struct rb_js_stream *stream)
+{
+    const struct rb_js_assignment *const assignment =
+        rb_js_assignment_find(stream->account, stream->name);
+    return stream->lead.awaits_majority && assignment != nullptr &&
+           assignment->doc->members.count > assignment->doc->config.num_replicas / 2;
+}
+
 static enum rb_err join_cluster(struct inplace_job *job)
 {
-    if (job->stream->unconfirmed) {
+    if (job->stream->unconfirmed || awaits_replicas(job->stream)) {
         return RB_ERR_TIMEOUT;
     }
     rb_js_advise_stream(job->stream, "create");

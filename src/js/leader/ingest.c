@@ -94,6 +94,9 @@ static void admit(struct rb_js_stream *stream, struct rb_slice subject, const st
     command.shrinks =
         headers != NULL && !fast && !atomic && rb_js_publish_shrinks(stream, &command, headers);
     enum rb_err err = rb_js_stream_may_store(stream, command.shrinks);
+    if (err == RB_ERR_BUSY && !fast && !atomic && (reply.len == 0 || stream->config->no_ack)) {
+        err = RB_OK; /* its publisher gets no answer, and would not send it again */
+    }
     if (err == RB_OK && fast) {
         rb_js_fast_add(stream, &command, reply, headers);
     } else if (err == RB_OK && atomic) {

@@ -68,7 +68,7 @@ struct rb_slice rb_js_stream_map(struct rb_js_stream *stream, struct rb_slice su
                                  uint8_t out[RB_MSGSTORE_SUBJECT_MAX]);
 /**
  * Refuses messages that apply() could not handle; errors as of rb_js_group_propose(). RB_ERR_MISSING: the operator
- * has yet to accept the loss of a file of the log.
+ * has yet to accept the loss of a file of the log. RB_ERR_BUSY: the stream awaits a majority of its replicas.
  */
 [[nodiscard]] enum rb_err rb_js_stream_may_store(const struct rb_js_stream *stream, bool shrinks);
 /** As rb_js_stream_error(), also for the errors of rb_js_stream_may_store(). */

@@ -98,6 +98,10 @@ void rb_js_stream_store_error(const struct rb_js_stream *stream, struct rb_js_er
                               enum rb_err err)
 {
     const struct rb_js *const js = stream->account->js;
+    if (err == RB_ERR_BUSY && stream->lead.awaits_majority) {
+        rb_js_error_set(error, RB_JS_E_UNAVAILABLE, nullptr);
+        return;
+    }
     if (err != RB_ERR_MISSING || !rb_js_home_was_missing(js)) {
         rb_js_stream_error(error, err);
         return;
@@ -117,10 +121,11 @@ enum rb_err rb_js_stream_may_store(const struct rb_js_stream *stream, bool shrin
     if (may_repeat_sequences(stream)) {
         return RB_ERR_MISSING;
     }
-    return stream->group.no_space && !shrinks
-               ? RB_ERR_SPACE
-               : rb_js_growth_check(stream, RB_GROWTH_MESSAGES,
-                                    shrinks ? RB_JS_CRITICAL : RB_JS_ORDINARY, 0);
+    const enum rb_err err = stream->group.no_space && !shrinks
+                                ? RB_ERR_SPACE
+                                : rb_js_growth_check(stream, RB_GROWTH_MESSAGES,
+                                                     shrinks ? RB_JS_CRITICAL : RB_JS_ORDINARY, 0);
+    return err == RB_OK && stream->lead.awaits_majority ? RB_ERR_BUSY : err;
 }
 
 enum rb_err rb_js_stream_admit_own(const struct rb_js_stream *stream)

@@ -218,6 +218,8 @@ void rb_js_stream_opened(struct rb_js_stream *stream);
 void rb_js_stream_lead(struct rb_js_stream *stream);
 /** A current record of the meta group assigns the stream to this server: it may lead from now on. */
 void rb_js_stream_confirm(struct rb_js_stream *stream);
+/** A stream that has awaited a majority of its replicas takes messages from now on. */
+void rb_js_stream_has_majority(struct rb_js_stream *stream);
 /**
  * Loses the lead, at any time but in a callback of rb_js_send: pull requests and proposals that
  * wait end with an error, and all that the log does not have is forgotten.

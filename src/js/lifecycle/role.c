@@ -203,6 +203,15 @@ void rb_js_stream_confirm(struct rb_js_stream *stream)
     }
 }
 
+void rb_js_stream_has_majority(struct rb_js_stream *stream)
+{
+    stream->lead.awaits_majority = false;
+    rb_js_replica_promote(&stream->group, RB_JS_PROMOTES_IN_TIME);
+    if (rb_js_stream_leads(stream)) {
+        rb_js_sources_resume(stream);
+    }
+}
+
 void rb_js_stream_follow(struct rb_js_stream *stream)
 {
     if (stream->role != RB_JS_LEADING) {

@@ -19,6 +19,7 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "base/number.h"
 #include "core/account/bindings.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign_inside.h"
@@ -464,6 +465,26 @@ static bool gives_way(struct rb_js_duty *duty, struct rb_js_stream *stream)
     return wanted && doc->first.len == 0;
 }
 
+/* The local replica is the record's. */
+static uint64_t serve(struct rb_js_duty *duty, struct rb_js_stream *stream)
+{
+    const struct rb_js_meta_record *const doc = duty->assignment->doc;
+    const uint64_t majority_ns = rb_js_majority_look(duty, stream);
+    stream->lead.spans_clusters = rb_js_spans_clusters(duty->js, doc);
+    rb_js_listed_note(duty->assignment);
+    rb_js_stream_confirm(stream);
+    if (rb_js_assign_lost(duty->assignment, stream)) {
+        return lack_state(duty, stream);
+    }
+    const uint64_t wait_ns = rb_js_stream_leads(stream)   ? rb_js_duty_lead(duty, stream)
+                             : rb_js_has_one_replica(doc) ? lead_alone(duty, stream)
+                                                          : follow(duty, stream);
+    if (majority_ns == RB_JS_DUTY_DONE || wait_ns == RB_JS_DUTY_WAITS) {
+        return wait_ns;
+    }
+    return wait_ns == RB_JS_DUTY_DONE ? majority_ns : rb_min(wait_ns, majority_ns);
+}
+
 /* Returns as rb_js_duty_lead(). */
 static uint64_t carry_out(struct rb_js_duty *duty)
 {
@@ -515,15 +536,7 @@ static uint64_t carry_out(struct rb_js_duty *duty)
         rb_is_unbound_name(stream->account->account->name)) {
         return LEADER_NS; /* no client could reach it here, so another replica is to lead */
     }
-    stream->lead.spans_clusters = rb_js_spans_clusters(duty->js, doc);
-    rb_js_listed_note(duty->assignment);
-    rb_js_stream_confirm(stream);
-    if (rb_js_assign_lost(duty->assignment, stream)) {
-        return lack_state(duty, stream);
-    }
-    return rb_js_stream_leads(stream)   ? rb_js_duty_lead(duty, stream)
-           : rb_js_has_one_replica(doc) ? lead_alone(duty, stream)
-                                        : follow(duty, stream);
+    return serve(duty, stream);
 }
 
 /* A configuration that a former leader proposed is decided by the next one, and there may never be one. So

@@ -31,7 +31,8 @@ struct rb_js_duty {
     bool complained;          /* the log says what is in the way */
     uint32_t attempts;        /* to lead a new group, or to give the lead away */
     uint64_t answer_until_ns; /* somebody waits for an answer until then; 0: nobody */
-    uint64_t mark; /* index that all members must have before others may leave; 0: not set */
+    uint64_t mark;    /* index that all members must have before others may leave; 0: not set */
+    uint64_t held_ns; /* majority.c: since when a majority has the stream; 0: it has not */
 };
 
 /** `change`, about to be lent. */
@@ -57,6 +58,10 @@ bool rb_js_listed_no_more(const struct rb_js_stream *stream);
 /* adopt.c */
 /** The cluster has another stream in its place: it goes offline, and an advisory tells of it. */
 void rb_js_conflict(struct rb_js_stream *stream, const char *why);
+
+/* majority.c */
+/** Call before the stream is confirmed, and at each later look. Returns as rb_js_duty_lead(). */
+uint64_t rb_js_majority_look(struct rb_js_duty *duty, struct rb_js_stream *stream);
 
 /* lead.c */
 /** The next step of a leader; returns when to look again, in ns, or one of the above. */

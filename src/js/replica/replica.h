@@ -141,6 +141,13 @@ struct rb_js_franchise {
     uint32_t voters_max; /* further members stay learners while that many vote */
     bool (*may_vote)(const struct rb_js_franchise *franchise, uint64_t node);
 };
+/** When a leader makes voters of learners that have caught up. */
+enum rb_js_promoting : uint8_t {
+    RB_JS_PROMOTES_IN_TIME, /* one in an election's time, once all have caught up */
+    RB_JS_PROMOTES_SOON,    /* as soon as all have */
+    RB_JS_PROMOTES_EACH,    /* each as soon as it has */
+};
+void rb_js_replica_promote(struct rb_js_group *group, enum rb_js_promoting promoting);
 /** Lends `franchise` to the group. Without one, all learners become voters. */
 void rb_js_replica_limit(struct rb_js_group *group, const struct rb_js_franchise *franchise);
 /** The lead goes to this node; 0: to the member that is best off. */

@@ -105,6 +105,14 @@ void rb_js_replica_limit(struct rb_js_group *group, const struct rb_js_franchise
     }
 }
 
+void rb_js_replica_promote(struct rb_js_group *group, enum rb_js_promoting promoting)
+{
+    if (group->replica != nullptr && group->replica->promoting != promoting) {
+        group->replica->promoting = promoting;
+        group_want_turn(group);
+    }
+}
+
 uint64_t rb_js_replica_earlier_commit(const struct rb_js_group *group)
 {
     return group->replica == NULL ? 0 : group->replica->earlier_commit;
@@ -168,10 +176,12 @@ void rb_js_replica_tend_members(struct rb_js_replica *r)
             rb_js_replica_step(r, event) == RB_OK; /* else its next answer names it */
         r->returned = (struct rb_raft_id){ 0 };
     }
-    if (r->peers->now_ns < r->change_ns) {
+    const bool is_time = r->peers->now_ns >= r->change_ns;
+    if (is_time) {
+        r->change_ns = r->peers->now_ns + r->peers->options.election_ns;
+    } else if (r->promoting == RB_JS_PROMOTES_IN_TIME) {
         return;
     }
-    r->change_ns = r->peers->now_ns + r->peers->options.election_ns;
     r->learner_count = 0;
     r->tended = r->group->last;
     const struct rb_js_franchise *const franchise = r->franchise;
@@ -188,11 +198,14 @@ void rb_js_replica_tend_members(struct rb_js_replica *r)
         /* Learners that will never vote may be far behind. Only a second voter needs a third. */
         const struct rb_raft_event event = { .kind = RB_RAFT_CHANGE,
                                              .member = member.member,
-                                             .alone = franchise != NULL && voters > 1 };
+                                             .alone = (franchise != NULL && voters > 1) ||
+                                                      r->promoting == RB_JS_PROMOTES_EACH };
         if (is_due && rb_js_replica_step(r, event) == RB_OK) {
             return;
         }
-        wake_for(r, &member);
+        if (is_time) {
+            wake_for(r, &member);
+        }
     }
 }
 

@@ -193,15 +193,16 @@ struct rb_js_replica {
     uint64_t given_ns, given_term; /* of the last transfer to this replica */
     uint64_t vote_term,
         transfer_term; /* of the last request for its vote: in an election, in a transfer */
-    uint64_t found_ns, elected_ns;           /* as in struct rb_js_group_status */
-    uint64_t former;                         /* as in struct rb_js_lead_change */
-    bool former_lost_link;                   /* likewise */
-    uint64_t offered_to, offered_ns;         /* of the last transfer by this replica */
-    struct rb_raft_id returned;              /* to be made a learner */
-    struct rb_list removed;                  /* own commands that the next leader removed */
-    struct rb_list covered;                  /* own commands that a snapshot has replaced */
-    struct rb_list reads;                    /* struct rb_js_read */
-    struct rb_list follower_reads;           /* those that the leader is asked about */
+    uint64_t found_ns, elected_ns;   /* as in struct rb_js_group_status */
+    uint64_t former;                 /* as in struct rb_js_lead_change */
+    bool former_lost_link;           /* likewise */
+    uint64_t offered_to, offered_ns; /* of the last transfer by this replica */
+    struct rb_raft_id returned;      /* to be made a learner */
+    struct rb_list removed;          /* own commands that the next leader removed */
+    struct rb_list covered;          /* own commands that a snapshot has replaced */
+    struct rb_list reads;            /* struct rb_js_read */
+    struct rb_list follower_reads;   /* those that the leader is asked about */
+    enum rb_js_promoting promoting;
     uint32_t learner_count;                  /* to be promoted, or behind */
     const struct rb_js_franchise *franchise; /* NULL: all learners become voters */
     uint64_t explain_ns;   /* replica_watch.c: when the owner is told why nobody leads */

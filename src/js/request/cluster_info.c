@@ -360,6 +360,8 @@ void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_
         rb_js_assignment_find(stream->account, stream->name);
     if (stream->unconfirmed) {
         ret_view->behind = "the meta group has not confirmed it since the start";
+    } else if (ret_view->leads && stream->lead.awaits_majority) {
+        ret_view->behind = "it takes no publishes until a majority of its replicas has it";
     } else if (assignment != NULL && rb_js_assign_lost(assignment, stream)) {
         ret_view->behind = RB_JS_ONLY_REPLICA_LOST;
     } else if (stream->replicated && !ret_view->leads && !rb_js_assignment_is_new(assignment)) {

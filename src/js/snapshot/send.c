@@ -219,7 +219,8 @@ void rb_js_sending_asked(struct rb_js *js, struct rb_home_id from, const struct 
             (void)rb_js_copy_frame_send(js, from, &idle); /* it asks again */
         }
     } else if (frame->view == 0) {
-        sending->hurries = sending->hurries || frame->count > 0;
+        sending->hurries =
+            sending->hurries || frame->count > 0 || sending->stream->lead.awaits_majority;
         reader->left = 0;
         reader->has_before = frame->offset != 0 && frame->offset == sending->before_view;
         if (sending->state == SENDING_READY) {

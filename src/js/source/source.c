@@ -167,7 +167,7 @@ static void ask_when_due(struct rb_js_source *source)
 {
     struct rb_js *js = rb_js_source_js(source);
     source->state = RB_JS_SOURCE_WAITING;
-    if (rb_js_stream_is_restoring(source->stream)) {
+    if (rb_js_stream_is_restoring(source->stream) || source->stream->lead.awaits_majority) {
         return; /* rb_js_sources_resume() continues */
     }
     if (!rb_js_doubtful_compared(source)) {

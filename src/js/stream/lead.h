@@ -13,6 +13,7 @@ struct rb_js_stream_lead {
     uint64_t opening_count; /* leader/schedules.c */
     uint32_t epoch;         /* epochs.h: the id that it drew when it took the lead */
     bool spans_clusters;    /* the stream is moving to or from another cluster */
+    bool awaits_majority;   /* meta/majority.c: the stream acknowledges no message yet */
     bool contested;         /* another leader may store the message at hand, so it gets no error */
     enum rb_js_lead_reason reason; /* of the move that is under way */
     struct rb_js_lead_load {
