@@ -260,6 +260,11 @@ void rb_msgstore_forget_blob(struct rb_msgstore *store);
  */
 [[nodiscard]] enum rb_err rb_msgstore_checkpoint(struct rb_msgstore *store, uint64_t index,
                                                  struct rb_slice blob);
+/**
+ * The store goes on with another log, so its next checkpoint may have any index. Call while none is written. Until two
+ * have been, opening may restore one of the former log.
+ */
+void rb_msgstore_change_log(struct rb_msgstore *store);
 /** Rule 3. */
 uint64_t rb_msgstore_durable_index(const struct rb_msgstore *store);
 /**

@@ -25,6 +25,8 @@ enum rb_msgwipe_state {
 /** True if a store of the home is not in state NONE. */
 bool rb_msgwipe_any(const struct rb_msgstore_home *home);
 enum rb_msgwipe_state rb_msgwipe_state(const struct rb_msgstore *store);
+/** True if the store has ever erased a message. */
+bool rb_msgwipe_ever(const struct rb_msgstore *store);
 /** Call in state DUE. */
 void rb_msgwipe_begin(struct rb_msgstore *store);
 /** When the last wipe began, by the clock of the home's env. */

@@ -264,6 +264,12 @@ enum rb_err rb_msgstore_checkpoint(struct rb_msgstore *store, uint64_t index, st
     return err;
 }
 
+void rb_msgstore_change_log(struct rb_msgstore *store)
+{
+    rb_assert(store->state == STORE_READY && store->writing == nullptr);
+    store->last_index = store->before_index = store->slots[0].index = store->slots[1].index = 0;
+}
+
 enum rb_err rb_store_write_view(struct rb_msgstore *store, uint64_t index, struct rb_slice blob)
 {
     rb_assert(store->state == STORE_READY && index >= store->last_index);

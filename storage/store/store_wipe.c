@@ -51,6 +51,11 @@ bool rb_msgwipe_any(const struct rb_msgstore_home *home)
     return !rb_list_empty(&home->wiping);
 }
 
+bool rb_msgwipe_ever(const struct rb_msgstore *store)
+{
+    return store->wipe.ever;
+}
+
 static bool awaits_checkpoint(const struct rb_msgstore *store)
 {
     RB_LIST_EACH (const struct store_segment, segment, &store->dead, dead_link) {

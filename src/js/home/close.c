@@ -18,6 +18,7 @@
 #include "js/rebalance/rebalance.h"
 #include "js/leader/leader.h"
 #include "js/lifecycle/lifecycle.h"
+#include "js/lifecycle/spare.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
 #include "js/snapshot/snapshots.h"
@@ -304,6 +305,7 @@ void rb_js_destroy(struct rb_js *js)
     rb_js_recover_deinit(js);
     rb_js_meta_end(js);
     rb_js_snapshots_destroy(js); /* they refer to streams */
+    rb_js_spares_free(js);
     RB_LIST_EACH (struct rb_js_account, account, &js->accounts.all, link) {
         rb_js_account_turn_off(account);
     }

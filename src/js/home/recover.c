@@ -26,6 +26,7 @@
 #include "js/home/home_inside.h"
 #include "js/leader/leader.h"
 #include "js/lifecycle/lifecycle.h"
+#include "js/lifecycle/spare.h"
 #include "js/meta/meta.h"
 #include "js/remote/remote.h"
 #include "js/stream/stream.h"
@@ -193,9 +194,13 @@ static bool remove_dropped(struct rb_js *js)
     uint32_t count = 0;
     bool good = true;
     struct rb_wal_state_at at = { 0 };
-    while (count < 64 && rb_wal_state_next(js->log, RB_JS_HOME_GROUP, &at)) {
-        if (at.type == RB_JS_STATE_DROPPING) {
+    while (rb_wal_state_next(js->log, RB_JS_HOME_GROUP, &at)) {
+        if (at.type == RB_JS_STATE_DROPPING && count < _Countof(keys)) {
             keys[count++] = at.key;
+        } else if (at.type == RB_JS_STATE_DROPPING && js->meta != nullptr &&
+                   !rb_js_store_used(js, at.key)) { /* a take-over may leave thousands */
+            skip_ids(js, at.key + 1);
+            good &= rb_js_spare_discard(js, at.key);
         }
     }
     for (uint32_t i = 0; i < count; i++) {

@@ -93,6 +93,16 @@ static void write_view(struct rb_js_stream *stream)
     }
 }
 
+static void give_state(struct rb_js_stream *stream)
+{
+    struct rb_js_saving *const saving = &stream->life->saving;
+    struct rb_js_replica_point point;
+    if (rb_js_parts_open(stream) == 0 && rb_js_replica_point(&stream->group, &point) == RB_OK) {
+        saving->taker->take(saving->taker, &point, &saving->blob.out);
+    }
+    rb_js_saving_stop(stream);
+}
+
 static void write_out(struct rb_js_stream *stream)
 {
     struct rb_js_life *const life = stream->life;
@@ -100,6 +110,10 @@ static void write_out(struct rb_js_stream *stream)
     struct rb_out *out = &life->saving.blob.out;
     if (life->saving.viewing) {
         write_view(stream);
+        return;
+    }
+    if (life->saving.taker != nullptr) {
+        give_state(stream);
         return;
     }
     /* Parts of a batch have changed nothing yet, and a replay needs them all. */
@@ -138,6 +152,7 @@ void rb_js_saving_stop(struct rb_js_stream *stream)
         rb_js_group_pause(&stream->group, false);
     }
     saving->wanted = stream->state->frozen = saving->viewing = false;
+    saving->taker = nullptr;
     rb_out_deinit(&saving->blob.out);
 }
 
@@ -200,9 +215,11 @@ static void begin_checkpoint(struct rb_js_stream *stream)
         return;
     }
     bool viewing = life->saving.viewing;
+    struct rb_js_state_taker *const taker = life->saving.taker;
     rb_js_saving_stop(stream); /* from the beginning, once no command is being applied */
     life->saving.wanted = true;
     life->saving.viewing = viewing;
+    life->saving.taker = taker;
     rb_chores_add(&js->core->chores, &life->saving.chore);
 }
 
@@ -233,6 +250,14 @@ enum rb_err rb_js_checkpoint_view(struct rb_js_stream *stream, struct rb_js_repl
     stream->life->saving.viewing = true;
     begin_checkpoint(stream);
     return RB_OK;
+}
+
+void rb_js_checkpoint_give(struct rb_js_stream *stream, struct rb_js_state_taker *taker)
+{
+    if (may_begin(stream) && rb_js_parts_open(stream) == 0) {
+        stream->life->saving.taker = taker;
+        begin_checkpoint(stream);
+    }
 }
 
 static bool failed_lately(const struct rb_js_stream *stream)

@@ -5,11 +5,19 @@
 
 struct rb_js_replica_point;
 
+/** Embedded in whoever wants a stream's state without its files. */
+struct rb_js_state_taker {
+    /** No command is applied during the call. The taker may move the bytes of `blob` away. */
+    void (*take)(struct rb_js_state_taker *taker, const struct rb_js_replica_point *point,
+                 struct rb_out *blob);
+};
+
 /** A checkpoint in the making. Its blob is written in slices, while no command is applied. */
 struct rb_js_saving {
     struct rb_chore chore;
-    bool wanted;  /* a blob is to be written */
-    bool viewing; /* for a snapshot: js->api.viewed() follows */
+    bool wanted;                     /* a blob is to be written */
+    bool viewing;                    /* for a snapshot: js->api.viewed() follows */
+    struct rb_js_state_taker *taker; /* gets the blob, and the store does not; NULL: none */
     struct rb_js_blob blob;
     uint8_t *lent; /* a large blob, while the store writes it; NULL: none */
     size_t lent_bytes;
@@ -39,6 +47,11 @@ void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_ev
                                                 struct rb_js_replica_point *point);
 /** Takes the store's event. */
 void rb_js_checkpoint_view_ready(struct rb_js_stream *stream, enum rb_err err);
+/**
+ * Saves the applied state for `taker`, if the stream can do so now. take() follows, maybe before return, unless
+ * saving.taker ceases to be `taker`: then ask again.
+ */
+void rb_js_checkpoint_give(struct rb_js_stream *stream, struct rb_js_state_taker *taker);
 /** Abandons a checkpoint whose blob is being written. */
 void rb_js_saving_stop(struct rb_js_stream *stream);
 

@@ -35,6 +35,7 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     rb_list_remove(&stream->step_link);
     rb_list_remove(&life->close_link);
     rb_list_remove(&life->drop_link);
+    rb_list_remove(&life->wanting_link);
     rb_js_stream_free_parts(stream);
     rb_survey_forget(js->core->survey, stream);
     /* After a failed drop the log still has the stream, so no other home must get its name. */
@@ -119,6 +120,7 @@ static void init_life(struct rb_js_stream *stream)
     life->stream = life->store_owner.stream = stream;
     rb_list_init(&life->close_link);
     rb_list_init(&life->damaged_link);
+    rb_list_init(&life->wanting_link);
     rb_list_init(&life->drop_link);
     rb_js_saving_init(&life->saving);
     rb_js_role_init(stream);

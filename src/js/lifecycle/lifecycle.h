@@ -9,6 +9,7 @@
 #include "js/lifecycle/reclaim.h"
 #include "js/remote/remote.h"
 #include "js/states.h"
+#include "proto/node_hash.h"
 #include "raft/raft.h"
 
 /**
@@ -38,6 +39,9 @@ struct rb_js_seq_range {
     uint64_t first_seq, last_seq;
 };
 
+/** Other servers with a copy of a stream of nats-server, which has at most five replicas. */
+static constexpr uint32_t RB_JS_HOLDERS_MAX = 4;
+
 struct rb_js_life {
     struct rb_js_stream *stream;
     /* steps.c */
@@ -59,6 +63,9 @@ struct rb_js_life {
     struct rb_js_migration *migration; /* move/migrate.c; NULL: none is under way */
     uint64_t stays_until_ns;           /* after one that was given up */
     bool imported;                     /* takeover/import.c fills it before it opens */
+    /* spare.h */
+    bool is_spare;                                          /* its directory outlives its drop */
+    char holders[RB_JS_HOLDERS_MAX * RB_NODE_HASH_LEN + 1]; /* peer ids, one behind the other */
     /* role.c */
     struct rb_chore role_chore; /* opens or shuts consumers after a change of role */
     struct rb_list *changing;   /* the next one; NULL: that is not under way */
@@ -72,6 +79,8 @@ struct rb_js_life {
     uint64_t snapshot_ns; /* when it got its last one; 0: none since the start */
     struct rb_js_seq_range snapshot_repaired; /* the messages that it repaired in that snapshot */
     struct rb_list damaged_link; /* in js->snapshots: messages are looked for in other replicas */
+    struct rb_list wanting_link; /* in js->snapshots: it waits for its turn to get one */
+    uint64_t wanted_node;        /* from this server */
     struct rb_js_replica_point *view_point; /* where a view of the store is; lent by its reader */
     /* checkpoint.h */
     struct rb_js_saving saving;
@@ -192,12 +201,12 @@ void rb_js_stream_look_at_replica(struct rb_js_stream *stream);
 bool rb_js_stream_begins_as(const struct rb_js_stream *stream, uint64_t incarnation);
 /**
  * The stream's messages and state are those of `store` from now on, whose checkpoint another replica made;
- * rb_js_stream_load_begin() has read its tables. The stream follows, and no command of it is under way.
+ * rb_js_stream_load_begin() has read the tables of its `blob`. The stream follows, and no command of it is under way.
  * Returns the store that it had. An error: the stream is offline.
  */
 [[nodiscard]] enum rb_err rb_js_stream_replace(struct rb_js_stream *stream,
                                                struct rb_msgstore *store, uint64_t store_id,
-                                               struct rb_msgstore **ret_old);
+                                               struct rb_slice blob, struct rb_msgstore **ret_old);
 #define RB_JS_READ_RECORD 0x57524753u
 /** The record of a stream that grows was read: read->tag is RB_JS_READ_RECORD. */
 void rb_js_grow_was_read(struct rb_wal_read *read);

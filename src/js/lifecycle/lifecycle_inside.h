@@ -15,6 +15,10 @@ void rb_js_stream_withdraw(struct rb_js_stream *stream);
 /** Sends the advisories about the stream and its consumers. */
 void rb_js_stream_advise_deleted(struct rb_js_stream *stream);
 
+/* spare.c */
+/** The stream is dropped and its store closed: a spare copy takes its directory and its location. */
+void rb_js_spare_keep(struct rb_js_stream *stream);
+
 /* create.c, update.c */
 /** NULL: memory was refused, and the change has ended. `stream` NULL: it is to be made. */
 struct rb_js_admission *rb_js_admission_create(const struct rb_js_stream_config *config,

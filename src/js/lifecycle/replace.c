@@ -35,10 +35,9 @@ static enum rb_err loaded(struct rb_js_stream *stream, enum rb_err err)
 }
 
 enum rb_err rb_js_stream_replace(struct rb_js_stream *stream, struct rb_msgstore *store,
-                                 uint64_t store_id, struct rb_msgstore **ret_old)
+                                 uint64_t store_id, struct rb_slice blob,
+                                 struct rb_msgstore **ret_old)
 {
-    struct rb_slice blob;
-    (void)rb_msgstore_restored(store, &blob);
     *ret_old = change_store(stream, store, store_id);
     rb_js_state_forget_latest(stream);
     const enum rb_err err = rb_js_stream_load_end(stream, blob);

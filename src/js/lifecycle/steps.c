@@ -198,9 +198,9 @@ static void end_store(struct rb_js_stream *stream)
         life->step = RB_JS_LIFE_STORE_GONE;
         return;
     }
-    if (life->err == RB_OK) {
+    if (life->err == RB_OK && !life->is_spare) {
         rb_msgstore_destroy(stream->store);
-    } else { /* the log still has the stream, and the next start loads it */
+    } else { /* after an error the log still has the stream, and the next start loads it */
         rb_msgstore_close(stream->store);
     }
     stream->store = NULL;
@@ -240,7 +240,9 @@ static void begin_freeing(struct rb_js_stream *stream)
 {
     struct rb_js *const js = stream->account->js;
     struct rb_chore *const chore = &stream->work.chore;
-    if (stream->life->files_marked) {
+    if (stream->life->is_spare) {
+        rb_js_spare_keep(stream);
+    } else if (stream->life->files_marked) {
         rb_js_files_unmark(js, rb_js_stream_files(stream));
     }
     stream->life->step = RB_JS_LIFE_FREES;

@@ -25,6 +25,19 @@
 #define NEXT_NS UINT64_C(20000000) /* between two streams that are offered */
 #define HURRY 50u
 
+/* A server offers a stream as its configuration with one more member, which release 0.5.0 ignores. */
+struct stream_offer {
+    struct rb_js_stream_config config;
+    struct rb_slice holders; /* as in struct rb_js_life */
+};
+static const struct rb_doc_field offer_fields[] = {
+    { nullptr, RB_DOC_INLINE, 0, offsetof(struct stream_offer, config), nullptr,
+      &rb_js_stream_config_type },
+    { "holders", RB_DOC_STRING, RB_DOC_OMIT, offsetof(struct stream_offer, holders) },
+};
+static const struct rb_doc_type offer_type =
+    RB_DOC_TYPE("StreamOffer", struct stream_offer, offer_fields);
+
 /* ---- the cluster's streams ---- */
 
 /* Without memory the answer is `unknown`. */
@@ -80,18 +93,35 @@ static void add_members(const struct rb_js_account *account, struct rb_js_meta_r
     }
 }
 
+/* Servers with a spare copy (lifecycle/spare.h) get the replicas, as they had them under nats-server. */
+static void add_holders(const struct rb_js *js, struct rb_js_meta_record *doc,
+                        struct rb_slice holders)
+{
+    struct rb_reader reader = rb_reader_over(holders);
+    for (uint32_t i = 0; i < RB_JS_HOLDERS_MAX && doc->members.count < doc->config.num_replicas;
+         i++) {
+        const struct rb_js_server *const server =
+            rb_js_server_numbered(rb_js_meta_servers(js), rb_read_u64(&reader));
+        if (server != nullptr && server->member && !server->empties &&
+            !rb_js_is_among(&doc->members, rb_slice_text(server->name))) {
+            rb_doc_own_items(&doc->members)[doc->members.count++] = rb_slice_text(server->name);
+        }
+    }
+}
+
 /* An error is not told: the other home asks again. */
 static void propose_adoption(struct rb_js_account *account, struct rb_arena *arena,
-                             struct rb_js_meta_record *doc, uint64_t node)
+                             struct rb_js_meta_record *doc, uint64_t node, struct rb_slice holders)
 {
     const struct rb_js_server *server =
         rb_js_server_numbered(rb_js_meta_servers(account->js), node);
     if (server != NULL && server->member && server->home_count > 0) {
-        struct rb_slice name = rb_slice_text(server->name);
-        doc->members = (struct rb_doc_strings){ &name, 1 };
-        doc->preferred = name;
+        struct rb_slice names[1 + RB_JS_HOLDERS_MAX] = { rb_slice_text(server->name) };
+        doc->members = (struct rb_doc_strings){ names, 1 };
+        doc->preferred = names[0];
         doc->first = rb_js_first_members(arena, account->ledger->name, &doc->members, server, 1);
         struct rb_slice items[RB_JS_MEMBERS_MAX];
+        add_holders(account->js, doc, holders);
         add_members(account, doc, items);
         if (doc->first.len > 0) {
             (void)rb_js_meta_propose(account, doc, NULL);
@@ -100,23 +130,22 @@ static void propose_adoption(struct rb_js_account *account, struct rb_arena *are
 }
 
 void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t created_ns,
-                      struct rb_slice config)
+                      struct rb_slice json)
 {
+    struct stream_offer offer;
     char text[RB_DOC_ERROR_MAX];
     struct rb_arena *arena;
     if (rb_arena_create(ADOPT_ARENA_BYTES, &arena) != RB_OK) {
         return;
     }
     struct rb_js_meta_record *doc = rb_arena_take(arena, sizeof(*doc));
-    if (doc != NULL) {
+    if (doc != NULL && rb_doc_read(arena, &offer_type, json, false, &offer, text) &&
+        rb_js_assignment_find(account, offer.config.name) == NULL &&
+        !overlaps_assigned(account, &offer.config, true)) {
         rb_doc_init(&rb_js_meta_record_type, doc);
         doc->created = created_ns;
-    }
-    if (doc != NULL &&
-        rb_doc_read(arena, &rb_js_stream_config_type, config, false, &doc->config, text) &&
-        rb_js_assignment_find(account, doc->config.name) == NULL &&
-        !overlaps_assigned(account, &doc->config, true)) {
-        propose_adoption(account, arena, doc, node);
+        doc->config = offer.config;
+        propose_adoption(account, arena, doc, node, offer.holders);
     }
     rb_arena_destroy(arena);
 }
@@ -141,12 +170,14 @@ static void take_conflict(struct rb_js *js, struct rb_js_call *call)
     }
 }
 
-/* In the account's home. The body is a configuration. */
+/* In the account's home. The body is an offer. */
 static void on_stream_offer(struct rb_js *js, struct rb_js_call *call)
 {
-    struct rb_js_stream_config *config;
-    if (js->closing || !js->meta->current ||
-        rb_js_stream_read_config(call->body, &call->arena, &config) != RB_OK ||
+    struct stream_offer offer;
+    const struct rb_js_stream_config *const config = &offer.config;
+    rb_doc_init(&offer_type, &offer);
+    call->arena = rb_doc_parse(&offer_type, call->body, &offer);
+    if (js->closing || !js->meta->current || call->arena == nullptr ||
         rb_js_assignment_find(call->account, config->name) != NULL) {
         return;
     }
@@ -180,7 +211,8 @@ static void offer_stream(struct rb_js_meta *meta, struct rb_js_stream *stream)
     struct rb_js_call call = rb_js_call_to_account(stream->account, on_stream_offer);
     struct rb_out config;
     rb_out_init(&config, meta->js->budget);
-    rb_doc_write(&config, &rb_js_stream_config_type, stream->config);
+    rb_doc_write(&config, &offer_type,
+                 &(struct stream_offer){ *stream->config, rb_slice_text(stream->life->holders) });
     call.number = stream->created_ns;
     call.body = rb_out_slice(&config);
     if (!config.failed) {

@@ -22,6 +22,7 @@
 #include "base/number.h"
 #include "core/account/bindings.h"
 #include "js/lifecycle/lifecycle.h"
+#include "js/lifecycle/spare.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
@@ -34,6 +35,7 @@
 #define STREAM_CAMPAIGNS_MAX 10u
 #define CAMPAIGN_NS (2 * MS_NS) /* until the first repeat; it doubles with each */
 #define LEADER_NS (100 * MS_NS)
+#define SPARES_NS (50 * MS_NS)
 #define UNDECIDED_NS (50 * MS_NS) /* a record wakes the duty at once; a refusal does not */
 
 uint64_t rb_js_duty_number(const struct rb_js_assignment *assignment)
@@ -269,6 +271,9 @@ static bool is_first(const struct rb_js_duty *duty)
 static uint64_t make_stream(struct rb_js_duty *duty)
 {
     const struct rb_js_meta_record *doc = duty->assignment->doc;
+    if (rb_js_spares_are_coming(duty->js)) {
+        return SPARES_NS;
+    }
     struct rb_raft_members first = { .count = 0 };
     bool known = rb_js_first_read(doc->first, &first);
     bool begins = is_first(duty);

@@ -537,7 +537,7 @@ void rb_js_adopt_turn(struct rb_js_meta *meta);
 uint64_t rb_js_adopt_due(const struct rb_js_meta *meta);
 /** The server `node` has a stream that was made at that time; for the home that validates. */
 void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t created_ns,
-                      struct rb_slice config);
+                      struct rb_slice json);
 
 /* ---- replace.c ---- */
 

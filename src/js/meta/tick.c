@@ -3,6 +3,7 @@
  * 1. A tick runs in any turn when it is due. It has a timer only for some seconds after a record or the turn of a
  *    group, and while something is unfinished. So a home whose groups are quiet is not woken. */
 #include "js/lifecycle/lifecycle.h"
+#include "js/lifecycle/spare.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
 
@@ -28,6 +29,8 @@ static void tick(struct rb_js_meta *meta)
     const uint32_t version = js->homes->version;
     meta->ticks.version = rb_js_streams_raise(js) ? 0 : version;
     rb_js_drops_report(meta);
+    rb_js_spares_review(js, js->homes->takes_over ||
+                                rb_js_server_taking_over(rb_js_meta_servers(js)) != nullptr);
     if (meta->view.status.removed) {
         rb_js_give_leads_away(meta);
     } else if (rb_js_meta_leads(js)) {
@@ -103,6 +106,7 @@ static bool is_unfinished(const struct rb_js_meta *meta)
         !rb_list_empty(&meta->rounds.assignments) || facts->replaced != meta->view.gone.version;
     return facts->incarnation == 0 || meta->ticks.version != js->homes->version ||
            facts->incomplete > 0 || js->assigning->awaits_records ||
+           !rb_list_empty(&js->streams->spares.all) ||
            facts->outdated != rb_js_peers_is_outdated(js->peers) || !rb_list_empty(&meta->drops) ||
            (meta->view.status.removed ? facts->replicas > 0 : rb_js_meta_leads(js) && replaces);
 }

@@ -99,6 +99,10 @@ static enum rb_err start(struct rb_js_receiving *receiving)
     struct rb_disk *disk = receiving->js->disk;
     switch (receiving->state) {
     case RECEIVING_MAKES:
+        if (receiving->has_spare) { /* the log finds a group's store by the highest id */
+            rb_js_store_directory(receiving->difference.spare_id, receiving->name);
+            return rb_disk_rename(disk, &receiving->op, receiving->name, receiving->directory);
+        }
         return rb_disk_make_directory(disk, &receiving->op, receiving->directory);
     case RECEIVING_SYNCS:
         return rb_disk_sync_directory(disk, &receiving->op, receiving->directory);
@@ -166,6 +170,9 @@ void rb_js_snapshots_written(struct rb_js *js, struct rb_disk_op *op)
     case RB_DISK_MAKE_DIRECTORY:
         receiving->state = RECEIVING_FILES;
         receiving->heard_ns = js->now_ns;
+        break;
+    case RB_DISK_RENAME:
+        receiving->state = RECEIVING_SYNCS_PARENT;
         break;
     case RB_DISK_RESIZE:
         receiving->sized = receiving->cut;

@@ -5,7 +5,7 @@
  *   IDLE:  without a view: it has more; `count` 1: in memory
  *   VIEW:  index, term (8 each), ends of terms if they were asked for, members as in the entry that names them
  *   PIECE: name, with zeroes to 32 bytes; pages (16); the pages that are not all zero
- *   TEXT:  a piece of it
+ *   TEXT, DIFFERENCE: a piece of it
  */
 #include <string.h>
 
@@ -98,7 +98,7 @@ bool rb_js_copy_frame_read(struct rb_slice bytes, uint64_t cluster, struct frame
         }
     }
     if (!rb_reader_ok(&reader) || version != VERSION || of != cluster || frame.kind < FRAME_ASK ||
-        frame.kind > FRAME_IDLE) {
+        frame.kind > FRAME_DIFFERENCE) {
         return false;
     }
     frame.rest = rb_reader_rest(&reader);

@@ -1,6 +1,6 @@
 /* inside.h - snapshots as the files of src/js/snapshot see them: snapshots.c (turns, frames), send.c (the
  * replica that has it), receive.c (the one that needs it), files.c (its files), install.c (the switch), repair.c (single
- * messages). */
+ * messages), difference.h (a snapshot without files). */
 #pragma once
 
 #include "base/list.h"
@@ -66,6 +66,19 @@ enum frame_kind {
     FRAME_TEXT, /* count: bytes of the whole text */
     FRAME_NONE, /* this replica does not have it */
     FRAME_IDLE, /* all pieces that were asked for went before this frame; `bytes`: as in MORE */
+    /* difference.h; `view` is a random number of the replica that asks, `offset` that of a piece */
+    FRAME_ASK_DIFFERENCE, /* count: enum difference_need; bytes: the last sequence of the copy */
+    /* count: enum difference_refusal; bytes: of the whole, 0 while it is made; file: bytes of its blob */
+    FRAME_DIFFERENCE,
+};
+
+enum difference_need : uint8_t { NEEDS_PIECE, NEEDS_LOG, NEEDS_NOTHING };
+enum difference_refusal : uint8_t {
+    REFUSAL_NONE,
+    REFUSAL_FAILED,
+    REFUSAL_REMOTE,
+    REFUSAL_AHEAD,
+    REFUSAL_BEHIND
 };
 
 struct frame {
@@ -117,6 +130,7 @@ struct sending {
     uint64_t number, view;
     enum sending_state state;
     struct rb_js_replica_point point;
+    uint64_t kept_index; /* of its last view that was ready; 0: none */
     uint64_t bytes, asked_ns;
     /* The view before this one, which some readers have. Its files are left out unless they changed. */
     uint64_t before_view;
@@ -148,16 +162,38 @@ struct syncing {
 enum receiving_state {
     RECEIVING_ASKS,  /* for a view */
     RECEIVING_PLACE, /* the log says that its directory is to be removed after a crash */
-    RECEIVING_MAKES, /* the directory */
+    RECEIVING_MAKES, /* the directory, or renames that of a spare copy */
     RECEIVING_FILES,
     RECEIVING_LOOKS, /* whether the log has gone on without the view: then for what changed since */
     RECEIVING_SYNCS, /* the directory */
     RECEIVING_SYNCS_PARENT, /* the one that has it */
     RECEIVING_OPENS,        /* the store */
-    RECEIVING_READS,        /* each message once */
-    RECEIVING_SAVES,        /* the texts that it got from the old store */
+    RECEIVING_COMPARES,     /* these four are for a spare copy, in place of the next two */
+    RECEIVING_REMOVES,
+    RECEIVING_APPENDS,
+    RECEIVING_WRITES,
+    RECEIVING_READS, /* each message once */
+    RECEIVING_SAVES, /* the texts that it got from the old store */
     RECEIVING_SWITCHES,
     RECEIVING_ENDS,
+};
+
+struct difference_sums {
+    uint64_t messages, bytes, first_seq, last_seq, last_us, subjects;
+};
+
+/** difference_receive.c */
+struct received_difference {
+    uint64_t spare_id; /* the directory of the spare copy; 0: it is renamed or removed for good */
+    uint64_t id;       /* in frames; 0: the leader does not know it */
+    uint64_t copy_last_seq;
+    struct rb_out bytes;
+    uint32_t blob_bytes, checkpoint_count;
+    struct rb_reader rest;       /* of `bytes` */
+    struct rb_js_seq_range run;  /* the one that is next; first_seq 0: not read yet */
+    struct difference_sums sums; /* of the leader's store */
+    bool has_erased;
+    uint64_t removed_count, appended_count;
 };
 
 struct rb_js_receiving {
@@ -201,6 +237,9 @@ struct rb_js_receiving {
     bool saving;        /* its checkpoint is being written */
     bool loads;         /* the stream has tables that are read from the store's state (tables.h) */
     bool destroyed;     /* the store, whose files go with it */
+    bool has_spare;     /* it gets no files, only `difference` */
+    bool wants_whole;   /* that has failed */
+    struct received_difference difference;
 };
 
 /* ---- repair ---- */
@@ -227,6 +266,9 @@ struct told {
 struct rb_js_snapshots {
     struct rb_js *js;
     struct rb_list sendings, receivings;
+    struct rb_list wanting; /* struct rb_js_life.wanting_link: new replicas beyond RECEIVINGS_MAX */
+    struct rb_list differences; /* difference_send.c, like the next */
+    uint64_t later_bytes;
     struct rb_list damaged; /* struct rb_js_life.damaged_link; the first one is being repaired */
     struct repair repair;
     struct told told;
@@ -241,6 +283,9 @@ enum rb_err rb_js_copy_frame_send(struct rb_js *js, struct rb_home_id to,
 void rb_js_sendings_end(const struct rb_js_stream *stream);
 
 /* send.c */
+bool rb_js_can_send(const struct rb_js_stream *stream);
+/** Has the log keep the entries behind the stream's view and differences. */
+void rb_js_sendings_keep_log(struct rb_js_stream *stream);
 void rb_js_sending_asked(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
 /** A replica has all that it needs. */
 void rb_js_sending_done(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
@@ -251,6 +296,11 @@ void rb_js_sending_end(struct sending *sending);
 void rb_js_sending_free(struct sending *sending);
 
 /* receive.c */
+/** Begins the snapshots of replicas that wait, as far as there is room. True: there was work. */
+bool rb_js_wanting_turn(struct rb_js *js);
+/** Sends a frame to the server that has the snapshot. It may be lost. */
+void rb_js_receiving_send(struct rb_js_receiving *receiving, const struct frame *frame);
+bool rb_js_receiving_is_unanswered(const struct rb_js_receiving *receiving);
 /** True if the stream's last snapshot was not enough (HURRY_NS). */
 bool rb_js_receiving_hurries(const struct rb_js_receiving *receiving);
 void rb_js_receiving_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
@@ -273,6 +323,8 @@ void rb_js_repair_forget(struct rb_js_stream *stream);
 bool rb_js_files_step(struct rb_js_receiving *receiving);
 
 /* install.c */
+/** The stream's state in the checkpoint of the snapshot. */
+struct rb_slice rb_js_receiving_blob(const struct rb_js_receiving *receiving);
 /** Call before the store goes, or the receiving forgets its stream. */
 void rb_js_install_drop(struct rb_js_receiving *receiving);
 /** Reads some messages of the copy. True: there was work. */

@@ -13,7 +13,7 @@
 
 #include <string.h>
 
-#include "js/snapshot/inside.h"
+#include "js/snapshot/difference.h"
 #include "js/state/tables.h"
 
 /* Per turn, below a millisecond. */
@@ -27,18 +27,48 @@ static bool is_quiet(const struct rb_js_stream *stream)
            life->changing == NULL && !rb_js_stream_saves(stream);
 }
 
+struct rb_slice rb_js_receiving_blob(const struct rb_js_receiving *receiving)
+{
+    struct rb_slice blob =
+        rb_slice_of(receiving->difference.bytes.bytes, receiving->difference.blob_bytes);
+    if (!receiving->has_spare) {
+        (void)rb_msgstore_restored(receiving->store, &blob);
+    }
+    return blob;
+}
+
+static void log_switch(const struct rb_js_receiving *receiving)
+{
+    const struct rb_js *const js = receiving->js;
+    if (receiving->has_spare) {
+        rb_log_inf(js->text_log,
+                   RB_JS_STREAM_TEXT " keeps its own copy: %llu messages removed, %llu added",
+                   RB_JS_STREAM_ARGS(receiving->stream),
+                   (unsigned long long)receiving->difference.removed_count,
+                   (unsigned long long)receiving->difference.appended_count);
+        return;
+    }
+    rb_log_inf(
+        js->text_log,
+        RB_JS_STREAM_TEXT " has its snapshot, %llu MiB in %llu s, and goes on after change %llu",
+        RB_JS_STREAM_ARGS(receiving->stream), (unsigned long long)(receiving->received_bytes >> 20),
+        (unsigned long long)((js->now_ns - receiving->begun_ns) / UINT64_C(1000000000)),
+        (unsigned long long)receiving->point.index);
+}
+
 static void switch_store(struct rb_js_receiving *receiving)
 {
     struct rb_js *js = receiving->js;
     struct rb_js_stream *stream = receiving->stream;
     struct rb_msgstore *old;
     struct rb_msgstore *store = receiving->store;
+    const struct rb_slice blob = rb_js_receiving_blob(receiving);
     uint64_t from = rb_js_stream_files(stream);
     rb_js_sendings_end(stream);
     rb_js_repair_forget(stream);
     receiving->store = NULL;
     receiving->marked = receiving->loads = false;
-    enum rb_err err = rb_js_stream_replace(stream, store, receiving->id, &old);
+    enum rb_err err = rb_js_stream_replace(stream, store, receiving->id, blob, &old);
     rb_js_files_unmark(js, receiving->id);
     rb_js_store_leave(js, stream->group.options.id, from, old);
     rb_js_snapshots_damaged(stream); /* texts that only other replicas have */
@@ -49,12 +79,7 @@ static void switch_store(struct rb_js_receiving *receiving)
     stream->usage.no_room_until_ns = 0;
     stream->life->snapshot_repaired = receiving->repaired;
     if (err == RB_OK) {
-        rb_log_inf(js->text_log,
-                   RB_JS_STREAM_TEXT
-                   " has its snapshot, %llu MiB in %llu s, and goes on after change %llu",
-                   RB_JS_STREAM_ARGS(stream), (unsigned long long)(receiving->received_bytes >> 20),
-                   (unsigned long long)((js->now_ns - receiving->begun_ns) / UINT64_C(1000000000)),
-                   (unsigned long long)receiving->point.index);
+        log_switch(receiving);
     }
     receiving->state = RECEIVING_ENDS;
 }
@@ -71,9 +96,8 @@ void rb_js_install_drop(struct rb_js_receiving *receiving)
 static enum rb_err load(struct rb_js_receiving *receiving)
 {
     if (!receiving->loads) {
-        struct rb_slice blob;
-        (void)rb_msgstore_restored(receiving->store, &blob);
-        enum rb_err err = rb_js_stream_load_begin(receiving->stream, blob);
+        enum rb_err err =
+            rb_js_stream_load_begin(receiving->stream, rb_js_receiving_blob(receiving));
         if (err != RB_OK) {
             return err;
         }
@@ -189,10 +213,26 @@ static struct rb_js_seq_range range_to_read(const struct rb_js_receiving *receiv
     return (struct rb_js_seq_range){ 1, UINT64_MAX };
 }
 
+/* Its rename is durable, so its former directory cannot come back. */
+static void spare_opened(struct rb_js_receiving *receiving, enum rb_err err)
+{
+    rb_js_files_unmark(receiving->js, receiving->difference.spare_id);
+    receiving->difference.spare_id = 0;
+    if (err != RB_OK || rb_msgstore_lacks(receiving->store)) {
+        rb_js_receiving_end(receiving, rb_err_text(err == RB_OK ? RB_ERR_CORRUPT : err));
+    } else {
+        rb_js_difference_begin(receiving);
+    }
+}
+
 static void opened(struct rb_js_receiving *receiving, enum rb_err err)
 {
     struct rb_slice blob;
     if (receiving->state != RECEIVING_OPENS) {
+        return;
+    }
+    if (receiving->has_spare) {
+        spare_opened(receiving, err);
         return;
     }
     if (err == RB_OK && (rb_msgstore_lacks(receiving->store) ||
@@ -220,7 +260,9 @@ void rb_js_snapshots_opened(struct rb_js *js, struct rb_js_receiving *receiving,
     case RB_MSGSTORE_CHECKPOINTED:
         if (receiving->state == RECEIVING_SAVES && event->err == RB_OK) {
             receiving->state = RECEIVING_SWITCHES;
-        } else if (receiving->state == RECEIVING_SAVES) {
+        } else if (receiving->state == RECEIVING_WRITES && event->err == RB_OK) {
+            receiving->saving = false;
+        } else if (receiving->state == RECEIVING_SAVES || receiving->state == RECEIVING_WRITES) {
             rb_js_receiving_end(receiving, rb_err_text(event->err));
         }
         break;

@@ -3,12 +3,15 @@
  *   ASKS --VIEW--> PLACE --written--> MAKES --> FILES --all there--> LOOKS --> SYNCS --> OPENS --> READS
  *     ^                                           |                           `--> SAVES --> SWITCHES --> ends
  *     `------- GONE, or silence for long ---------'
+ *
+ * With a spare copy: PLACE --> MAKES --> SYNCS_PARENT --> OPENS --> difference_receive.c --> SWITCHES
  */
 #include <stdio.h>
 #include <string.h>
 
+#include "js/lifecycle/spare.h"
 #include "js/replica/peers.h"
-#include "js/snapshot/inside.h"
+#include "js/snapshot/difference.h"
 
 static struct rb_js_receiving *find_receiving(const struct rb_js *js, uint64_t number)
 {
@@ -33,6 +36,37 @@ static struct rb_slice server(const struct rb_js_receiving *receiving)
     return name.len > 0 ? name : rb_slice_of(&receiving->from, sizeof(receiving->from));
 }
 
+static bool lacks_state(const struct rb_js_stream *stream)
+{
+    const struct rb_js_replica_log log = rb_js_replica_log(&stream->group);
+    return stream->phase == RB_JS_STREAM_SERVING && log.runs && !log.has_state;
+}
+
+/* A group asks again only after an election's time, which a take-over with many streams would spend again and again. Only a
+ * replica without state waits, since its need cannot pass. */
+static void wait_for_turn(struct rb_js_stream *stream, uint64_t from)
+{
+    stream->life->wanted_node = from;
+    if (lacks_state(stream) && rb_list_empty(&stream->life->wanting_link)) {
+        rb_list_append(&stream->account->js->snapshots->wanting, &stream->life->wanting_link);
+    }
+}
+
+bool rb_js_wanting_turn(struct rb_js *js)
+{
+    struct rb_js_snapshots *const snapshots = js->snapshots;
+    if (rb_list_empty(&snapshots->wanting) ||
+        rb_list_count(&snapshots->receivings) >= RECEIVINGS_MAX) {
+        return false;
+    }
+    const struct rb_js_life *const life =
+        RB_CONTAINER(rb_list_pop(&snapshots->wanting), struct rb_js_life, wanting_link);
+    if (lacks_state(life->stream)) {
+        rb_js_snapshots_want(life->stream, life->wanted_node, 0);
+    }
+    return true;
+}
+
 void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t index)
 {
     struct rb_js *js = stream->account->js;
@@ -45,8 +79,12 @@ void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t i
     if (receiving != NULL && receiving->state == RECEIVING_ASKS) {
         receiving->from = from; /* whoever leads at present */
     }
-    if (receiving != NULL || count >= RECEIVINGS_MAX) {
-        return; /* the group asks again */
+    if (receiving != NULL) {
+        return;
+    }
+    if (count >= RECEIVINGS_MAX) {
+        wait_for_turn(stream, from);
+        return;
     }
     receiving = rb_alloc(js->budget, sizeof(*receiving));
     if (receiving == NULL) {
@@ -60,6 +98,14 @@ void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t i
     receiving->owner.receiving = receiving;
     receiving->begun_ns = receiving->heard_ns = js->now_ns;
     rb_list_append(&js->snapshots->receivings, &receiving->link);
+    rb_list_remove(&stream->life->wanting_link);
+    rb_out_init(&receiving->difference.bytes, js->budget);
+    receiving->difference.spare_id = rb_js_spare_take(stream);
+    if (receiving->difference.spare_id != 0) {
+        receiving->has_spare = true;
+        receiving->state = RECEIVING_PLACE;
+        return;
+    }
     if (stream->usage.no_room_until_ns != 0 || js->space.full || js->space.short_ns != 0) {
         return; /* it may ask many times, and the log has the shortage */
     }
@@ -90,13 +136,18 @@ void rb_js_receiving_free(struct rb_js_receiving *receiving)
     rb_msgstore_forget(&receiving->wait);
     rb_msgstore_forget(&receiving->old_wait);
     free_pieces(receiving);
+    rb_out_deinit(&receiving->difference.bytes);
     rb_list_remove(&receiving->link);
     rb_free(receiving->js->budget, receiving, sizeof(*receiving));
 }
 
 void rb_js_receiving_end(struct rb_js_receiving *receiving, const char *why)
 {
-    if (why != NULL && receiving->stream != NULL) {
+    if (why != nullptr && receiving->stream != nullptr && receiving->has_spare) {
+        receiving->wants_whole = true;
+        rb_log_inf(receiving->js->text_log, RB_JS_STREAM_TEXT " cannot keep its own copy: %s",
+                   RB_JS_STREAM_ARGS(receiving->stream), why);
+    } else if (why != NULL && receiving->stream != NULL) {
         rb_log_wrn(receiving->js->text_log,
                    RB_JS_STREAM_TEXT ": its snapshot from server %.*s is given up: %s",
                    RB_JS_STREAM_ARGS(receiving->stream), RB_S_ARG(server(receiving)), why);
@@ -126,11 +177,20 @@ static bool end_step(struct rb_js_receiving *receiving)
         }
         return false;
     }
+    if (receiving->difference.spare_id != 0) {
+        if (rb_js_files_remove(js, receiving->difference.spare_id) != RB_OK) {
+            return false;
+        }
+        receiving->difference.spare_id = 0;
+    }
     if (receiving->marked) {
         if (receiving->state == RECEIVING_ENDS && rb_js_files_remove(js, receiving->id) != RB_OK) {
             return false; /* tried again */
         }
         receiving->marked = false;
+    }
+    if (receiving->wants_whole && receiving->stream != nullptr) {
+        wait_for_turn(receiving->stream, receiving->from);
     }
     rb_js_receiving_free(receiving);
     return true;
@@ -146,7 +206,7 @@ static uint32_t pieces_allowed(const struct rb_js_receiving *receiving)
     return allowed < PIECES_MAX ? allowed : PIECES_MAX;
 }
 
-static void send(struct rb_js_receiving *receiving, const struct frame *frame)
+void rb_js_receiving_send(struct rb_js_receiving *receiving, const struct frame *frame)
 {
     struct rb_js *js = receiving->js;
     uint64_t homes = rb_js_peers_homes(js->peers, receiving->number, receiving->from);
@@ -174,7 +234,7 @@ static void ask_view(struct rb_js_receiving *receiving)
         rb_js_room_ask(receiving->stream, &frame, rest);
     }
     receiving->asked_ns = receiving->js->now_ns;
-    send(receiving, &frame);
+    rb_js_receiving_send(receiving, &frame);
 }
 
 /* Asks for pieces from the next one on, or for `more`. */
@@ -195,7 +255,7 @@ static void ask(struct rb_js_receiving *receiving, uint32_t more)
     }
     receiving->asks++;
     receiving->asked_ns = receiving->js->now_ns;
-    send(receiving, &frame);
+    rb_js_receiving_send(receiving, &frame);
 }
 
 /* Asks for no pieces. `asks` not 0: for IDLE, since pieces may be late or lost. That answer comes behind
@@ -206,7 +266,7 @@ static void send_alive(struct rb_js_receiving *receiving, uint64_t asks)
         .kind = FRAME_MORE, .number = receiving->number, .view = receiving->view, .bytes = asks
     };
     receiving->asked_ns = receiving->js->now_ns;
-    send(receiving, &frame);
+    rb_js_receiving_send(receiving, &frame);
 }
 
 /* The other server lets go of the view. When that is lost, the view ends a while later. */
@@ -216,7 +276,7 @@ static void tell_done(struct rb_js_receiving *receiving)
                            .number = receiving->number,
                            .view = receiving->view };
     receiving->done = true;
-    send(receiving, &frame);
+    rb_js_receiving_send(receiving, &frame);
 }
 
 static void accept_view(struct rb_js_receiving *receiving, const struct frame *frame)
@@ -302,7 +362,9 @@ void rb_js_receiving_heard(struct rb_js *js, struct rb_home_id from, const struc
         return;
     }
     receiving->heard_ns = js->now_ns;
-    if (frame->kind == FRAME_VIEW) {
+    if (frame->kind == FRAME_DIFFERENCE) {
+        rb_js_difference_heard(receiving, frame);
+    } else if (frame->kind == FRAME_VIEW) {
         accept_view(receiving, frame);
     } else if (frame->view != receiving->view) {
         return;
@@ -366,7 +428,7 @@ static uint64_t silent_since(const struct rb_js_receiving *receiving)
 }
 
 /* The answer may wait behind the pieces of other streams. On a thin line one piece takes long, while the leader is heard. */
-static bool is_unanswered(const struct rb_js_receiving *receiving)
+bool rb_js_receiving_is_unanswered(const struct rb_js_receiving *receiving)
 {
     uint64_t last_ns =
         receiving->heard_ns > receiving->frame_ns ? receiving->heard_ns : receiving->frame_ns;
@@ -380,7 +442,7 @@ static bool is_unanswered(const struct rb_js_receiving *receiving)
 static bool ask_for_view(struct rb_js_receiving *receiving)
 {
     uint64_t now_ns = receiving->js->now_ns;
-    if (is_unanswered(receiving)) {
+    if (rb_js_receiving_is_unanswered(receiving)) {
         rb_js_receiving_end(receiving, "no answer");
         return true;
     }
@@ -415,7 +477,7 @@ static bool ask_for_pieces(struct rb_js_receiving *receiving)
         receiving->heard_ns = now_ns; /* its own disk is slow */
         return false;
     }
-    if (is_unanswered(receiving)) {
+    if (rb_js_receiving_is_unanswered(receiving)) {
         rb_js_receiving_end(receiving, "no answer");
         return true;
     }
@@ -432,6 +494,24 @@ static bool ask_for_pieces(struct rb_js_receiving *receiving)
     return true;
 }
 
+/* Tells the other server whether to keep its view, and its log, for this one. */
+static void tell_sender(struct rb_js_receiving *receiving)
+{
+    const bool ends = receiving->state == RECEIVING_ENDS;
+    if (receiving->has_spare) {
+        if (ends) {
+            rb_js_difference_tell_done(receiving);
+        } else {
+            rb_js_difference_keep_alive(receiving);
+        }
+    } else if (ends && receiving->view != 0 && !receiving->done) {
+        tell_done(receiving);
+    } else if (receiving->state > RECEIVING_LOOKS && !receiving->done &&
+               receiving->js->now_ns > receiving->asked_ns + ALIVE_NS) {
+        send_alive(receiving, 0);
+    }
+}
+
 bool rb_js_receiving_turn(struct rb_js_receiving *receiving)
 {
     bool caught_up = receiving->stream != NULL && receiving->view != 0 &&
@@ -441,12 +521,7 @@ bool rb_js_receiving_turn(struct rb_js_receiving *receiving)
                                               receiving->stream->phase != RB_JS_STREAM_SERVING)) {
         receiving->state = RECEIVING_ENDS;
     }
-    if (receiving->state == RECEIVING_ENDS && receiving->view != 0 && !receiving->done) {
-        tell_done(receiving);
-    } else if (receiving->state > RECEIVING_LOOKS && !receiving->done &&
-               receiving->js->now_ns > receiving->asked_ns + ALIVE_NS) {
-        send_alive(receiving, 0); /* the other server keeps its log for this one */
-    }
+    tell_sender(receiving);
     switch (receiving->state) {
     case RECEIVING_ASKS:
         return ask_for_view(receiving);
@@ -465,6 +540,11 @@ bool rb_js_receiving_turn(struct rb_js_receiving *receiving)
     case RECEIVING_SYNCS_PARENT:
     case RECEIVING_OPENS:
         return rb_js_files_step(receiving);
+    case RECEIVING_COMPARES:
+    case RECEIVING_REMOVES:
+    case RECEIVING_APPENDS:
+    case RECEIVING_WRITES:
+        return rb_js_difference_step(receiving);
     case RECEIVING_READS:
         return rb_js_read_step(receiving);
     case RECEIVING_SAVES:

@@ -10,8 +10,9 @@
  */
 #include <string.h>
 
+#include "base/number.h"
 #include "js/replica/peers.h"
-#include "js/snapshot/inside.h"
+#include "js/snapshot/difference.h"
 
 static struct sending *find_sending(const struct rb_js *js, uint64_t number)
 {
@@ -39,12 +40,23 @@ static void forget_point(struct sending *sending)
     }
 }
 
+void rb_js_sendings_keep_log(struct rb_js_stream *stream)
+{
+    uint64_t index = rb_js_differences_index(stream);
+    RB_LIST_EACH (const struct sending, sending, &stream->account->js->snapshots->sendings, link) {
+        if (sending->stream == stream && sending->kept_index != 0) {
+            index = rb_min(index, sending->kept_index);
+        }
+    }
+    rb_js_replica_keep(&stream->group, index == UINT64_MAX ? 0 : index);
+}
+
 void rb_js_sending_free(struct sending *sending)
 {
     struct rb_js *js = sending->stream->account->js;
-    rb_js_replica_keep(&sending->stream->group, 0);
     free_before(sending);
     rb_list_remove(&sending->link);
+    rb_js_sendings_keep_log(sending->stream);
     rb_free(js->budget, sending, sizeof(*sending));
 }
 
@@ -59,7 +71,7 @@ void rb_js_sending_end(struct sending *sending)
 
 /* ---- asked ---- */
 
-static bool can_send(const struct rb_js_stream *stream)
+bool rb_js_can_send(const struct rb_js_stream *stream)
 {
     return stream->phase == RB_JS_STREAM_SERVING && stream->store != NULL &&
            !rb_msgstore_lost(stream->store) && !rb_js_group_stopped(&stream->group) &&
@@ -77,7 +89,7 @@ static struct sending *begin(struct rb_js *js, uint64_t number)
 {
     struct rb_js_group *group = rb_js_peers_group(js->peers, number);
     struct rb_js_stream *stream = group == NULL ? NULL : group->options.owner;
-    if (stream == NULL || !can_send(stream) ||
+    if (stream == NULL || !rb_js_can_send(stream) ||
         rb_list_count(&js->snapshots->sendings) >= SENDINGS_MAX) {
         return NULL; /* whoever needs it asks again */
     }
@@ -280,7 +292,8 @@ void rb_js_snapshots_viewed(struct rb_js_stream *stream, enum rb_err err)
         return;
     }
     sending->state = SENDING_READY;
-    rb_js_replica_keep(&stream->group, sending->point.index);
+    sending->kept_index = sending->point.index;
+    rb_js_sendings_keep_log(stream);
     for (uint32_t i = 0; i < rb_msgview_files(stream->store); i++) {
         sending->bytes += rb_msgview_file(stream->store, i).bytes;
     }
@@ -455,7 +468,7 @@ bool rb_js_sending_turn(struct sending *sending)
 {
     struct rb_js_stream *stream = sending->stream;
     uint64_t now_ns = stream->account->js->now_ns;
-    if (!can_send(stream) || now_ns > sending->asked_ns + IDLE_NS) {
+    if (!rb_js_can_send(stream) || now_ns > sending->asked_ns + IDLE_NS) {
         rb_js_sending_end(sending);
         return true;
     }

@@ -1,8 +1,9 @@
 /* snapshots.c - a home's snapshots: turns, frames, the end. */
 #include "js/snapshot/snapshots.h"
 
+#include "base/number.h"
 #include "js/replica/peers.h"
-#include "js/snapshot/inside.h"
+#include "js/snapshot/difference.h"
 
 enum rb_err rb_js_snapshots_create(struct rb_js *js)
 {
@@ -14,6 +15,8 @@ enum rb_err rb_js_snapshots_create(struct rb_js *js)
     rb_list_init(&snapshots->sendings);
     rb_list_init(&snapshots->receivings);
     rb_list_init(&snapshots->damaged);
+    rb_list_init(&snapshots->wanting);
+    rb_list_init(&snapshots->differences);
     js->snapshots = snapshots;
     return RB_OK;
 }
@@ -23,6 +26,9 @@ void rb_js_snapshots_destroy(struct rb_js *js)
     struct rb_js_snapshots *snapshots = js->snapshots;
     if (snapshots == NULL) {
         return;
+    }
+    rb_js_differences_end(js, nullptr);
+    while (rb_list_pop(&snapshots->wanting) != nullptr) {
     }
     while (!rb_list_empty(&snapshots->sendings)) {
         rb_js_sending_free(RB_CONTAINER(snapshots->sendings.next, struct sending, link));
@@ -71,11 +77,15 @@ static void receive(void *ctx, struct rb_home_id from, enum rb_channel channel,
     case FRAME_PIECE:
     case FRAME_LAST:
     case FRAME_IDLE:
+    case FRAME_DIFFERENCE:
         rb_js_receiving_heard(js, from, &frame);
         break;
     case FRAME_GONE:
         rb_js_sending_done(js, from, &frame);
         rb_js_receiving_heard(js, from, &frame);
+        break;
+    case FRAME_ASK_DIFFERENCE:
+        rb_js_differences_asked(js, from, &frame);
         break;
     case FRAME_WANT:
         rb_js_repair_asked(js, from, &frame);
@@ -120,13 +130,14 @@ bool rb_js_snapshots_turn(struct rb_js *js)
         return false;
     }
     bool worked = rb_js_repair_turn(js);
+    worked |= rb_js_differences_turn(js);
     RB_LIST_EACH_SAFE (struct sending, sending, &js->snapshots->sendings, link) {
         worked |= rb_js_sending_turn(sending);
     }
     RB_LIST_EACH_SAFE (struct rb_js_receiving, receiving, &js->snapshots->receivings, link) {
         worked |= rb_js_receiving_turn(receiving);
     }
-    return worked;
+    return rb_js_wanting_turn(js) || worked;
 }
 
 uint64_t rb_js_snapshots_due(const struct rb_js *js)
@@ -134,7 +145,7 @@ uint64_t rb_js_snapshots_due(const struct rb_js *js)
     if (js->snapshots == NULL) {
         return UINT64_MAX;
     }
-    uint64_t due = rb_js_repair_due(js);
+    uint64_t due = rb_min(rb_js_repair_due(js), rb_js_differences_due(js));
     RB_LIST_EACH (struct sending, sending, &js->snapshots->sendings, link) {
         uint64_t own = rb_js_sending_due(sending);
         due = own < due ? own : due;
@@ -151,6 +162,7 @@ bool rb_js_snapshots_stop(struct rb_js *js)
     if (js->snapshots == NULL) {
         return true;
     }
+    rb_js_differences_end(js, nullptr);
     RB_LIST_EACH_SAFE (struct sending, sending, &js->snapshots->sendings, link) {
         rb_js_sending_end(sending);
     }
@@ -163,6 +175,7 @@ bool rb_js_snapshots_stop(struct rb_js *js)
 void rb_js_sendings_end(const struct rb_js_stream *stream)
 {
     struct rb_js_snapshots *snapshots = stream->account->js->snapshots;
+    rb_js_differences_end(snapshots->js, stream);
     RB_LIST_EACH_SAFE (struct sending, sending, &snapshots->sendings, link) {
         if (sending->stream == stream) {
             rb_js_sending_end(sending);
@@ -178,6 +191,7 @@ void rb_js_snapshots_end(struct rb_js_stream *stream)
     }
     rb_js_sendings_end(stream);
     rb_js_repair_forget(stream);
+    rb_list_remove(&stream->life->wanting_link);
     RB_LIST_EACH_SAFE (struct rb_js_receiving, receiving, &snapshots->receivings, link) {
         if (receiving->stream == stream) {
             rb_js_install_drop(receiving);

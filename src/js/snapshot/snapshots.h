@@ -14,6 +14,7 @@
  *    it has one or the other; the files of the other are removed.
  * 3. Both sides are limited: see inside.h for how much at once, and how fast.
  * 4. Single messages that are damaged come from other replicas as well (repair.c).
+ * 5. After a take-over a server may have the messages already, and gets no files (difference.h).
  */
 #pragma once
 

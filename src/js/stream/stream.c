@@ -98,6 +98,7 @@ void rb_js_streams_init(struct rb_js_streams *streams)
 {
     rb_list_init(&streams->groups_ready);
     rb_list_init(&streams->stepping);
+    rb_list_init(&streams->spares.all);
     rb_list_init(&streams->dropped);
 }
 

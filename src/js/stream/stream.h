@@ -59,6 +59,11 @@ struct rb_js_streams {
             uint32_t message_bytes, backlog_bytes;
         } from[2]; /* for streams without replicas, and with */
     } staging;
+    struct rb_js_spares {
+        struct rb_list all;    /* lifecycle/spare.h */
+        uint32_t coming_count; /* of `dropped` */
+        uint64_t until_ns;     /* they are kept */
+    } spares;
     uint64_t release_ns;  /* lifecycle/checkpoint.c: the next look for indexes with many changes */
     uint64_t last_number; /* of tickets, admissions and fences */
     struct rb_js_outcome outcome; /* of the command being applied, until its waiter was called */
