@@ -33,7 +33,7 @@ static bool is_above(const struct rank *a, const struct rank *b)
 
 bool rb_natsstore_rate(struct rb_natsstore *store)
 {
-    static const struct rb_natsstore_sink counts;
+    static const struct rb_natsstore_sink counts = { .quiet = true };
     struct rb_natsstore_totals totals;
     json_t *stream;
     RB_NATSSTORE_EACH (key, stream, json_object_get(store->manifest, "streams")) {
@@ -266,8 +266,16 @@ static void leave_to(struct rb_natsstore *store, const struct replica_choice *ch
     const char *server = rb_natsstore_text(json_object_get(choice->manifests, id), "server");
     const json_t *taken = replica_of(choice, id);
     const uint64_t own_seq = rb_natsstore_number(replica_of(choice, own_id), "stored_seq");
+    const bool damaged = rb_natsstore_flag(replica_of(choice, own_id), "damaged");
     rb_natsstore_say(store, RB_NATSSTORE_ELSEWHERE, about,
-                     "server %s takes it, whose replica is the most complete or as good", server);
+                     "server %s takes it, whose replica is the most complete or as good%s", server,
+                     damaged ? "; this one is damaged" : "");
+    if (damaged && (rb_natsstore_flag(taken, "damaged") || rb_natsstore_flag(taken, "behind") ||
+                    !is_eligible(choice, taken))) {
+        rb_natsstore_say(store, RB_NATSSTORE_DAMAGED, about,
+                         "this replica may have had messages that the one of server %s lacks",
+                         server);
+    }
     if (json_object_get(taken, "last_seq") != NULL &&
         rb_natsstore_number(taken, "last_seq") < own_seq) {
         rb_natsstore_say(store, RB_NATSSTORE_DIFFERS, about,

@@ -50,6 +50,13 @@ void rb_natsstore_gaps_add(struct rb_natsstore_gaps *gaps, uint64_t first, uint6
     }
 }
 
+void rb_natsstore_gaps_join(struct rb_natsstore_gaps *gaps, const struct rb_natsstore_gaps *more)
+{
+    for (uint32_t i = 0; i < more->count; i++) {
+        rb_natsstore_gaps_add(gaps, more->items[i].first, more->items[i].last);
+    }
+}
+
 uint64_t rb_natsstore_gaps_count(struct rb_natsstore_gaps *gaps, uint64_t first, uint64_t last)
 {
     uint64_t count = 0;

@@ -25,6 +25,7 @@ struct block_scan {
     struct rb_natsstore_gaps unlisted, gone; /* by the index; by tombstones, and a complete index */
     uint64_t last_seq;                       /* of the last record that is no tombstone */
     char damage[256];                        /* found since that record; empty: none */
+    bool torn; /* it is only a record that the last block's end cuts short */
     uint32_t damage_count;
     struct rb_out last_headers; /* of the last message, if the stream has atomic batches */
 };
@@ -41,6 +42,9 @@ bool rb_natsstore_emit(struct rb_natsstore_reading *reading, const struct rb_nat
     } else if (item->step == RB_NATSSTORE_COMMAND && item->command.type == RB_COMMAND_SKIP) {
         totals->last_seq = rb_max(totals->last_seq, item->command.skip.seq);
     }
+    if (item->step == RB_NATSSTORE_LOGGED) {
+        rb_natsstore_gaps_add(&reading->logged, item->message.seq, item->message.seq);
+    }
     return reading->sink->take == NULL || reading->sink->take(reading->sink->ctx, item);
 }
 
@@ -49,9 +53,20 @@ bool rb_natsstore_emit(struct rb_natsstore_reading *reading, const struct rb_nat
 static void say_damage(struct block_scan *scan, const char *text)
 {
     scan->reading->totals->damaged = true;
-    if (scan->damage_count++ < DAMAGE_LINES_MAX) {
+    if (scan->damage_count++ < DAMAGE_LINES_MAX && !scan->reading->sink->quiet) {
         rb_natsstore_say(scan->reading->store, RB_NATSSTORE_DAMAGED, scan->reading->about, "%s",
                          text);
+    }
+}
+
+static void say_unfinished(const struct block_scan *scan)
+{
+    char text[96];
+    RB_NATSSTORE_PRINT(text,
+                       "a record at the end of msgs/%u.blk that nats-server did not finish writing",
+                       scan->blocks.numbers[scan->blocks.count - 1]);
+    if (!scan->reading->sink->quiet) {
+        rb_natsstore_say_obsolete(scan->reading->store, scan->reading->about, text);
     }
 }
 
@@ -73,7 +88,9 @@ static void say_lost(struct block_scan *scan, uint64_t seq)
         RB_NATSSTORE_PRINT(lost, "%s%" PRIu64 " messages from %" PRIu64 " to %" PRIu64 " are lost",
                            scan->complete ? "" : "up to ", count, first, last);
     }
-    if (count > 0 || scan->damage[0] != '\0') {
+    if (count == 0 && scan->torn) {
+        say_unfinished(scan);
+    } else if (count > 0 || scan->damage[0] != '\0') {
         RB_NATSSTORE_PRINT(
             text, "%s; %s",
             scan->damage[0] != '\0' ? scan->damage : "a block is missing or cut short", lost);
@@ -85,15 +102,11 @@ static void say_lost(struct block_scan *scan, uint64_t seq)
 static void take_damage(struct block_scan *scan, uint32_t index)
 {
     struct rb_natsstore_blocks *blocks = &scan->blocks;
-    const bool unfinished = blocks->torn && index + 1 == blocks->count &&
-                            (!scan->indexed || scan->last_seq >= scan->index.last_seq);
-    if (unfinished) {
-        char text[96];
-        RB_NATSSTORE_PRINT(
-            text, "a record at the end of msgs/%u.blk that nats-server did not finish writing",
-            blocks->numbers[index]);
-        rb_natsstore_say_obsolete(scan->reading->store, scan->reading->about, text);
+    const bool torn = blocks->torn && index + 1 == blocks->count;
+    if (torn && (!scan->indexed || scan->last_seq >= scan->index.last_seq)) {
+        say_unfinished(scan);
     } else if (scan->damage[0] == '\0') {
+        scan->torn = torn;
         RB_NATSSTORE_PRINT(scan->damage, "msgs/%u.blk: %s", blocks->numbers[index], blocks->why);
     }
     blocks->why[0] = '\0';
@@ -107,7 +120,7 @@ static void read_index(struct block_scan *scan)
     const int result = rb_natsstore_index_load(reading->store, reading->about, &scan->index);
     uint64_t first, last;
     scan->indexed = result == 0;
-    if (result != 0 && result != ENOENT) {
+    if (result != 0 && result != ENOENT && !reading->sink->quiet) {
         rb_natsstore_say(reading->store, RB_NATSSTORE_DAMAGED, reading->about,
                          "its msgs/index.db cannot be read, so messages that a limit has removed "
                          "may be back");
@@ -243,18 +256,25 @@ static bool skip_to(struct rb_natsstore_reading *reading, uint64_t seq, int64_t 
 }
 
 /* The sequence of a damaged last message stays in use. */
-static uint64_t end_blocks(struct block_scan *scan)
+static uint64_t last_used(const struct block_scan *scan)
+{
+    const uint64_t seq = scan->last_seq + (scan->damage[0] != '\0' && !scan->complete);
+    return scan->indexed ? rb_max(seq, scan->index.last_seq) : seq;
+}
+
+/* A replica may write its index before its blocks. The raft log then has the messages that the blocks lack. */
+static void say_lost_end(struct block_scan *scan, uint64_t last_seq)
 {
     char text[64];
-    uint64_t last_seq = scan->last_seq + (scan->damage[0] != '\0' && !scan->complete);
-    last_seq = scan->indexed && scan->index.last_seq > last_seq ? scan->index.last_seq : last_seq;
+    rb_natsstore_gaps_join(&scan->gone, &scan->reading->logged);
+    rb_natsstore_gaps_sort(&scan->gone);
+    scan->gone.at = 0;
     say_lost(scan, last_seq + 1);
     if (scan->damage_count > DAMAGE_LINES_MAX) {
         RB_NATSSTORE_PRINT(text, "and %u more places", scan->damage_count - DAMAGE_LINES_MAX);
         scan->damage_count = 0;
         say_damage(scan, text);
     }
-    return last_seq;
 }
 
 /* A job below a consumer's position may never have been delivered, since filters change. So only an ack removes one. */
@@ -300,9 +320,8 @@ static bool read_folder(struct block_scan *scan)
     if (!read_tombstones(scan)) {
         return false;
     }
-    for (uint32_t i = 0; scan->complete && i < scan->unlisted.count; i++) {
-        rb_natsstore_gaps_add(&scan->gone, scan->unlisted.items[i].first,
-                              scan->unlisted.items[i].last);
+    if (scan->complete) {
+        rb_natsstore_gaps_join(&scan->gone, &scan->unlisted);
     }
     rb_natsstore_gaps_sort(&scan->gone);
     if (scan->gone.failed || scan->unlisted.failed) {
@@ -311,15 +330,19 @@ static bool read_folder(struct block_scan *scan)
     if (!read_blocks(scan)) {
         return false;
     }
-    const uint64_t last_seq = end_blocks(scan);
+    const uint64_t last_seq = last_used(scan);
     reading->totals->at_most = !scan->current && (config->max_msgs > 0 || config->max_bytes > 0 ||
                                                   config->max_msgs_per_subject > 0);
     reading->totals->stored_seq = scan->last_seq;
     reading->checks_late = !scan->indexed || scan->index.version < FIRST_EARLY_CHECKS;
-    return skip_to(reading, reading->used_seq, reading->used_ns) &&
-           rb_natsstore_read_schedules(reading) && rb_natsstore_read_sources(reading) &&
-           rb_natsstore_finish_batch(reading, rb_out_slice(&scan->last_headers)) &&
-           rb_natsstore_replay(reading) && remove_acked(reading) &&
+    if (!skip_to(reading, reading->used_seq, reading->used_ns) ||
+        !rb_natsstore_read_schedules(reading) || !rb_natsstore_read_sources(reading) ||
+        !rb_natsstore_finish_batch(reading, rb_out_slice(&scan->last_headers)) ||
+        !rb_natsstore_replay(reading)) {
+        return false;
+    }
+    say_lost_end(scan, last_seq);
+    return remove_acked(reading) &&
            skip_to(reading, last_seq, scan->indexed ? scan->index.last_ns : 0) &&
            rb_natsstore_sources_settle(reading, last_time(scan));
 }
@@ -355,6 +378,7 @@ bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,
     rb_archive_index_deinit(&scan.index);
     rb_natsstore_gaps_deinit(&scan.unlisted);
     rb_natsstore_gaps_deinit(&scan.gone);
+    rb_natsstore_gaps_deinit(&reading.logged);
     rb_out_deinit(&scan.last_headers);
     rb_arena_destroy(arena);
     return goes_on;

@@ -121,7 +121,8 @@ struct rb_natsstore_gaps {
     bool failed; /* memory was refused */
 };
 void rb_natsstore_gaps_add(struct rb_natsstore_gaps *gaps, uint64_t first, uint64_t last);
-/** Call after the last add(). */
+void rb_natsstore_gaps_join(struct rb_natsstore_gaps *gaps, const struct rb_natsstore_gaps *more);
+/** Call after the last add() or join(). */
 void rb_natsstore_gaps_sort(struct rb_natsstore_gaps *gaps);
 /** How many of first..last are in the set. `first` does not fall from one call to the next. */
 uint64_t rb_natsstore_gaps_count(struct rb_natsstore_gaps *gaps, uint64_t first, uint64_t last);
@@ -138,8 +139,8 @@ bool rb_natsstore_survey(struct rb_natsstore *store, const json_t *folders,
 
 /* room.c */
 
-/** True if the streams that this server has would fit into `free_bytes`. Else *ret_bytes is what they need. */
-bool rb_natsstore_fits(struct rb_natsstore *store, uint64_t free_bytes, uint64_t *ret_bytes);
+/** Estimates the disk space that this server's streams need in ringbus. Reads no block if all surely fit into `ample_bytes`. */
+uint64_t rb_natsstore_room(struct rb_natsstore *store, uint64_t ample_bytes);
 
 /* choose.c */
 
@@ -173,7 +174,6 @@ enum rb_natsstore_step {
     RB_NATSSTORE_COMMAND,
     RB_NATSSTORE_SCHEDULE,
     RB_NATSSTORE_SOURCE,
-    RB_NATSSTORE_UNPLACED,
 };
 struct rb_natsstore_item {
     enum rb_natsstore_step step;
@@ -189,9 +189,6 @@ struct rb_natsstore_item {
             struct rb_slice key, origin_identity;
             uint64_t seq;
         } source;
-        struct { /* a source without a position */
-            uint64_t index, since_ns;
-        } unplaced;
     };
 };
 static inline bool rb_natsstore_is_message(const struct rb_natsstore_item *item)
@@ -212,6 +209,7 @@ struct rb_natsstore_sink {
     void *ctx;
     bool wants_positions; /* of sources; the report then names those that are in doubt */
     bool aside;           /* the reading does not count as progress */
+    bool quiet;           /* the report does not get its damage: another replica may be whole */
 };
 /** Reads a stream of a manifest, checks each record, and reports damage. False: the sink or goes_on() has ended that. */
 bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,

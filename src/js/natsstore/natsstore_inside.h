@@ -189,6 +189,8 @@ struct rb_natsstore_reading {
     uint64_t newest_seq;        /* of a message among them, even a removed one */
     int64_t used_ns, newest_ns; /* their times */
     bool checks_late;           /* nats-server may have logged messages that it then refused */
+    struct rb_natsstore_gaps
+        logged; /* sequences beyond the blocks that the raft log accounts for */
     struct rb_natsstore_sources sources;
 };
 /** Counts a step, and passes it to the sink. False: the reading ends. */

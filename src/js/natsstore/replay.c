@@ -134,6 +134,7 @@ static bool take_message(struct stream_log *own, uint32_t op, struct rb_slice da
         return true;
     }
     if (message.subject.len == 0) { /* a gap of a mirror */
+        rb_natsstore_gaps_add(&reading->logged, seq, seq);
         return emit(own, &(struct rb_command){ .type = RB_COMMAND_SKIP, .skip.seq = seq });
     }
     struct rb_out text = { .budget = NULL };
@@ -217,6 +218,7 @@ static bool emit_removal(struct stream_log *own, uint32_t op, const struct remov
     const struct purge *purge = &removal->request;
     if (op == RB_NATSSTORE_OP_DELETE_RANGE) {
         const uint64_t last = removal->count == 0 ? 0 : removal->first + removal->count - 1;
+        rb_natsstore_gaps_add(&own->reading->logged, removal->first, last);
         return emit(own, &(struct rb_command){ .type = RB_COMMAND_SKIP, .skip.seq = last });
     }
     own->reading->totals->at_most |= own->in_tail;
@@ -274,6 +276,7 @@ bool rb_natsstore_replay(struct rb_natsstore_reading *reading)
     };
     bool goes_on = rb_natsstore_log_read(reading->store, &own.log);
     if (goes_on && own.first_seq > 1) {
+        rb_natsstore_gaps_add(&reading->logged, 1, own.first_seq - 1);
         goes_on = emit(&own, &(struct rb_command){ .type = RB_COMMAND_PURGE,
                                                    .purge.below_seq = own.first_seq });
     }
@@ -284,6 +287,8 @@ bool rb_natsstore_replay(struct rb_natsstore_reading *reading)
     reading->totals->index = own.log.index;
     if (own.log.damage[0] != '\0') {
         reading->totals->damaged = true;
+    }
+    if (own.log.damage[0] != '\0' && !reading->sink->quiet) {
         rb_natsstore_say(reading->store, RB_NATSSTORE_DAMAGED, reading->about, "%s",
                          own.log.damage);
     }

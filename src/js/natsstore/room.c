@@ -27,19 +27,18 @@ static uint64_t sampled_bytes(struct rb_natsstore *store, const json_t *stream)
     return (uint64_t)bytes;
 }
 
-bool rb_natsstore_fits(struct rb_natsstore *store, uint64_t free_bytes, uint64_t *ret_bytes)
+uint64_t rb_natsstore_room(struct rb_natsstore *store, uint64_t ample_bytes)
 {
     const json_t *streams = json_object_get(store->manifest, "streams"), *stream;
     uint64_t bytes = 0, fixed = STREAM_EXTRA_BYTES * json_object_size(streams);
     RB_NATSSTORE_EACH (key, stream, streams) {
         bytes += rb_natsstore_number(stream, "bytes");
     }
-    if (fixed + 16 * bytes <= free_bytes) {
-        return true; /* whatever the messages are like */
+    if (fixed + 16 * bytes <= ample_bytes) {
+        return fixed + bytes; /* they fit, whatever the messages are like */
     }
-    *ret_bytes = fixed;
     RB_NATSSTORE_EACH (key, stream, streams) {
-        *ret_bytes += sampled_bytes(store, stream);
+        fixed += sampled_bytes(store, stream);
     }
-    return *ret_bytes <= free_bytes;
+    return fixed;
 }

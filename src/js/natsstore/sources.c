@@ -6,8 +6,8 @@
  * 1. A position is exact if the files have the headers of all later messages. Each one that they lack may be a copy.
  * 2. A source copies in order, and only what the origin has stored before. So with n such messages, at most the origin's
  *    next n are in doubt, and none that is newer than the last of them.
- * 3. The source copies the messages in doubt again, but not into a work queue, and not those that the count shows as
- *    copied if the stream has no other input. It skips none if the origin's files show that it would then remove them.
+ * 3. The source copies the messages in doubt again, but not those that the count shows as copied if the stream has no
+ *    other input. It skips none if the origin's files show that it would then remove them.
  * 4. The report names each doubt as a difference, because the stream may have had other inputs before.
  */
 #include <inttypes.h>
@@ -270,7 +270,7 @@ static uint64_t confirmed_seq(const struct rb_natsstore_reading *reading,
     return lowest;
 }
 
-/* Invariant 4. The source skips the messages in doubt up to `skipped_seq`; UINT64_MAX: all. */
+/* Invariant 4. The source skips the messages in doubt up to `skipped_seq`. */
 static void say_doubt(const struct rb_natsstore_reading *reading, const struct doubt *doubt,
                       uint64_t skipped_seq)
 {
@@ -294,7 +294,7 @@ static void say_doubt(const struct rb_natsstore_reading *reading, const struct d
             rb_out_time(&text, doubt->until_ns);
         }
     }
-    if (skipped_seq == UINT64_MAX || (doubt->last_seq > 0 && skipped_seq == doubt->last_seq)) {
+    if (doubt->last_seq > 0 && skipped_seq == doubt->last_seq) {
         rb_out_put(&text, RB_S(". It skips them: publish again any that the stream never had"));
     } else if (skipped_seq > doubt->after_seq) {
         rb_out_printf(&text,
@@ -324,7 +324,7 @@ static bool settle_with_origin(struct rb_natsstore_reading *reading,
                                struct rb_natsstore_position *position, struct doubt *doubt,
                                const json_t *origin)
 {
-    const struct rb_natsstore_sink sink = { take_of_origin, doubt, .aside = true };
+    const struct rb_natsstore_sink sink = { take_of_origin, doubt, .aside = true, .quiet = true };
     const uint64_t confirmed = confirmed_seq(reading, doubt->source, origin);
     struct rb_natsstore_totals totals;
     if (confirmed != UINT64_MAX && confirmed > doubt->after_seq) {
@@ -342,33 +342,19 @@ static bool settle_with_origin(struct rb_natsstore_reading *reading,
     if (doubt->first_seq == 0) {
         return true;
     }
-    uint64_t skipped_seq = 0;
-    if (confirmed == UINT64_MAX && !rb_natsstore_configured(origin, "retention", "workqueue")) {
-        skipped_seq = reading->config->retention == RB_JS_WORKQUEUE ? doubt->last_seq
-                      : rb_js_has_one_input(reading->config)        ? doubt->counted_seq
-                                                                    : 0;
-    }
+    const bool counts = confirmed == UINT64_MAX && rb_js_has_one_input(reading->config) &&
+                        !rb_natsstore_configured(origin, "retention", "workqueue");
+    const uint64_t skipped_seq = counts ? doubt->counted_seq : 0;
     say_doubt(reading, doubt, skipped_seq);
     return move_to(reading, position, skipped_seq);
 }
 
 /* Invariant 3. Without an identity, a count may lead past the messages of an origin that was made anew. */
-static bool settle_without_origin(struct rb_natsstore_reading *reading, uint32_t index,
-                                  const struct doubt *doubt)
+static bool settle_without_origin(struct rb_natsstore_reading *reading,
+                                  struct rb_natsstore_position *position, const struct doubt *doubt)
 {
-    struct rb_natsstore_position *position = &reading->sources.positions[index];
-    const bool may_skip = doubt->source->consumer == NULL; /* else its ack floor decides */
-    if (may_skip && position->seq == 0 && reading->config->retention == RB_JS_WORKQUEUE &&
-        doubt->until_ns != INT64_MAX) {
-        say_doubt(reading, doubt, UINT64_MAX);
-        const struct rb_natsstore_item item = {
-            RB_NATSSTORE_UNPLACED,
-            .unplaced = { .index = index, .since_ns = (uint64_t)doubt->until_ns },
-        };
-        return rb_natsstore_emit(reading, &item);
-    }
-    const bool counts =
-        may_skip && position->identity_len > 0 && rb_js_has_one_input(reading->config);
+    const bool counts = doubt->source->consumer == NULL && /* else its ack floor decides */
+                        position->identity_len > 0 && rb_js_has_one_input(reading->config);
     const uint64_t skipped_seq = counts ? position->seq + doubt->count : 0;
     say_doubt(reading, doubt, skipped_seq);
     return move_to(reading, position, skipped_seq);
@@ -405,7 +391,7 @@ bool rb_natsstore_sources_settle(struct rb_natsstore_reading *reading, int64_t l
                                .until_ns = until_ns > 0 ? until_ns : INT64_MAX };
         if (position->key != NULL && doubt.count > 0) {
             goes_on = origin != NULL ? settle_with_origin(reading, position, &doubt, origin)
-                                     : settle_without_origin(reading, i, &doubt);
+                                     : settle_without_origin(reading, position, &doubt);
         }
     }
     return goes_on;

@@ -45,7 +45,7 @@ uint64_t rb_js_position_of(const struct rb_js_positions *positions,
                            const struct rb_js_source_header *key, struct rb_slice *ret_identity);
 /** Completes a key with its position, or with zeroes. The identity is borrowed. */
 void rb_js_position_get(const struct rb_js_positions *positions, struct rb_js_source_header *key);
-/** Under this key a take-over leaves a time as `seq`. That source begins then, if it has no position. */
+/** Under this key a take-over of an earlier release has left a time as `seq`. That source begins then, if it has no position. */
 struct rb_js_source_header rb_js_position_since(const struct rb_js_source_config *config);
 /** False: memory refused. */
 bool rb_js_position_set(struct rb_js_positions *positions,

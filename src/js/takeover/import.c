@@ -16,6 +16,7 @@
 #include "proto/subject.h"
 
 #define ARENA_BYTES 2048
+#define NOT_VALID "its name or a subject transform is not valid"
 
 static struct rb_js_takeover *takeover_of(const struct rb_js_import *import)
 {
@@ -78,6 +79,46 @@ static void complete_config(struct rb_js_import *import, struct rb_js_account *a
     }
 }
 
+static bool is_transform(struct rb_slice src, struct rb_slice dest)
+{
+    struct rb_transform *transform;
+    const enum rb_err err = rb_js_transform_compile(src, dest, &transform);
+    rb_transform_destroy(transform);
+    return err != RB_ERR_INVALID;
+}
+
+/* False: ringbus cannot have that stream. */
+static bool read_settings(struct rb_arena *arena, struct rb_slice name, struct rb_slice text,
+                          struct rb_js_stream_config *config)
+{
+    char why[RB_DOC_ERROR_MAX];
+    if (name.len == 0 || name.len > RB_JS_NAME_MAX ||
+        !rb_doc_read(arena, &rb_js_stream_config_type, text, false, config, why)) {
+        return false;
+    }
+    config->name = name;
+    return (config->subject_transform == nullptr ||
+            is_transform(config->subject_transform->src, config->subject_transform->dest)) &&
+           (config->republish == nullptr ||
+            is_transform(config->republish->src, config->republish->dest));
+}
+
+bool rb_js_import_accepts(struct rb_natsstore *store, const json_t *stream)
+{
+    struct rb_js_stream_config config;
+    struct rb_arena *arena;
+    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+        return true; /* the reading finds that out, too */
+    }
+    const bool valid = read_settings(arena, rb_slice_text(rb_natsstore_text(stream, "name")),
+                                     rb_slice_text(rb_natsstore_text(stream, "config")), &config);
+    rb_arena_destroy(arena);
+    if (!valid) {
+        rb_natsstore_say(store, RB_NATSSTORE_LEFT_OUT, rb_natsstore_about(stream), NOT_VALID);
+    }
+    return valid;
+}
+
 /* ---- making ---- */
 
 static void made(struct rb_js_change *change, struct rb_js_stream *stream,
@@ -95,19 +136,15 @@ static void made(struct rb_js_change *change, struct rb_js_stream *stream,
 
 static enum rb_err make_stream(struct rb_js_import *import, const struct rb_js_import_stream *begin)
 {
-    char why[RB_DOC_ERROR_MAX];
     const struct rb_slice name = rb_slice_text(import->about.stream);
     struct rb_js_account *account =
         rb_js_account_named(import->js, rb_slice_text(import->about.account));
     if (account == NULL) {
         return RB_ERR_MEMORY;
     }
-    if (name.len == 0 || name.len > RB_JS_NAME_MAX ||
-        !rb_doc_read(import->arena, &rb_js_stream_config_type, begin->config, false, import->config,
-                     why)) {
+    if (!read_settings(import->arena, name, begin->config, import->config)) {
         return RB_ERR_INVALID;
     }
-    import->config->name = name;
     complete_config(import, account);
     import->change.done = made;
     return rb_js_fill_begin(account, begin->created_ns, import->config, &import->change);
@@ -140,8 +177,7 @@ struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_js_imp
     if (err != RB_OK) {
         import->stage = RB_JS_IMPORT_SKIPS;
         rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, import->about, "%s",
-                         err == RB_ERR_IN_USE ? "a stream of ringbus has its name"
-                                              : "its name or a subject transform is not valid");
+                         err == RB_ERR_IN_USE ? "a stream of ringbus has its name" : NOT_VALID);
     }
     return import;
 }
@@ -274,17 +310,6 @@ static void take_source(struct rb_js_import *import, const struct rb_natsstore_i
     }
 }
 
-static void take_unplaced(struct rb_js_import *import, const struct rb_natsstore_item *item)
-{
-    const struct rb_js_source_config *sources = import->config->sources.items;
-    rb_assert(item->unplaced.index < import->config->sources.count);
-    struct rb_js_source_header since = rb_js_position_since(&sources[item->unplaced.index]);
-    since.seq = item->unplaced.since_ns;
-    if (!rb_js_position_set(&import->stream->state->positions, &since)) {
-        fail(import, rb_err_text(RB_ERR_MEMORY));
-    }
-}
-
 /* ---- consumers ---- */
 
 static void take_consumer(struct rb_js_import *import, struct rb_js_filled_consumer consumer)
@@ -321,9 +346,6 @@ static void fill_from_store(struct rb_js_import *import, const struct rb_natssto
         break;
     case RB_NATSSTORE_SOURCE:
         take_source(import, item);
-        break;
-    case RB_NATSSTORE_UNPLACED:
-        take_unplaced(import, item);
         break;
     }
 }

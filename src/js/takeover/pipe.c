@@ -52,8 +52,6 @@ static struct item_slices slices_of_read(struct rb_natsstore_item *item)
         return (struct item_slices){ { &item->schedule.subject } };
     case RB_NATSSTORE_SOURCE:
         return (struct item_slices){ { &item->source.key, &item->source.origin_identity } };
-    case RB_NATSSTORE_UNPLACED:
-        break;
     }
     return (struct item_slices){ 0 };
 }

@@ -8,6 +8,7 @@
  *   taken, done    some; no home is left   takes them over anew; in a cluster only if they have changed, or it is asked
  */
 #include <errno.h>
+#include <libgen.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -197,28 +198,49 @@ static void find_store(const char *given, char out[PATH_MAX])
     }
 }
 
-/* False if the copy would not fit on the disk of `directory`, and `error` says what it needs. */
-static bool has_room(struct rb_js_takeover *takeover, const char *directory, char *error)
+/* The store_dir may not exist yet. UINT64_MAX: not known, and the homes will get the error. */
+static uint64_t free_bytes_of(const char *directory)
 {
-    char needed[32], free_text[32];
+    char path[PATH_MAX];
     struct statvfs disk;
-    uint64_t bytes = 0;
-    if (statvfs(directory, &disk) != 0) {
-        return true; /* the homes will get the error */
+    RB_NATSSTORE_PRINT(path, "%s", directory);
+    for (char *at = path; statvfs(at, &disk) != 0; at = dirname(at)) {
+        if (errno != ENOENT || strcmp(at, ".") == 0) {
+            return UINT64_MAX;
+        }
     }
-    const uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
-    const uint64_t own_bytes =
-        (takeover->options.home_count > 0 ? 0 : SHARD_BYTES * takeover->options.shard_count) +
-        (takeover->options.key[0] == '\0' ? 0 : takeover->bytes / SEALED_PARTS);
-    return rb_natsstore_fits(&takeover->store, free_bytes > own_bytes ? free_bytes - own_bytes : 0,
-                             &bytes) ||
+    return (uint64_t)disk.f_bavail * disk.f_frsize;
+}
+
+/* False if the copy would not fit on the server's disk, and `error` says what it needs. `tells`: else the log does.
+ * The files of an interrupted take-over occupy room that comes back, so a repetition finds out while it runs. */
+static bool has_room(struct rb_js_takeover *takeover, bool tells, char *error)
+{
+    char left[32], needed[32], free_text[32];
+    const struct rb_js_takeover_options *const options = &takeover->options;
+    if (json_object_size(takeover->marker.streams) > 0 ||
+        takeover->marker.state > RB_JS_MARKER_BEGUN) {
+        return true;
+    }
+    const uint64_t free_bytes = free_bytes_of(options->directory);
+    uint64_t bytes = (options->home_count > 0 ? 0 : SHARD_BYTES * options->shard_count) +
+                     (options->key[0] == '\0' ? 0 : takeover->bytes / SEALED_PARTS);
+    bytes +=
+        rb_natsstore_room(&takeover->store, tells || free_bytes < bytes ? 0 : free_bytes - bytes);
+    (void)rb_js_takeover_size(bytes, needed);
+    (void)rb_js_takeover_size(free_bytes, free_text);
+    if (tells && bytes <= free_bytes) {
+        rb_log_inf(options->log,
+                   "The start has %s to copy, needs about %s for it, and finds %s free.",
+                   rb_js_takeover_size(takeover->bytes, left), needed, free_text);
+    }
+    return bytes <= free_bytes ||
            RB_NATSSTORE_FAIL(
                error,
                "too little room to take over nats-server's store: its copy needs about "
                "%s, and the disk of \"%s\" has %s free. Make room, or start with a "
                "store_dir on another disk and --take-over \"%s\"",
-               rb_js_takeover_size(bytes + own_bytes, needed), directory,
-               rb_js_takeover_size(free_bytes, free_text), takeover->store.directory);
+               needed, options->directory, free_text, takeover->store.directory);
 }
 
 /* False if the store is a cluster's, and this server is not started as one of its members. */
@@ -246,18 +268,12 @@ static bool fits_server(struct rb_js_takeover *takeover, char *error)
                takeover->store.directory, RB_S_ARG(options->server_name));
 }
 
-/* The files of an interrupted take-over occupy room that comes back, so a repetition finds out while it runs. */
-static bool survey(struct rb_js_takeover *takeover, char *error)
+/* False: the start refuses the store. */
+static bool survey(struct rb_js_takeover *takeover, bool tells, char *error)
 {
-    takeover->store.alone = !takeover->options.clustered;
-    if (takeover->folders == nullptr ||
-        !rb_natsstore_survey(&takeover->store, takeover->folders, error) ||
-        !fits_server(takeover, error)) {
-        return false;
-    }
-    const bool has_begun_copy = json_object_size(takeover->marker.streams) > 0 ||
-                                takeover->marker.state > RB_JS_MARKER_BEGUN;
-    return has_begun_copy || has_room(takeover, takeover->options.directory, error);
+    return takeover->folders != nullptr &&
+           rb_natsstore_survey(&takeover->store, takeover->folders, error) &&
+           fits_server(takeover, error) && has_room(takeover, tells, error);
 }
 
 /* NULL: memory refused. */
@@ -270,6 +286,7 @@ static struct rb_js_takeover *make_takeover(const struct rb_js_takeover_options 
     takeover->options = *options;
     takeover->store.key = options->key;
     takeover->store.prev_key = options->prev_key;
+    takeover->store.alone = !options->clustered;
     takeover->store.api_level = RB_JS_API_LEVEL;
     rb_natsstore_init(&takeover->store);
     (void)rb_js_short_hash(options->server_name, takeover->id);
@@ -377,7 +394,7 @@ static bool survey_or_decline(struct rb_js_takeover *takeover, char *error)
     const struct rb_js_takeover_options *const options = &takeover->options;
     const struct rb_js_marker *const marker = &takeover->marker;
     takeover->left = json_deep_copy(marker->streams);
-    if (marker->state == RB_JS_MARKER_DONE || survey(takeover, takeover->refusal)) {
+    if (marker->state == RB_JS_MARKER_DONE || survey(takeover, false, takeover->refusal)) {
         takeover->refusal[0] = '\0';
         takeover->exchanges = options->clustered && rb_natsstore_of_cluster(&takeover->store);
         return true;
@@ -444,13 +461,27 @@ uint64_t rb_js_takeover_bytes(const struct rb_js_takeover *takeover)
 
 /* ---- --check-store ---- */
 
+/* Gives the check the options of the start that would take this store. */
+static bool assume_start(struct rb_js_takeover *takeover, const char *given, bool configured,
+                         char *error)
+{
+    struct rb_js_takeover_options *const options = &takeover->options;
+    const char *const directory = takeover->store.directory;
+    find_store(given, takeover->store.directory);
+    options->directory = options->directory[0] != '\0' ? options->directory : directory;
+    if (!configured || !is_same_directory(directory, options->directory)) {
+        options->from = directory;
+    }
+    takeover->store.alone &= configured;
+    return rb_js_marker_load(options->directory, &takeover->marker, error);
+}
+
 /* Reads the whole store as a start would, and logs what it finds. It writes nothing. */
 static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *error)
 {
     static const struct rb_natsstore_sink counts = { .wants_positions = true };
     struct rb_natsstore *store = &takeover->store;
     struct rb_log *log = takeover->options.log;
-    find_store(takeover->options.from, store->directory);
     list_folders(takeover);
     if (json_object_size(takeover->folders) == 0 && rb_natsstore_differences(store) == 0) {
         (void)(takeover->folders == NULL
@@ -460,13 +491,16 @@ static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *er
                                        store->directory));
         return RB_JS_CHECK_REFUSED;
     }
-    if (!rb_natsstore_survey(store, takeover->folders, error)) {
+    if (!survey(takeover, true, error)) {
         return RB_JS_CHECK_REFUSED;
     }
     json_t *streams = rb_natsstore_choose(store, NULL, takeover->id);
     for (size_t i = 0; i < json_array_size(streams); i++) {
         struct rb_natsstore_totals totals;
         const json_t *stream = json_array_get(streams, i);
+        if (!rb_js_import_accepts(store, stream)) {
+            continue;
+        }
         if (rb_natsstore_read(store, stream, &counts, &totals)) {
             rb_natsstore_say_taken(store, rb_natsstore_about(stream), &totals);
         } else {
@@ -479,24 +513,21 @@ static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *er
         rb_log_inf(log,
                    "These are the replicas of one server of a cluster; the others may have more.");
     }
-    const bool whole = rb_natsstore_log_report(store, log, "");
-    if (!rb_natsstore_exists(store->directory, ".takeover") &&
-        !has_room(takeover, store->directory, error)) {
-        return RB_JS_CHECK_REFUSED;
-    }
-    return whole ? RB_JS_CHECK_WHOLE : RB_JS_CHECK_LOSSES;
+    return rb_natsstore_log_report(store, log, "") ? RB_JS_CHECK_WHOLE : RB_JS_CHECK_LOSSES;
 }
 
 enum rb_js_takeover_check rb_js_takeover_check(const struct rb_js_takeover_options *options,
-                                               bool alone, char error[RB_JS_TAKEOVER_ERROR_MAX])
+                                               const char *store, bool configured,
+                                               char error[RB_JS_TAKEOVER_ERROR_MAX])
 {
     struct rb_js_takeover *takeover = make_takeover(options);
     if (takeover == NULL) {
         (void)RB_NATSSTORE_FAIL(error, "%s", rb_err_text(RB_ERR_MEMORY));
         return RB_JS_CHECK_REFUSED;
     }
-    takeover->store.alone = alone;
-    const enum rb_js_takeover_check result = check(takeover, error);
+    const enum rb_js_takeover_check result = assume_start(takeover, store, configured, error)
+                                                 ? check(takeover, error)
+                                                 : RB_JS_CHECK_REFUSED;
     rb_js_takeover_destroy(takeover);
     return result;
 }

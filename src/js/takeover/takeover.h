@@ -63,9 +63,13 @@ bool rb_js_takeover_is_account(const char *directory, const char *name);
 
 /** Also the exit codes of --check-store. */
 enum rb_js_takeover_check { RB_JS_CHECK_WHOLE, RB_JS_CHECK_REFUSED, RB_JS_CHECK_LOSSES };
-/** Reads the store options->from as a take-over would, and logs the report. `alone`: the server is to be in no cluster. */
+/**
+ * Reads `store` as a start with these options would, and logs the report. An empty options->directory is that store.
+ * `configured`: the options come from a server's configuration, so the store must fit its name and cluster.
+ */
 enum rb_js_takeover_check rb_js_takeover_check(const struct rb_js_takeover_options *options,
-                                               bool alone, char error[RB_JS_TAKEOVER_ERROR_MAX]);
+                                               const char *store, bool configured,
+                                               char error[RB_JS_TAKEOVER_ERROR_MAX]);
 
 /* ---- of a home; on its thread ---- */
 

@@ -277,6 +277,8 @@ struct rb_js_import {
     uint64_t clean_seq;
     struct rb_js_comparison comparison;
 };
+/** For a check: false if the import would leave the stream out, as the report then says. Any thread. */
+bool rb_js_import_accepts(struct rb_natsstore *store, const json_t *stream);
 /** Takes a BEGIN. NULL: memory refused. */
 struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_js_import_stream *begin);
 /** True if the import may take an item. */

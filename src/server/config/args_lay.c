@@ -301,6 +301,17 @@ static enum rb_args_action check_reload(struct rb_args *args, const struct rb_co
     return RB_ARGS_CHECKED;
 }
 
+static enum rb_args_action check_store(struct rb_args *args, const char *store,
+                                       const char *warnings)
+{
+    if (store[0] == 0 || strlen(store) + 2 > args->output_cap) {
+        return rb_args_fail(args, "--check-store needs a directory");
+    }
+    (void)snprintf(args->output, args->output_cap, "%s%c%s%s", store, 0, warnings,
+                   warnings[0] != 0 ? "\n" : "");
+    return RB_ARGS_CHECK_STORE;
+}
+
 static enum rb_args_action export_store(struct rb_args *args)
 {
     const char *store = args->given[FLAG_EXPORT_STORE].text, *target = args->second;
@@ -362,9 +373,7 @@ static enum rb_args_action configure_into(struct rb_args *args, struct rb_config
     }
     const struct rb_flag_given *store = &args->given[FLAG_CHECK_STORE];
     if (store->present) {
-        snprintf(args->output, args->output_cap, "%s", store->text);
-        return store->text[0] != 0 ? RB_ARGS_CHECK_STORE
-                                   : rb_args_fail(args, "--check-store needs a directory");
+        return check_store(args, store->text, error);
     }
     if (!check_only) {
         return RB_ARGS_RUN;

@@ -358,9 +358,9 @@ enum rb_args_action {
     RB_ARGS_EXIT_RESTART, /* the same with exit 3: --test_reload found that a restart is needed */
     /** `output` is the value of -signal ("cmd" or "cmd=target"): see signal_target.h. */
     RB_ARGS_SIGNAL,
-    RB_ARGS_CHECK_STORE,  /* `output` is the directory of --check-store */
-    RB_ARGS_BUCKET,       /* the same of --bucket: its action, and behind the NUL its argument */
-    RB_ARGS_EXPORT_STORE, /* the same of --export-store; its target follows the NUL */
+    RB_ARGS_CHECK_STORE, /* `output` is the directory of --check-store; warnings follow the NUL */
+    RB_ARGS_BUCKET,      /* `output` is the action of --bucket; its argument follows the NUL */
+    RB_ARGS_EXPORT_STORE, /* `output` is the directory of --export-store; its target follows the NUL */
     /** `output` is the file of --diagnose, or empty. The configuration has only the flags that select a server; its ports are 0 without one. */
     RB_ARGS_DIAGNOSE,
     /**

@@ -166,7 +166,7 @@ bool rb_jetstream_take_progress(struct rb_jetstream *jetstream,
 /**
  * Reads all of the stopped store in `directory`, and prints a report; progress goes to stderr. Returns the exit code:
  * 0, or 1 with `error`, also for damage. For a store of nats-server the report is that of a take-over: 0 all would
- * be taken; 1 the server would not start; 2 something is damaged or would be left out.
+ * be taken; 1 the server would not start; 2 something is damaged or would be left out. config->shards is not 0.
  */
 int rb_jetstream_check_store(const struct rb_config *config, const char *directory, FILE *out,
                              char error[RB_JETSTREAM_ERROR_MAX]);

@@ -2,7 +2,9 @@
 #include <stdio.h>
 
 #include "js/takeover/takeover.h"
+#include "server/config/config_cluster.h"
 #include "server/jetstream/jetstream_inside.h"
+#include "server/jetstream/jetstream_inspect.h"
 #include "storage/bucket/s3.h"
 
 _Static_assert(RB_JS_TAKEOVER_ERROR_MAX <= RB_JETSTREAM_ERROR_MAX, "errors are passed on");
@@ -70,13 +72,26 @@ int rb_jetstream_check_foreign(const struct rb_config *config, const char *direc
     log.fd = -1;
     log.sink = print_line;
     log.sink_ctx = out;
-    const struct rb_js_takeover_options options = { .from = directory,
-                                                    .key = config->jetstream.key,
-                                                    .prev_key = config->jetstream.prev_key,
-                                                    .policy = config->policy,
-                                                    .shard_count =
-                                                        config->shards > 0 ? config->shards : 1,
-                                                    .log = &log };
-    return (int)rb_js_takeover_check(
-        &options, config->jetstream.enabled && config->lists->cluster == NULL, error);
+    char own[DIRECTORY_BYTES] = "", found[PATH_MAX];
+    const struct rb_config_jetstream *const jetstream = &config->jetstream;
+    if (jetstream->store_dir[0] != '\0') {
+        (void)snprintf(own, sizeof(own), "%s/jetstream", jetstream->store_dir);
+    }
+    for (uint32_t i = 0; i < config->lists->tuning_count; i++) {
+        rb_log_wrn(&log, RB_CONFIG_TUNING_TEXT, config->lists->tuning[i].name,
+                   config->lists->tuning[i].why);
+    }
+    const struct rb_js_takeover_options options = {
+        .directory = own,
+        .from = jetstream->take_over,
+        .key = jetstream->key,
+        .prev_key = jetstream->prev_key,
+        .policy = config->policy,
+        .server_name = rb_slice_text(config->server_name),
+        .clustered = rb_config_has_cluster(config),
+        .home_count = rb_inspection_find(own[0] != '\0' ? own : directory, found, nullptr),
+        .shard_count = config->shards,
+        .log = &log,
+    };
+    return (int)rb_js_takeover_check(&options, directory, jetstream->enabled, error);
 }

@@ -73,6 +73,18 @@ static uint32_t usable_cpus(int cpus[RB_SHARDS_MAX])
     return count;
 }
 
+uint32_t rb_node_shards_for(const struct rb_config *config)
+{
+    int cpus[RB_SHARDS_MAX];
+    if (config->shards != 0) {
+        return config->shards;
+    }
+    const uint64_t memory = config->memory_budget_bytes != 0
+                                ? config->memory_budget_bytes
+                                : rb_node_default_budget(nullptr, 0); /* logs only with shards */
+    return rb_machine_shards("", usable_cpus(cpus), memory);
+}
+
 /* Called by helper threads. */
 static void wake_shard(void *ctx, uint32_t home)
 {
@@ -280,8 +292,7 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     uint64_t memory = config->memory_budget_bytes == 0
                           ? rb_node_default_budget(node->log, config->shards)
                           : config->memory_budget_bytes;
-    uint32_t count =
-        config->shards == 0 ? rb_machine_shards("", cpu_count, memory) : config->shards;
+    uint32_t count = rb_node_shards_for(config);
     if (config->balance_shards && count > 1) {
         rb_loads_init(&node->loads,
                       rb_machine_shards("", (uint32_t)rb_min(count, cpu_count), UINT64_MAX));

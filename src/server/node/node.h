@@ -74,6 +74,9 @@ struct rb_node_options {
     struct rb_node_host host;
 };
 
+/** The number of shards that a server with this configuration gets on this machine. */
+uint32_t rb_node_shards_for(const struct rb_config *config);
+
 /**
  * Makes the parts of a server that need no thread and no listener: it has its id, and its
  * certificates are read. On an error `error` has the reason, and nothing is left behind. Thread:

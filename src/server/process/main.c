@@ -128,6 +128,10 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
     case RB_ARGS_CHECK_STORE:
     case RB_ARGS_EXPORT_STORE: {
         char error[RB_JETSTREAM_ERROR_MAX] = "";
+        if (action == RB_ARGS_CHECK_STORE) {
+            print_lines(RB_LOG_WRN, output + strlen(output) + 1);
+            program->config.shards = rb_node_shards_for(&program->config);
+        }
         *ret_code = action == RB_ARGS_CHECK_STORE
                         ? rb_jetstream_check_store(&program->config, output, stdout, error)
                         : (action == RB_ARGS_BUCKET ? rb_jetstream_bucket_command

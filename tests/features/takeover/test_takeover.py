@@ -101,7 +101,7 @@ def test_damage(binary):
         with store.node() as again:
             for log in (node.log(), again.log()):
                 assert "Keep them: " in log and "6 on this server" in log and "rm -r" not in log, log
-        assert report == [line.replace("at most ", "") for line in checked], "the reports differ: %s" % (set(report) ^ set(checked))
+        assert report == [line.replace("at most ", "") for line in checked[1:]], "the reports differ: %s" % (set(report) ^ set(checked))
         for words in ("damaged: stream 'APP > ORDERS': msgs/1.blk: .* fail their checksum; message 23 is lost",
                       "damaged: stream 'APP > PACKED': a block is missing .* messages from", "damaged: stream 'APP > FULL': .* message 3 is lost",
                       "damaged: consumer 'APP > JOBS > worker'", "left out: stream 'APP > NEW': its meta.inf is damaged",
@@ -232,6 +232,28 @@ def test_refusals(binary):
         with open(store.streams / "ORDERS/msgs/2.blk", "wb") as sparse:
             sparse.truncate(disk.f_blocks * disk.f_frsize + (1 << 30))
         store.refused("too little room")
+
+
+def test_check_foretells(binary):
+    """The check has the figures and the refusals of a start with the same configuration."""
+    def check(store, node):
+        pathlib.Path(store.folder, "nats.conf").write_text(re.sub(r"authorization .*", "", node.config), encoding="utf-8")
+        code, lines = store.check("-c", store.folder + "/nats.conf")
+        return code, "\n".join(lines)
+    with Store(binary) as store:
+        code, text = check(store, store.node(more="shards: 5\n"))
+        assert code == 0 and re.search(r"The start has \d+\.\d\d KB to copy, needs about 20\d\.\d\d MB", text), text
+        disk = os.statvfs(store.folder)
+        with open(store.streams / "ORDERS/msgs/2.blk", "wb") as sparse:
+            sparse.truncate(disk.f_blocks * disk.f_frsize + (1 << 30))
+        needs = re.search("too little room.* about .*B, and", store.refused("too little room")).group()
+        code, text = check(store, store.node())
+        assert code == 1 and needs in text, text
+    with Store(binary, "2.15-cluster") as store:
+        store.folder, top = store.folder + "/n1", store.folder
+        code, text = check(store, store.node())
+        store.folder = top
+        assert code == 1 and "has replicas of a nats-server cluster" in text, text
 
 
 def test_written_since(binary):
@@ -422,7 +444,8 @@ def test_damaged_and_lost(binary):
         del expected["app ONLY_n3"]
         expect_cluster(cluster, expected)
         log = cluster["n1"].log()
-        assert "damaged: stream 'APP > JOBS'" in log and "left out: stream 'APP > ONLY_n3': no server" in log, log
+        assert re.search("elsewhere: stream 'APP > JOBS': server n2 .* this one is damaged", log), log
+        assert "lost" not in "".join(report_of(cluster["n1"])) and "left out: stream 'APP > ONLY_n3': no server" in log, log
 
 
 def test_without_raft(binary):

@@ -191,11 +191,11 @@ def test_lagging_sources(binary, nats):
             for name, bodies in (("JOBS", range(6, 11)), ("EMPTIED", range(6, 11)), ("MIXED", range(1, 11)), ("LATE", range(6, 11)),
                                  ("MAPPED", (6, 8, 10))):
                 expect_copies(js, name, bodies)
-            expect_copies(other, "FAR", ())
+            expect_copies(other, "FAR", range(1, 11))
             expect_same([doubt("EMPTIED", "'ORIGIN'", "1 to 5", SKIPS), doubt("JOBS", "'ORIGIN'", "1 to 5", SKIPS),
                          doubt("LATE", "'ORIGIN'", "3 to 5", SKIPS),
                          doubt("MAPPED", "'ORIGIN' for 'origin.a'", "2 to 4", SKIPS), doubt("MIXED", "'ORIGIN'", "1 to 5", COPIES),
-                         doubt("FAR", "'ORIGIN' at 'app'", "from 1 on with a time up to TIME", SKIPS, "OTHER")], doubts_of(new))
+                         doubt("FAR", "'ORIGIN' at 'app'", "from 1 on with a time up to TIME", COPIES, "OTHER")], doubts_of(new))
             assert "rm -r" not in new.log(), new.log()
 
 
@@ -259,6 +259,32 @@ def test_logged_position(binary, nats):
             expect_copies(js, "JOBS", ())
 
 
+def test_index_ahead(binary, nats):
+    """Each replica's index.db lists messages that only its raft log has, and its block ends within a record."""
+    with js_servers.started(nats, 3) as cluster:
+        until("three servers for a stream", lambda: cluster.add("S", subjects=["s.a"]))
+        with cluster.connect() as js:
+            for number in range(9):
+                publish(js, "s.a", str(number))
+            expected = messages_of(js, "S")
+        until("all replicas", lambda: list(cluster.holders("S").values()) == [9] * 3)
+        stores = [cluster.store(name) for name in cluster.names]
+        for store in stores:
+            await_quiet(store)
+            shutil.copytree(store + "/jetstream/SYS", store + "/saved")
+        for name, store in zip(cluster.names, stores):
+            cluster[name].stop()
+            put_back(store + "/saved", store + "/jetstream/SYS")
+            block = pathlib.Path(store, "jetstream/APP/streams/S/msgs/1.blk")
+            assert block.with_name("index.db").exists()
+            block.write_bytes(block.read_bytes()[:100])
+        swap(cluster, binary)
+        for running in cluster.running.values():
+            assert not differences_of(running) and "no difference" in running.log(), running.log()
+        with cluster.connect() as js:
+            expect_same(expected, messages_of(js, "S"))
+
+
 def test_below_the_floor(binary, nats):
     """A purge by subject takes the ack floors past messages 1 and 2. Their acks then leave no trace in a consumer's state."""
     with folder() as store:
@@ -312,7 +338,9 @@ def test_places(binary, nats):
             until("a confirmed copy", lambda: js.state("QUEUE")["messages"] == 0)
             kill_quiet(old, store)
         with node(binary, store, more=SHARDS) as new, client(new) as js:
-            expect_same([doubt("COPIED", "'ORIGIN'", "1 to 2", SKIPS)], differences_of(new))
+            expect_same([doubt("COPIED", "'ORIGIN'", "1 to 2", COPIES)], differences_of(new))
+            again = [ack(js, [one]) or one.subject for _ in range(2) for one in pull(js, "COPIED", "worker", 1)]
+            assert again == ["origin.a"] * 2, "a job in doubt is skipped"
             assert js.state("JOBS")["messages"] == 1, "a job that was never delivered is gone"
             assert seq_of(pull(js, "ORIGIN", "last", 1)[0]) == 1, "a consumer skips messages"
             assert js.fetch("ORIGIN", "delayed", {"batch": 1, "expires": S})[0].status, "a delay is lost"
