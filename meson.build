@@ -82,7 +82,8 @@ foreach folder : ['src/base', 'src/json', 'src/proto', 'src/raft', 'src/auth', '
   subdir(folder)
 endforeach
 subdir('src')
-program_files = files('src/server/process/main.c', 'src/server/process/reload_socket.c', 'src/server/process/signals.c')
+program_files = files('src/server/process/copy_ahead.c', 'src/server/process/main.c',
+  'src/server/process/reload_socket.c', 'src/server/process/signals.c')
 if not meson.is_subproject() and dependency('cmocka', required: false).found()
   subdir('tests')
   if get_option('sanitizers') == 'none'

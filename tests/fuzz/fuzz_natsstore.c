@@ -109,6 +109,14 @@ static bool take(void *ctx, const struct rb_natsstore_item *item)
     return true;
 }
 
+/* Any place is valid input, since nats-server may have rewritten the block. */
+static bool is_copied(void *ctx, const json_t *stream, struct rb_natsstore_place *ret_place)
+{
+    const uint64_t bytes = rb_natsstore_number(stream, "bytes");
+    *ret_place = (struct rb_natsstore_place){ bytes % 7, INT64_MAX, 1, bytes % 200 };
+    return bytes % 2 == 1;
+}
+
 static void read_store(struct rb_natsstore *store)
 {
     json_t *manifests = NULL;
@@ -138,7 +146,9 @@ static int remove_entry(const char *path, const struct stat *found, int kind, st
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     char error[RB_NATSSTORE_ERROR_MAX] = "";
-    struct rb_natsstore store = { .key = "", .prev_key = "", .api_level = 5 };
+    struct rb_natsstore store = {
+        .key = "", .prev_key = "", .api_level = 5, .is_copied = is_copied
+    };
     RB_NATSSTORE_PRINT(store.directory, "%s/rb-fuzz-XXXXXX",
                        getenv("TMPDIR") != NULL ? getenv("TMPDIR") : "/tmp");
     rb_assert(mkdtemp(store.directory) != NULL);

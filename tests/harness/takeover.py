@@ -24,6 +24,18 @@ def run_command(log, words):
     subprocess.run(re.search(re.escape(words) + r".*?: (cd .*)", log).group(1), shell=True, check=True, timeout=timing.LIMIT)
 
 
+def copy_ahead(binary, old, *flags, code=0):
+    """Runs --copy-ahead with the configuration of a nats-server that runs. Returns what it prints."""
+    result = subprocess.run([binary, "-c", old.config_path, "--copy-ahead", *flags], capture_output=True, text=True, timeout=timing.LIMIT, check=False)
+    assert result.returncode == code, result
+    return result.stdout + result.stderr
+
+
+def read_whole(log):
+    """Why the copies of streams were of no use, by the streams' names."""
+    return dict(re.findall(r"stream '\S+ > (\S+)' is read whole, because (.*)", log))
+
+
 def go_on(node, expected):
     """Clients continue where they were."""
     with client(node) as js:

@@ -301,11 +301,24 @@ static void expire_all(struct rb_js *js)
     struct rb_js_start *const start = &rb_js_home(js)->start;
     RB_JS_EACH_STREAM (stream, js) {
         if (stream->phase == RB_JS_STREAM_OPENING && start->damages == 0 &&
-            !half_restored(stream) && !rb_js_takeover_left(stream) &&
+            !half_restored(stream) && rb_js_takeover_left(stream) == RB_JS_LEFT_NOTHING &&
             rb_js_stream_expire_first(stream, expired)) {
             start->expiring++;
         }
     }
+}
+
+/* True: a take-over has made the stream, and it does not serve. */
+static bool set_aside(struct rb_js_stream *stream)
+{
+    const enum rb_js_takeover_left left = rb_js_takeover_left(stream);
+    if (left == RB_JS_LEFT_COPY) {
+        stream->life->imported = true;
+        stream->life->step = RB_JS_LIFE_LIVES;
+    } else if (left == RB_JS_LEFT_DEBRIS) {
+        rb_js_stream_drop(stream);
+    }
+    return left != RB_JS_LEFT_NOTHING;
 }
 
 static void finish(struct rb_js *js)
@@ -315,8 +328,7 @@ static void finish(struct rb_js *js)
     uint32_t streams = 0;
     bool all_replicated = js->peers != NULL;
     RB_JS_EACH_STREAM (stream, js) {
-        if (rb_js_takeover_left(stream)) {
-            rb_js_stream_drop(stream);
+        if (set_aside(stream)) {
             continue;
         }
         streams += !stream->account->hidden;

@@ -75,8 +75,10 @@ static bool list_streams(struct rb_js *js)
 {
     struct rb_js_moves *moves = &js->moving->moves;
     struct rb_msgstore_state state;
+    const bool stays = js->homes->has_copies && !js->homes->pinned &&
+                       !rb_js_home_retires(js->homes, js->options.home);
     RB_JS_EACH_STREAM (stream, js) {
-        if (stream->account->hidden || !can_move(stream)) {
+        if (stays || stream->account->hidden || !can_move(stream)) {
             continue;
         }
         if (moves->count == moves->cap && !RB_GROW(js->budget, moves->leavers, moves->cap, 64)) {

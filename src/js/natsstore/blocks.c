@@ -129,7 +129,8 @@ static void unpack(struct rb_natsstore_blocks *blocks)
 }
 
 /* 2.10 leaves a block plain if it was empty at a restart, although it has a key. */
-static void decrypt(struct rb_natsstore_blocks *blocks, uint32_t number, uint8_t *file)
+static void decrypt(struct rb_natsstore_blocks *blocks, uint32_t number, uint8_t *file,
+                    uint64_t file_offset)
 {
     char name[32], context[RB_NATSSTORE_CONTEXT_BYTES];
     struct rb_natsstore_key key;
@@ -144,38 +145,121 @@ static void decrypt(struct rb_natsstore_blocks *blocks, uint32_t number, uint8_t
                            result == EKEYREJECTED ? "it is damaged, or of another key"
                                                   : strerror(result));
         blocks->bytes.len = 0;
+    } else {
+        rb_natsstore_decrypt(&key, file_offset, file, blocks->file_bytes);
     }
-    rb_natsstore_decrypt(&key, file, blocks->bytes.len);
 }
 
-bool rb_natsstore_block_load(struct rb_natsstore_blocks *blocks, uint32_t index)
+static void read_block(struct rb_natsstore_blocks *blocks)
 {
     char name[RB_NATSSTORE_NAME_BYTES + 16];
-    const uint32_t number = blocks->numbers[index];
-    if (!rb_natsstore_goes_on(blocks->store)) {
-        return false;
-    }
+    const uint32_t number = blocks->numbers[blocks->index];
+    const uint64_t lead = blocks->offset % RB_NATSSTORE_CIPHER_BYTES;
     RB_NATSSTORE_PRINT(name, "%s-%u", blocks->name, number);
     rb_archive_key(&blocks->key, name);
     RB_NATSSTORE_PRINT(name, "%u.blk", number);
-    blocks->why[0] = '\0';
-    blocks->torn = false;
     size_t at;
-    const int result = rb_natsstore_load_block(blocks->directory, name, &blocks->room, &at);
+    const int result =
+        rb_natsstore_load_block(blocks->directory, name, blocks->offset - lead, &blocks->room, &at);
+    blocks->vanished = result == ENOENT;
     if (result != 0) {
         RB_NATSSTORE_PRINT(blocks->why, "it cannot be read beyond byte %zu: %s", blocks->room.len,
                            strerror(result));
     }
     uint8_t *file = at == 0 ? blocks->room.bytes : blocks->room.bytes + at;
     blocks->file_bytes = blocks->room.len - at;
-    blocks->bytes = rb_slice_of(file, blocks->file_bytes);
-    decrypt(blocks, number, file);
-    if (is_packed(blocks)) {
+    *(blocks->of_log ? &blocks->store->log_bytes : &blocks->store->block_bytes) +=
+        blocks->file_bytes;
+    blocks->bytes =
+        blocks->file_bytes <= lead ? RB_S("") : rb_slice_of(file + lead, blocks->file_bytes - lead);
+    decrypt(blocks, number, file, blocks->offset - lead);
+    blocks->packed = blocks->offset == 0 && is_packed(blocks);
+    if (blocks->packed) {
         unpack(blocks);
+    }
+    blocks->loaded = blocks->why[0] == '\0';
+}
+
+bool rb_natsstore_block_load_from(struct rb_natsstore_blocks *blocks, uint32_t index,
+                                  uint64_t offset)
+{
+    if (!rb_natsstore_goes_on(blocks->store)) {
+        return false;
+    }
+    blocks->why[0] = '\0';
+    blocks->torn = false;
+    if (!blocks->loaded || blocks->index != index || blocks->offset != offset) {
+        blocks->index = index;
+        blocks->offset = offset;
+        read_block(blocks);
     }
     blocks->left = blocks->bytes;
     return true;
 }
+
+bool rb_natsstore_block_load(struct rb_natsstore_blocks *blocks, uint32_t index)
+{
+    return rb_natsstore_block_load_from(blocks, index, 0);
+}
+
+/* ---- places ---- */
+
+struct rb_natsstore_place rb_natsstore_block_place(const struct rb_natsstore_blocks *blocks,
+                                                   const struct rb_archive_record *record)
+{
+    const uint64_t offset = blocks->offset + (uint64_t)(record->bytes.ptr - blocks->bytes.ptr);
+    return (struct rb_natsstore_place){ record->seq, record->time_ns,
+                                        blocks->numbers[blocks->index],
+                                        blocks->packed ? 0 : offset };
+}
+
+static bool begins_at(const struct rb_natsstore_blocks *blocks,
+                      const struct rb_natsstore_place *place)
+{
+    struct rb_archive_record record;
+    return begins_with_record(blocks) && rb_archive_record_read(blocks->bytes, &record) &&
+           !record.tombstone && record.seq == place->seq && record.time_ns == place->time_ns;
+}
+
+static bool begins_by(struct rb_natsstore_blocks *blocks, uint64_t seq)
+{
+    struct rb_archive_record record;
+    while (rb_natsstore_block_next(blocks, false, &record)) {
+        if (!record.tombstone && !record.erased) {
+            return record.seq <= seq;
+        }
+    }
+    return false;
+}
+
+/* nats-server compacts, compresses and removes blocks, and a replica that is rebuilt numbers them anew. */
+bool rb_natsstore_block_seek(struct rb_natsstore_blocks *blocks,
+                             const struct rb_natsstore_place *place)
+{
+    uint32_t index = 0;
+    if (blocks->count == 0 || place->seq == 0) {
+        return true;
+    }
+    while (index + 1 < blocks->count && blocks->numbers[index + 1] <= place->block) {
+        index++;
+    }
+    if (blocks->numbers[index] == place->block && place->offset > 0) {
+        if (!rb_natsstore_block_load_from(blocks, index, place->offset)) {
+            return false;
+        }
+        if (begins_at(blocks, place)) {
+            return true;
+        }
+    }
+    for (; rb_natsstore_block_load(blocks, index); index--) {
+        if (index == 0 || begins_by(blocks, place->seq)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- records ---- */
 
 /* Passes bytes up to the next record whose checksum holds. */
 static void pass_damage(struct rb_natsstore_blocks *blocks)
@@ -200,7 +284,8 @@ static void pass_damage(struct rb_natsstore_blocks *blocks)
     }
     if (blocks->why[0] == '\0') {
         blocks->torn = len == left.len && (announced == 0 || announced > left.len);
-        RB_NATSSTORE_PRINT(blocks->why, "%zu bytes at %zu %s", len, blocks->bytes.len - left.len,
+        RB_NATSSTORE_PRINT(blocks->why, "%zu bytes at %zu %s", len,
+                           (size_t)blocks->offset + blocks->bytes.len - left.len,
                            blocks->torn ? "are no whole record" : "fail their checksum");
     }
     blocks->left = rb_slice_of(left.ptr + len, left.len - len);

@@ -31,9 +31,21 @@ static bool is_above(const struct rank *a, const struct rank *b)
     return false;
 }
 
+/* Damage costs nothing in a part that is copied ahead, so that part is not read. */
+static bool count_replica(struct rb_natsstore *store, const json_t *stream,
+                          struct rb_natsstore_totals *ret_totals)
+{
+    struct rb_natsstore_place place;
+    struct rb_natsstore_sink counts = { .quiet = true };
+    counts.after = store->is_copied(store->ctx, stream, &place) ? &place : nullptr;
+    const bool goes_on = rb_natsstore_read(store, stream, &counts, ret_totals);
+    counts.after = nullptr;
+    return goes_on &&
+           (ret_totals->misfit == nullptr || rb_natsstore_read(store, stream, &counts, ret_totals));
+}
+
 bool rb_natsstore_rate(struct rb_natsstore *store)
 {
-    static const struct rb_natsstore_sink counts = { .quiet = true };
     struct rb_natsstore_totals totals;
     json_t *stream;
     RB_NATSSTORE_EACH (key, stream, json_object_get(store->manifest, "streams")) {
@@ -41,7 +53,7 @@ bool rb_natsstore_rate(struct rb_natsstore *store)
             store->read_bytes += rb_natsstore_number(stream, "bytes");
             continue; /* there is nothing to compare it with */
         }
-        if (!rb_natsstore_read(store, stream, &counts, &totals)) {
+        if (!count_replica(store, stream, &totals)) {
             return false;
         }
         rb_natsstore_set(stream, "term", totals.term);
@@ -243,14 +255,41 @@ static json_t *choose_state(const struct replica_choice *choice, const char *nam
     return best;
 }
 
-/* Gives the stream with this server's files, and the best state of each consumer. */
-static json_t *assemble(const struct replica_choice *choice, const char *own_id)
+/* Gives the stream with this server's files. */
+static json_t *with_own_files(const struct replica_choice *choice, const char *own_id)
 {
     const json_t *replica = replica_of(choice, own_id);
-    json_t *stream = json_deep_copy(choice->stream), *consumer;
+    json_t *stream = json_deep_copy(choice->stream);
     (void)json_object_set_new(stream, "files", json_boolean(replica != NULL));
     rb_natsstore_set(stream, "bytes", rb_natsstore_number(replica, "bytes"));
     (void)json_object_set(stream, "group", json_object_get(replica, "group"));
+    return stream;
+}
+
+static bool is_holder(const struct replica_choice *choice, const char *id)
+{
+    return replica_of(choice, id) != nullptr && is_peer(choice->stream, id);
+}
+
+static json_t *make_spare(const struct replica_choice *choice, const char *own_id)
+{
+    json_t *stream = with_own_files(choice, own_id);
+    (void)json_object_del(stream, "consumers");
+    (void)json_object_set_new(stream, "spare", json_true());
+    return stream;
+}
+
+/* Gives the stream with the best state of each consumer, and with the other servers that have a replica. */
+static json_t *assemble(const struct replica_choice *choice, const char *own_id)
+{
+    json_t *stream = with_own_files(choice, own_id), *holders = json_array(), *consumer;
+    const char *id;
+    for (size_t i = 0; (id = peer_at(choice->stream, i)) != nullptr; i++) {
+        if (strcmp(id, own_id) != 0 && is_holder(choice, id)) {
+            (void)json_array_append_new(holders, json_string(id));
+        }
+    }
+    (void)json_object_set_new(stream, "holders", holders);
     RB_NATSSTORE_EACH (name, consumer, json_object_get(stream, "consumers")) {
         (void)json_object_del(consumer, "state");
         (void)json_object_set(consumer, "state", choose_state(choice, name, consumer));
@@ -318,6 +357,9 @@ json_t *rb_natsstore_choose(struct rb_natsstore *store, const json_t *manifests,
                              "no server of the cluster has its files");
         } else if (strcmp(id, own_id) != 0) {
             leave_to(store, &choice, id, own_id);
+            if (is_holder(&choice, own_id)) {
+                (void)json_array_append_new(chosen, make_spare(&choice, own_id));
+            }
         } else {
             (void)json_array_append_new(chosen, assemble(&choice, own_id));
         }

@@ -25,7 +25,7 @@ bool rb_natsstore_print(char *out, size_t cap, const char *format, ...)
     return false;
 }
 
-static int read_all(int fd, struct rb_out *out)
+static int read_all(int fd, uint64_t offset, struct rb_out *out)
 {
     struct stat found;
     if (fstat(fd, &found) != 0) {
@@ -34,12 +34,13 @@ static int read_all(int fd, struct rb_out *out)
     if (!S_ISREG(found.st_mode) || (uint64_t)found.st_size > FILE_BYTES_MAX) {
         return S_ISREG(found.st_mode) ? EFBIG : EINVAL;
     }
-    const size_t size = (size_t)found.st_size;
+    const size_t size = (uint64_t)found.st_size > offset ? (size_t)found.st_size - offset : 0;
     if (!rb_out_reserve(out, size + 1)) {
         return ENOMEM;
     }
     while (out->len < size) {
-        const ssize_t got = read(fd, out->bytes + out->len, size - out->len);
+        const ssize_t got =
+            pread(fd, out->bytes + out->len, size - out->len, (off_t)(offset + out->len));
         if (got == 0) {
             break;
         }
@@ -51,7 +52,7 @@ static int read_all(int fd, struct rb_out *out)
     return 0;
 }
 
-int rb_natsstore_load(const char *directory, const char *name, struct rb_out *out)
+static int load_from(const char *directory, const char *name, uint64_t offset, struct rb_out *out)
 {
     char path[PATH_MAX];
     RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
@@ -61,9 +62,14 @@ int rb_natsstore_load(const char *directory, const char *name, struct rb_out *ou
     if (fd < 0) {
         return errno;
     }
-    const int result = read_all(fd, out);
+    const int result = read_all(fd, offset, out);
     (void)close(fd);
     return result;
+}
+
+int rb_natsstore_load(const char *directory, const char *name, struct rb_out *out)
+{
+    return load_from(directory, name, 0, out);
 }
 
 /* False: the file is small, or cannot be read that way. */
@@ -83,19 +89,19 @@ static bool read_direct(int fd, struct rb_out *room, size_t *ret_at)
     return read(fd, room->bytes + *ret_at, pages * RB_BLOCK_ALIGN) == found.st_size;
 }
 
-int rb_natsstore_load_block(const char *directory, const char *name, struct rb_out *room,
-                            size_t *ret_at)
+int rb_natsstore_load_block(const char *directory, const char *name, uint64_t offset,
+                            struct rb_out *room, size_t *ret_at)
 {
     char path[PATH_MAX];
     RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
     room->len = 0;
-    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_DIRECT);
+    const int fd = offset > 0 ? -1 : open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_DIRECT);
     const bool whole = fd >= 0 && read_direct(fd, room, ret_at);
     if (fd >= 0) {
         (void)close(fd);
     }
     *ret_at = whole ? *ret_at : 0;
-    return whole ? 0 : rb_natsstore_load(directory, name, room);
+    return whole ? 0 : load_from(directory, name, offset, room);
 }
 
 bool rb_natsstore_exists(const char *directory, const char *name)

@@ -55,16 +55,30 @@ bool rb_natsstore_unseal(const struct rb_natsstore_key *key, struct rb_out *file
     return good;
 }
 
-void rb_natsstore_decrypt(const struct rb_natsstore_key *key, uint8_t *block, size_t len)
+/* The nonce is a big-endian counter of AES's blocks. */
+static void count_on(const uint8_t *nonce, uint64_t offset, uint8_t out[AES_NONCE_BYTES])
+{
+    uint64_t carry = offset / AES_NONCE_BYTES;
+    for (uint32_t i = AES_NONCE_BYTES; i-- > 0; carry >>= 8) {
+        carry += nonce[i];
+        out[i] = (uint8_t)carry;
+    }
+}
+
+void rb_natsstore_decrypt(const struct rb_natsstore_key *key, uint64_t offset, uint8_t *block,
+                          size_t len)
 {
     if (key->cipher == RB_NATSSTORE_CHACHA) {
-        (void)crypto_stream_xchacha20_xor(block, block, len, key->nonce, key->seed);
+        (void)crypto_stream_xchacha20_xor_ic(block, block, len, key->nonce,
+                                             offset / RB_NATSSTORE_CIPHER_BYTES, key->seed);
     } else if (key->cipher == RB_NATSSTORE_AES) {
         int done;
+        uint8_t counter[AES_NONCE_BYTES];
+        count_on(key->nonce, offset, counter);
         EVP_CIPHER_CTX *ctx = EVP_CIPHER_CTX_new();
         rb_assert(ctx != NULL);
         const bool good =
-            EVP_DecryptInit_ex(ctx, EVP_aes_256_ctr(), NULL, key->seed, key->nonce) == 1 &&
+            EVP_DecryptInit_ex(ctx, EVP_aes_256_ctr(), NULL, key->seed, counter) == 1 &&
             EVP_DecryptUpdate(ctx, block, &done, block, (int)len) == 1;
         rb_assert(good);
         EVP_CIPHER_CTX_free(ctx);

@@ -4,6 +4,11 @@
  * 1. index.db, up to the moment when it was written. It is *current* if nothing was written after it.
  * 2. Tombstones, which stand in any later block. So the blocks from the index's last one on are read twice.
  * Messages that a limit removed after the index leave no trace; whoever takes them applies the limits again.
+ *
+ * A reading *after* a place reads no earlier record, and tells which earlier messages are gone.
+ * 3. That list is whole only with a current index.
+ * 4. A replica that was truncated uses sequences again, with later times. So the newest record up to the place must have
+ *    the place's time, or an earlier one if nats-server has dropped the place's own record.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -20,6 +25,10 @@ struct block_scan {
     struct rb_natsstore_reading *reading;
     struct rb_natsstore_blocks blocks;
     struct rb_archive_index index;
+    uint64_t listed_count; /* of blocks, by the index */
+    uint32_t first_index;  /* the reading begins with this block, and there at */
+    uint64_t first_offset;
+    struct rb_natsstore_place anchor; /* of invariant 4 */
     bool indexed, current;
     bool complete; /* the index lists every message that the blocks should have */
     struct rb_natsstore_gaps unlisted, gone; /* by the index; by tombstones, and a complete index */
@@ -77,7 +86,8 @@ static void say_lost(struct block_scan *scan, uint64_t seq)
     const struct rb_js_stream_config *config = scan->reading->config;
     const uint64_t first = scan->last_seq + 1, last = seq - 1;
     const bool expired = first == 1 && (config->max_age > 0 || config->allow_msg_ttl);
-    if (scan->damage[0] == '\0' && (first > last || !scan->complete || expired)) {
+    if (scan->reading->sink->blocks_only ||
+        (scan->damage[0] == '\0' && (first > last || !scan->complete || expired))) {
         return;
     }
     const uint64_t count =
@@ -120,6 +130,7 @@ static void read_index(struct block_scan *scan)
     const int result = rb_natsstore_index_load(reading->store, reading->about, &scan->index);
     uint64_t first, last;
     scan->indexed = result == 0;
+    scan->listed_count = scan->index.blocks_left;
     if (result != 0 && result != ENOENT && !reading->sink->quiet) {
         rb_natsstore_say(reading->store, RB_NATSSTORE_DAMAGED, reading->about,
                          "its msgs/index.db cannot be read, so messages that a limit has removed "
@@ -131,16 +142,22 @@ static void read_index(struct block_scan *scan)
     rb_natsstore_gaps_sort(&scan->unlisted);
 }
 
+static bool load_block(struct block_scan *scan, uint32_t index)
+{
+    return rb_natsstore_block_load_from(&scan->blocks, index,
+                                        index == scan->first_index ? scan->first_offset : 0);
+}
+
 static bool read_tombstones(struct block_scan *scan)
 {
     struct rb_natsstore_blocks *blocks = &scan->blocks;
     struct rb_archive_record record;
     uint64_t checksum = 0, highest = 0;
-    for (uint32_t i = 0; i < blocks->count; i++) {
+    for (uint32_t i = scan->first_index; i < blocks->count; i++) {
         if (scan->indexed && blocks->numbers[i] < scan->index.last_block && i + 1 < blocks->count) {
             continue;
         }
-        if (!rb_natsstore_block_load(blocks, i)) {
+        if (!load_block(scan, i)) {
             return false;
         }
         checksum = 0;
@@ -169,11 +186,81 @@ static bool is_gone(struct block_scan *scan, const struct rb_archive_record *rec
              record->time_ns <= scan->index.last_ns));
 }
 
+/* ---- after a place ---- */
+
+static bool seek_place(struct block_scan *scan)
+{
+    struct rb_natsstore_reading *const reading = scan->reading;
+    const struct rb_natsstore_place *const after = reading->sink->after;
+    if (after == nullptr) {
+        return true;
+    }
+    reading->totals->place = *after;
+    scan->last_seq = reading->totals->last_seq = after->seq;
+    const bool goes_on = rb_natsstore_block_seek(&scan->blocks, after);
+    scan->first_index = scan->blocks.index;
+    scan->first_offset = scan->blocks.offset;
+    return goes_on;
+}
+
+/* Invariant 3. NULL: the files tell all that has become of earlier messages. */
+static const char *index_misfit(const struct block_scan *scan)
+{
+    const struct rb_natsstore_sink *const sink = scan->reading->sink;
+    if (sink->after == nullptr || sink->blocks_only) {
+        return nullptr;
+    }
+    if (!scan->current) {
+        return "its index.db is not current, as after a kill of nats-server";
+    }
+    return scan->blocks.count < scan->listed_count ? "one of its blocks is missing" : nullptr;
+}
+
+/* Invariant 4. */
+static const char *anchor_misfit(const struct block_scan *scan)
+{
+    const struct rb_natsstore_place *const after = scan->reading->sink->after;
+    const bool fits = after == nullptr ||
+                      (scan->anchor.seq == after->seq ? scan->anchor.time_ns == after->time_ns
+                                                      : scan->anchor.time_ns <= after->time_ns);
+    return fits ? nullptr : "nats-server has other messages under the copied sequences";
+}
+
+static bool emit_gone(struct rb_natsstore_reading *reading, const struct rb_natsstore_gaps *gaps)
+{
+    bool goes_on = true;
+    for (uint32_t i = 0; goes_on && reading->sink->after != nullptr && i < gaps->count; i++) {
+        goes_on = rb_natsstore_emit(
+            reading, &(struct rb_natsstore_item){ RB_NATSSTORE_GONE, .gone = gaps->items[i] });
+    }
+    return goes_on;
+}
+
+static bool emit_sums(struct block_scan *scan)
+{
+    const struct rb_natsstore_item item = {
+        RB_NATSSTORE_SUMS, .sums = { scan->index.messages, scan->index.bytes, scan->index.last_seq }
+    };
+    return scan->reading->sink->after == nullptr || rb_natsstore_emit(scan->reading, &item);
+}
+
+/* The sink has that message, or has had it. So damage before it costs nothing. */
+static bool pass_record(struct block_scan *scan, const struct rb_archive_record *record)
+{
+    scan->damage[0] = '\0';
+    if (record->erased) {
+        return true;
+    }
+    scan->anchor = rb_natsstore_block_place(&scan->blocks, record);
+    return rb_natsstore_sources_see(scan->reading, record->seq, record->time_ns,
+                                    rb_slice_of(record->text.ptr, record->header_len), false);
+}
+
 /* ---- messages ---- */
 
-static bool take_record(struct block_scan *scan, const struct rb_archive_record *record)
+static void note_newest(struct rb_natsstore_reading *reading,
+                        const struct rb_archive_record *record)
 {
-    struct rb_natsstore_reading *reading = scan->reading;
     if (record->seq > reading->used_seq ||
         (record->seq == reading->used_seq && reading->used_ns <= 0)) {
         reading->used_seq = record->seq;
@@ -183,17 +270,29 @@ static bool take_record(struct block_scan *scan, const struct rb_archive_record 
         reading->newest_seq = record->seq;
         reading->newest_ns = record->time_ns;
     }
-    if (record->tombstone || record->seq <= scan->last_seq) {
+}
+
+static bool take_record(struct block_scan *scan, const struct rb_archive_record *record)
+{
+    struct rb_natsstore_reading *reading = scan->reading;
+    const struct rb_natsstore_place *const after = reading->sink->after;
+    note_newest(reading, record);
+    if (record->tombstone) {
         return true;
+    }
+    if (record->seq <= scan->last_seq) {
+        return after == nullptr || scan->last_seq > after->seq || pass_record(scan, record);
     }
     say_lost(scan, record->seq);
     scan->last_seq = record->seq;
     if (record->erased) {
         return true;
     }
+    reading->totals->place = rb_natsstore_block_place(&scan->blocks, record);
     const bool gone = is_gone(scan, record);
     if (!rb_natsstore_sources_see(reading, record->seq, record->time_ns,
-                                  rb_slice_of(record->text.ptr, record->header_len), !gone)) {
+                                  rb_slice_of(record->text.ptr, record->header_len),
+                                  !gone && after == nullptr)) {
         return false;
     }
     if (gone) {
@@ -201,10 +300,12 @@ static bool take_record(struct block_scan *scan, const struct rb_archive_record 
     }
     if (record->subject.len == 0 || record->subject.len > RB_MSGSTORE_SUBJECT_MAX ||
         record->bytes.len > RB_MSGSTORE_BYTES_MAX) {
-        rb_natsstore_say(reading->store, RB_NATSSTORE_LEFT_OUT, reading->about,
-                         "message %" PRIu64
-                         ": it has no subject, one above %u bytes, or more than 32 MiB",
-                         record->seq, RB_MSGSTORE_SUBJECT_MAX);
+        if (!reading->sink->quiet) {
+            rb_natsstore_say(reading->store, RB_NATSSTORE_LEFT_OUT, reading->about,
+                             "message %" PRIu64
+                             ": it has no subject, one above %u bytes, or more than 32 MiB",
+                             record->seq, RB_MSGSTORE_SUBJECT_MAX);
+        }
         return true;
     }
     if (reading->config->allow_atomic) {
@@ -227,12 +328,16 @@ static bool read_blocks(struct block_scan *scan)
 {
     struct rb_natsstore_blocks *blocks = &scan->blocks;
     struct rb_archive_record record;
-    for (uint32_t i = 0; i < blocks->count; i++) {
-        if (!rb_natsstore_block_load(blocks, i)) {
+    for (uint32_t i = scan->first_index; i < blocks->count; i++) {
+        if (!load_block(scan, i)) {
             return false;
         }
         for (bool more = true; more;) {
             more = rb_natsstore_block_next(blocks, false, &record);
+            if (blocks->why[0] != '\0' && scan->reading->sink->blocks_only && !blocks->vanished) {
+                scan->reading->totals->damaged = !blocks->torn || i + 1 < blocks->count;
+                return true;
+            }
             if (blocks->why[0] != '\0') {
                 take_damage(scan, i);
             }
@@ -307,17 +412,17 @@ static int64_t last_time(const struct block_scan *scan)
                                                                               : 0;
 }
 
-static bool read_folder(struct block_scan *scan)
+/* Lists the blocks, and finds what is gone. */
+static bool open_folder(struct block_scan *scan)
 {
     struct rb_natsstore_reading *reading = scan->reading;
-    const struct rb_js_stream_config *config = reading->config;
     const int result = rb_natsstore_blocks_open(&scan->blocks, reading->store, reading->folder,
                                                 reading->about.account, reading->about.stream);
     if (result != 0) {
         RB_NATSSTORE_PRINT(scan->damage, "msgs: %s", strerror(result));
     }
     read_index(scan);
-    if (!read_tombstones(scan)) {
+    if (!seek_place(scan) || !read_tombstones(scan)) {
         return false;
     }
     if (scan->complete) {
@@ -327,15 +432,20 @@ static bool read_folder(struct block_scan *scan)
     if (scan->gone.failed || scan->unlisted.failed) {
         say_damage(scan, "memory was refused for the list of removed messages, so some are back");
     }
-    if (!read_blocks(scan)) {
-        return false;
-    }
+    return true;
+}
+
+/* Emits all that follows the blocks. */
+static bool read_beyond(struct block_scan *scan)
+{
+    struct rb_natsstore_reading *reading = scan->reading;
+    const struct rb_js_stream_config *config = reading->config;
     const uint64_t last_seq = last_used(scan);
     reading->totals->at_most = !scan->current && (config->max_msgs > 0 || config->max_bytes > 0 ||
                                                   config->max_msgs_per_subject > 0);
     reading->totals->stored_seq = scan->last_seq;
     reading->checks_late = !scan->indexed || scan->index.version < FIRST_EARLY_CHECKS;
-    if (!skip_to(reading, reading->used_seq, reading->used_ns) ||
+    if (!emit_sums(scan) || !skip_to(reading, reading->used_seq, reading->used_ns) ||
         !rb_natsstore_read_schedules(reading) || !rb_natsstore_read_sources(reading) ||
         !rb_natsstore_finish_batch(reading, rb_out_slice(&scan->last_headers)) ||
         !rb_natsstore_replay(reading)) {
@@ -345,6 +455,27 @@ static bool read_folder(struct block_scan *scan)
     return remove_acked(reading) &&
            skip_to(reading, last_seq, scan->indexed ? scan->index.last_ns : 0) &&
            rb_natsstore_sources_settle(reading, last_time(scan));
+}
+
+static bool read_folder(struct block_scan *scan)
+{
+    struct rb_natsstore_reading *const reading = scan->reading;
+    struct rb_natsstore_totals *const totals = reading->totals;
+    if (!open_folder(scan)) {
+        return false;
+    }
+    totals->misfit = index_misfit(scan);
+    if (totals->misfit != nullptr) {
+        return true;
+    }
+    if ((!scan->complete && !emit_gone(reading, &scan->unlisted)) ||
+        !emit_gone(reading, &scan->gone) || !read_blocks(scan)) {
+        return false;
+    }
+    totals->misfit = anchor_misfit(scan);
+    return totals->misfit != nullptr ||
+           (reading->sink->blocks_only ? skip_to(reading, totals->place.seq, totals->place.time_ns)
+                                       : read_beyond(scan));
 }
 
 bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,

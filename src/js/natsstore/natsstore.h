@@ -33,6 +33,13 @@
 /** The id of a server is the short hash of its name. */
 #define RB_NATSSTORE_ID_LEN RB_JS_SHORT_HASH_LEN
 
+/** A message in a stream's blocks, behind which a later reading may go on. All zeroes: before the first one. */
+struct rb_natsstore_place {
+    uint64_t seq;
+    int64_t time_ns;
+    uint64_t block, offset; /* where its record was; nats-server may have moved it since */
+};
+
 struct rb_natsstore {
     char directory[PATH_MAX];   /* "<store_dir>/jetstream" */
     const char *key, *prev_key; /* borrowed; empty: none */
@@ -41,6 +48,8 @@ struct rb_natsstore {
         alone; /* the server is in no cluster: raft logs count only if some stream has several replicas */
     /** Asked before each folder and block, on the thread that reads. False ends the reading of blocks. May be NULL. */
     bool (*goes_on)(void *ctx);
+    /** True: a stream of the manifest was copied ahead up to *ret_place. */
+    bool (*is_copied)(void *ctx, const json_t *stream, struct rb_natsstore_place *ret_place);
     void *ctx;
     /* the rest is set here */
     char
@@ -48,7 +57,9 @@ struct rb_natsstore {
     bool has_replicas;            /* of streams with several */
     json_t *manifest;             /* NULL: not surveyed */
     _Atomic uint64_t read_bytes;  /* of streams' blocks, for progress */
-    pthread_mutex_t lock;         /* over `report` */
+    _Atomic uint64_t block_bytes,
+        log_bytes;        /* all that was read of streams' blocks, and of raft logs */
+    pthread_mutex_t lock; /* over `report` */
     json_t *report;
 };
 
@@ -139,7 +150,12 @@ bool rb_natsstore_survey(struct rb_natsstore *store, const json_t *folders,
 
 /* room.c */
 
-/** Estimates the disk space that this server's streams need in ringbus. Reads no block if all surely fit into `ample_bytes`. */
+/** The bytes of a stream's blocks behind that place. */
+uint64_t rb_natsstore_bytes_after(struct rb_natsstore *store, const json_t *stream,
+                                  const struct rb_natsstore_place *place);
+/** The bytes of this server's streams that are not copied ahead. */
+uint64_t rb_natsstore_bytes_left(struct rb_natsstore *store);
+/** Estimates the disk space that those need in ringbus. Reads no block if all surely fit into `ample_bytes`. */
 uint64_t rb_natsstore_room(struct rb_natsstore *store, uint64_t ample_bytes);
 
 /* choose.c */
@@ -155,7 +171,8 @@ json_t *rb_natsstore_missing(const json_t *manifests, const char *own_id);
 const json_t *rb_natsstore_servers(const json_t *manifests, const char *own_id);
 /**
  * Gives the streams that this server takes, as an array. Each server comes to the same result from the same manifests.
- * `manifests` NULL: the store's own is the only one.
+ * `manifests` NULL: the store's own is the only one. A stream has the ids of the other servers with a replica as
+ * `holders`. The array also has this server's replicas of streams that others take, with `spare`: true.
  */
 json_t *rb_natsstore_choose(struct rb_natsstore *store, const json_t *manifests,
                             const char *own_id);
@@ -174,6 +191,10 @@ enum rb_natsstore_step {
     RB_NATSSTORE_COMMAND,
     RB_NATSSTORE_SCHEDULE,
     RB_NATSSTORE_SOURCE,
+    /** With `after`, before the first message: the stream has none of these sequences. */
+    RB_NATSSTORE_GONE,
+    /** With `after`, behind the last STORED one: what a whole copy has now. Not with `blocks_only`. */
+    RB_NATSSTORE_SUMS,
 };
 struct rb_natsstore_item {
     enum rb_natsstore_step step;
@@ -189,6 +210,10 @@ struct rb_natsstore_item {
             struct rb_slice key, origin_identity;
             uint64_t seq;
         } source;
+        struct rb_natsstore_gap gone;
+        struct rb_natsstore_sums {
+            uint64_t messages, bytes, last_seq;
+        } sums;
     };
 };
 static inline bool rb_natsstore_is_message(const struct rb_natsstore_item *item)
@@ -201,7 +226,9 @@ struct rb_natsstore_totals {
     bool at_most;        /* limits, or entries of the raft log, may remove some of those messages */
     uint64_t term, index; /* of the last entry in its raft log */
     bool damaged;
-    bool behind; /* the replica lacks messages that its raft log has dropped */
+    bool behind;                     /* the replica lacks messages that its raft log has dropped */
+    struct rb_natsstore_place place; /* of the last message that was read, even a removed one */
+    const char *misfit; /* why the reading cannot go on `after` that place, and has ended; static */
 };
 struct rb_natsstore_sink {
     /** False ends the reading. NULL: messages are only counted. */
@@ -210,6 +237,10 @@ struct rb_natsstore_sink {
     bool wants_positions; /* of sources; the report then names those that are in doubt */
     bool aside;           /* the reading does not count as progress */
     bool quiet;           /* the report does not get its damage: another replica may be whole */
+    /** nats-server may be writing: the reading ends at the first doubtful byte, and leaves out all but the blocks. */
+    bool blocks_only;
+    /** The sink has the messages up to there, and perhaps removed ones. The totals count only later ones. May be NULL. */
+    const struct rb_natsstore_place *after;
 };
 /** Reads a stream of a manifest, checks each record, and reports damage. False: the sink or goes_on() has ended that. */
 bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,

@@ -19,9 +19,12 @@ static inline bool rb_natsstore_goes_on(const struct rb_natsstore *store)
 
 /** Replaces the content of `out` by the file. Returns 0, or an errno. */
 int rb_natsstore_load(const char *directory, const char *name, struct rb_out *out);
-/** The same past the page cache, which would cost more CPU time than all else. The file begins at *ret_at in `room`. */
-int rb_natsstore_load_block(const char *directory, const char *name, struct rb_out *room,
-                            size_t *ret_at);
+/**
+ * The same from `offset` on. A whole file is read past the page cache, which would cost more CPU time than all else. The
+ * bytes begin at *ret_at in `room`.
+ */
+int rb_natsstore_load_block(const char *directory, const char *name, uint64_t offset,
+                            struct rb_out *room, size_t *ret_at);
 /** Gives the names in a directory, sorted, without hidden ones. NULL: errno says why. */
 json_t *rb_natsstore_list(const char *directory, const char *name);
 /** True if the last eight bytes are the checksum of the others, with the key of `name`. */
@@ -57,8 +60,10 @@ int rb_natsstore_key_open(const struct rb_natsstore *store, const char *director
                           const char *context, struct rb_natsstore_key *ret_key);
 /** Decrypts a small file in place. False: it is not authentic. */
 bool rb_natsstore_unseal(const struct rb_natsstore_key *key, struct rb_out *file);
-/** Decrypts a block in place. */
-void rb_natsstore_decrypt(const struct rb_natsstore_key *key, uint8_t *block, size_t len);
+constexpr uint32_t RB_NATSSTORE_CIPHER_BYTES = 64; /* a multiple of both ciphers' block sizes */
+/** Decrypts a block in place, or its part from `offset` on, which is a multiple of those bytes. */
+void rb_natsstore_decrypt(const struct rb_natsstore_key *key, uint64_t offset, uint8_t *block,
+                          size_t len);
 
 /* blocks.c */
 
@@ -69,7 +74,13 @@ struct rb_natsstore_blocks {
     char directory[PATH_MAX];
     uint32_t *numbers; /* ascending */
     uint32_t count, cap;
+    bool of_log;
     /* the block that is being read */
+    uint32_t index;  /* in `numbers` */
+    uint64_t offset; /* of `bytes` in its file */
+    bool loaded;     /* without damage, so it is not read again */
+    bool packed;
+    bool vanished; /* `why` is about a file that is not there any more */
     struct rb_out room, plain;
     struct rb_slice bytes, left;
     struct rb_highway key;
@@ -83,6 +94,15 @@ int rb_natsstore_blocks_open(struct rb_natsstore_blocks *blocks, struct rb_natss
 void rb_natsstore_blocks_close(struct rb_natsstore_blocks *blocks);
 /** Reads the block with that index in `numbers`. False: store->goes_on() has ended the reading. */
 bool rb_natsstore_block_load(struct rb_natsstore_blocks *blocks, uint32_t index);
+/** The same from a record's offset on. */
+bool rb_natsstore_block_load_from(struct rb_natsstore_blocks *blocks, uint32_t index,
+                                  uint64_t offset);
+/** The place of a record of the block that is being read. */
+struct rb_natsstore_place rb_natsstore_block_place(const struct rb_natsstore_blocks *blocks,
+                                                   const struct rb_archive_record *record);
+/** Loads the part of a block that begins with the message of `place`, or with an earlier one. False as above. */
+bool rb_natsstore_block_seek(struct rb_natsstore_blocks *blocks,
+                             const struct rb_natsstore_place *place);
 /**
  * Returns the block's next record; false: there is none. It passes damaged bytes, and sets `why`, which the caller
  * empties. With `tombstones_only`, other records come unchecked.

@@ -106,6 +106,7 @@ static bool read_entries(struct rb_natsstore *store, const char *folder,
     struct rb_archive_record record;
     bool goes_on = true;
     const int result = rb_natsstore_blocks_open(&blocks, store, folder, log->group, log->group);
+    blocks.of_log = true;
     if (result != 0) {
         note_damage(log, "msgs", strerror(result));
     }

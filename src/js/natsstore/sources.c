@@ -13,6 +13,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/number.h"
 #include "js/natsstore/natsstore_inside.h"
 #include "js/source/source.h"
 #include "js/state/positions.h"
@@ -389,7 +390,10 @@ bool rb_natsstore_sources_settle(struct rb_natsstore_reading *reading, int64_t l
                                                 : position->seq,
                                .count = unseen_count(reading, position),
                                .until_ns = until_ns > 0 ? until_ns : INT64_MAX };
-        if (position->key != NULL && doubt.count > 0) {
+        if (position->key != NULL && doubt.count > 0 && reading->sink->after != nullptr &&
+            reading->sink->after->seq > rb_max(position->as_of, own->listed_seq)) {
+            reading->totals->misfit = "only its earlier blocks may have the position of a source";
+        } else if (position->key != NULL && doubt.count > 0) {
             goes_on = origin != NULL ? settle_with_origin(reading, position, &doubt, origin)
                                      : settle_without_origin(reading, position, &doubt);
         }

@@ -5,6 +5,8 @@
  *    limit explains it.
  * 3. Each consumer holds its unacknowledged messages, and goes on with the message that nats-server would deliver next.
  *    The report names those of them that may have been acknowledged.
+ * 4. An earlier comparison has read a copy up to its place. A copy that differs behind it is given up, so that the report
+ *    is that of a whole import. Beside a running nats-server a copy may lack messages: the sums at the start show that.
  */
 #include <inttypes.h>
 
@@ -15,6 +17,7 @@
 
 #define LINES_MAX 100u /* about the messages of one stream */
 #define RANGES_MAX 30u /* in one line */
+#define DIFFERS "its copy differs from nats-server's files"
 
 struct rb_js_purged {
     const struct rb_js_purged *next;
@@ -78,6 +81,11 @@ void rb_js_compare_note_removal(struct rb_js_import *import, const struct rb_com
 
 void rb_js_compare_begin(struct rb_js_import *import)
 {
+    const struct rb_msgstore *const store = import->stream->store;
+    struct rb_msgstore_state state;
+    rb_msgstore_state(store, &state);
+    import->comparison.found_count =
+        state.messages - rb_msgstore_count(store, nullptr, 0, import->take->after.seq + 1);
     rb_natsstore_gaps_sort(&import->comparison.removed);
     rb_natsstore_gaps_sort(&import->comparison.refused);
 }
@@ -102,7 +110,13 @@ static void say_run(struct rb_js_import *import)
 static void judge(struct rb_js_import *import, uint64_t seq, const char *what)
 {
     struct rb_js_comparison *own = &import->comparison;
-    if (what != own->run_what) {
+    if (what != nullptr && import->take->resumes) { /* invariant 4 */
+        rb_js_resume_give_up(import, DIFFERS);
+    } else if (what != nullptr && import->take->kind == RB_JS_TAKE_AHEAD) {
+        rb_js_takeover_fail(import->js->homes->takeover,
+                            "stream '%s > %s', message %" PRIu64 ": %s", import->about.account,
+                            import->about.stream, seq, what);
+    } else if (what != own->run_what) {
         say_run(import);
         own->run_what = what;
         own->run_first = seq;
@@ -133,7 +147,8 @@ static bool may_be_missing(struct rb_js_import *import, const struct rb_command_
     struct rb_js_comparison *own = &import->comparison;
     struct rb_js_headers headers;
     rb_js_headers_scan(rb_slice_of(message->payload.ptr, message->header_len), &headers);
-    if (rb_natsstore_gaps_count(&own->removed, message->seq, message->seq) > 0 ||
+    if (import->take->kind == RB_JS_TAKE_AHEAD ||
+        rb_natsstore_gaps_count(&own->removed, message->seq, message->seq) > 0 ||
         (own->at_most && is_over_limit(import, message, &headers))) {
         return true;
     }
@@ -197,6 +212,10 @@ void rb_js_compare_end(struct rb_js_import *import, uint64_t last_seq)
     if (own->run_count > LINES_MAX) {
         rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, import->about,
                          "more messages, in %" PRIu64 " places", own->run_count - LINES_MAX);
+    }
+    if (state.messages > own->found_count && import->take->resumes) {
+        rb_js_resume_give_up(import, DIFFERS);
+        return;
     }
     if (state.messages > own->found_count) {
         rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, import->about,

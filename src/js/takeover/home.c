@@ -1,6 +1,7 @@
 /* home.c - a home's part of each phase of a take-over. It imports one stream at a time, in slices, while earlier ones
  * write their checkpoints. */
 #include "js/lifecycle/lifecycle.h"
+#include "js/lifecycle/spare.h"
 #include "js/meta/meta.h"
 #include "js/takeover/takeover_inside.h"
 
@@ -9,15 +10,31 @@
 #define BEHIND_BYTES (32u << 20)
 #define WAIT_NS UINT64_C(1000000)
 
-bool rb_js_takeover_left(const struct rb_js_stream *stream)
+static void key_of(const struct rb_js_stream *stream, char out[RB_JS_MARKER_KEY_BYTES])
+{
+    rb_js_marker_key(stream->account->ledger->name, stream->name, stream->created_ns, out);
+}
+
+enum rb_js_takeover_left rb_js_takeover_left(const struct rb_js_stream *stream)
 {
     char key[RB_JS_MARKER_KEY_BYTES];
     const struct rb_js_takeover *takeover = stream->account->js->homes->takeover;
     if (takeover == NULL) {
-        return false;
+        return RB_JS_LEFT_NOTHING;
     }
-    rb_js_marker_key(stream->account->ledger->name, stream->name, stream->created_ns, key);
-    return json_object_get(takeover->left, key) != NULL;
+    key_of(stream, key);
+    if (json_object_get(takeover->left, key) == NULL) {
+        return RB_JS_LEFT_NOTHING;
+    }
+    const bool sound = stream->phase == RB_JS_STREAM_OPENING && !stream->life->damaged &&
+                       !rb_msgstore_lacks(stream->store);
+    return takeover->left_copies && sound ? RB_JS_LEFT_COPY : RB_JS_LEFT_DEBRIS;
+}
+
+/* Call before the first import. */
+static bool is_copy(const struct rb_js_stream *stream)
+{
+    return stream->phase == RB_JS_STREAM_OPENING && stream->life->imported;
 }
 
 /* ---- STARTS ---- */
@@ -37,11 +54,30 @@ static bool has_records(const struct rb_js_stream *meta)
                rb_msgstore_subject_count(meta->store, RB_S(RB_JS_SERVER_SUBJECT ">"));
 }
 
+static void tell_copy(struct rb_js_takeover *takeover, const struct rb_js_stream *stream)
+{
+    char key[RB_JS_MARKER_KEY_BYTES];
+    const struct rb_slice account = stream->account->ledger->name;
+    struct rb_msgstore_state state;
+    rb_msgstore_state(stream->store, &state);
+    key_of(stream, key);
+    json_t *const copy = member(takeover->found, rb_slice_text(key), json_object);
+    (void)json_object_set_new(copy, "used", json_boolean(state.messages > 0 || state.last_ns > 0));
+    (void)json_object_set_new(copy, "account",
+                              json_stringn_nocheck((const char *)account.ptr, account.len));
+    (void)json_object_set_new(
+        copy, "name", json_stringn_nocheck((const char *)stream->name.ptr, stream->name.len));
+}
+
 static void tell_streams(struct rb_js *js, struct rb_js_takeover *takeover)
 {
     pthread_mutex_lock(&takeover->lock);
     RB_LIST_EACH (const struct rb_js_account, account, &js->accounts.all, link) {
         RB_LIST_EACH (const struct rb_js_stream, stream, &account->streams, link) {
+            if (is_copy(stream)) {
+                tell_copy(takeover, stream);
+                continue;
+            }
             takeover->has_streams |= !account->hidden || has_records(stream);
             json_t *subjects =
                 account->hidden ? NULL
@@ -55,6 +91,33 @@ static void tell_streams(struct rb_js *js, struct rb_js_takeover *takeover)
         }
     }
     pthread_mutex_unlock(&takeover->lock);
+}
+
+/* ---- DROPS ---- */
+
+/* True: the names of dropped streams are free. */
+static bool has_dropped(struct rb_js *js)
+{
+    const bool all = rb_list_empty(&js->streams->dropped);
+    js->taking->due_ns = all ? js->taking->due_ns : js->now_ns + WAIT_NS;
+    return all;
+}
+
+static bool drop_copies(struct rb_js *js)
+{
+    char key[RB_JS_MARKER_KEY_BYTES];
+    const json_t *const unwanted = js->taking->takeover->found;
+    uint32_t count = json_object_size(unwanted) == 0 ? FINISHING_MAX : 0;
+    RB_JS_EACH_STREAM (stream, js) {
+        if (count < FINISHING_MAX && is_copy(stream)) {
+            key_of(stream, key);
+            if (json_object_get(unwanted, key) != nullptr) {
+                rb_js_stream_drop(stream);
+                count++;
+            }
+        }
+    }
+    return has_dropped(js);
 }
 
 /* ---- IMPORTS ---- */
@@ -158,6 +221,20 @@ static bool import_streams(struct rb_js *js)
 
 /* ---- OPENS ---- */
 
+static void open_taken(struct rb_js_stream *stream, const struct rb_js_take *take)
+{
+    const json_t *const holders = json_object_get(take->stream, "holders");
+    if (take->kind == RB_JS_TAKE_SPARE) {
+        rb_js_spare_make(stream);
+        return;
+    }
+    for (size_t i = 0; i < json_array_size(holders); i++) {
+        rb_js_spare_name_holder(stream,
+                                rb_slice_text(json_string_value(json_array_get(holders, i))));
+    }
+    rb_js_stream_opened(stream);
+}
+
 static bool open_streams(struct rb_js *js)
 {
     struct rb_js_taking *taking = js->taking;
@@ -166,7 +243,7 @@ static bool open_streams(struct rb_js *js)
         struct rb_js_import *import =
             RB_CONTAINER(rb_list_pop(&taking->saved), struct rb_js_import, link);
         if (import->stream != NULL) {
-            rb_js_stream_opened(import->stream);
+            open_taken(import->stream, import->take);
         }
         rb_js_import_free(import);
     }
@@ -181,15 +258,17 @@ static bool open_streams(struct rb_js *js)
 static bool look_for_streams(struct rb_js *js)
 {
     struct rb_js_taking *taking = js->taking;
-    const json_t *streams =
-        js->meta == NULL ? NULL : taking->takeover->pipes[js->options.home].streams;
+    struct rb_js_takeover *const takeover = taking->takeover;
+    const uint32_t count = js->meta == NULL ? 0 : takeover->take_count;
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
-    while (taking->served_count < json_array_size(streams) && rb_pass_goes_on(&pass)) {
-        taking->takeover->unserved_count +=
-            rb_js_compare_served(js, json_array_get(streams, taking->served_count++));
+    while (taking->served_count < count && rb_pass_goes_on(&pass)) {
+        const struct rb_js_take *const take = &takeover->takes[taking->served_count++];
+        if (take->home == js->options.home && take->kind == RB_JS_TAKE_WHOLE) {
+            takeover->unserved_count += rb_js_compare_served(js, take->stream);
+        }
     }
     taking->due_ns = js->now_ns;
-    return taking->served_count == json_array_size(streams);
+    return taking->served_count == count;
 }
 
 /* ---- the turn ---- */
@@ -199,8 +278,7 @@ static bool run_phase(struct rb_js *js, enum rb_js_takeover_phase phase)
 {
     switch (phase) {
     case RB_JS_TAKEOVER_STARTS:
-        if (!rb_list_empty(&js->streams->dropped)) { /* those hold their names */
-            js->taking->due_ns = js->now_ns + WAIT_NS;
+        if (!has_dropped(js)) {
             return false;
         }
         tell_streams(js, js->taking->takeover);
@@ -209,6 +287,8 @@ static bool run_phase(struct rb_js *js, enum rb_js_takeover_phase phase)
     case RB_JS_TAKEOVER_ENDED:
         rb_js_exchange_turn(js);
         return false;
+    case RB_JS_TAKEOVER_DROPS:
+        return drop_copies(js);
     case RB_JS_TAKEOVER_IMPORTS:
         return import_streams(js);
     case RB_JS_TAKEOVER_OPENS:
@@ -245,8 +325,8 @@ bool rb_js_takeover_turn(struct rb_js *js)
         rb_list_init(&js->taking->saved);
     }
     js->taking->due_ns = UINT64_MAX;
-    if (phase >= js->taking->next && run_phase(js, phase)) {
-        js->taking->next = phase + 1;
+    if (js->taking->done != phase + 1u && run_phase(js, phase)) {
+        js->taking->done = phase + 1u;
         rb_js_takeover_reach(takeover);
     }
     return js->taking->due_ns == js->now_ns;

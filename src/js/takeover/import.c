@@ -3,7 +3,7 @@
  *   MAKES --record and store are there--> FILLS --FILLED--> CLEANS --> COMPARES --END--> ENDS
  *     `--its name is taken--> SKIPS --END--> SAVED <--two checkpoints-- SAVES <-----------'
  *
- * js/backup/fill.h says how.
+ * js/backup/fill.h says how. An import that adopts a copy begins with FILLS, and SKIPS if that does not fit (resume.c).
  */
 #include "js/consumer/consumer.h"
 #include "js/doc/msg_headers.h"
@@ -55,9 +55,18 @@ static void set_config(struct rb_js_import *import, const struct rb_js_stream_co
     }
 }
 
+static bool is_whole(const struct rb_js_import *import)
+{
+    return import->take->kind == RB_JS_TAKE_WHOLE;
+}
+
+/* A copy loses only what nats-server has removed, since its limits may yet be raised. */
 static void set_working_config(struct rb_js_import *import)
 {
-    const struct rb_js_stream_config config = rb_js_fill_config(import->config, import->limited);
+    struct rb_js_stream_config config = rb_js_fill_config(import->config, import->limited);
+    if (!is_whole(import)) {
+        config.max_msgs = config.max_bytes = config.max_msgs_per_subject = -1;
+    }
     set_config(import, &config);
 }
 
@@ -143,9 +152,19 @@ static enum rb_err make_stream(struct rb_js_import *import, const struct rb_js_i
         return RB_ERR_MEMORY;
     }
     if (!read_settings(import->arena, name, begin->config, import->config)) {
+        if (import->take->adopts) {
+            rb_js_stream_drop(rb_js_stream_any(account, name));
+        }
         return RB_ERR_INVALID;
     }
     complete_config(import, account);
+    if (import->take->adopts) {
+        rb_js_resume_adopt(import, rb_js_stream_any(account, name));
+        if (import->stream != nullptr) {
+            set_working_config(import);
+        }
+        return RB_OK;
+    }
     import->change.done = made;
     return rb_js_fill_begin(account, begin->created_ns, import->config, &import->change);
 }
@@ -159,6 +178,7 @@ struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_js_imp
     struct rb_js_import *import = rb_arena_take(arena, sizeof(*import));
     const struct rb_js_import begun = {
         .js = js,
+        .take = begin->take,
         .arena = arena,
         .about = { rb_arena_copy(arena, begin->account), rb_arena_copy(arena, begin->name), NULL },
         .config = rb_arena_take(arena, sizeof(*begun.config)),
@@ -176,6 +196,8 @@ struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_js_imp
     }
     if (err != RB_OK) {
         import->stage = RB_JS_IMPORT_SKIPS;
+    }
+    if (err != RB_OK && is_whole(import)) {
         rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, import->about, "%s",
                          err == RB_ERR_IN_USE ? "a stream of ringbus has its name" : NOT_VALID);
     }
@@ -201,7 +223,7 @@ bool rb_js_import_ready(const struct rb_js_import *import)
 
 static void take_stored(struct rb_js_import *import, const struct rb_command_publish *command)
 {
-    if (!rb_js_fill_message(import->stream, command)) {
+    if (!rb_js_fill_message(import->stream, command) && is_whole(import)) {
         rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, import->about,
                          "message %llu: %s", (unsigned long long)command->seq,
                          import->js->streams->outcome.error.text);
@@ -327,12 +349,15 @@ static void take_consumer(struct rb_js_import *import, struct rb_js_filled_consu
     check_phase(import);
 }
 
-static void fill_from_store(struct rb_js_import *import, const struct rb_natsstore_item *item)
+/* False: the item is to be taken again. */
+static bool fill_from_store(struct rb_js_import *import, const struct rb_natsstore_item *item)
 {
+    bool done = true;
     switch (item->step) {
     case RB_NATSSTORE_STORED:
-        take_stored(import, &item->message);
-        rb_js_checkpoint(import->stream, false); /* until one has it, the index stays in memory */
+        if (item->message.seq > import->copied_seq) {
+            take_stored(import, &item->message);
+        }
         break;
     case RB_NATSSTORE_LOGGED:
         take_logged(import, item->message, item->may_refuse);
@@ -347,14 +372,26 @@ static void fill_from_store(struct rb_js_import *import, const struct rb_natssto
     case RB_NATSSTORE_SOURCE:
         take_source(import, item);
         break;
+    case RB_NATSSTORE_GONE:
+        done = rb_js_resume_remove(import, item->gone);
+        break;
+    case RB_NATSSTORE_SUMS:
+        rb_js_resume_check(import, &item->sums);
+        break;
     }
+    if (import->stream != nullptr &&
+        (item->step == RB_NATSSTORE_STORED || item->step == RB_NATSSTORE_GONE)) {
+        rb_js_checkpoint(import->stream, false); /* until one has it, the index stays in memory */
+    }
+    return done;
 }
 
-static void fill(struct rb_js_import *import, const struct rb_js_import_item *item)
+static bool fill(struct rb_js_import *import, const struct rb_js_import_item *item)
 {
     if (item->step == RB_JS_IMPORT_READ) {
-        fill_from_store(import, &item->read);
-    } else if (item->step == RB_JS_IMPORT_CONSUMER) {
+        return fill_from_store(import, &item->read);
+    }
+    if (item->step == RB_JS_IMPORT_CONSUMER) {
         take_consumer(import, item->consumer);
     } else {
         rb_assert(item->step == RB_JS_IMPORT_FILLED);
@@ -362,6 +399,7 @@ static void fill(struct rb_js_import *import, const struct rb_js_import_item *it
         import->comparison.at_most = item->filled.at_most;
         import->stage = RB_JS_IMPORT_CLEANS;
     }
+    return true;
 }
 
 static bool compare(struct rb_js_import *import, const struct rb_js_import_item *item)
@@ -383,17 +421,21 @@ static bool compare(struct rb_js_import *import, const struct rb_js_import_item 
         rb_js_compare_unacked(import, &item->unacked);
         return true;
     default:
-        rb_js_compare_end(import, item->last_seq);
-        import->stage = RB_JS_IMPORT_ENDS;
+        if (is_whole(import)) {
+            rb_js_compare_end(import, item->last_seq);
+        }
+        import->stage = import->stream != nullptr ? RB_JS_IMPORT_ENDS : import->stage;
         return true;
     }
 }
 
 bool rb_js_import_take(struct rb_js_import *import, const struct rb_js_import_item *item)
 {
+    if (item->step == RB_JS_IMPORT_MISFIT) {
+        rb_js_resume_give_up(import, item->misfit);
+    }
     if (import->stage == RB_JS_IMPORT_FILLS) {
-        fill(import, item);
-        return true;
+        return fill(import, item);
     }
     return import->stage == RB_JS_IMPORT_SKIPS || compare(import, item);
 }
@@ -406,7 +448,8 @@ static bool remove_acked(struct rb_js_import *import)
 {
     struct rb_js_stream *stream = import->stream;
     uint8_t subject[RB_MSGSTORE_SUBJECT_MAX];
-    if (stream->config->retention != RB_JS_INTEREST || import->lacks_consumers) {
+    if (stream->config->retention != RB_JS_INTEREST || import->lacks_consumers ||
+        !is_whole(import)) {
         return true;
     }
     for (uint32_t i = 0; i < import->js->core->chores.slice_steps && !stream->life->saving.wanted;
@@ -451,6 +494,15 @@ static void end_filling(struct rb_js_import *import)
     import->stage = stream->in_memory ? RB_JS_IMPORT_SAVED : RB_JS_IMPORT_SAVES;
 }
 
+/* A copy that nothing has changed needs no checkpoint. */
+static void end_copying(struct rb_js_import *import)
+{
+    if (!import->take->resumes) {
+        rb_js_fill_end(import->stream);
+    }
+    import->stage = import->stream->in_memory ? RB_JS_IMPORT_SAVED : RB_JS_IMPORT_SAVES;
+}
+
 static void save(struct rb_js_import *import)
 {
     const enum rb_err err = rb_js_fill_save(import->stream);
@@ -469,7 +521,7 @@ bool rb_js_import_finish(struct rb_js_import *import)
         save(import);
     } else if (!import->stream->life->saving.wanted) {
         if (import->stage == RB_JS_IMPORT_ENDS) {
-            end_filling(import);
+            (is_whole(import) ? end_filling : end_copying)(import);
         } else if (remove_acked(import)) {
             rb_js_compare_begin(import);
             import->stage = RB_JS_IMPORT_COMPARES;

@@ -18,7 +18,7 @@
 #define DIRECTORY_MODE 0750
 #define FILE_MODE 0640
 
-static const char *const states[] = { "none", "begun", "taken", "done" };
+static const char *const states[] = { "none", "copied", "begun", "taken", "done" };
 
 bool rb_js_marker_load(const char *directory, struct rb_js_marker *ret_marker,
                        char error[RB_JS_TAKEOVER_ERROR_MAX])
@@ -31,7 +31,7 @@ bool rb_js_marker_load(const char *directory, struct rb_js_marker *ret_marker,
         return true;
     }
     json_t *file = json_load_file(path, 0, &why);
-    for (uint32_t i = RB_JS_MARKER_BEGUN; i <= RB_JS_MARKER_DONE; i++) {
+    for (uint32_t i = RB_JS_MARKER_COPIED; i <= RB_JS_MARKER_DONE; i++) {
         if (rb_natsstore_number(file, "version") == VERSION &&
             strcmp(rb_natsstore_text(file, "state"), states[i]) == 0) {
             *ret_marker = (struct rb_js_marker){ (enum rb_js_marker_state)i,
@@ -41,7 +41,8 @@ bool rb_js_marker_load(const char *directory, struct rb_js_marker *ret_marker,
                                                  json_object_get(file, "differences") != NULL,
                                                  rb_natsstore_number(file, "differences"),
                                                  rb_natsstore_number(file, "others"),
-                                                 json_incref(json_object_get(file, "awaited")) };
+                                                 json_incref(json_object_get(file, "awaited")),
+                                                 json_incref(json_object_get(file, "copies")) };
         }
     }
     const bool parsed = file != NULL;
@@ -74,9 +75,10 @@ bool rb_js_marker_store(const char *directory, struct rb_js_marker *marker,
 {
     char path[PATH_MAX];
     size_t len;
-    json_t *file = json_pack("{sisssO*sO*sO*}", "version", VERSION, "state", states[state], "from",
-                             marker->from, "folders", marker->folders, "streams",
-                             state == RB_JS_MARKER_BEGUN ? marker->streams : NULL);
+    json_t *file =
+        json_pack("{sisssO*sO*sO*sO*}", "version", VERSION, "state", states[state], "from",
+                  marker->from, "folders", marker->folders, "streams",
+                  state <= RB_JS_MARKER_BEGUN ? marker->streams : NULL, "copies", marker->copies);
     json_t *result = json_pack("{sIsIsO*}", "differences", (json_int_t)marker->differences,
                                "others", (json_int_t)marker->others, "awaited", marker->awaited);
     const bool whole = file != NULL && (!marker->compared || json_object_update(file, result) == 0);
@@ -103,6 +105,7 @@ void rb_js_marker_deinit(struct rb_js_marker *marker)
     json_decref(marker->folders);
     json_decref(marker->streams);
     json_decref(marker->awaited);
+    json_decref(marker->copies);
     *marker = (struct rb_js_marker){ .state = RB_JS_MARKER_NONE };
 }
 
@@ -112,6 +115,33 @@ void rb_js_marker_key(struct rb_slice account, struct rb_slice name, uint64_t cr
     const uint64_t seed = XXH3_64bits_withSeed(account.ptr, account.len, created_ns);
     (void)snprintf(out, RB_JS_MARKER_KEY_BYTES, "%016" PRIx64,
                    XXH3_64bits_withSeed(name.ptr, name.len, seed));
+}
+
+void rb_js_marker_key_of(const json_t *stream, char out[RB_JS_MARKER_KEY_BYTES])
+{
+    const struct rb_natsstore_about about = rb_natsstore_about(stream);
+    rb_js_marker_key(rb_slice_text(about.account), rb_slice_text(about.stream),
+                     rb_natsstore_number(stream, "created"), out);
+}
+
+bool rb_js_marker_place(const struct rb_js_marker *marker, const char *key,
+                        struct rb_natsstore_place *ret_place)
+{
+    const json_t *const place = json_object_get(marker->copies, key);
+    *ret_place = (struct rb_natsstore_place){ rb_natsstore_number(place, "seq"),
+                                              (int64_t)rb_natsstore_number(place, "time"),
+                                              rb_natsstore_number(place, "block"),
+                                              rb_natsstore_number(place, "offset") };
+    return place != nullptr;
+}
+
+void rb_js_marker_set_place(struct rb_js_marker *marker, const char *key,
+                            const struct rb_natsstore_place *place)
+{
+    (void)json_object_set_new(
+        marker->copies, key,
+        json_pack("{sIsIsIsI}", "seq", (json_int_t)place->seq, "time", (json_int_t)place->time_ns,
+                  "block", (json_int_t)place->block, "offset", (json_int_t)place->offset));
 }
 
 void rb_js_marker_set_folders(struct rb_js_marker *marker, const json_t *folders)

@@ -52,6 +52,9 @@ static struct item_slices slices_of_read(struct rb_natsstore_item *item)
         return (struct item_slices){ { &item->schedule.subject } };
     case RB_NATSSTORE_SOURCE:
         return (struct item_slices){ { &item->source.key, &item->source.origin_identity } };
+    case RB_NATSSTORE_GONE:
+    case RB_NATSSTORE_SUMS:
+        break;
     }
     return (struct item_slices){ 0 };
 }
@@ -72,6 +75,7 @@ static struct item_slices slices_of(struct rb_js_import_item *item)
         return (struct item_slices){ { &item->position.consumer } };
     case RB_JS_IMPORT_FILLED:
     case RB_JS_IMPORT_END:
+    case RB_JS_IMPORT_MISFIT:
         break;
     }
     return (struct item_slices){ 0 };
@@ -180,44 +184,72 @@ static bool put_position(struct rb_js_pipe *pipe, const char *name, const json_t
     return good && put(pipe, position);
 }
 
-/* The second reading, for the comparison. */
-static bool put_again(struct rb_js_pipe *pipe, const json_t *stream)
+static bool read_take(struct rb_js_pipe *pipe, const struct rb_js_take *take,
+                      struct rb_natsstore_sink sink, struct rb_natsstore_totals *ret_totals)
 {
-    const struct rb_natsstore_sink sink = { put_message, pipe };
-    struct rb_natsstore_totals totals;
-    const json_t *consumer;
-    bool good = rb_natsstore_read(&pipe->takeover->store, stream, &sink, &totals);
-    RB_NATSSTORE_EACH (name, consumer, json_object_get(stream, "consumers")) {
-        good = good && put_position(pipe, name, consumer);
-    }
-    return good &&
-           put(pipe, (struct rb_js_import_item){ RB_JS_IMPORT_END, .last_seq = totals.last_seq });
+    sink.ctx = pipe;
+    sink.quiet = sink.blocks_only = take->kind != RB_JS_TAKE_WHOLE;
+    sink.after = take->resumes ? &take->after : nullptr;
+    return rb_natsstore_read(&pipe->takeover->store, take->stream, &sink, ret_totals) &&
+           (ret_totals->misfit == nullptr ||
+            put(pipe,
+                (struct rb_js_import_item){ RB_JS_IMPORT_MISFIT, .misfit = ret_totals->misfit }));
 }
 
-static bool put_stream(struct rb_js_pipe *pipe, const json_t *stream)
+/* NULL: the take has none. */
+static const json_t *consumers_of(const struct rb_js_take *take)
 {
+    return take->kind == RB_JS_TAKE_WHOLE ? json_object_get(take->stream, "consumers") : nullptr;
+}
+
+/* The second reading, for the comparison. The chosen replica checks a spare copy instead. */
+static bool put_again(struct rb_js_pipe *pipe, struct rb_js_take *take,
+                      struct rb_natsstore_totals *totals)
+{
+    const json_t *consumer;
+    if (take->kind == RB_JS_TAKE_SPARE) {
+        pipe->takeover->store.read_bytes += take->bytes;
+        return true;
+    }
+    bool good = read_take(pipe, take, (struct rb_natsstore_sink){ put_message }, totals);
+    if (good && totals->place.seq < take->reached.seq) {
+        take->reached = totals->place;
+    }
+    RB_NATSSTORE_EACH (name, consumer, consumers_of(take)) {
+        good = good && put_position(pipe, name, consumer);
+    }
+    return good;
+}
+
+static bool put_stream(struct rb_js_pipe *pipe, struct rb_js_take *take)
+{
+    const json_t *const stream = take->stream, *consumer;
     const struct rb_natsstore_about about = rb_natsstore_about(stream);
-    const struct rb_natsstore_sink sink = { put_step, pipe, .wants_positions = true };
+    const struct rb_natsstore_sink sink = { put_step,
+                                            .wants_positions = take->kind == RB_JS_TAKE_WHOLE };
     const struct rb_js_import_item begin = {
         RB_JS_IMPORT_BEGIN,
-        .begin = { .account = with_nul(about.account),
+        .begin = { .take = take,
+                   .account = with_nul(about.account),
                    .name = with_nul(about.stream),
                    .config = rb_slice_text(rb_natsstore_text(stream, "config")),
                    .created_ns = rb_natsstore_number(stream, "created") },
     };
-    struct rb_natsstore_totals totals;
-    const json_t *consumer;
-    bool good =
-        put(pipe, begin) && rb_natsstore_read(&pipe->takeover->store, stream, &sink, &totals);
-    RB_NATSSTORE_EACH (name, consumer, json_object_get(stream, "consumers")) {
+    struct rb_natsstore_totals totals = {};
+    bool good = put(pipe, begin) && read_take(pipe, take, sink, &totals);
+    take->reached = totals.place;
+    take->stops_early = totals.damaged;
+    RB_NATSSTORE_EACH (name, consumer, consumers_of(take)) {
         good = good && put_consumer(pipe, name, consumer);
     }
     const struct rb_js_import_item filled = {
         RB_JS_IMPORT_FILLED,
         .filled = { .lacks_consumers = rb_natsstore_flag(stream, "lacks_consumers"),
-                    .at_most = good && totals.at_most },
+                    .at_most = totals.at_most },
     };
-    return good && put(pipe, filled) && put_again(pipe, stream);
+    return good &&
+           (totals.misfit != nullptr || (put(pipe, filled) && put_again(pipe, take, &totals))) &&
+           put(pipe, (struct rb_js_import_item){ RB_JS_IMPORT_END, .last_seq = totals.last_seq });
 }
 
 static void *run_pipe(void *arg)
@@ -226,8 +258,9 @@ static void *run_pipe(void *arg)
     struct rb_js_takeover *takeover = pipe->takeover;
     bool good = true;
     (void)pthread_setname_np(pthread_self(), "store-reader");
-    for (size_t i = 0; good && i < json_array_size(pipe->streams); i++) {
-        good = put_stream(pipe, json_array_get(pipe->streams, i));
+    for (uint32_t i = 0; good && i < takeover->take_count; i++) {
+        struct rb_js_take *const take = &takeover->takes[i];
+        good = take->home != pipe->home || !take->due || put_stream(pipe, take);
     }
     if (!good || (pipe->chunks[pipe->filling].len > 0 &&
                   !flush(pipe))) { /* or the take-over has ended, and this says nothing */

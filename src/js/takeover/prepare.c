@@ -3,6 +3,7 @@
  *   marker         nats-server's files     the server
  *   none           none                    starts as usual
  *   none, begun    some                    takes them over; with streams of its own and no marker, only if asked
+ *   copied         some                    takes them over, and goes on with its copies
  *   taken, done    unchanged, or fewer     starts, and says what they occupy
  *   taken, done    written since           stops
  *   taken, done    some; no home is left   takes them over anew; in a cluster only if they have changed, or it is asked
@@ -161,6 +162,29 @@ static const char *written_since(const struct rb_js_takeover *takeover)
     return path != NULL ? path : deleted ? "" : NULL;
 }
 
+static void put_homes_removal(const struct rb_js_takeover_options *options, uint32_t count,
+                              struct rb_out *out)
+{
+    put_cd(out, options->homes);
+    rb_out_put(out, RB_S(" && rm -r"));
+    for (uint32_t home = 0; home < count; home++) {
+        rb_out_printf(out, " %u", home);
+    }
+}
+
+/* nats-server removes the lock at its start. The marker goes last, since it keeps the copies from being served. */
+void rb_js_takeover_log_giving_up(const struct rb_js_takeover *takeover)
+{
+    const struct rb_js_takeover_options *const options = &takeover->options;
+    struct rb_out command = { .budget = nullptr };
+    const bool apart = strcmp(options->homes, options->directory) != 0;
+    put_homes_removal(options, options->shard_count, &command);
+    rb_log_inf(options->log,
+               RB_JS_TAKEOVER_PREFIX "to give up the copy: %.*s%s && rm -f lock && rm -r .takeover",
+               RB_S_ARG(rb_out_slice(&command)), apart ? " && cd .." : "");
+    rb_out_deinit(&command);
+}
+
 /* Logs the commands that keep either store, and refuses the start. Always false. */
 static bool refuse_written(const struct rb_js_takeover *takeover, const char *path, char *error)
 {
@@ -170,11 +194,7 @@ static bool refuse_written(const struct rb_js_takeover *takeover, const char *pa
     rb_log_err(options->log, RB_JS_TAKEOVER_PREFIX "to go on with what ringbus has: %.*s",
                RB_S_ARG(rb_out_slice(&command)));
     command.len = 0;
-    put_cd(&command, options->homes);
-    rb_out_put(&command, RB_S(" && rm -r"));
-    for (uint32_t home = 0; home < options->home_count; home++) {
-        rb_out_printf(&command, " %u", home);
-    }
+    put_homes_removal(options, options->home_count, &command);
     rb_log_err(options->log, RB_JS_TAKEOVER_PREFIX "to take over anew what nats-server has%s: %.*s",
                options->clustered ? ", on each server" : "", RB_S_ARG(rb_out_slice(&command)));
     rb_out_deinit(&command);
@@ -213,28 +233,32 @@ static uint64_t free_bytes_of(const char *directory)
 }
 
 /* False if the copy would not fit on the server's disk, and `error` says what it needs. `tells`: else the log does.
- * The files of an interrupted take-over occupy room that comes back, so a repetition finds out while it runs. */
+ * The files of an interrupted take-over or copy occupy room that counts, so a repetition finds out while it runs. */
 static bool has_room(struct rb_js_takeover *takeover, bool tells, char *error)
 {
     char left[32], needed[32], free_text[32];
     const struct rb_js_takeover_options *const options = &takeover->options;
-    if (json_object_size(takeover->marker.streams) > 0 ||
-        takeover->marker.state > RB_JS_MARKER_BEGUN) {
+    const struct rb_js_marker *const marker = &takeover->marker;
+    const bool interrupted =
+        json_object_size(marker->streams) >
+        (marker->state == RB_JS_MARKER_COPIED ? json_object_size(marker->copies) : 0);
+    if ((interrupted && !tells) || marker->state > RB_JS_MARKER_BEGUN) {
         return true;
     }
+    const uint64_t left_bytes = rb_natsstore_bytes_left(&takeover->store);
     const uint64_t free_bytes = free_bytes_of(options->directory);
     uint64_t bytes = (options->home_count > 0 ? 0 : SHARD_BYTES * options->shard_count) +
-                     (options->key[0] == '\0' ? 0 : takeover->bytes / SEALED_PARTS);
+                     (options->key[0] == '\0' ? 0 : left_bytes / SEALED_PARTS);
     bytes +=
         rb_natsstore_room(&takeover->store, tells || free_bytes < bytes ? 0 : free_bytes - bytes);
     (void)rb_js_takeover_size(bytes, needed);
     (void)rb_js_takeover_size(free_bytes, free_text);
-    if (tells && bytes <= free_bytes) {
+    if (tells && (interrupted || bytes <= free_bytes)) {
         rb_log_inf(options->log,
                    "The start has %s to copy, needs about %s for it, and finds %s free.",
-                   rb_js_takeover_size(takeover->bytes, left), needed, free_text);
+                   rb_js_takeover_size(left_bytes, left), needed, free_text);
     }
-    return bytes <= free_bytes ||
+    return interrupted || bytes <= free_bytes ||
            RB_NATSSTORE_FAIL(
                error,
                "too little room to take over nats-server's store: its copy needs about "
@@ -276,6 +300,15 @@ static bool survey(struct rb_js_takeover *takeover, bool tells, char *error)
            fits_server(takeover, error) && has_room(takeover, tells, error);
 }
 
+/* A repeated start rates its replicas by the same places, so that its manifest is the same. */
+static bool is_copied(void *ctx, const json_t *stream, struct rb_natsstore_place *ret_place)
+{
+    char key[RB_JS_MARKER_KEY_BYTES];
+    const struct rb_js_takeover *const takeover = ctx;
+    rb_js_marker_key_of(stream, key);
+    return rb_js_marker_place(&takeover->marker, key, ret_place);
+}
+
 /* NULL: memory refused. */
 static struct rb_js_takeover *make_takeover(const struct rb_js_takeover_options *options)
 {
@@ -287,12 +320,15 @@ static struct rb_js_takeover *make_takeover(const struct rb_js_takeover_options 
     takeover->store.key = options->key;
     takeover->store.prev_key = options->prev_key;
     takeover->store.alone = !options->clustered;
+    takeover->store.is_copied = is_copied;
+    takeover->store.ctx = takeover;
     takeover->store.api_level = RB_JS_API_LEVEL;
     rb_natsstore_init(&takeover->store);
     (void)rb_js_short_hash(options->server_name, takeover->id);
     (void)pthread_mutex_init(&takeover->lock, NULL);
     rb_cond_init(&takeover->changed);
     takeover->own = json_object();
+    takeover->found = json_object();
     takeover->received = json_object();
     takeover->counts = json_object();
     for (uint32_t home = 0; home < RB_SHARDS_MAX; home++) {
@@ -332,7 +368,7 @@ static bool choose_store(struct rb_js_takeover *takeover, char *error)
         RB_NATSSTORE_PRINT(takeover->store.directory, "%s", before);
         return true;
     }
-    if (marker->state == RB_JS_MARKER_BEGUN || marker->state == RB_JS_MARKER_TAKEN) {
+    if (marker->state != RB_JS_MARKER_NONE && marker->state != RB_JS_MARKER_DONE) {
         return RB_NATSSTORE_FAIL(
             error, "the take-over of \"%s\" has not ended: finish that one first", before);
     }
@@ -347,7 +383,8 @@ static bool choose_store(struct rb_js_takeover *takeover, char *error)
 static bool check_empty(const struct rb_js_takeover *takeover, char *error)
 {
     const struct rb_js_marker *marker = &takeover->marker;
-    if (marker->state == RB_JS_MARKER_NONE && marker->from != NULL) {
+    if (takeover->options.copies_ahead ||
+        (marker->state == RB_JS_MARKER_NONE && marker->from != NULL)) {
         return RB_NATSSTORE_FAIL(error, "there is no stream of nats-server to take over in \"%s\"",
                                  takeover->store.directory);
     }
@@ -370,6 +407,7 @@ static bool check_taken(struct rb_js_takeover *takeover, char *error)
     }
     if (written != NULL || options->from[0] != '\0' || !options->clustered) {
         takeover->marker.state = RB_JS_MARKER_NONE;
+        (void)json_object_clear(takeover->marker.copies);
     } else {
         takeover->marker.state = RB_JS_MARKER_DONE;
         rb_log_wrn(options->log,
@@ -388,15 +426,25 @@ static bool was_taken(const struct rb_js_takeover *takeover)
     return takeover->marker.state >= RB_JS_MARKER_TAKEN;
 }
 
+static void forget_lost_copies(struct rb_js_takeover *takeover)
+{
+    if (takeover->options.home_count == 0 && takeover->marker.state == RB_JS_MARKER_COPIED) {
+        (void)json_object_clear(takeover->marker.streams);
+        (void)json_object_clear(takeover->marker.copies);
+    }
+}
+
 /* Reads what nats-server's store has, unless that is over. False: the server must not start, and `error` says why. */
 static bool survey_or_decline(struct rb_js_takeover *takeover, char *error)
 {
     const struct rb_js_takeover_options *const options = &takeover->options;
     const struct rb_js_marker *const marker = &takeover->marker;
     takeover->left = json_deep_copy(marker->streams);
+    takeover->left_copies = marker->state == RB_JS_MARKER_COPIED;
     if (marker->state == RB_JS_MARKER_DONE || survey(takeover, false, takeover->refusal)) {
         takeover->refusal[0] = '\0';
-        takeover->exchanges = options->clustered && rb_natsstore_of_cluster(&takeover->store);
+        takeover->exchanges = options->clustered && !options->copies_ahead &&
+                              rb_natsstore_of_cluster(&takeover->store);
         return true;
     }
     /* Only the homes know whether the server has streams of its own, which it must go on serving. */
@@ -405,14 +453,35 @@ static bool survey_or_decline(struct rb_js_takeover *takeover, char *error)
     return may_decline || RB_NATSSTORE_FAIL(error, "%s", takeover->refusal);
 }
 
+/* Only a store without streams of its own may be opened by a server that lacks its cluster and its bucket. */
+static bool may_copy_ahead(struct rb_js_takeover *takeover, char *error)
+{
+    const struct rb_js_takeover_options *const options = &takeover->options;
+    struct rb_js_marker *const marker = &takeover->marker;
+    if (options->home_count == 0) {
+        json_t *const from = json_incref(marker->from);
+        rb_js_marker_deinit(marker);
+        marker->from = from;
+        marker->copies = json_object();
+    }
+    return (marker->copies != nullptr && !was_taken(takeover)) ||
+           RB_NATSSTORE_FAIL(error,
+                             "ringbus has run on \"%s\" before, and may have streams there: to "
+                             "copy ahead, give those up by removing the numbered directories in "
+                             "\"%s\", and the file \"lock\"",
+                             options->directory, options->homes);
+}
+
 /* Finds the row of the table at the head of this file. `*ret_needed`: nats-server's files concern this start. */
 static bool prepare(struct rb_js_takeover *takeover, bool *ret_needed, char *error)
 {
     const struct rb_js_takeover_options *const options = &takeover->options;
     if (!rb_js_marker_load(options->directory, &takeover->marker, error) ||
-        !choose_store(takeover, error)) {
+        !choose_store(takeover, error) ||
+        (options->copies_ahead && !may_copy_ahead(takeover, error))) {
         return false;
     }
+    forget_lost_copies(takeover);
     rb_js_progress_begin(takeover, "surveying nats-server's files", 0, 0);
     list_folders(takeover);
     if (was_taken(takeover) && !takeover->marker.compared && options->home_count > 0) {
@@ -454,6 +523,21 @@ bool rb_js_takeover_create(const struct rb_js_takeover_options *options,
     return good;
 }
 
+bool rb_js_takeover_uses_copies(const struct rb_js_takeover *takeover)
+{
+    return takeover != nullptr && takeover->left_copies && !takeover->options.copies_ahead;
+}
+
+bool rb_js_takeover_has_only_copies(const char *directory)
+{
+    char error[RB_JS_TAKEOVER_ERROR_MAX];
+    struct rb_js_marker marker;
+    const bool copied =
+        rb_js_marker_load(directory, &marker, error) && marker.state == RB_JS_MARKER_COPIED;
+    rb_js_marker_deinit(&marker);
+    return copied;
+}
+
 uint64_t rb_js_takeover_bytes(const struct rb_js_takeover *takeover)
 {
     return takeover == NULL || takeover->marker.from != NULL ? 0 : takeover->bytes;
@@ -473,7 +557,14 @@ static bool assume_start(struct rb_js_takeover *takeover, const char *given, boo
         options->from = directory;
     }
     takeover->store.alone &= configured;
-    return rb_js_marker_load(options->directory, &takeover->marker, error);
+    if (!rb_js_marker_load(options->directory, &takeover->marker, error)) {
+        return false;
+    }
+    forget_lost_copies(takeover);
+    if (takeover->marker.state == RB_JS_MARKER_BEGUN) { /* the start drops its copies */
+        (void)json_object_clear(takeover->marker.copies);
+    }
+    return true;
 }
 
 /* Reads the whole store as a start would, and logs what it finds. It writes nothing. */

@@ -61,7 +61,6 @@ void rb_js_progress_begin(struct rb_js_takeover *takeover, const char *doing, ui
 {
     pthread_mutex_lock(&takeover->lock);
     takeover->store.goes_on = has_read;
-    takeover->store.ctx = takeover;
     takeover->store.read_bytes = 0;
     takeover->doing = doing;
     takeover->total_bytes = total_bytes;

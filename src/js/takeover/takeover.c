@@ -1,7 +1,7 @@
 /* takeover.c - the thread of a take-over: it sets each phase, and waits until the homes are done with it.
  *
  * In a cluster each server takes only the streams of which it has the best replica, and the meta group gives them their
- * other replicas. All servers decide that by the same manifests, which depend on nats-server's files alone. So a server
+ * other replicas; those begin with the spare copies that their servers make meanwhile. All servers decide that by the same manifests, which depend on nats-server's files and its copies' places. So a server
  * that repeats its take-over comes to the same result, and gets the manifests of those that have ended theirs.
  */
 #include <stdarg.h>
@@ -11,10 +11,8 @@
 #include "base/cond.h"
 #include "base/thread.h"
 #include "js/takeover/takeover_inside.h"
-#include "proto/subject.h"
 
 #define LOOK_NS INT64_C(200000000)
-#define ARENA_BYTES 2048
 
 void rb_js_takeover_set_phase(struct rb_js_takeover *takeover, enum rb_js_takeover_phase phase)
 {
@@ -81,7 +79,7 @@ static bool await_homes(struct rb_js_takeover *takeover)
     return true;
 }
 
-static bool mark(struct rb_js_takeover *takeover, enum rb_js_marker_state state)
+bool rb_js_takeover_mark(struct rb_js_takeover *takeover, enum rb_js_marker_state state)
 {
     char error[RB_JS_TAKEOVER_ERROR_MAX];
     if (!rb_js_marker_store(takeover->options.directory, &takeover->marker, state, error)) {
@@ -90,97 +88,9 @@ static bool mark(struct rb_js_takeover *takeover, enum rb_js_marker_state state)
     return !rb_js_takeover_ended(takeover);
 }
 
-/* ---- the plan ---- */
-
-/* The name of a stream of the server that has one of these subjects; NULL: there is none. */
-static const char *overlapping(const json_t *own_streams, const struct rb_doc_strings *subjects)
-{
-    const json_t *own;
-    RB_NATSSTORE_EACH (name, own, own_streams) {
-        for (size_t i = 0; i < json_array_size(own) * subjects->count; i++) {
-            const char *subject = json_string_value(json_array_get(own, i / subjects->count));
-            if (rb_subject_overlap(rb_slice_text(subject), subjects->items[i % subjects->count])) {
-                return name;
-            }
-        }
-    }
-    return NULL;
-}
-
-static bool is_wanted(struct rb_js_takeover *takeover, const json_t *stream)
-{
-    char why[RB_DOC_ERROR_MAX];
-    struct rb_js_stream_config config;
-    struct rb_arena *arena;
-    const struct rb_natsstore_about about = rb_natsstore_about(stream);
-    const json_t *own = json_object_get(takeover->own, about.account);
-    if (takeover->marker.state == RB_JS_MARKER_TAKEN) { /* a restart has cost those in memory */
-        return !rb_natsstore_flag(stream, "files") && json_object_get(own, about.stream) == NULL;
-    }
-    if (own == NULL || rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
-        return true;
-    }
-    (void)rb_doc_read(arena, &rb_js_stream_config_type,
-                      rb_slice_text(rb_natsstore_text(stream, "config")), false, &config, why);
-    const bool named = json_object_get(own, about.stream) != NULL;
-    const char *other = named ? about.stream : overlapping(own, &config.subjects);
-    rb_arena_destroy(arena);
-    if (other != NULL) {
-        rb_natsstore_say(&takeover->store, RB_NATSSTORE_LEFT_OUT, about,
-                         "the stream '%s' of ringbus has %s", other,
-                         named ? "its name" : "one of its subjects");
-    }
-    return other == NULL;
-}
-
-static int by_size(const void *a, const void *b)
-{
-    const uint64_t left = rb_natsstore_number(*(json_t *const *)a, "bytes");
-    const uint64_t right = rb_natsstore_number(*(json_t *const *)b, "bytes");
-    return (left < right) - (left > right);
-}
-
-/* Deals the streams out to the homes, the largest first. */
-static bool plan(struct rb_js_takeover *takeover, const json_t *streams)
-{
-    char key[RB_JS_MARKER_KEY_BYTES];
-    const struct rb_js_homes *homes = takeover->homes;
-    const bool spreads = !takeover->options.clustered || takeover->exchanges ||
-                         rb_protocol_has(homes->version, RB_FEATURE_ANY_HOME);
-    json_t **sorted = (json_t **)calloc(json_array_size(streams) + 1, sizeof(*sorted));
-    uint64_t bytes = 0;
-    uint32_t count = 0;
-    if (sorted == NULL) {
-        return false;
-    }
-    for (size_t i = 0; i < json_array_size(streams); i++) {
-        sorted[count] = json_array_get(streams, i);
-        count += is_wanted(takeover, sorted[count]);
-    }
-    qsort((void *)sorted, count, sizeof(*sorted), by_size);
-    json_decref(takeover->marker.streams);
-    takeover->marker.streams = json_object();
-    bool good = true;
-    for (uint32_t i = 0; i < count; i++) {
-        const struct rb_natsstore_about about = rb_natsstore_about(sorted[i]);
-        const struct rb_slice account = rb_slice_text(about.account);
-        struct rb_js_pipe *pipe = &takeover->pipes[spreads ? i % homes->options.shard_count
-                                                           : rb_js_hashed_home(homes, account)];
-        pipe->streams = pipe->streams != NULL ? pipe->streams : json_array();
-        rb_js_marker_key(account, rb_slice_text(about.stream),
-                         rb_natsstore_number(sorted[i], "created"), key);
-        good = good && json_array_append(pipe->streams, sorted[i]) == 0 &&
-               json_object_set_new(takeover->marker.streams, key, json_true()) == 0;
-        bytes += rb_natsstore_number(sorted[i], "bytes");
-    }
-    free((void *)sorted);
-    rb_js_progress_begin(takeover, "read", bytes, count);
-    return good;
-}
-
 /* ---- the phases ---- */
 
-static bool import(struct rb_js_takeover *takeover)
+static bool import_round(struct rb_js_takeover *takeover)
 {
     rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_IMPORTS);
     takeover->homes->takes_over = true; /* also if a server had declined until now */
@@ -197,8 +107,23 @@ static bool import(struct rb_js_takeover *takeover)
         }
         if (whole) {
             rb_js_pipe_deinit(pipe);
+            *pipe = (struct rb_js_pipe){ .takeover = takeover, .home = home };
         }
     }
+    return whole;
+}
+
+/* Copies that are not wanted leave the marker only when they are gone. */
+bool rb_js_takeover_import(struct rb_js_takeover *takeover, enum rb_js_marker_state state)
+{
+    bool whole;
+    do {
+        rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_DROPS);
+        whole = await_homes(takeover) &&
+                (state == RB_JS_MARKER_TAKEN || rb_js_takeover_mark(takeover, state)) &&
+                import_round(takeover);
+    } while (whole && rb_js_plan_again(takeover));
+    rb_js_plan_release(takeover);
     rb_js_progress_begin(takeover, NULL, 0, 0);
     return whole;
 }
@@ -262,25 +187,28 @@ static bool await_listeners(struct rb_js_takeover *takeover)
 /* The marker lists the streams before any is made, and is there before another server can act on the manifest. */
 static bool take_streams(struct rb_js_takeover *takeover)
 {
-    char size[32], error[RB_JS_TAKEOVER_ERROR_MAX];
+    char size[32], logs[32], error[RB_JS_TAKEOVER_ERROR_MAX];
     struct rb_log *log = takeover->options.log;
     const bool again = takeover->marker.state == RB_JS_MARKER_TAKEN;
     const uint64_t begun_ns = rb_js_takeover_now();
     rb_log_inf(log, RB_JS_TAKEOVER_PREFIX "%s the store of nats-server in \"%s\", %s",
-               takeover->marker.state == RB_JS_MARKER_NONE ? "reading" : "reading once more",
+               takeover->marker.state == RB_JS_MARKER_NONE ? "reading"
+               : takeover->left_copies                     ? "reading the rest of"
+                                                           : "reading once more",
                takeover->store.directory, rb_js_takeover_size(takeover->bytes, size));
     rb_js_marker_set_folders(&takeover->marker, takeover->folders);
     if (takeover->marker.state == RB_JS_MARKER_NONE && takeover->exchanges &&
-        !mark(takeover, RB_JS_MARKER_BEGUN)) {
+        !rb_js_takeover_mark(takeover, RB_JS_MARKER_BEGUN)) {
         return false;
     }
     json_t *streams = rb_js_takeover_choose(takeover);
-    const bool planned = streams != NULL && plan(takeover, streams);
+    const bool planned = streams != NULL && rb_js_plan_make(takeover, streams);
     json_decref(streams);
     if (!planned) {
         rb_js_takeover_fail(takeover, "%s", rb_err_text(RB_ERR_MEMORY));
     }
-    if (!planned || (!again && !mark(takeover, RB_JS_MARKER_BEGUN)) || !import(takeover) ||
+    if (!planned ||
+        !rb_js_takeover_import(takeover, again ? RB_JS_MARKER_TAKEN : RB_JS_MARKER_BEGUN) ||
         !is_unchanged(takeover)) {
         return false;
     }
@@ -289,8 +217,12 @@ static bool take_streams(struct rb_js_takeover *takeover)
         takeover->marker.differences = rb_natsstore_differences(&takeover->store);
         takeover->marker.others = 0;
         (void)rb_natsstore_log_report(&takeover->store, log, RB_JS_TAKEOVER_PREFIX);
-        rb_log_inf(log, RB_JS_TAKEOVER_PREFIX "took %.1f s",
-                   (double)(rb_js_takeover_now() - begun_ns) / 1e9);
+        rb_log_inf(log,
+                   RB_JS_TAKEOVER_PREFIX
+                   "took %.1f s, and read %s of message blocks and %s of raft logs",
+                   (double)(rb_js_takeover_now() - begun_ns) / 1e9,
+                   rb_js_takeover_size(takeover->store.block_bytes, size),
+                   rb_js_takeover_size(takeover->store.log_bytes, logs));
     }
     if (takeover->exchanges && !commit(takeover, error)) {
         rb_js_takeover_fail(takeover, "%s", error);
@@ -309,7 +241,7 @@ static void end(struct rb_js_takeover *takeover)
 static bool end_in_cluster(struct rb_js_takeover *takeover)
 {
     takeover->marker.differences += takeover->unserved_count;
-    if (!mark(takeover, RB_JS_MARKER_DONE)) {
+    if (!rb_js_takeover_mark(takeover, RB_JS_MARKER_DONE)) {
         return false;
     }
     if (takeover->marker.awaited == NULL) {
@@ -324,11 +256,14 @@ static void take_over(struct rb_js_takeover *takeover)
         rb_js_takeover_fail(takeover, "%s", takeover->refusal);
         return;
     }
-    if (!take_streams(takeover)) {
-        return;
+    takeover->homes->imports = takeover->exchanges && takeover->marker.state != RB_JS_MARKER_TAKEN;
+    bool opened = take_streams(takeover);
+    if (opened) {
+        rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_OPENS);
+        opened = await_homes(takeover);
     }
-    rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_OPENS);
-    if (!await_homes(takeover)) {
+    takeover->homes->imports = false;
+    if (!opened) {
         return;
     }
     rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_SERVES);
@@ -362,14 +297,16 @@ static void *run_takeover(void *arg)
     struct rb_js_takeover *takeover = arg;
     (void)pthread_setname_np(pthread_self(), "take-over");
     if (takeover->marker.state != RB_JS_MARKER_DONE && await_homes(takeover)) {
-        if (takeover->marker.state == RB_JS_MARKER_NONE && takeover->has_streams &&
-            takeover->options.from[0] == '\0') {
+        if (takeover->options.copies_ahead) {
+            rb_js_takeover_copy_ahead(takeover);
+        } else if (takeover->marker.state == RB_JS_MARKER_NONE && takeover->has_streams &&
+                   takeover->options.from[0] == '\0') {
             decline(takeover);
         } else {
             take_over(takeover);
         }
     }
-    if (takeover->phase == RB_JS_TAKEOVER_ENDED && takeover->options.clustered) {
+    if (takeover->phase == RB_JS_TAKEOVER_ENDED && takeover->homes->options.clustered) {
         rb_js_takeover_stand_by(takeover);
     }
     json_decref(takeover->store.manifest);
@@ -386,9 +323,14 @@ bool rb_js_takeover_start(struct rb_js_takeover *takeover, struct rb_js_homes *h
     takeover->phase = done ? RB_JS_TAKEOVER_ENDED : RB_JS_TAKEOVER_STARTS;
     rb_js_progress_begin(takeover, NULL, 0, 0);
     homes->takeover = takeover;
+    homes->has_copies = takeover->left_copies;
     homes->takes_over = true;
     if (done) {
         end(takeover);
+    }
+    if (takeover->options.copies_ahead && takeover->marker.state == RB_JS_MARKER_NONE &&
+        !rb_js_takeover_mark(takeover, RB_JS_MARKER_COPIED)) { /* before there are homes */
+        return true;
     }
     takeover->started = rb_thread_start(&takeover->thread, run_takeover, takeover);
     return takeover->started;
@@ -423,8 +365,9 @@ void rb_js_takeover_destroy(struct rb_js_takeover *takeover)
     }
     for (uint32_t home = 0; home < RB_SHARDS_MAX; home++) {
         rb_js_pipe_deinit(&takeover->pipes[home]);
-        json_decref(takeover->pipes[home].streams);
     }
+    rb_js_plan_deinit(takeover);
+    json_decref(takeover->found);
     rb_natsstore_deinit(&takeover->store);
     rb_js_marker_deinit(&takeover->marker);
     json_decref(takeover->folders);

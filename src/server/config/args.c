@@ -96,6 +96,8 @@ static const struct spelling spellings[] = {
     { "store_dir", FLAG_STORE_DIR, KIND_TEXT },
     { "take-over", FLAG_TAKE_OVER, KIND_TEXT },
     { "take_over", FLAG_TAKE_OVER, KIND_TEXT },
+    { "copy-ahead", FLAG_COPY_AHEAD, KIND_BOOL },
+    { "copy_ahead", FLAG_COPY_AHEAD, KIND_BOOL },
     { "check-store", FLAG_CHECK_STORE, KIND_TEXT },
     { "check_store", FLAG_CHECK_STORE, KIND_TEXT },
     { "export-store", FLAG_EXPORT_STORE, KIND_TEXT },
@@ -170,6 +172,8 @@ static const char usage_text[] =
     "    -sd, --store_dir <dir>           Where they are kept (default: $STATE_DIRECTORY, else\n"
     "                                     ~/.local/state/ringbus)\n"
     "        --take-over <dir>            Add the streams in this store_dir of a nats-server\n"
+    "        --copy-ahead                 Copy the store of a running nats-server, and exit;\n"
+    "                                     the next start reads only what is new\n"
     "        --check-store <dir>          Verify a stopped store, and exit; exit code 1: damage.\n"
     "                                     For a store of nats-server: report what a take-over\n"
     "                                     would find; exit code 2: some is lost\n"

@@ -301,6 +301,18 @@ static enum rb_args_action check_reload(struct rb_args *args, const struct rb_co
     return RB_ARGS_CHECKED;
 }
 
+static enum rb_args_action copy_ahead(struct rb_args *args, const struct rb_config *config)
+{
+    if (args->given[FLAG_CHECK_STORE].present || args->given[FLAG_EXPORT_STORE].present ||
+        args->given[FLAG_BUCKET].present || rb_args_is_set(args, FLAG_CHECK)) {
+        return rb_args_fail(args, "--copy-ahead takes no other command beside it");
+    }
+    return config->jetstream.enabled
+               ? RB_ARGS_COPY_AHEAD
+               : rb_args_fail(args, "--copy-ahead needs JetStream: give it nats-server's "
+                                    "configuration and flags");
+}
+
 static enum rb_args_action check_store(struct rb_args *args, const char *store,
                                        const char *warnings)
 {
@@ -365,6 +377,9 @@ static enum rb_args_action configure_into(struct rb_args *args, struct rb_config
     if (!finish(args, config)) {
         return RB_ARGS_EXIT_FAIL;
     }
+    if (rb_args_is_set(args, FLAG_COPY_AHEAD)) {
+        return copy_ahead(args, config);
+    }
     if (args->given[FLAG_BUCKET].present) {
         return bucket_command(args);
     }
@@ -414,7 +429,8 @@ enum rb_args_action rb_args_configure(struct rb_args *args, struct rb_config *re
     rb_config_copy(config, ret_config);
     enum rb_args_action action = configure_into(args, config);
     if (action == RB_ARGS_RUN || action == RB_ARGS_CHECKED || action == RB_ARGS_CHECK_STORE ||
-        action == RB_ARGS_EXPORT_STORE || action == RB_ARGS_BUCKET) {
+        action == RB_ARGS_EXPORT_STORE || action == RB_ARGS_BUCKET ||
+        action == RB_ARGS_COPY_AHEAD) {
         *ret_config = *config;
     } else {
         rb_config_deinit(config);

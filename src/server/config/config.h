@@ -210,11 +210,19 @@ struct rb_config_lists {
     const char *ws_jwt_cookie, *ws_user_cookie, *ws_pass_cookie, *ws_token_cookie;
 };
 
+/** Of the server that --copy-ahead runs, which opens no port: what the later start will be. */
+enum rb_config_ahead : uint8_t {
+    RB_CONFIG_AHEAD_NO,
+    RB_CONFIG_AHEAD_ALONE,
+    RB_CONFIG_AHEAD_IN_CLUSTER
+};
+
 /** The jetstream block. Sizes in bytes; 0: the default, where not said otherwise. */
 struct rb_config_jetstream {
     bool enabled;
     bool lenient; /* strict: false */
     bool balance_leaders;
+    enum rb_config_ahead ahead;
     bool temporary;        /* the store is deleted with the server */
     bool acks_name_domain; /* the feature flag js_ack_fc_v2 */
     bool lazy; /* sync_interval was given as a duration: acknowledge before the data is on disk */
@@ -359,6 +367,7 @@ enum rb_args_action {
     /** `output` is the value of -signal ("cmd" or "cmd=target"): see signal_target.h. */
     RB_ARGS_SIGNAL,
     RB_ARGS_CHECK_STORE, /* `output` is the directory of --check-store; warnings follow the NUL */
+    RB_ARGS_COPY_AHEAD,  /* `output` as for RB_ARGS_RUN */
     RB_ARGS_BUCKET,      /* `output` is the action of --bucket; its argument follows the NUL */
     RB_ARGS_EXPORT_STORE, /* `output` is the directory of --export-store; its target follows the NUL */
     /** `output` is the file of --diagnose, or empty. The configuration has only the flags that select a server; its ports are 0 without one. */

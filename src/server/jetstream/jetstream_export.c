@@ -20,6 +20,7 @@
 #include "js/request/documents.h"
 #include "ringbus/msgremote.h"
 #include "server/jetstream/jetstream_export.h"
+#include "js/takeover/takeover.h"
 #include "server/jetstream/jetstream_inside.h"
 #include "server/jetstream/jetstream_inspect.h"
 
@@ -352,7 +353,8 @@ int rb_jetstream_check_store(const struct rb_config *config, const char *directo
     struct rb_exporter reading = { .out = out };
     char store[PATH_MAX];
     bool foreign;
-    const bool own = rb_inspection_find(directory, store, &foreign);
+    const bool own =
+        rb_inspection_find(directory, store, &foreign) && !rb_js_takeover_has_only_copies(store);
     if (!can_read(store, error)) {
         return 1;
     }

@@ -1,5 +1,9 @@
 /* jetstream_takeover.c - connects the take-over of a nats-server's store (js/takeover/takeover.h) with the server. */
+#include <errno.h>
+#include <netdb.h>
 #include <stdio.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
 #include "js/takeover/takeover.h"
 #include "server/config/config_cluster.h"
@@ -24,26 +28,59 @@ static void failed(void *ctx, const char *why)
     rb_jetstream_fail(ctx, why);
 }
 
+/* The listeners of a single server open only after the import, which uses the copies up. */
+static bool is_port_taken(const struct rb_config *config)
+{
+    char port[16];
+    const struct addrinfo hints = { .ai_flags = AI_PASSIVE, .ai_socktype = SOCK_STREAM };
+    struct addrinfo *found;
+    (void)snprintf(port, sizeof(port), "%d", config->port);
+    if (config->port <= 0 || getaddrinfo(config->host, port, &hints, &found) != 0) {
+        return false;
+    }
+    const int on = 1, fd = socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    const bool taken = fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) == 0 &&
+                       bind(fd, found->ai_addr, found->ai_addrlen) != 0 && errno == EADDRINUSE;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    freeaddrinfo(found);
+    return taken;
+}
+
 enum rb_err rb_jetstream_find_foreign(struct rb_jetstream *jetstream, uint32_t home_count,
                                       char error[RB_JETSTREAM_ERROR_MAX])
 {
     const struct rb_jetstream_options *own = &jetstream->options;
-    const struct rb_js_takeover_options options = { .directory = jetstream->directory,
-                                                    .homes = jetstream->homes_directory,
-                                                    .from = own->config->jetstream.take_over,
-                                                    .key = own->config->jetstream.key,
-                                                    .prev_key = own->config->jetstream.prev_key,
-                                                    .policy = own->config->policy,
-                                                    .server_name = own->server_name,
-                                                    .clustered = own->members != NULL,
-                                                    .home_count = home_count,
-                                                    .shard_count = own->shard_count,
-                                                    .log = own->log,
-                                                    .steps = own->steps,
-                                                    .progress = progress,
-                                                    .failed = failed,
-                                                    .ctx = jetstream };
-    return rb_js_takeover_create(&options, &jetstream->takeover, error) ? RB_OK : RB_ERR_IO;
+    const enum rb_config_ahead ahead = own->config->jetstream.ahead;
+    const struct rb_js_takeover_options options = {
+        .directory = jetstream->directory,
+        .homes = jetstream->homes_directory,
+        .from = own->config->jetstream.take_over,
+        .key = own->config->jetstream.key,
+        .prev_key = own->config->jetstream.prev_key,
+        .policy = own->config->policy,
+        .server_name = own->server_name,
+        .clustered = own->members != NULL || ahead == RB_CONFIG_AHEAD_IN_CLUSTER,
+        .copies_ahead = ahead != RB_CONFIG_AHEAD_NO,
+        .home_count = home_count,
+        .shard_count = own->shard_count,
+        .log = own->log,
+        .steps = own->steps,
+        .progress = progress,
+        .failed = failed,
+        .ctx = jetstream
+    };
+    if (!rb_js_takeover_create(&options, &jetstream->takeover, error)) {
+        return RB_ERR_IO;
+    }
+    if (rb_js_takeover_uses_copies(jetstream->takeover) && is_port_taken(own->config)) {
+        (void)snprintf(error, RB_JETSTREAM_ERROR_MAX,
+                       "port %d is in use: stop nats-server first. The copy of its store stays",
+                       own->config->port);
+        return RB_ERR_IN_USE;
+    }
+    return RB_OK;
 }
 
 bool rb_jetstream_listens(struct rb_jetstream *jetstream, char error[RB_JETSTREAM_ERROR_MAX])

@@ -266,7 +266,7 @@ static enum rb_err listen_routes(struct node_shard *s)
     return err;
 }
 
-static void listen_first(struct node_shard *s)
+static enum rb_err listen_all(struct node_shard *s)
 {
     struct rb_node *node = s->node;
     const struct rb_config *config = &node->current->config;
@@ -293,6 +293,15 @@ static void listen_first(struct node_shard *s)
     if (err == RB_OK && rb_config_has_cluster(config)) { /* last: routes tell the other ports */
         err = listen_routes(s);
     }
+    rb_node_warn_insecure(node, config);
+    return err;
+}
+
+static void listen_first(struct node_shard *s)
+{
+    struct rb_node *node = s->node;
+    enum rb_err err =
+        node->current->config.jetstream.ahead == RB_CONFIG_AHEAD_NO ? listen_all(s) : RB_OK;
     char why[RB_JETSTREAM_ERROR_MAX];
     if (err == RB_OK && node->jetstream != NULL && !rb_jetstream_listens(node->jetstream, why)) {
         (void)snprintf(node->listen_error, sizeof(node->listen_error), "Can't start JetStream: %s",
@@ -300,7 +309,6 @@ static void listen_first(struct node_shard *s)
         err = RB_ERR_IO;
         atomic_store(&node->shared.stopping, 1); /* before this shard accepts a client */
     }
-    rb_node_warn_insecure(node, config);
     pthread_mutex_lock(&node->lock);
     s->err = err;
     node->listened = true;

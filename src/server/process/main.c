@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "server/diagnose/diagnose.h"
+#include "server/process/copy_ahead.h"
 #include "server/process/logout.h"
 #include "server/jetstream/jetstream.h"
 #include "server/process/reload_socket.h"
@@ -142,6 +143,13 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
         }
         return false;
     }
+    case RB_ARGS_COPY_AHEAD:
+        print_lines(RB_LOG_WRN, output);
+        if (!rb_copy_ahead(&program->config, output)) {
+            print_error(program, output);
+            *ret_code = 1;
+        }
+        return false;
     case RB_ARGS_DIAGNOSE: {
         const struct rb_config *const config = &program->config;
         const struct rb_diagnose_options options = { .name = config->server_name,

@@ -1,5 +1,5 @@
 """Lets $NATS_SERVER write stores of random histories, stops or kills it, and compares their take-over with its own restart on a copy:
-streams, messages, consumers, and what each consumer then delivers. Every fifth seed is a cluster of three.
+streams, messages, consumers, and what each consumer then delivers. Every fifth seed is a cluster of three. Half of the stores are copied ahead meanwhile.
 That restart drops two things which the take-over must keep: pending messages below an ack floor, and consumers of a work queue that overlap.
 
 It runs seeds from N on until the time is over, at least one, and keeps the store of a failure.
@@ -20,7 +20,7 @@ from harness import js_servers
 from harness.checks import expect_same, until
 from harness.js_servers import swap
 from harness.nats_stores import FOREVER, KEYS, S, client, node, publish, seq_of, shown
-from harness.takeover import differences_of
+from harness.takeover import copy_ahead, differences_of, read_whole
 
 pytestmark = pytest.mark.part("takeover")
 
@@ -141,8 +141,9 @@ class History:
                 first = 0 if self.consumers[key]["ack_policy"] == "all" else seq_of(one)
                 deliveries.acked |= {seq for seq in deliveries.given if first <= seq <= seq_of(one)}
 
-    def run(self):
+    def run(self, copy):
         steps = [self.publish] * 12 + [self.fetch] * 7 + [self.answer] * 7 + [self.configure] * 3 + [self.delete] * 2 + [self.purge, self.update, self.drop]
+        steps += [lambda unused: copy()] * self.draw.randint(0, 1)
         for _ in range(self.draw.randint(STEPS // 10, STEPS)):
             self.draw.choice(steps)(self.draw.choice(sorted(self.streams)))
         await_copies(self.js)
@@ -290,12 +291,13 @@ def single(ringbus, nats, draw, sig, folder):
     options = draw.choice(list(KEYS.values()))
     with node(nats, folder + "/store", options) as old:
         with client(old) as js:
-            history = History(js, draw, 1).run()
+            history = History(js, draw, 1).run(lambda: copy_ahead(ringbus, old))
         old.stop(sig)
     expected = restart()
     add_overlapping(expected, history, restart)
     with node(ringbus, folder + "/store", options, "shards: %d\n" % draw.randint(1, 4)) as new:
         named, found = named_pending(new), outcome(new)
+        print("read whole:", read_whole(new.log()))
     expect_pending_kept(expected, found, history, named, sig == signal.SIGTERM)
     expect_alike(expected, found, history.states if sig == signal.SIGKILL else {})
 
@@ -314,7 +316,7 @@ def three(ringbus, nats, draw, sig, folder):
     with js_servers.started(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
         with cluster.connect() as js:
-            history = History(js, draw, 3).run()
+            history = History(js, draw, 3).run(lambda: copy_ahead(ringbus, cluster[draw.randrange(3)]))
         for name in draw.sample(cluster.names, 3):
             cluster[name].stop(sig)
         shutil.copytree(cluster.folder, folder + "/store")
