@@ -920,7 +920,7 @@ TEST_WITH(bad_pieces, NULL, NULL)
     frame.ends_bytes = 2 * RB_DISK_ALIGN + 1;
     write_and_refuse(frame);
     frame = good;
-    frame.kind = FRAME_IDLE + 1;
+    frame.kind = FRAME_DIFFERENCE + 1;
     write_and_refuse(frame);
 }
 
