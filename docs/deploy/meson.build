@@ -4,7 +4,7 @@ install_data('../../LICENSE', 'ringbus.conf', 'cluster.conf', 'ringbus-cluster.c
   install_dir: get_option('datadir') / 'doc' / 'ringbus')
 install_subdir('..', strip_directory: true, exclude_files: 'deploy/meson.build', install_dir: get_option('datadir') / 'doc' / 'ringbus')
 # activate-monitor.sh looks for its drop-in beside itself.
-install_data('activate-monitor.sh', 'restart-cluster.sh', 'ringbus-monitor.conf', install_dir: get_option('datadir') / 'ringbus')
+install_data('activate-monitor.sh', 'restart-cluster.sh', 'swap-cluster.sh', 'ringbus-monitor.conf', install_dir: get_option('datadir') / 'ringbus')
 install_data('grafana/server.json', 'grafana/jetstream.json', 'grafana/cluster.json',
   install_dir: get_option('datadir') / 'ringbus' / 'grafana')
 if get_option('nats_server')
