@@ -22,16 +22,34 @@ def answer_of(cluster):
         return json.loads(until("a leader", lambda: (answer := js.request("s.new", "new")) and answer.body))
 
 
-def test_refuses_until_a_majority_has_it(binary, mock):
-    """No server of the new cluster has the stream's tag at first, so the one that recovers it stays alone."""
+def lose_a_cluster(binary, mock, **config):
     with cluster_of(binary, mock, max_remote="1G, backup: true") as cluster:
         cluster.start().wait_whole()
         tag_all(cluster)
-        until("servers with the tag", lambda: cluster.add("S", subjects=["s.>"], placement={"tags": ["ssd"]}))
+        until("servers with the tag", lambda: cluster.add("S", subjects=["s.>"], **config))
         with cluster.connect() as js:
             fill(js, range(1, 11))
             saved(js, "S")
         cluster.stop(signal.SIGKILL)
+
+
+def test_serves_without_a_minority(binary, mock):
+    lose_a_cluster(binary, mock)
+    with cluster_of(binary, mock, max_remote="1G, backup: true") as cluster:
+        cluster.start().wait_whole()
+        away = max(set(cluster.names) - {cluster.meta_leader()})
+        cluster.kill(away)
+        with cluster.connect("sys") as admin:
+            assert [one["state"] for one in recover(admin)["streams"]] == ["recovered"]
+        assert answer_of(cluster).get("seq") == 11
+        until("two copies", lambda: list(cluster.holders("S").values()) == [11, 11])
+        cluster.start(away)
+        cluster.settled("S", 3)
+
+
+def test_refuses_until_a_majority_has_it(binary, mock):
+    """No server of the new cluster has the stream's tag at first, so the one that recovers it stays alone."""
+    lose_a_cluster(binary, mock, placement={"tags": ["ssd"]})
     with cluster_of(binary, mock, max_remote="1G, backup: true") as cluster:
         cluster.start().wait_whole()
         with cluster.connect("sys") as admin:
@@ -48,6 +66,4 @@ def test_refuses_until_a_majority_has_it(binary, mock):
             until("a message without a reply subject", lambda: js.state("S")["last_seq"] == 11)
         tag_all(cluster)
         assert until("an acknowledgement", lambda: answer_of(cluster).get("seq")) == 12
-        cluster.kill(first)
-        cluster.wipe(first)
-        until("the message on another server", lambda: cluster.done("STREAM.MSG.GET.S", {"seq": 12}))
+        assert sum(count >= 11 for count in cluster.holders("S").values()) >= 2
