@@ -138,3 +138,10 @@ groups:
       - alert: RingbusBackupOverdue
         expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="backup_overdue"})
         annotations: {summary: "the bucket lacks recent changes of stream {{ $labels.stream_name }} of {{ $labels.account }}"}
+      - alert: RingbusJobsGivenUp
+        expr: max by (job, severity, account, stream_name, consumer_name) (ringbus_finding{kind="jobs_given_up"})
+        annotations: {summary: "jobs of work queue {{ $labels.stream_name }} of {{ $labels.account }} have used up max_deliver"}
+      - alert: RingbusAccountThrottled
+        expr: max by (job, severity, account) (ringbus_finding{kind="account_throttled"})
+        for: 5m
+        annotations: {summary: "a publish rate holds {{ $labels.account }} back"}

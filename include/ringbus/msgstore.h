@@ -435,6 +435,8 @@ enum rb_msgstore_question {
     RB_MSGSTORE_SUBJECTS, /* rb_msgstore_subject_count(), of all filters together */
     RB_MSGSTORE_FIRST,    /* rb_msgstore_first() */
     RB_MSGSTORE_LAST,     /* rb_msgstore_last() */
+    /* The `bound`th newest match, or the oldest if there are fewer; 0: none. The store must not change meanwhile. */
+    RB_MSGSTORE_NTH_LAST,
 };
 struct rb_msgstore_scan;
 [[nodiscard]] enum rb_err rb_msgstore_scan_create(const struct rb_msgstore *store,

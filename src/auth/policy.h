@@ -83,6 +83,7 @@ struct rb_policy_user {
         *permissions; /* NULL: everything; default_permissions are filled in */
     struct rb_rates rates;
     bool proxy_required;
+    bool passes_publishers; /* as a leaf node (core/deliver/publisher.h) */
 };
 
 /** -1: no limit. */
@@ -165,8 +166,9 @@ struct rb_policy_account {
     const struct rb_import *imports;
     const struct rb_mapping *mappings;
     uint32_t export_count, import_count, mapping_count;
-    struct rb_slice trace_destination;   /* msg_trace */
-    int32_t trace_sampling;              /* percent */
+    struct rb_slice trace_destination; /* msg_trace */
+    int32_t trace_sampling;            /* percent */
+    bool names_publishers;
     const struct rb_jwt_account *claims; /* the rest of its JWT; NULL: it has none */
 };
 

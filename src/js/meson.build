@@ -15,7 +15,7 @@ libraries += {'src/js': {
     'applied': ['delivered.c', 'held.c', 'keys.c', 'lasts.c', 'letters.c', 'progress.c', 'retention.c', 'saved.c', 'set.c', 'settle.c',
       'spent.c', 'starts.c', 'sweep.c', 'times.c', 'unacked.c'],
     'delivery': ['ack.c', 'ack_owner.c', 'dead_letters.c', 'deliver.c', 'info.c', 'leader.c', 'order.c', 'outbox.c', 'priority.c', 'propose.c',
-      'pull.c', 'push.c', 'rate.c', 'redeliver.c', 'timer.c', 'wake.c'],
+      'pull.c', 'push.c', 'rate.c', 'redeliver.c', 'sticky.c', 'timer.c', 'wake.c'],
     'consumer': ['apply.c', 'archive.c', 'check.c', 'checkpoint.c', 'config.c', 'create.c', 'filters.c', 'life.c', 'listen.c',
       'meta_copy.c', 'overlaps.c', 'removals.c', 'role.c', 'tombstones.c'],
     'state': ['apply.c', 'batch_apply.c', 'copied.c', 'counter.c', 'dedup.c', 'expiry.c', 'fast_apply.c', 'letters.c', 'lifetimes.c',

@@ -282,6 +282,8 @@ static void read_limits(struct rb_jwt_reader *reader, struct rb_jwt_account *cla
     account->limits.payload = rb_jwt_limit(reader, limits, "payload", 0);
     account->limits.leafnodes = rb_jwt_limit(reader, limits, "leaf", 0);
     account->limits.rates = rb_jwt_read_rates(reader, &claims->jwt, "account");
+    account->names_publishers =
+        rb_jwt_read_switch(reader, &claims->jwt, "account", "publisher_header");
     (void)rb_jwt_int(reader, limits, "data", 0);
     account->jetstream = read_jetstream(reader, &claims->jwt, limits);
     claims->no_bearers = rb_jwt_bool(reader, limits, "disallow_bearer");

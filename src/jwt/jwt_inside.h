@@ -100,6 +100,9 @@ bool rb_jwt_split_entry(struct rb_slice text, bool queues, struct rb_perm_entry 
 /** Reads the limits in the tags. `what` is "account" or "user", for the error. */
 struct rb_rates rb_jwt_read_rates(struct rb_jwt_reader *reader, const struct rb_jwt *jwt,
                                   const char *what);
+/** True if it has the tag "ringbus.NAME:true", or that without a value. */
+bool rb_jwt_read_switch(struct rb_jwt_reader *reader, const struct rb_jwt *jwt, const char *what,
+                        const char *name);
 /** Sets max_remote and the defaults for the bucket. */
 void rb_jwt_read_bucket_tags(struct rb_jwt_reader *reader, const struct rb_jwt *jwt,
                              struct rb_policy_jetstream *jetstream);

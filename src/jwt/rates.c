@@ -77,6 +77,37 @@ struct rb_rates rb_jwt_read_rates(struct rb_jwt_reader *reader, const struct rb_
     return rates;
 }
 
+static const char *read_truth(struct rb_slice text, bool *ret_truth)
+{
+    *ret_truth = rb_slice_equal_fold(rb_typed_bare(text), RB_S("true"));
+    return *ret_truth || rb_slice_equal_fold(rb_typed_bare(text), RB_S("false"))
+               ? NULL
+               : "is neither true nor false";
+}
+
+bool rb_jwt_read_switch(struct rb_jwt_reader *reader, const struct rb_jwt *jwt, const char *what,
+                        const char *name)
+{
+    const size_t skipped = sizeof(TAG_PREFIX) - 1;
+    bool is_on = false, seen = false;
+    for (uint32_t i = 0; i < jwt->tags.count; i++) {
+        const struct rb_slice tag = jwt->tags.items[i];
+        struct rb_slice value = tag, key;
+        if (!tag_starts(tag, RB_S(TAG_PREFIX)) || !rb_slice_next_part(&value, ':', &key) ||
+            !rb_slice_equal_fold(rb_slice_of(key.ptr + skipped, key.len - skipped),
+                                 rb_slice_text(name))) {
+            continue;
+        }
+        const char *const problem =
+            seen ? REPEATED : read_truth(value.ptr == nullptr ? RB_S("true") : value, &is_on);
+        if (problem != nullptr) {
+            refuse_tag(reader, jwt, what, tag, problem);
+        }
+        seen = true;
+    }
+    return is_on;
+}
+
 /* These four return what is wrong with the value; NULL: nothing. */
 static const char *read_max_remote(struct rb_slice text, struct rb_policy_jetstream *jetstream)
 {
@@ -103,10 +134,7 @@ static const char *read_local_age(struct rb_slice text, struct rb_policy_jetstre
 
 static const char *read_backup(struct rb_slice text, struct rb_policy_jetstream *jetstream)
 {
-    jetstream->bucket.backup = rb_slice_equal_fold(rb_typed_bare(text), RB_S("true"));
-    return jetstream->bucket.backup || rb_slice_equal_fold(rb_typed_bare(text), RB_S("false"))
-               ? NULL
-               : "is neither true nor false";
+    return read_truth(text, &jetstream->bucket.backup);
 }
 
 void rb_jwt_read_bucket_tags(struct rb_jwt_reader *reader, const struct rb_jwt *jwt,

@@ -29,6 +29,8 @@ struct rb_jwt_user *rb_jwt_user_read(struct rb_slice token, char why[RB_JWT_WHY_
         rb_jwt_read_subject(&reader, &user->jwt, RB_NKEY_USER);
         user->tags_json = write_tags(&reader, &user->jwt.tags);
         user->rates = rb_jwt_read_rates(&reader, &user->jwt, "user");
+        user->passes_publishers =
+            rb_jwt_read_switch(&reader, &user->jwt, "user", "pass_publishers");
         rb_jwt_read_rules(&reader, reader.nats, reader.version == 1 ? -1 : 0, &user->rules);
         if (user->rules.flaw != NULL) {
             rb_jwt_fail(&reader, "%s", user->rules.flaw);

@@ -44,6 +44,7 @@ struct rb_jwt_user {
     struct rb_jwt jwt;
     struct rb_slice tags_json; /* jwt.tags as an array; empty: there are none */
     struct rb_rates rates;     /* of its tags */
+    bool passes_publishers;    /* likewise */
     /** Its own; rb_jwt_admit puts those of its scope here, without networks, hours and zone. */
     struct rb_jwt_rules rules;
     const struct rb_permissions *permissions; /* NULL: the account's default ones */

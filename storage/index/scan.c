@@ -6,6 +6,8 @@
  * The store may change between two slices. So the scan keeps a subject (`at`) and a sequence
  * (`seq`) as positions, never a handle. A message that exists all the time counts once; the first
  * or last match that is returned still exists at the end.
+ *
+ * The Nth newest match may lie far back. Then the walk of the leaves keeps the newest sequences in a heap.
  */
 #include "ringbus/check.h"
 #include "storage/index/index_inside.h"
@@ -27,6 +29,10 @@ struct rb_index_scan {
     uint32_t filter; /* filter whose leaves are being walked */
     bool whole;      /* all messages count: a node may stand for its leaves */
     struct rb_msgstore_subjects at;
+    /* Of RB_MSGSTORE_NTH_LAST: */
+    uint64_t *newest; /* a min-heap of `wanted` sequences, in which 0 is a free place */
+    size_t newest_bytes;
+    uint64_t wanted; /* matches that the check of messages has not found */
 };
 
 enum rb_err rb_index_scan_create(const struct rb_index *index, enum rb_msgstore_question question,
@@ -45,8 +51,17 @@ enum rb_err rb_index_scan_create(const struct rb_index *index, enum rb_msgstore_
     for (uint32_t i = 0; i < count; i++) {
         bytes += filters[i].len;
     }
-    struct rb_slice *items = rb_alloc(budget, bytes);
+    if (question == RB_MSGSTORE_NTH_LAST) {
+        rb_assert(bound > 0 && bound <= UINT32_MAX);
+        scan->wanted = bound;
+        scan->bound = index->table.last;
+        scan->newest_bytes = bound * sizeof(*scan->newest);
+        scan->newest = rb_alloc(budget, scan->newest_bytes);
+    }
+    struct rb_slice *items =
+        scan->wanted > 0 && scan->newest == nullptr ? nullptr : rb_alloc(budget, bytes);
     if (items == NULL) {
+        rb_free(budget, scan->newest, scan->newest_bytes);
         rb_free(budget, scan, sizeof(*scan));
         return RB_ERR_MEMORY;
     }
@@ -72,6 +87,7 @@ void rb_index_scan_destroy(struct rb_index_scan *scan)
     struct rb_budget *budget = scan->index->pages.budget;
     rb_filters_end(scan->index, &scan->filters);
     rb_free(budget, (void *)(uintptr_t)scan->filters.items, scan->items_bytes);
+    rb_free(budget, scan->newest, scan->newest_bytes);
     rb_free(budget, scan, sizeof(*scan));
 }
 
@@ -81,12 +97,16 @@ static void done(struct rb_index_scan *scan, uint64_t answer)
     scan->answer = answer;
 }
 
+static bool goes_back(const struct rb_index_scan *scan)
+{
+    return scan->question == RB_MSGSTORE_LAST || scan->question == RB_MSGSTORE_NTH_LAST;
+}
+
 static uint64_t next_seq(const struct rb_index_scan *scan, uint64_t seq)
 {
     const struct rb_index *index = scan->index;
-    return scan->question == RB_MSGSTORE_LAST
-               ? rb_sequences_prev(&index->pages, &index->table, seq)
-               : rb_sequences_next(&index->pages, &index->table, seq);
+    return goes_back(scan) ? rb_sequences_prev(&index->pages, &index->table, seq)
+                           : rb_sequences_next(&index->pages, &index->table, seq);
 }
 
 /* True if the inner nodes of the tree show that one filter matches all messages. */
@@ -113,6 +133,10 @@ static void begin(struct rb_index_scan *scan)
     }
     const uint64_t leaves = rb_index_reach(index, scan->filters.items, scan->filters.count);
     scan->seq = next_seq(scan, scan->bound);
+    if (scan->question == RB_MSGSTORE_NTH_LAST) {
+        scan->left = scan->wanted + leaves / LOOK_COST;
+        return;
+    }
     if (scan->question != RB_MSGSTORE_COUNT) {
         scan->left = leaves < SCAN_LOOK_MAX ? leaves : SCAN_LOOK_MAX;
         if (everything || scan->seq == 0) {
@@ -133,9 +157,21 @@ static void begin(struct rb_index_scan *scan)
     }
 }
 
+/* True: that message is the answer. */
+static bool take_match(struct rb_index_scan *scan, uint64_t seq)
+{
+    if (scan->question == RB_MSGSTORE_COUNT) {
+        scan->answer++;
+        return false;
+    }
+    scan->answer = seq;
+    return scan->question != RB_MSGSTORE_NTH_LAST || --scan->wanted == 0;
+}
+
 static void look_at_messages(struct rb_index_scan *scan, uint32_t *steps)
 {
     const struct rb_index *index = scan->index;
+    const bool everything = rb_index_is_everything(scan->filters.items, scan->filters.count);
     for (; *steps > 0 && scan->seq != 0; (*steps)--) {
         if (scan->left-- == 0) {
             scan->stage = LEAVES;
@@ -147,13 +183,12 @@ static void look_at_messages(struct rb_index_scan *scan, uint32_t *steps)
         uint64_t seq = next_seq(scan, scan->seq);
         if (seq != 0) {
             uint32_t leaf = rb_sequences_find(&index->pages, &index->table, seq)->leaf;
-            bool matches = rb_index_leaf_matches(index, &scan->filters, leaf);
-            if (matches && scan->question != RB_MSGSTORE_COUNT) {
+            if ((everything || rb_index_leaf_matches(index, &scan->filters, leaf)) &&
+                take_match(scan, seq)) {
                 done(scan, seq);
                 return;
             }
-            scan->answer += matches;
-            seq = scan->question == RB_MSGSTORE_LAST ? seq - 1 : seq + 1;
+            seq = goes_back(scan) ? seq - 1 : seq + 1;
             seq = seq == 0 ? 0 : next_seq(scan, seq);
         }
         scan->seq = seq;
@@ -163,7 +198,33 @@ static void look_at_messages(struct rb_index_scan *scan, uint32_t *steps)
     }
 }
 
-static void scan_leaf(struct rb_index_scan *scan, uint32_t leaf, bool shared)
+/* Puts `seq` in the place of the heap's oldest. */
+static void replace_oldest(struct rb_index_scan *scan, uint64_t seq)
+{
+    uint64_t *const heap = scan->newest;
+    uint64_t at = 0;
+    for (uint64_t child = 1; child < scan->wanted; child = 2 * at + 1) {
+        child += child + 1 < scan->wanted && heap[child + 1] < heap[child];
+        if (heap[child] >= seq) {
+            break;
+        }
+        heap[at] = heap[child];
+        at = child;
+    }
+    heap[at] = seq;
+}
+
+static void keep_newest(struct rb_index_scan *scan, uint32_t leaf, uint32_t *steps)
+{
+    const struct rb_pages *const pages = &scan->index->pages;
+    for (uint64_t seq = rb_subjects_prev(pages, leaf, scan->bound); seq > scan->newest[0];
+         seq = rb_subjects_prev(pages, leaf, seq - 1)) {
+        replace_oldest(scan, seq);
+        *steps -= *steps > 0;
+    }
+}
+
+static void scan_leaf(struct rb_index_scan *scan, uint32_t leaf, bool shared, uint32_t *steps)
 {
     const struct rb_pages *pages = &scan->index->pages;
     struct rb_subjects_leaf l;
@@ -193,6 +254,13 @@ static void scan_leaf(struct rb_index_scan *scan, uint32_t leaf, bool shared)
             scan->answer = seq > scan->answer ? seq : scan->answer;
         }
         break;
+    case RB_MSGSTORE_NTH_LAST:
+        if (l.first <= scan->bound && l.last > scan->newest[0] &&
+            !(shared &&
+              rb_index_earlier_matches(scan->index, &scan->filters, scan->filter, leaf))) {
+            keep_newest(scan, leaf, steps);
+        }
+        break;
     }
 }
 
@@ -201,7 +269,7 @@ static bool scan_filter(struct rb_index_scan *scan, uint32_t *steps)
 {
     const struct rb_index *index = scan->index;
     struct rb_filter_walk walk;
-    bool counts = scan->question == RB_MSGSTORE_COUNT || scan->question == RB_MSGSTORE_SUBJECTS;
+    bool counts = scan->question != RB_MSGSTORE_FIRST && scan->question != RB_MSGSTORE_LAST;
     bool shared = counts && rb_index_overlaps_earlier(&scan->filters, scan->filter);
     bool whole = scan->whole && !shared;
     rb_filter_walk_begin(&walk, &index->pages, index->subjects.root,
@@ -216,7 +284,7 @@ static bool scan_filter(struct rb_index_scan *scan, uint32_t *steps)
         if (whole) {
             scan->answer += messages;
         } else {
-            scan_leaf(scan, leaf, shared);
+            scan_leaf(scan, leaf, shared, steps);
         }
     }
     if (walk.paused) {
@@ -243,6 +311,10 @@ static void walk_leaves(struct rb_index_scan *scan, uint32_t *steps)
         rb_sequences_find(&index->pages, &index->table, scan->answer) == NULL) {
         scan->answer = scan->filter = 0; /* the match was removed meanwhile: starts again */
         return;
+    }
+    for (uint64_t i = 0; i < scan->wanted; i++) {
+        const uint64_t seq = scan->newest[i];
+        scan->answer = seq != 0 && (scan->answer == 0 || seq < scan->answer) ? seq : scan->answer;
     }
     done(scan, scan->answer);
 }

@@ -242,6 +242,8 @@ void rb_gateway_deliver(struct rb_gateway *gateway, const struct rb_route_op *op
                           .lead_fence = rb_link_lead_fence(link) };
     rb_link_read_msg(link, account, op, &msg);
     if (gateway->about.ringbus || rb_gateway_may_enter(gateway, op->subject)) {
+        struct rb_buf *const cleaned = rb_link_check_publisher(link, account, &msg);
         rb_deliver_inbound(&link->conn, link->peer_name, account, &msg, &way);
+        rb_publisher_release(cleaned);
     }
 }

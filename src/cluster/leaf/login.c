@@ -40,7 +40,8 @@ static bool fill_policy(struct rb_policy *policy, const struct rb_leaf_options *
         const struct rb_leaf_user *user = &options->users[i];
         users[i] = (struct rb_policy_user){ .account = i,
                                             .types = RB_TYPE_LEAF,
-                                            .proxy_required = user->proxy_required };
+                                            .proxy_required = user->proxy_required,
+                                            .passes_publishers = user->passes_publishers };
         ok = copy(arena, rb_slice_text(user->user), &users[i].name) &&
              copy(arena, rb_slice_text(user->pass), &users[i].pass) &&
              copy(arena, rb_slice_text(user->nkey), &users[i].nkey) &&

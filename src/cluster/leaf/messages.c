@@ -237,6 +237,22 @@ static struct rb_buf *bind_request(struct rb_conn *conn, struct rb_msg *msg)
     return buf;
 }
 
+/* A server that this one has dialled has no login. A message that cannot take the login goes on without a name, since
+ * its publisher would not learn of a refusal. */
+__attribute__((noinline)) static struct rb_buf *name_publisher(const struct rb_leaf *leaf,
+                                                               struct rb_msg *msg)
+{
+    const struct rb_link *const link = &leaf->link;
+    struct rb_buf *buf = nullptr;
+    if (link->dialled) {
+        return rb_link_check_publisher(link, link->conn.account, msg);
+    }
+    if (!rb_marks_vouch(&link->marks, link->protocol) || !rb_publisher_is_trusted(&link->conn)) {
+        (void)rb_publisher_name(&link->conn, msg, &buf);
+    }
+    return buf;
+}
+
 struct mapping_room {
     uint8_t subject[MAPPED_MAX];
     uint64_t elsewhere[RB_WAY_ELSEWHERE_MAX];
@@ -346,8 +362,10 @@ static void deliver(struct rb_leaf *leaf, const struct rb_route_op *op, struct r
         msg->sender = rb_slice_of(sender, rb_conn_client_info(conn, true, sender, sizeof(sender)));
         rb_conn_count_js_request(conn);
     }
+    struct rb_buf *const named = conn->account->names_publishers ? name_publisher(leaf, msg) : NULL;
     struct rb_buf *buf = op->header_len > 0 ? bind_request(conn, msg) : NULL;
     rb_deliver_inbound(conn, leaf->link.peer_name, conn->account, msg, &way);
+    rb_publisher_release(named);
     if (buf != NULL) {
         rb_buf_release(buf);
     }

@@ -41,7 +41,7 @@ struct rb_leaf_user {
     const char *user, *pass; /* NULL for an nkey; `pass` may be a bcrypt hash */
     const char *nkey;        /* public; NULL for a user */
     const char *account;     /* it is in the policy */
-    bool proxy_required;
+    bool proxy_required, passes_publishers;
 };
 
 struct rb_leaf_options {

@@ -89,7 +89,7 @@ bool rb_link_send_msg(struct rb_link *link, struct rb_account *account,
         return false;
     }
     rb_holds_announce(&link->holds, conn, msg);
-    rb_marks_announce(&link->marks, conn, link->protocol, msg);
+    rb_marks_announce(&link->marks, conn, link->protocol, account, msg);
     bool written =
         msg->shown.len > 0 && rb_slice_starts(rb_reply_plain(msg->reply), RB_S("$JS.ACK."))
             ? write_delivery(conn, line, msg)

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "cluster/link/link.h"
+#include "core/deliver/publisher.h"
 #include "core/deliver/way.h"
 
 /** What a line says beside the message or subject. */
@@ -59,6 +60,16 @@ static inline struct rb_link_traffic rb_link_traffic_of(const struct rb_conn *co
            : conn->client.type == RB_TYPE_GATEWAY
                ? (struct rb_link_traffic){ &stats->gateways, &account->gateways }
                : (struct rb_link_traffic){ &stats->leafs, &account->leafs };
+}
+
+/** Removes a publisher's name for which the peer does not vouch. The caller gives the result to rb_publisher_release(). */
+static inline struct rb_buf *rb_link_check_publisher(const struct rb_link *link,
+                                                     const struct rb_account *account,
+                                                     struct rb_msg *msg)
+{
+    return account->names_publishers && !rb_marks_vouch(&link->marks, link->protocol)
+               ? rb_publisher_remove(account->core, msg)
+               : nullptr;
 }
 
 /** Counts the message of `op`, and fills *ret_msg for rb_deliver_inbound. */

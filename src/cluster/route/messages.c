@@ -268,5 +268,7 @@ void rb_route_deliver(struct rb_route *route, const struct rb_route_op *op)
         msg.flags |= RB_MSG_QUEUES_ONLY;
         way.queue_count--;
     }
+    struct rb_buf *const cleaned = rb_link_check_publisher(&route->link, account, &msg);
     rb_deliver_inbound(&route->link.conn, route->link.peer_name, account, &msg, &way);
+    rb_publisher_release(cleaned);
 }

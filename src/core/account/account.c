@@ -215,6 +215,7 @@ static void set_policy(struct rb_account *account, const struct rb_policy *sourc
     }
     account->source = source;
     account->policy = policy;
+    account->names_publishers = policy != nullptr && policy->names_publishers;
     account->stale = true;
     rb_perms_release(account->default_perms);
     account->default_perms = NULL;

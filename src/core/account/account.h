@@ -51,8 +51,9 @@ struct rb_account {
     const struct rb_policy *source,
         *old_source; /* hold counts; the old one while `stale` or `settling` */
     uint32_t hold_count;
-    bool pinned;    /* never freed: it has had a route of its own, which other servers remember */
-    void *services; /* of the core's owner, between hooks.serve_account and account_down */
+    bool pinned; /* never freed: it has had a route of its own, which other servers remember */
+    bool names_publishers; /* of `policy` (core/deliver/publisher.h) */
+    void *services;        /* of the core's owner, between hooks.serve_account and account_down */
     struct rb_sublist *sublist;             /* made on first use; NULL: not yet */
     struct rb_leaf_interest *leaf_interest; /* the same */
     /** The same. Of other clusters: number n stands as peer n (core/sublist/dests.h). */

@@ -11,6 +11,7 @@
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
 #include "core/deliver/letter_guard.h"
+#include "core/deliver/publisher.h"
 #include "core/deliver/repeats.h"
 #include "core/deliver/service.h"
 #include "core/deliver/trace.h"
@@ -159,6 +160,34 @@ void rb_client_publish(struct rb_conn *conn, const struct rb_op *op, uint8_t fla
     publish(conn, op, op->subject, NULL, flags);
 }
 
+__attribute__((noinline)) static void publish_named(struct rb_conn *conn, const struct rb_op *op,
+                                                    struct rb_slice subject, struct rb_trace *trace,
+                                                    uint8_t flags)
+{
+    struct rb_msg msg = {
+        .subject = subject, .payload = op->payload, .header_len = op->header_len, .buf = op->buf
+    };
+    struct rb_buf *buf;
+    const enum rb_naming naming = rb_publisher_name(conn, &msg, &buf);
+    if (naming == RB_NAMING_DONE) {
+        const struct rb_op named = {
+            .reply = op->reply, .payload = msg.payload, .header_len = msg.header_len, .buf = msg.buf
+        };
+        rb_conn_ok_if_verbose(conn);
+        publish(conn, &named, subject, trace, flags);
+    } else if (naming == RB_NAMING_NO_MEMORY) {
+        rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
+    } else {
+        const char *const text =
+            naming == RB_NAMING_TOO_LARGE ? "Maximum Payload Violation" : "Malformed Headers";
+        rb_conn_send_err(conn, text);
+        if (rb_core_may_log(conn->core, &conn->core->err_limit)) {
+            rb_conn_log(conn, RB_LOG_ERR, "%s: the message cannot get its publisher's name", text);
+        }
+    }
+    rb_publisher_release(buf);
+}
+
 static inline __attribute__((always_inline)) void
 take_publish(struct rb_conn *conn, const struct rb_op *op, struct rb_trace *trace)
 {
@@ -182,6 +211,10 @@ take_publish(struct rb_conn *conn, const struct rb_op *op, struct rb_trace *trac
     }
     uint8_t flags = 0;
     if (!publish_allowed(conn, subject, op->reply, trace, &flags)) {
+        return;
+    }
+    if (account->names_publishers) {
+        publish_named(conn, op, subject, trace, flags);
         return;
     }
     rb_conn_ok_if_verbose(conn);

@@ -19,6 +19,12 @@ static void write_claims(struct rb_out *w, const struct rb_jwt_user *user, size_
     }
 }
 
+struct rb_slice rb_conn_user_name(const struct rb_conn *conn)
+{
+    const uint8_t kind = conn->client.identity_kind;
+    return kind == RB_IDENTITY_NONE || kind == RB_IDENTITY_TOKEN ? RB_S("") : conn->client.identity;
+}
+
 size_t rb_conn_client_info(const struct rb_conn *conn, bool detailed, uint8_t *out, size_t cap)
 {
     struct rb_out w = rb_out_over(out, cap);

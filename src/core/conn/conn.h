@@ -367,6 +367,9 @@ void rb_conn_cancel_login(struct rb_conn *conn);
 
 /* Output, and the end */
 
+/** The name or public key that its login has proven; empty: it has given a token, or needed no login. */
+struct rb_slice rb_conn_user_name(const struct rb_conn *conn);
+
 /** Queues "-ERR 'text'", unless the connection speaks MQTT. */
 void rb_conn_send_err(struct rb_conn *conn, const char *text);
 /** Queues that error, logs its text, and ends the connection after it. */

@@ -1,6 +1,8 @@
 /* throttle.c - see throttle.h. */
 #include "core/conn/throttle.h"
 
+#include <stdio.h>
+
 #include "base/duration.h"
 #include "base/number.h"
 #include "core/token_buckets.h"
@@ -40,6 +42,7 @@ struct rb_throttle {
     uint64_t limit_rate; /* 0: it has never waited */
     uint64_t changed_ns; /* when its last wait began or ended */
     uint64_t since_ns, total_ns;
+    uint64_t noted_ns; /* when it renews its entry among the held users */
 };
 
 /* Clients that have closed */
@@ -158,6 +161,26 @@ static void end_wait(struct rb_conn *conn)
     }
 }
 
+static void note_held_user(const struct rb_conn *conn)
+{
+    struct rb_throttle *const throttle = conn->client.throttle;
+    const uint64_t now_ns = conn->core->now_ns;
+    if (now_ns < throttle->noted_ns) {
+        return;
+    }
+    throttle->noted_ns = now_ns + RB_SECOND_NS;
+    struct rb_held_user user = { .account_id = conn->account->id,
+                                 .limit = throttle->limit,
+                                 .rate = throttle->limit_rate,
+                                 .since_ns = now_ns,
+                                 .until_ns = now_ns + 2 * RB_SECOND_NS };
+    (void)snprintf(user.account, sizeof(user.account), "%.*s", RB_S_ARG(conn->account->name));
+    const struct rb_slice label = rb_account_label(conn->account), name = rb_conn_user_name(conn);
+    (void)snprintf(user.label, sizeof(user.label), "%.*s", RB_S_ARG(label));
+    (void)snprintf(user.user, sizeof(user.user), "%.*s", RB_S_ARG(name));
+    rb_held_users_note(&conn->core->account_table->held_users, &user);
+}
+
 bool rb_throttle_waits(struct rb_conn *conn)
 {
     struct rb_throttle *const throttle = conn->client.throttle;
@@ -168,6 +191,7 @@ bool rb_throttle_waits(struct rb_conn *conn)
         end_wait(conn);
         return false;
     }
+    note_held_user(conn);
     throttle->conn = conn;
     rb_wheel_arm(&conn->core->wheel, &throttle->timer,
                  throttle->closed_of != NULL

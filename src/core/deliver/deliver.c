@@ -26,6 +26,7 @@
 #include "core/conn/stall.h"
 #include "core/deliver/latency_remote.h"
 #include "core/account/perms.h"
+#include "core/deliver/publisher.h"
 #include "core/deliver/service.h"
 #include "core/deliver/state.h"
 #include "ringbus/check.h"
@@ -158,10 +159,12 @@ static bool deliver_shadow(struct rb_delivery *d, struct rb_shadow *shadow)
     }
     struct rb_msg msg = *d->msg;
     msg.subject = rb_slice_of(subject, len);
+    struct rb_buf *const cleaned = rb_publisher_export(d->account, &msg);
     struct rb_delivery inner; /* most fields stay unset */
     begin_delivery(&inner, d->account, &msg, NULL);
     bool delivered = deliver_to(&inner, shadow->of);
     rb_delivery_end_message(&inner);
+    rb_publisher_release(cleaned);
     return delivered;
 }
 
@@ -214,11 +217,13 @@ static bool trace_shadow(struct rb_delivery *d, struct rb_shadow *shadow)
         rb_delivery_note_internal(d, &shadow->sub);
         return false;
     }
+    struct rb_buf *const cleaned = rb_publisher_export(d->account, &msg);
     struct rb_delivery inner;
     begin_delivery(&inner, d->account, &msg, NULL);
     bool delivered = shadow->import->allow_trace ? trace_receiver(&inner, shadow->of, &shadow->sub)
                                                  : deliver_to(&inner, shadow->of);
     rb_delivery_end_message(&inner);
+    rb_publisher_release(cleaned);
     return delivered;
 }
 

@@ -4,6 +4,7 @@
 
 #include "core/conn/conn.h"
 #include "core/deliver/answer.h"
+#include "core/deliver/publisher.h"
 #include "core/deliver/state.h"
 #include "core/deliver/trace.h"
 #include "ringbus/check.h"
@@ -24,8 +25,9 @@ static bool run_internal(struct rb_account *account, struct rb_sub *sub, const s
 }
 
 /* Calls the importer's function with the message as the importer sees it. */
-static bool run_imported(struct rb_shadow *shadow, const struct rb_msg *msg, uint64_t phase)
+static bool run_imported(const struct rb_delivery *d, struct rb_shadow *shadow, uint64_t phase)
 {
+    const struct rb_msg *const msg = d->msg;
     uint8_t subject[SUBJECT_MAX];
     size_t len = rb_shadow_subject(shadow, msg->subject, subject, sizeof(subject));
     if (len == 0) {
@@ -42,7 +44,9 @@ static bool run_imported(struct rb_shadow *shadow, const struct rb_msg *msg, uin
     }
     mapped.subject = rb_slice_of(subject, len);
     mapped.flags = (mapped.flags & (uint8_t)~RB_MSG_HANDOVER) | RB_MSG_UNCHECKED;
+    struct rb_buf *const cleaned = rb_publisher_export(d->account, &mapped);
     bool taken = run_internal(shadow->into, shadow->of, &mapped, phase);
+    rb_publisher_release(cleaned);
     if (buf != NULL) {
         rb_buf_release(buf);
     }
@@ -64,7 +68,7 @@ bool rb_delivery_run_internals(struct rb_delivery *d)
         struct rb_sub *sub = d->internals[i];
         if (sub != NULL) {
             taken |= (sub->flags & RB_SUB_SHADOW) != 0
-                         ? run_imported(RB_CONTAINER(sub, struct rb_shadow, sub), d->msg, phase)
+                         ? run_imported(d, RB_CONTAINER(sub, struct rb_shadow, sub), phase)
                          : run_internal(d->account, sub, d->msg, phase);
         }
     }

@@ -12,6 +12,7 @@
 #include "core/account/leaf_interest.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver_inside.h"
+#include "core/deliver/publisher.h"
 #include "core/deliver/state.h"
 
 #define WINDOW 32 /* entries that may get the message */
@@ -88,8 +89,9 @@ __attribute__((noinline, cold)) static bool write_traced(struct leaf_target *to,
 
 /* Writes with the importer's subject. A trace ends at the border of the account. */
 __attribute__((noinline)) static bool
-write_imported(struct leaf_target *to, const struct rb_msg *msg, const struct rb_shadow *shadow)
+write_imported(struct leaf_target *to, const struct pass *pass, const struct rb_shadow *shadow)
 {
+    const struct rb_msg *const msg = pass->msg;
     uint8_t subject[SUBJECT_MAX];
     struct rb_msg imported = *msg;
     struct rb_buf *buf = NULL;
@@ -106,7 +108,9 @@ write_imported(struct leaf_target *to, const struct rb_msg *msg, const struct rb
         buf = rb_trace_redirect(to->conn->core, msg, RB_TRACE_DISABLED, &imported);
     }
     imported.subject = mapped;
+    struct rb_buf *const cleaned = rb_publisher_export(pass->d->account, &imported);
     bool written = write_to(to, &imported);
+    rb_publisher_release(cleaned);
     if (buf != NULL) {
         rb_buf_release(buf);
     }
@@ -126,7 +130,7 @@ static void write_once(struct pass *pass, struct rb_sub *sub, const struct rb_sl
     }
     *(shadow == NULL ? &end->delivery : &end->imported) = pass->stamp;
     end->import = shadow == NULL ? end->import : shadow->import;
-    bool written = shadow != NULL             ? write_imported(&to, pass->msg, shadow)
+    bool written = shadow != NULL             ? write_imported(&to, pass, shadow)
                    : pass->msg->trace != NULL ? write_traced(&to, pass->msg)
                                               : write_to(&to, pass->msg);
     sub->delivered += written;

@@ -7,10 +7,12 @@
 #include "core/account/replies.h"
 #include "core/deliver/answer.h"
 #include "core/deliver/deliver.h"
+#include "core/deliver/publisher.h"
 #include "core/deliver/state.h"
 #include "core/deliver/trace_inside.h"
 #include "json/doc.h"
 #include "proto/header.h"
+#include "proto/publisher_header.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
@@ -187,6 +189,14 @@ static struct rb_slice subject_of(const struct rb_response *response,
     return rb_slice_text(out);
 }
 
+/* True if the responder has sent neither body nor headers. */
+static bool is_empty_answer(const struct rb_account *exporter, const struct rb_msg *msg)
+{
+    return msg->payload.len == 0 ||
+           (exporter->names_publishers && msg->payload.len == msg->header_len &&
+            rb_slice_starts(msg->payload, RB_S("NATS/1.0\r\n" RB_PUBLISHER_HEADER ":")));
+}
+
 /* Publishes an answer in the account of the request. */
 static bool take_response(struct rb_account *exporter, void *ctx, const struct rb_msg *msg)
 {
@@ -219,7 +229,8 @@ static bool take_response(struct rb_account *exporter, void *ctx, const struct r
         const uint32_t status = rb_header_status(rb_slice_of(msg->payload.ptr, msg->header_len));
         response->pulled = status >= 400 ? 0 : response->pulled - (status == 0);
     }
-    const bool ends = response->pulled == 0 && (msg->payload.len == 0 || response->gone != NULL);
+    const bool ends =
+        response->pulled == 0 && (is_empty_answer(exporter, msg) || response->gone != NULL);
     bool last = response->type == RB_RESPONSE_SINGLE || response->awaited == 1 || ends ||
                 (msg->trace != NULL && rb_trace_only(msg->trace));
     response->awaited -= response->awaited > 0;
@@ -233,11 +244,13 @@ static bool take_response(struct rb_account *exporter, void *ctx, const struct r
     } else {
         prolong(core, response);
     }
+    struct rb_buf *const cleaned = rb_publisher_export(exporter, &onward);
     if (msg->trace != NULL) {
         (void)deliver_traced_answer(requestor, &onward, msg->subject);
     } else {
         (void)rb_deliver_publish(requestor, &onward);
     }
+    rb_publisher_release(cleaned);
     return true;
 }
 

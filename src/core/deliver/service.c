@@ -17,6 +17,7 @@
 #include "core/conn/throttle.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/letter_guard.h"
+#include "core/deliver/publisher.h"
 #include "core/deliver/request_info.h"
 #include "core/deliver/response.h"
 #include "core/deliver/state.h"
@@ -133,6 +134,7 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
     } else if (latency != NULL) {
         rb_latency_failed(core, latency, 400, "Bad Request");
     }
+    struct rb_buf *const cleaned = rb_publisher_export(account, &request);
     struct rb_buf *buf =
         msg->from == NULL ? NULL : add_info(core, &request, service->policy->share, &request);
     bool delivered = (msg->from == NULL || buf != NULL) && deliver_in_account(exporter, &request);
@@ -142,6 +144,7 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
     if (buf != NULL) {
         rb_buf_release(buf);
     }
+    rb_publisher_release(cleaned);
     if ((!delivered || only) &&
         response != NULL) { /* looked up again: it may have been answered meanwhile */
         response = rb_response_find(core, token);

@@ -383,9 +383,7 @@ void rb_js_api_consumer_info(struct rb_js_request *request)
     struct rb_out out;
     rb_js_answer_begin(request, &out);
     rb_js_write_consumer_info(&out, consumer, true);
-    if (rb_js_consumer_has_settings(consumer)) { /* others answer as nats-server does */
-        rb_js_write_consumer_why(&out, consumer);
-    }
+    rb_js_write_consumer_why(&out, consumer);
     if (rb_js_mqtt_fences(consumer->stream, request->reply)) {
         rb_json_set_bool(&out, RB_MQTT_FENCED, true);
     }

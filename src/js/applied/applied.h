@@ -37,7 +37,7 @@ struct rb_js_consumer_applied {
     struct rb_js_letters *letters; /* NULL: it has had no dead letter */
     /* Of a command that is applied in slices; nothing is delivered meanwhile. */
     struct rb_js_last_listing *listing; /* set while `starts` is made */
-    bool seeks;                         /* next_seq is to become the last matching message */
+    bool seeks; /* next_seq is to become the last matching message, or the Nth last */
     struct rb_js_sweep sweep;
 };
 
@@ -163,8 +163,6 @@ bool rb_js_stream_wanted(struct rb_js_stream *stream, struct rb_slice subject);
 bool rb_js_stream_clear(struct rb_js_stream *stream, uint64_t keep, uint64_t *removed);
 
 /* The state as bytes */
-/** True if it has a setting in its metadata, or had dead letters. */
-bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer);
 /** Writes the applied state, or (`own`) also what the leader has sent since. */
 void rb_js_consumer_put_view(const struct rb_js_consumer *consumer, struct rb_out *out, bool own);
 struct rb_js_consumer_position rb_js_consumer_read_position(struct rb_reader *reader);

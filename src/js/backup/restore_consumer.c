@@ -15,6 +15,7 @@
 
 #include "js/backup/transfer_inside.h"
 #include "js/consumer/consumer.h"
+#include "js/stream/metadata.h"
 #include "json/doc.h"
 #include "json/doc_walk.h"
 
@@ -245,7 +246,8 @@ static bool find_place(const struct rb_msgstore *store, struct archived_consumer
 {
     const uint8_t policy = entry->config.deliver_policy;
     struct consumer_state *state = &entry->state;
-    if (state->delivered.consumer_seq > 0 || policy == RB_JS_DELIVER_ALL) {
+    if (state->delivered.consumer_seq > 0 || policy == RB_JS_DELIVER_ALL ||
+        rb_js_consumer_settings(RB_S(""), &entry->config).last_count > 1) {
         return true;
     }
     uint64_t seq = entry->config.mem_storage ? 0 : rb_msgstore_at_time(store, created_ns);

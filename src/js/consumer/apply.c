@@ -91,12 +91,18 @@ static bool ask(struct rb_js_consumer *consumer, enum rb_msgstore_question quest
 {
     struct rb_js_consumer_life *life = consumer->life;
     struct rb_msgstore *store = consumer->stream->store;
+    const bool needs_scan = question == RB_MSGSTORE_NTH_LAST;
     if (life->scan == NULL &&
-        (consumer->filter_count == 0 ||
+        ((consumer->filter_count == 0 && !needs_scan) ||
          rb_msgstore_scan_create(store, question, consumer->subjects, consumer->filter_count, bound,
                                  &life->scan) != RB_OK)) {
         /* without filters the answer is immediate; without memory it takes longer */
         life->scan = NULL;
+        if (needs_scan) {
+            rb_js_consumer_go_offline(consumer);
+            *ret_answer = 0;
+            return true;
+        }
         *ret_answer =
             question == RB_MSGSTORE_LAST
                 ? rb_msgstore_last(store, consumer->subjects, consumer->filter_count, bound)
@@ -117,7 +123,10 @@ bool rb_js_consumer_count(struct rb_js_consumer *consumer, uint32_t *steps)
     struct rb_js_consumer_leader *leader = consumer->leader;
     uint64_t answer;
     if (applied->seeks) {
-        if (!ask(consumer, RB_MSGSTORE_LAST, rb_js_store_state(consumer->stream).last_seq, steps,
+        const uint32_t count =
+            rb_js_consumer_settings(consumer->stream->name, consumer->config).last_count;
+        if (!ask(consumer, count > 1 ? RB_MSGSTORE_NTH_LAST : RB_MSGSTORE_LAST,
+                 count > 1 ? count : rb_js_store_state(consumer->stream).last_seq, steps,
                  &answer)) {
             return false;
         }

@@ -544,13 +544,16 @@ bool rb_js_same_filters(const struct rb_js_consumer_config *a,
 
 /* Held messages are known only by key and filters. Apply does not check this, because logs of release 0.2.0 may have
  * such updates. */
-static bool check_order_stays(struct consumer_check *c, const struct rb_js_consumer_config *was)
+static bool check_settings_stay(struct consumer_check *c, const struct rb_js_consumer_config *was)
 {
-    uint64_t tokens = rb_js_consumer_settings(c->stream->name, c->config).order_tokens;
+    const struct rb_js_consumer_settings now = rb_js_consumer_settings(c->stream->name, c->config),
+                                         before = rb_js_consumer_settings(c->stream->name, was);
     const struct rb_js_rule rules[] = {
-        { tokens != rb_js_consumer_settings(c->stream->name, was).order_tokens,
-          RB_JS_E_CONSUMER_CREATE, "metadata key " RB_JS_ORDER_BY " can not be updated" },
-        { tokens != 0 && !rb_js_same_filters(was, c->config), RB_JS_E_CONSUMER_CREATE,
+        { now.order_tokens != before.order_tokens, RB_JS_E_CONSUMER_CREATE,
+          "metadata key " RB_JS_ORDER_BY " can not be updated" },
+        { now.last_count != 0 && now.last_count != before.last_count, RB_JS_E_CONSUMER_CREATE,
+          "metadata key " RB_JS_LAST " can not be updated" },
+        { now.order_tokens != 0 && !rb_js_same_filters(was, c->config), RB_JS_E_CONSUMER_CREATE,
           "filter subjects can not be updated with metadata key " RB_JS_ORDER_BY },
     };
     return RB_JS_RULES_HOLD(rules, c->error);
@@ -596,7 +599,7 @@ bool rb_js_consumer_config_check(struct rb_js_stream *stream, struct rb_js_consu
     if (existing != NULL) {
         config->pause_until = existing->pause_until;
         if (updates && (!rb_js_consumer_may_become(existing, config, error) ||
-                        !check_order_stays(&c, existing))) {
+                        !check_settings_stay(&c, existing))) {
             return false;
         }
     }

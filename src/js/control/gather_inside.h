@@ -13,8 +13,8 @@
 
 /** Each has its own payload, in question and answer. */
 enum rb_js_question {
-    RB_JS_ASK_INFOS,   /* names of streams -> info of each that the server leads */
-    RB_JS_ASK_USAGE,   /* - -> struct rb_js_usage */
+    RB_JS_ASK_INFOS, /* names of streams -> info of each that the server leads */
+    RB_JS_ASK_USAGE, /* any byte or none -> struct rb_js_usage; for a byte also rb_js_write_held_back() */
     RB_JS_ASK_ENDED,   /* a deleted stream -> nothing, once the server has ended its replica */
     RB_JS_ASK_FITS,    /* limits for consumers of a stream -> who exceeds them; from its leader */
     RB_JS_ASK_REMAINS, /* a stream's number and name -> the end of its log, and its voters */

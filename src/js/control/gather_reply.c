@@ -141,7 +141,8 @@ static void reply_infos(const struct rb_js_asker *asker, struct rb_slice names)
     rb_js_account_add_chore(account, &listing->chore);
 }
 
-static void reply_usage(const struct rb_js_asker *asker)
+/* Release 0.5.0 sends no payload, and would drop a longer answer. */
+static void reply_usage(const struct rb_js_asker *asker, struct rb_slice payload)
 {
     const struct rb_js_ledger *ledger = asker->account->ledger;
     struct rb_js_usage usage = { .memory = (uint64_t)ledger->bytes[true],
@@ -153,7 +154,15 @@ static void reply_usage(const struct rb_js_asker *asker)
         usage.consumers += usage.tier_consumers[tier];
     }
     size_t bytes = asker->account->tiers != NULL ? sizeof(usage) : RB_JS_USAGE_PLAIN_BYTES;
-    (void)rb_js_gather_reply(asker, rb_slice_of(&usage, bytes));
+    struct rb_out out = { .budget = asker->account->js->budget };
+    if (payload.len > 0) {
+        rb_out_add(&out, &usage, sizeof(usage));
+        rb_json_begin(&out);
+        rb_js_write_held_back(&out, asker->account);
+    }
+    (void)rb_js_gather_reply(asker, out.len > 0 && !out.failed ? rb_out_slice(&out)
+                                                               : rb_slice_of(&usage, bytes));
+    rb_out_deinit(&out);
 }
 
 /* `which`: when the stream was made, and its name. */
@@ -205,7 +214,7 @@ static void reply(const struct rb_js_asker *asker, enum rb_js_question question,
         reply_infos(asker, payload);
         break;
     case RB_JS_ASK_USAGE:
-        reply_usage(asker);
+        reply_usage(asker, payload);
         break;
     case RB_JS_ASK_ENDED:
         reply_ended(asker, payload);

@@ -2,6 +2,7 @@
  * each replica's bytes count, and what a stream reserves is shown once. */
 #include <string.h>
 
+#include "base/number.h"
 #include "js/control/gather_inside.h"
 #include "js/meta/assignment.h"
 #include "js/stream/tiers.h"
@@ -9,11 +10,34 @@
 #define USAGE_WAIT_NS UINT64_C(2000000000)
 #define USAGE_RETRY_NS UINT64_C(500000000)
 
+struct usage_answers {
+    struct rb_js_usage sum;
+    struct rb_slice held_back; /* in the request's arena */
+};
+
+/* Without memory, that server's users are left out. */
+static void add_held_back(struct rb_js_request *request, struct rb_slice users)
+{
+    struct rb_slice *const all = &((struct usage_answers *)request->state)->held_back;
+    const size_t bytes = all->len + 1 + users.len;
+    uint8_t *const text = rb_arena_take(request->arena, bytes);
+    if (text != nullptr) {
+        struct rb_writer writer = rb_writer_over(text, bytes);
+        rb_write_slice(&writer, *all);
+        rb_write_slice(&writer, all->len > 0 ? RB_S(",") : RB_S(""));
+        rb_write_slice(&writer, users);
+        *all = rb_slice_of(text, rb_writer_len(&writer));
+    }
+}
+
 static bool add_usage(struct rb_js_request *request, struct rb_slice answer)
 {
-    struct rb_js_usage *sum = request->state, one = { 0 };
-    if (answer.len == sizeof(one) || answer.len == RB_JS_USAGE_PLAIN_BYTES) {
-        memcpy(&one, answer.ptr, answer.len);
+    struct rb_js_usage *sum = &((struct usage_answers *)request->state)->sum, one = { 0 };
+    if (answer.len > sizeof(one)) {
+        add_held_back(request, rb_slice_of(answer.ptr + sizeof(one), answer.len - sizeof(one)));
+    }
+    if (answer.len >= sizeof(one) || answer.len == RB_JS_USAGE_PLAIN_BYTES) {
+        memcpy(&one, answer.ptr, rb_min(answer.len, sizeof(one)));
         for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
             sum->tier_consumers[tier] += one.tier_consumers[tier];
         }
@@ -37,13 +61,15 @@ static void add_stream(struct rb_js_figures *figures, const struct rb_js_stream_
 static void answer(struct rb_js_request *request, bool complete)
 {
     const struct rb_js_account *account = request->account;
-    const struct rb_js_usage *sum = request->state;
+    const struct usage_answers *const answers = request->state;
+    const struct rb_js_usage *sum = &answers->sum;
     struct rb_js_account_figures figures = {
         .all = { .memory = (int64_t)sum->memory,
                  .storage = (int64_t)sum->storage,
                  .consumers = sum->consumers },
         .api_total = sum->api_total,
         .api_errors = sum->api_errors,
+        .held_back = answers->held_back,
     };
     for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
         figures.tiers[tier] =
@@ -66,17 +92,18 @@ static void answer(struct rb_js_request *request, bool complete)
 
 void rb_js_cluster_account_info(struct rb_js_request *request)
 {
-    struct rb_js_usage *sum = rb_js_request_take(request, sizeof(*sum));
+    struct usage_answers *answers = rb_js_request_take(request, sizeof(*answers));
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_USAGE,
+                                                  .payload = RB_S("h"),
                                                   .wait_ns = USAGE_WAIT_NS,
                                                   .again_ns = USAGE_RETRY_NS,
                                                   .take = add_usage,
                                                   .done = answer };
-    if (sum == NULL) {
+    if (answers == NULL) {
         return;
     }
-    *sum = (struct rb_js_usage){ .memory = 0 };
-    request->state = sum;
+    *answers = (struct usage_answers){};
+    request->state = answers;
     if (rb_js_gather_begin(request, &options) != RB_OK) {
         rb_js_answer_code(request, RB_JS_E_MEMORY, NULL);
     }

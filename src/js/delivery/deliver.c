@@ -529,6 +529,10 @@ static enum delivery_step deliver_one(struct delivery_run *run)
     if (!run->push && (pull = rb_js_pulls_next(consumer)) == NULL) {
         return STEP_NOBODY;
     }
+    if (consumer->leader->sticky != nullptr &&
+        (pull = rb_js_sticky_choose(consumer, choice.seq, pull)) == nullptr) {
+        return STEP_STOP;
+    }
     if (!reserve(run, &choice)) {
         return STEP_STOP;
     }
@@ -562,6 +566,9 @@ static enum delivery_step deliver_one(struct delivery_run *run)
                                         consumer->delivered.consumer_seq + 1, stored_ns, pending);
     uint64_t bytes = message.subject.len + reply.len + message.payload.len - unpaid;
     if (pull != NULL && pull->sized && bytes > pull->bytes) {
+        if (consumer->leader->sticky != nullptr && pull->served) {
+            rb_js_sticky_used_up(consumer, pull);
+        }
         rb_js_pull_end(consumer, pull, RB_S("409 Message Size Exceeds MaxBytes"), true);
         return STEP_AGAIN;
     }

@@ -22,7 +22,9 @@ struct rb_js_consumer_health {
     uint64_t repeated_count;   /* unacked messages that were delivered more than once */
     uint64_t worst_seq;        /* an unacked one with three deliveries or more; 0: none */
     uint32_t worst_deliveries;
-    bool rests; /* it is paused, or of an MQTT session: its backlog may grow by design */
+    uint32_t spent_jobs; /* of a work queue: they have used up max_deliver, and stay */
+    bool is_abandoned;   /* it has no client, and will delete itself */
+    bool rests;          /* it is paused, or of an MQTT session: its backlog may grow by design */
 };
 
 /** True if the consumer takes acks; those with ack policy none or flow_control do not. */

@@ -20,10 +20,12 @@ struct rb_js_pull {
     uint64_t batch, bytes;
     uint64_t expires_ns, beat_ns, next_beat_ns;
     uint64_t min_pending, min_ack_pending;
+    uint64_t worker, full_ns; /* sticky.c: the hash of `reply`; since when `window` is full */
     uint32_t alloc_bytes;
     uint16_t reply_len, pin_len;
     uint8_t priority;
     bool no_wait, sized, served;
+    bool is_single; /* it has asked for one message */
     /* the pull named no batch: one message, and its final status counts none as missing */
     bool unsaid;
     uint8_t text[]; /* reply, pin */
@@ -41,6 +43,20 @@ struct rb_js_pull_group {
 };
 
 enum rb_js_eligible { RB_JS_ELIGIBLE, RB_JS_WAITS, RB_JS_WRONG_PIN };
+
+enum rb_js_pull_state : uint8_t {
+    RB_JS_PULL_IS_READY,
+    RB_JS_PULL_IS_FULL, /* its window */
+    RB_JS_PULL_WAITS,   /* for its priority group */
+    RB_JS_PULL_HAS_ENDED,
+};
+
+/** Of the leader of a consumer with sticky keys. */
+struct rb_js_sticky {
+    struct rb_list busy; /* workers */
+    uint32_t busy_count;
+    uint64_t due_ns; /* when a message that waits for its worker tries again; 0: none waits */
+};
 
 /** The pinned client; allocated with the first pin. */
 struct rb_js_pin {
@@ -119,6 +135,8 @@ void rb_js_pull_on_request(struct rb_js_consumer *consumer, const struct rb_orig
 /** Begins a window that wakes the consumer; see rb_window_init(). */
 void rb_js_consumer_init_window(struct rb_js_consumer *consumer, struct rb_window *window,
                                 const struct rb_origin *request, struct rb_slice subject);
+/** Whether a pull can be served now. Ends one that never can. */
+enum rb_js_pull_state rb_js_pull_check(struct rb_js_consumer *consumer, struct rb_js_pull *pull);
 /** The pull to serve next; NULL: none can be served now. */
 struct rb_js_pull *rb_js_pulls_next(struct rb_js_consumer *consumer);
 /** Number of messages that the pulls ask for, `max` at most. */
@@ -146,6 +164,16 @@ void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_pull *p
                            struct rb_slice id);
 /** Ends a pin that has expired. Returns when the pin will expire; UINT64_MAX: never. */
 uint64_t rb_js_consumer_pin_due(struct rb_js_consumer *consumer);
+
+/* sticky.c */
+/** Sets leader->sticky as the configuration says. */
+void rb_js_sticky_configure(struct rb_js_consumer *consumer);
+void rb_js_sticky_end(struct rb_js_consumer *consumer);
+/** The pull that gets the message in the place of `any`, which is ready. NULL: the message waits for its worker. */
+struct rb_js_pull *rb_js_sticky_choose(struct rb_js_consumer *consumer, uint64_t seq,
+                                       struct rb_js_pull *any);
+/** Call before a pull ends because it has got all that it can take. */
+void rb_js_sticky_used_up(struct rb_js_consumer *consumer, struct rb_js_pull *pull);
 
 /* push.c */
 /** True if flow control and interest allow a message now. */

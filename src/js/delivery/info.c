@@ -77,6 +77,9 @@ static const char *why_now(struct rb_js_consumer *consumer)
     if (why != NULL) {
         return why;
     }
+    if (leader->sticky != nullptr && leader->sticky->due_ns != 0) {
+        return "the next message waits for the worker of its key to pull again";
+    }
     if (leader->wait.waiting) {
         return "waiting for a message from disk";
     }
@@ -162,12 +165,24 @@ static uint64_t still_ns(const struct rb_js_consumer *consumer)
     return js->wall_ns > moved_ns ? js->wall_ns - moved_ns : 0;
 }
 
+static bool is_abandoned(const struct rb_js_consumer *consumer)
+{
+    const bool has_client =
+        rb_js_consumer_is_push(consumer) ? consumer->leader->active : consumer->leader->waiting > 0;
+    return consumer->config->durable_name.len == 0 && consumer->config->inactive_threshold > 0 &&
+           !has_client;
+}
+
 struct rb_js_consumer_health rb_js_consumer_health(const struct rb_js_consumer *consumer)
 {
     const struct rb_js_unacked_entry *worst =
         rb_js_unacked_find(&consumer->applied.unacked, consumer->leader->repeated_seq);
     const bool repeats = worst != NULL && worst->count > 2; /* a reset begins the counts anew */
+    const bool is_queue = consumer->stream->config->retention == RB_JS_WORKQUEUE;
     return (struct rb_js_consumer_health){ .still_ns = still_ns(consumer),
+                                           .spent_jobs =
+                                               is_queue ? consumer->applied.unacked.spent.count : 0,
+                                           .is_abandoned = is_abandoned(consumer),
                                            .rests = rests(consumer),
                                            .redelivery_count = consumer->leader->redelivery_count,
                                            .repeated_count = consumer->applied.unacked.again,

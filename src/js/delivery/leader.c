@@ -116,6 +116,7 @@ void rb_js_consumer_use_config(struct rb_js_consumer *consumer)
     leader->paused =
         config->pause_until != RB_DOC_NO_TIME && config->pause_until > (int64_t)js->wall_ns;
     leader->rate_due_ns = 0; /* the next run finds it for the new rate */
+    rb_js_sticky_configure(consumer);
     rb_window_cancel(&leader->window);
     if (rb_js_consumer_is_push(consumer)) {
         rb_js_consumer_init_window(consumer, &leader->window, NULL, config->deliver_subject);
@@ -147,6 +148,7 @@ void rb_js_consumer_leader_release(struct rb_js_consumer *consumer)
     struct rb_js_consumer_leader *leader = consumer->leader;
     struct rb_js *js = rb_js_consumer_js(consumer);
     rb_js_dead_shut(consumer);
+    rb_js_sticky_end(consumer);
     rb_js_consumer_unwatch(consumer);
     rb_window_cancel(&leader->window);
     rb_wheel_disarm(&js->wheel, &leader->alarm.timer);

@@ -77,6 +77,7 @@ struct rb_js_consumer_leader {
     uint32_t waiting;
     uint64_t pruned_ns;
     struct rb_js_pin *pin;
+    struct rb_js_sticky *sticky; /* NULL: keys go to any worker */
 
     /* of a push consumer */
     struct rb_js_watch *watch; /* NULL also if memory was refused */

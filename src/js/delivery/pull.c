@@ -287,6 +287,7 @@ static struct rb_js_pull *add_pull(struct rb_js_consumer *consumer, const struct
     *pull = (struct rb_js_pull){
         .batch = body->batch > 0 ? (uint64_t)body->batch : 1,
         .unsaid = body->batch <= 0,
+        .is_single = body->batch <= 1,
         .bytes = body->max_bytes > 0 ? (uint64_t)body->max_bytes : 0,
         .sized = body->max_bytes > 0,
         .no_wait = body->no_wait,
@@ -407,26 +408,32 @@ void rb_js_pull_on_message(struct rb_js_consumer *consumer, const struct rb_msg 
 
 /* Serving */
 
+enum rb_js_pull_state rb_js_pull_check(struct rb_js_consumer *consumer, struct rb_js_pull *pull)
+{
+    const struct rb_js *const js = rb_js_consumer_js(consumer);
+    if (pull->expires_ns != 0 && js->now_ns >= pull->expires_ns) {
+        rb_js_pull_end(consumer, pull, RB_S("408 Request Timeout"), true);
+        return RB_JS_PULL_HAS_ENDED;
+    }
+    switch (rb_js_pull_eligible(consumer, pull)) {
+    case RB_JS_ELIGIBLE:
+        break;
+    case RB_JS_WRONG_PIN:
+        rb_js_pull_end(consumer, pull, RB_S("423 Nats-Wrong-Pin-Id"), true);
+        return RB_JS_PULL_HAS_ENDED;
+    case RB_JS_WAITS:
+        return RB_JS_PULL_WAITS;
+    }
+    return rb_window_is_full(js->core, &pull->window) ? RB_JS_PULL_IS_FULL
+           : end_unheard(consumer, pull)              ? RB_JS_PULL_HAS_ENDED
+                                                      : RB_JS_PULL_IS_READY;
+}
+
 struct rb_js_pull *rb_js_pulls_next(struct rb_js_consumer *consumer)
 {
-    uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns;
     RB_LIST_EACH_SAFE (struct rb_js_pull, pull, &consumer->leader->pulls, link) {
-        if (pull->expires_ns != 0 && now_ns >= pull->expires_ns) {
-            rb_js_pull_end(consumer, pull, RB_S("408 Request Timeout"), true);
-            continue;
-        }
-        switch (rb_js_pull_eligible(consumer, pull)) {
-        case RB_JS_ELIGIBLE:
-            if (rb_window_is_full(rb_js_consumer_js(consumer)->core, &pull->window) ||
-                end_unheard(consumer, pull)) {
-                break;
-            }
+        if (rb_js_pull_check(consumer, pull) == RB_JS_PULL_IS_READY) {
             return pull;
-        case RB_JS_WRONG_PIN:
-            rb_js_pull_end(consumer, pull, RB_S("423 Nats-Wrong-Pin-Id"), true);
-            break;
-        case RB_JS_WAITS:
-            break;
         }
     }
     return NULL;
@@ -448,6 +455,10 @@ void rb_js_pull_served(struct rb_js_consumer *consumer, struct rb_js_pull *pull,
     pull->served = true;
     if (pull->sized) {
         pull->bytes -= bytes;
+    }
+    if (consumer->leader->sticky != nullptr &&
+        (pull->batch == 0 || (pull->sized && pull->bytes == 0))) {
+        rb_js_sticky_used_up(consumer, pull);
     }
     if (pull->sized && pull->bytes == 0) {
         free_pull(consumer, pull);

@@ -105,6 +105,9 @@ void rb_js_consumer_timer(struct rb_js_consumer *consumer, struct rb_timer *time
     due_ns = rb_min(due_ns, wait_due(consumer, &leader->resume_ns));
     due_ns = rb_min(due_ns, wait_due(consumer, &leader->rate_due_ns));
     due_ns = rb_min(due_ns, wait_due(consumer, &leader->retry_ns));
+    if (leader->sticky != nullptr) {
+        due_ns = rb_min(due_ns, wait_due(consumer, &leader->sticky->due_ns));
+    }
     due_ns = rb_min(due_ns, position_due(consumer));
     due_ns =
         rb_min(due_ns, consumer->applied.letters == NULL ? UINT64_MAX : rb_js_dead_due(consumer));

@@ -2,9 +2,11 @@
 #include "js/request/documents.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 #include <time.h>
 
+#include "base/number.h"
 #include "js/remote/remote.h"
 #include "js/source/source.h"
 #include "js/stream/tiers.h"
@@ -249,6 +251,11 @@ void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consume
 {
     char text[512];
     struct rb_slice why = rb_js_consumer_why(consumer, text, sizeof(text));
+    const uint32_t spent_count = rb_js_consumer_health(consumer).spent_jobs;
+    if (why.len == 0 && spent_count > 0) {
+        (void)snprintf(text, sizeof(text), "%u of its jobs have used up max_deliver", spent_count);
+        why = rb_slice_text(text);
+    }
     rb_json_opt_string(out, "why", why);
 }
 
@@ -265,12 +272,59 @@ void rb_js_write_account_info(struct rb_out *out, struct rb_js_account *account)
         .streams = (uint64_t)ledger->streams,
         .consumers = (uint64_t)(ledger->consumers + ledger->direct_consumers),
     };
+    struct rb_out held_back = { .budget = account->js->budget };
+    rb_js_write_held_back(&held_back, account);
+    out->failed |= held_back.failed;
     /* On a single server every stream has one replica. */
     const struct rb_js_account_figures figures = { .all = all,
                                                    .tiers = { all },
                                                    .api_total = ledger->api_total,
-                                                   .api_errors = ledger->api_errors };
+                                                   .api_errors = ledger->api_errors,
+                                                   .held_back = rb_out_slice(&held_back) };
     rb_js_write_account_figures(out, account, &figures);
+    rb_out_deinit(&held_back);
+}
+
+void rb_js_write_held_back(struct rb_out *out, const struct rb_js_account *account)
+{
+    const struct rb_js *const js = account->js;
+    struct rb_held_user user;
+    for (uint32_t at = 0;
+         rb_held_users_next(&js->core->account_table->held_users, js->now_ns, &at, &user);) {
+        if (user.account_id == account->account->id) {
+            rb_json_object(out);
+            rb_json_set_string(out, "server", js->settings->server_name);
+            rb_json_opt_text(out, "user", user.user);
+            rb_json_set_text(out, "scope", rb_limit_scope(user.limit));
+            rb_json_set_text(out, "limit", rb_rate_name(rb_limit_unit(user.limit)));
+            rb_json_set_uint(out, "rate", user.rate);
+            rb_json_set_uint(out, "held_ns", js->now_ns - rb_min(js->now_ns, user.since_ns));
+            rb_json_object_end(out);
+        }
+    }
+}
+
+/* The members that nats-server lacks; an account without rates and bucket has none of them. */
+static void write_own_figures(struct rb_out *out, const struct rb_js_account *account,
+                              struct rb_slice held_back)
+{
+    const struct rb_policy_account *const policy = account->account->policy;
+    const int64_t remote_bytes = account->ledger->object_bytes;
+    for (enum rb_rate_unit unit = 0; policy != nullptr && unit < RB_RATE_UNITS; unit++) {
+        rb_json_opt_uint(out, rb_rate_name(unit), policy->limits.rates.per_second[unit]);
+    }
+    if (held_back.len > 0) {
+        rb_json_set_array(out, "held_back");
+        rb_out_put(out, held_back);
+        rb_json_array_end(out);
+    }
+    if (remote_bytes > 0 ||
+        (account->js->settings->bucket != nullptr && account->limits.max_remote != 0)) {
+        rb_json_set_object(out, "object_storage");
+        rb_json_set_int(out, "bytes", remote_bytes);
+        rb_json_set_int(out, "max_remote", account->limits.max_remote);
+        rb_json_object_end(out);
+    }
 }
 
 static void write_figures(struct rb_out *out, const struct rb_js_figures *figures,
@@ -324,4 +378,5 @@ void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account 
     if (account->tiers != NULL) {
         write_tiers(out, account, figures->tiers);
     }
+    write_own_figures(out, account, figures->held_back);
 }

@@ -72,7 +72,10 @@ struct rb_js_account_figures {
         uint64_t streams, consumers;
     } all, tiers[RB_JS_TIERS];
     uint64_t api_total, api_errors;
+    struct rb_slice held_back; /* of rb_js_write_held_back(), by all servers */
 };
+/** Adds a JSON object for each user of the account whom a publish rate holds back on this server. */
+void rb_js_write_held_back(struct rb_out *out, const struct rb_js_account *account);
 void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account *account,
                                  const struct rb_js_account_figures *figures);
 /** Identity of this incarnation of the stream: 8 letters and digits. */

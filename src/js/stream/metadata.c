@@ -16,17 +16,29 @@
 #define VALUE_SHOWN_MAX 40
 #define TOKEN_MAX 32
 #define RATE_MAX 1000000000u /* a delivery costs at least a nanosecond */
+#define LAST_COUNT_MAX 10000u
 #define STORED_TEXT_MAX RB_DURATION_TEXT_MAX
 #define STORED_SIZE_MAX INT64_C(999999999999999999) /* rb_parse_size reads 18 digits */
 
 #define A_SIZE " must be a size, such as 10GB"
 #define AN_AGE " must be a positive duration, such as 24h or 7d"
 #define A_TRUTH " must be true or false"
+#define A_COUNT " must be a whole number of messages, from 1 to 10000"
 #define A_RATE " must be a whole number of deliveries a second, from 1 to 1000000000"
 
 static bool is_key(const struct rb_doc_pair *pair, const char *key)
 {
     return rb_slice_equal(pair->key, rb_slice_text(key));
+}
+
+static bool names_key(const struct rb_doc_map *metadata, struct rb_slice key)
+{
+    for (uint32_t i = 0; i < metadata->count; i++) {
+        if (rb_slice_equal(metadata->items[i].key, key)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* `why` follows the key; NULL: nothing is wrong with it. */
@@ -216,12 +228,52 @@ static uint64_t parse_tokens(struct rb_slice text)
     return tokens;
 }
 
+static const char *read_sticky(const struct rb_js_consumer_config *config,
+                               const struct rb_doc_pair *pair,
+                               struct rb_js_consumer_settings *settings)
+{
+    if (!rb_slice_equal(pair->value, RB_S("true"))) {
+        return rb_slice_equal(pair->value, RB_S("false")) ? nullptr : A_TRUTH;
+    }
+    const char *const why =
+        !names_key(&config->metadata, RB_S(RB_JS_ORDER_BY)) ? " needs the key " RB_JS_ORDER_BY
+        : config->deliver_subject.len > 0                   ? " needs a pull consumer"
+        : config->priority_policy != RB_JS_PRIORITY_NONE ? " does not work with a priority policy"
+                                                         : nullptr;
+    settings->is_sticky = why == nullptr;
+    return why;
+}
+
+/* A client makes an ordered consumer anew with the same metadata, and with the sequence that it has reached. */
+static const char *read_last(const struct rb_js_consumer_config *config,
+                             const struct rb_doc_pair *pair,
+                             struct rb_js_consumer_settings *settings)
+{
+    uint64_t count;
+    if (!rb_slice_decimal(pair->value, 5, &count) || count == 0 || count > LAST_COUNT_MAX) {
+        return A_COUNT;
+    }
+    if (config->deliver_policy != RB_JS_DELIVER_LAST) {
+        return config->deliver_policy == RB_JS_DELIVER_BY_START_SEQUENCE
+                   ? nullptr
+                   : " needs deliver policy last";
+    }
+    settings->last_count = (uint32_t)count;
+    return nullptr;
+}
+
 /* Adds the pair to `settings`. Returns why it is wrong; NULL: it is not. */
 static const char *read_consumer_pair(struct rb_slice stream,
                                       const struct rb_js_consumer_config *config,
                                       const struct rb_doc_pair *pair,
                                       struct rb_js_consumer_settings *settings)
 {
+    if (is_key(pair, RB_JS_STICKY)) {
+        return read_sticky(config, pair, settings);
+    }
+    if (is_key(pair, RB_JS_LAST)) {
+        return read_last(config, pair, settings);
+    }
     if (is_key(pair, RB_JS_MAX_DELIVER_RATE)) {
         uint64_t rate;
         if (!rb_slice_decimal(pair->value, 10, &rate) || rate == 0 || rate > RATE_MAX) {
@@ -231,8 +283,8 @@ static const char *read_consumer_pair(struct rb_slice stream,
         return NULL;
     }
     if (!is_key(pair, RB_JS_ORDER_BY) && !is_key(pair, RB_JS_DEAD_LETTER_STREAM)) {
-        return " is no setting of a consumer, which has " RB_JS_ORDER_BY
-               ", " RB_JS_DEAD_LETTER_STREAM " and " RB_JS_MAX_DELIVER_RATE;
+        return " is no setting of a consumer, which has " RB_JS_ORDER_BY ", " RB_JS_STICKY
+               ", " RB_JS_LAST ", " RB_JS_DEAD_LETTER_STREAM " and " RB_JS_MAX_DELIVER_RATE;
     }
     if (config->ack_policy != RB_JS_ACK_EXPLICIT) {
         return " needs ack policy explicit";
@@ -334,6 +386,16 @@ static const char *respell_rate(struct rb_slice typed, char stored[STORED_TEXT_M
     return why != NULL || (rate > 0 && rate <= RATE_MAX) ? why : "is outside of that range";
 }
 
+static const char *respell_count(struct rb_slice typed, char stored[STORED_TEXT_MAX])
+{
+    uint64_t count = 0;
+    const bool is_number = rb_slice_decimal(rb_typed_bare(typed), 18, &count);
+    (void)snprintf(stored, STORED_TEXT_MAX, "%" PRIu64, count);
+    return !is_number                             ? "is no whole number"
+           : count == 0 || count > LAST_COUNT_MAX ? "is outside of that range"
+                                                  : nullptr;
+}
+
 static const char *respell_truth(struct rb_slice typed, char stored[STORED_TEXT_MAX])
 {
     const bool truth = rb_slice_equal_fold(rb_typed_bare(typed), RB_S("true"));
@@ -351,6 +413,8 @@ static const struct own_key {
     { RB_JS_BACKUP, respell_truth, A_TRUTH },
     { RB_JS_READ_AFTER_WRITE, respell_truth, A_TRUTH },
     { RB_JS_MAX_DELIVER_RATE, respell_rate, A_RATE },
+    { RB_JS_STICKY, respell_truth, A_TRUTH },
+    { RB_JS_LAST, respell_count, A_COUNT },
     { RB_JS_ORDER_BY, NULL, NULL },
     { RB_JS_DEAD_LETTER_STREAM, NULL, NULL },
 };
@@ -412,16 +476,6 @@ bool rb_js_metadata_respell(struct rb_doc_map *metadata, struct rb_arena *arena,
 }
 
 /* ---- updates ---- */
-
-static bool names_key(const struct rb_doc_map *metadata, struct rb_slice key)
-{
-    for (uint32_t i = 0; i < metadata->count; i++) {
-        if (rb_slice_equal(metadata->items[i].key, key)) {
-            return true;
-        }
-    }
-    return false;
-}
 
 static int order_pairs(const void *a, const void *b)
 {

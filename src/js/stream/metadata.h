@@ -17,6 +17,8 @@
 /** No request may have it. A start removes a stream that does, since its recovery from the bucket has not ended. */
 #define RB_JS_RECOVERING_KEY "ringbus.recovering"
 #define RB_JS_ORDER_BY "ringbus.order_by"
+#define RB_JS_STICKY "ringbus.sticky"
+#define RB_JS_LAST "ringbus.last"
 #define RB_JS_DEAD_LETTER_STREAM "ringbus.dead_letter_stream"
 #define RB_JS_MAX_DELIVER_RATE "ringbus.max_deliver_rate"
 /** The subject of a request that carries a dead letter, before the stream's name. Its body is an encoded RB_COMMAND_LETTER. */
@@ -106,6 +108,8 @@ struct rb_js_consumer_settings {
     uint64_t order_tokens;
     struct rb_slice dead_letter_stream; /* in the configuration; empty: none */
     uint32_t max_deliver_rate;          /* deliveries a second; 0: no limit */
+    uint32_t last_count; /* messages that the deliver policy last begins with; 0: one */
+    bool is_sticky;
 };
 /** `stream`: the name of the consumer's. */
 struct rb_js_consumer_settings rb_js_consumer_settings(struct rb_slice stream,

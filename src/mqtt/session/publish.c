@@ -16,6 +16,7 @@
 #include "core/client/shared.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/letter_guard.h"
+#include "core/deliver/publisher.h"
 #include "mqtt/wire/sparkplug.h"
 #include "mqtt/wire/topic.h"
 #include "ringbus/budget.h"
@@ -281,6 +282,31 @@ struct rb_mqtt_fault rb_mqtt_check_message(const struct rb_mqtt_session *session
     return (struct rb_mqtt_fault){ 0 };
 }
 
+struct rb_mqtt_fault rb_mqtt_name_publisher(const struct rb_mqtt_session *session,
+                                            struct rb_mqtt_message *message,
+                                            struct rb_buf **ret_buf)
+{
+    *ret_buf = nullptr;
+    if (!session->conn->account->names_publishers) {
+        return (struct rb_mqtt_fault){};
+    }
+    struct rb_msg msg = { .subject = message->subject,
+                          .payload = message->payload,
+                          .header_len = message->header_len };
+    const enum rb_naming naming = rb_publisher_name(session->conn, &msg, ret_buf);
+    message->payload = msg.payload;
+    message->header_len = msg.header_len;
+    if (naming == RB_NAMING_TOO_LARGE) {
+        return (struct rb_mqtt_fault){
+            RB_MQTT_TOO_LARGE, "with its publisher's name the message exceeds max_payload"
+        };
+    }
+    /* The server has written the headers, so they are not malformed. */
+    return naming == RB_NAMING_DONE && msg.header_len > 0
+               ? (struct rb_mqtt_fault){}
+               : (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED, "memory budget spent" };
+}
+
 uint8_t rb_mqtt_admit(struct rb_mqtt_session *session, struct rb_mqtt_message *message,
                       uint8_t mapped[RB_MAPPED_MAX], uint8_t *ret_flags)
 {
@@ -403,7 +429,11 @@ struct rb_mqtt_fault rb_mqtt_take_publish(struct rb_mqtt_session *session,
     message.payload = rb_slice_of(buf->data, buf->len);
     message.header_len = (uint32_t)header->len;
     message.reply = facts.reply;
-    publish(session, packet, &message, buf);
+    struct rb_buf *named;
+    if ((fault = rb_mqtt_name_publisher(session, &message, &named)).why == NULL) {
+        publish(session, packet, &message, named != NULL ? named : buf);
+    }
+    rb_publisher_release(named);
     rb_buf_release(buf);
     return fault;
 }

@@ -582,7 +582,7 @@ void rb_mqtt_retained_load(struct rb_mqtt_session *session);
 struct rb_mqtt_fault rb_mqtt_will_keep(struct rb_mqtt_session *session,
                                        const struct rb_mqtt_packet *packet);
 /** Call after the login: refuses one that the server would drop when it is due. */
-struct rb_mqtt_fault rb_mqtt_will_check(const struct rb_mqtt_session *session);
+struct rb_mqtt_fault rb_mqtt_will_check(struct rb_mqtt_session *session);
 /** Drops that one. */
 void rb_mqtt_will_cancel(struct rb_mqtt_session *session);
 /** Drops the one that is armed. */
@@ -605,6 +605,10 @@ bool rb_mqtt_will_step(struct rb_mqtt_session *session);
 
 void rb_mqtt_inbound_init(struct rb_mqtt_session *session);
 void rb_mqtt_inbound_deinit(struct rb_mqtt_session *session);
+/** Adds its publisher's name if the account wants that. The message then lies in *ret_buf, which the caller releases; else that is NULL. */
+struct rb_mqtt_fault rb_mqtt_name_publisher(const struct rb_mqtt_session *session,
+                                            struct rb_mqtt_message *message,
+                                            struct rb_buf **ret_buf);
 /** Checks a PUBLISH or will whose topic is `subject`. The reply of *ret_facts lies in `reply`. */
 struct rb_mqtt_fault rb_mqtt_check_message(const struct rb_mqtt_session *session,
                                            const struct rb_mqtt_packet *packet,

@@ -207,12 +207,31 @@ bool rb_mqtt_will_preview(const struct rb_mqtt_session *session, uint8_t mapped[
     return message->payload.len <= conn->client.max_payload && is_allowed(conn, message);
 }
 
-struct rb_mqtt_fault rb_mqtt_will_check(const struct rb_mqtt_session *session)
+/* The will is older than the login, which names its publisher. */
+static struct rb_mqtt_fault name_will(struct rb_mqtt_session *session)
+{
+    struct rb_mqtt_message message = *session->conn_will;
+    struct rb_buf *buf;
+    const struct rb_mqtt_fault fault = rb_mqtt_name_publisher(session, &message, &buf);
+    if (buf == nullptr) {
+        return fault;
+    }
+    struct rb_mqtt_message *const named =
+        rb_mqtt_message_copy(rb_mqtt_budget(session), &message, RB_S(""));
+    rb_buf_release(buf);
+    rb_mqtt_will_cancel(session);
+    session->conn_will = named;
+    return named != nullptr
+               ? fault
+               : (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED, "memory budget spent" };
+}
+
+static struct rb_mqtt_fault check_will(const struct rb_mqtt_session *session)
 {
     struct rb_conn *conn = session->conn;
     uint8_t mapped[RB_MAPPED_MAX];
     struct rb_mqtt_message message;
-    if (session->conn_will == NULL || !map_will(session, mapped, &message)) {
+    if (!map_will(session, mapped, &message)) {
         return (struct rb_mqtt_fault){ 0 };
     }
     const struct rb_mqtt_will will = will_of(session, &message);
@@ -237,6 +256,15 @@ struct rb_mqtt_fault rb_mqtt_will_check(const struct rb_mqtt_session *session)
                     "MQTT CONNECT: the will is forbidden, and is dropped when due");
     }
     return (struct rb_mqtt_fault){ 0 };
+}
+
+struct rb_mqtt_fault rb_mqtt_will_check(struct rb_mqtt_session *session)
+{
+    if (session->conn_will == nullptr) {
+        return (struct rb_mqtt_fault){};
+    }
+    const struct rb_mqtt_fault fault = name_will(session);
+    return fault.why != nullptr ? fault : check_will(session);
 }
 
 static void arm_will(struct rb_mqtt_session *session, struct rb_mqtt_message message)

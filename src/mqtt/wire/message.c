@@ -5,6 +5,8 @@
  */
 #include "mqtt/wire/message.h"
 
+#include "proto/publisher_header.h"
+
 #define H_CONTENT_TYPE "Content-Type"
 #define H_ENCODED_TYPE "Nmqtt-Content-Type"
 #define H_ENCODED_USER "Nmqtt-Property"
@@ -251,12 +253,20 @@ static bool put_field(struct rb_out *out, struct rb_slice bytes, bool encoded, b
     return text ? rb_mqtt_is_text(rb_slice_of(field, len)) : len <= UINT16_MAX;
 }
 
+/* The name of a publisher counts only as a plain header, which the server has checked. */
+static bool put_name(struct rb_out *out, struct rb_slice name, bool encoded)
+{
+    const size_t at = out->len + 2;
+    return put_field(out, name, encoded, true) &&
+           !(encoded && rb_publisher_is_header_name(rb_slice_of(out->bytes + at, out->len - at)));
+}
+
 /* Adds a property, unless it is invalid. True: it did. */
 static bool put_valid(struct rb_out *out, const struct rb_mqtt_property *property, bool encoded)
 {
     const size_t before = out->len;
     rb_out_put(out, rb_slice_of(&property->id, 1));
-    if ((property->id != RB_MQTT_P_USER || put_field(out, property->name, encoded, true)) &&
+    if ((property->id != RB_MQTT_P_USER || put_name(out, property->name, encoded)) &&
         put_field(out, property->value, encoded, property->id != RB_MQTT_P_CORRELATION)) {
         return true;
     }

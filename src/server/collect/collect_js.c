@@ -396,7 +396,7 @@ static bool is_troubled(struct rb_js_consumer *consumer)
 {
     char why[256];
     const struct rb_js_consumer_health health = rb_js_consumer_health(consumer);
-    return health.worst_seq != 0 || health.repeated_count > 0 ||
+    return health.worst_seq != 0 || health.repeated_count > 0 || health.spent_jobs > 0 ||
            rb_js_consumer_why(consumer, why, sizeof(why)).len > 0;
 }
 

@@ -107,6 +107,7 @@ static const struct spelling spellings[] = {
     { "sl", FLAG_SIGNAL, KIND_TEXT },
     { "signal", FLAG_SIGNAL, KIND_TEXT },
     { "diagnose", FLAG_DIAGNOSE, KIND_OPTIONAL },
+    { "json", FLAG_JSON, KIND_BOOL },
 };
 
 static const char usage_text[] =
@@ -139,6 +140,7 @@ static const char usage_text[] =
     "                                     also write a bug report. Exit code 1: there are "
     "findings;\n"
     "                                     2: it could not ask or write\n"
+    "        --json                       With --diagnose: print the findings as JSON\n"
     "\n"
     "Logging Options:\n"
     "    -l, --log <file>                 Log to a file (default: standard error)\n"
@@ -406,7 +408,7 @@ static enum rb_args_action select_diagnosed(struct rb_args *args, struct rb_conf
     snprintf(config->config_file, sizeof(config->config_file), "%s", text_given(args, FLAG_CONFIG));
     snprintf(config->pid_file, sizeof(config->pid_file), "%s", text_given(args, FLAG_PID));
     snprintf(args->output, args->output_cap, "%s", text_given(args, FLAG_DIAGNOSE));
-    return RB_ARGS_DIAGNOSE;
+    return rb_args_is_set(args, FLAG_JSON) ? RB_ARGS_DIAGNOSE_JSON : RB_ARGS_DIAGNOSE;
 }
 
 enum rb_args_action rb_args_parse(struct rb_config *config, int argc, char *const *argv,
@@ -436,6 +438,9 @@ enum rb_args_action rb_args_parse(struct rb_config *config, int argc, char *cons
     }
     if (args.word != NULL) {
         return rb_args_fail(&args, "unrecognized command: \"%.128s\"", word);
+    }
+    if (args.given[FLAG_JSON].present && !args.given[FLAG_DIAGNOSE].present) {
+        return rb_args_fail(&args, "--json needs --diagnose");
     }
     const struct rb_flag_given *signal = &args.given[FLAG_SIGNAL];
     if (signal->present && signal->text[0] != 0) { /* before the file is read */

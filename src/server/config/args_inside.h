@@ -45,6 +45,7 @@ enum rb_flag {
     FLAG_HELP_TLS,
     FLAG_SIGNAL,
     FLAG_DIAGNOSE,
+    FLAG_JSON,
     FLAG_JETSTREAM,
     FLAG_STORE_DIR,
     FLAG_TAKE_OVER,

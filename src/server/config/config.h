@@ -372,6 +372,7 @@ enum rb_args_action {
     RB_ARGS_EXPORT_STORE, /* `output` is the directory of --export-store; its target follows the NUL */
     /** `output` is the file of --diagnose, or empty. The configuration has only the flags that select a server; its ports are 0 without one. */
     RB_ARGS_DIAGNOSE,
+    RB_ARGS_DIAGNOSE_JSON, /* the same with --json */
     /**
      * As nats-server: prints `output` to stderr, then the string after its NUL (usage, or empty) to
      * stdout, exit 0.

@@ -348,6 +348,12 @@ static void read_account_trace(struct rb_load *load, const struct rb_conf_entry 
     }
 }
 
+static void read_publisher_header(struct rb_load *load, const struct rb_conf_entry *entry,
+                                  void *base)
+{
+    (void)rb_load_bool(load, entry, &load->accounts[load->account].names_publishers);
+}
+
 static const struct rb_option account_options[] = {
     { "nkey", POLICY, CALL(read_account_nkey) },
     { "users", POLICY, CALL(read_account_users) },
@@ -358,6 +364,7 @@ static const struct rb_option account_options[] = {
     { "exports", POLICY, CALL(rb_load_exports) },
     { "imports", POLICY, CALL(rb_load_imports) },
     { "msg_trace trace_dest", POLICY, CALL(read_account_trace) },
+    { "publisher_header", POLICY, CALL(read_publisher_header) },
     { NULL },
 };
 #undef BLOCK

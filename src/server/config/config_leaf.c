@@ -45,6 +45,7 @@ static const struct rb_option user_options[] = {
     { "pass password", ELSEWHERE, FIELD(STRING, pass) },
     { "account", ELSEWHERE, CALL_ON(set_leaf_account, account) },
     { "proxy_required", ELSEWHERE, FIELD(BOOL, proxy_required) },
+    { "pass_publishers", ELSEWHERE, FIELD(BOOL, passes_publishers) },
     { NULL },
 };
 
@@ -110,11 +111,13 @@ static void take_single(struct rb_load *load, const struct rb_conf_entry *entry,
     single.user = none_if_empty(single.user);
     if (single.user == NULL && single.nkey == NULL) {
         if (options->user_count > 0) {
-            rb_load_unused_keys(load, entry, "account", "each of the users has its own");
+            rb_load_unused_keys(load, entry, "account pass_publishers",
+                                "each of the users has its own");
         } else if (single.pass[0] != 0) {
             rb_load_error(load, entry, "leafnode authorization has a password but no user");
         } else {
-            rb_load_unused_keys(load, entry, "proxy_required", "leafnodes has no user of its own");
+            rb_load_unused_keys(load, entry, "proxy_required pass_publishers",
+                                "leafnodes has no user of its own");
         }
         return;
     }
@@ -219,7 +222,8 @@ static bool same_users(const struct rb_leaf_options *a, const struct rb_leaf_opt
         const struct rb_leaf_user *x = &a->users[i], *y = &b->users[i];
         equal = rb_same_string(x->user, y->user) && rb_same_string(x->pass, y->pass) &&
                 rb_same_string(x->nkey, y->nkey) && strcmp(x->account, y->account) == 0 &&
-                x->proxy_required == y->proxy_required;
+                x->proxy_required == y->proxy_required &&
+                x->passes_publishers == y->passes_publishers;
     }
     return equal;
 }

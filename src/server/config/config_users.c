@@ -321,6 +321,7 @@ static void read_user(struct rb_load *load, const struct rb_conf_entry *told_at,
           CALL_ON(rb_load_set_permissions, permissions) },
         { "allowed_connection_types connection_types clients", POLICY, CALL(read_types) },
         { "proxy_required", POLICY, FIELD(BOOL, proxy_required) },
+        { "pass_publishers", POLICY, FIELD(BOOL, passes_publishers) },
         { "limits", POLICY, CALL(read_user_limits) },
         { NULL },
     };

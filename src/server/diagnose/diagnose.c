@@ -187,7 +187,8 @@ static enum rb_diagnosis conclude(const struct rb_diagnose_options *options,
     const bool answered = json_array_size(inquiry->answers) > 0;
     /* Once the selected server has answered, the others do not matter. */
     const size_t failure_count = selects && answered ? 0 : json_array_size(inquiry->failures);
-    const int64_t fault_count = answered ? rb_diagnose_print(inquiry->answers, out) : 0;
+    const int64_t fault_count =
+        answered ? rb_diagnose_print(inquiry->answers, options->prints_json, out) : 0;
     (void)fflush(out);
     for (size_t i = 0; i < failure_count; i++) {
         (void)fputs("ringbus: ", errors);
@@ -206,7 +207,7 @@ static enum rb_diagnosis conclude(const struct rb_diagnose_options *options,
             (void)fprintf(errors, "ringbus: cannot write %s: %s\n", options->report_file, why);
             return RB_DIAGNOSIS_FAILED;
         }
-        (void)fprintf(out,
+        (void)fprintf(options->prints_json ? errors : out,
                       "The report is in %s. It names servers, accounts, streams and consumers, but "
                       "no secrets, subjects or messages.\n",
                       options->report_file);

@@ -9,6 +9,7 @@ struct rb_diagnose_options {
     const char *name, *config_file, *pid_file;
     int32_t port, http_port;
     const char *report_file; /* empty: none is written */
+    bool prints_json;
 };
 
 enum rb_diagnosis { RB_DIAGNOSIS_WELL, RB_DIAGNOSIS_FINDINGS, RB_DIAGNOSIS_FAILED };

@@ -55,7 +55,7 @@ bool rb_diagnose_answer(struct rb_diagnosed *server, int listener);
 /** Prints text of another process, with '?' for each control character. */
 void rb_diagnose_print_text(FILE *out, const char *text);
 /** Prints the findings of an array of answers, each once. Returns how many faults they are; -1: no memory. */
-int64_t rb_diagnose_print(const json_t *answers, FILE *out);
+int64_t rb_diagnose_print(const json_t *answers, bool as_json, FILE *out);
 
 /* bug_report.c */
 /** Writes what those answers have, without secrets and subjects. Returns NULL, or why it has failed. */

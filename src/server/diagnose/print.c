@@ -1,4 +1,4 @@
-/* print.c - the findings of "ringbus --diagnose" as text. It merges the servers' findings as the dashboard does
+/* print.c - the findings of "ringbus --diagnose" as text or JSON. It merges the servers' findings as the dashboard does
  * (monitor/page/findings.js): a fault that several servers report appears once, and its effects stand below it. */
 #include <stdlib.h>
 
@@ -240,33 +240,96 @@ static void print_server(const json_t *answer, FILE *out)
     (void)fputc('\n', out);
 }
 
-int64_t rb_diagnose_print(const json_t *answers, FILE *out)
+static int64_t print_text(struct merged_findings *merged, const json_t *answers, FILE *out)
+{
+    int64_t count = 0;
+    for (size_t i = 0; i < json_array_size(answers); i++) {
+        print_server(json_array_get(answers, i), out);
+    }
+    for (enum rb_finding_kind cause = 0; cause <= RB_FINDING_KINDS; cause++) {
+        count += (int64_t)print_kind(merged, cause, RB_FINDING_KINDS, out);
+        for (enum rb_finding_kind kind = 0; kind <= RB_FINDING_KINDS && cause < RB_FINDING_KINDS;
+             kind++) {
+            (void)print_kind(merged, kind, cause, out);
+        }
+    }
+    count += (int64_t)print_unheard(merged, out);
+    if (count == 0) {
+        (void)fputs("No findings.\n", out);
+    } else {
+        (void)fprintf(out, "\n%lld finding%s.\n", (long long)count, count == 1 ? "" : "s");
+    }
+    return count;
+}
+
+/* JSON */
+
+/* It has only the texts that are not empty. NULL: no memory. */
+static json_t *plain_finding(json_t *finding)
+{
+    static const char *const keys[] = { "severity", "kind",  "account", "label",  "stream",
+                                        "consumer", "about", "cause",   "advice", "caused_by" };
+    json_t *const plain = json_pack("{s[]}", "servers"), *const servers =
+                                                             json_object_get(finding, "servers");
+    for (size_t i = 0; i < _Countof(keys); i++) {
+        if (text_of(finding, keys[i])[0] != '\0') {
+            (void)json_object_set(plain, keys[i], json_object_get(finding, keys[i]));
+        }
+    }
+    for (void *at = json_object_iter(servers); at != NULL;
+         at = json_object_iter_next(servers, at)) {
+        (void)json_array_append_new(json_object_get(plain, "servers"),
+                                    json_string(json_object_iter_key(at)));
+    }
+    if (count_of(finding, "other_user") != 0) {
+        (void)json_object_set(plain, "other_user", json_object_get(finding, "other_user"));
+    }
+    return plain;
+}
+
+static int64_t print_json(const struct merged_findings *merged, FILE *out)
+{
+    json_t *const findings = json_array();
+    int64_t count = 0;
+    bool ok = true;
+    for (enum rb_finding_kind kind = 0; kind < RB_FINDING_KINDS; kind++) {
+        count += (int64_t)merged->unsent[kind];
+    }
+    for (void *at = json_object_iter(merged->by_key); at != NULL;
+         at = json_object_iter_next(merged->by_key, at)) {
+        count += kind_in(json_object_iter_value(at), "caused_by") == RB_FINDING_KINDS;
+        ok &= json_array_append_new(findings, plain_finding(json_object_iter_value(at))) == 0;
+    }
+    for (void *at = json_object_iter(merged->unheard); at != NULL;
+         at = json_object_iter_next(merged->unheard, at)) {
+        if (!is_reported_offline(merged, json_object_iter_key(at))) {
+            count++;
+            ok &= json_array_append_new(findings, json_pack("{s[s] ss ss sO}", "servers",
+                                                            json_object_iter_key(at), "severity",
+                                                            "warning", "kind", "silent", "cause",
+                                                            json_object_iter_value(at))) == 0;
+        }
+    }
+    json_t *const all = json_pack("{sI so}", "count", (json_int_t)count, "findings", findings);
+    ok = ok && json_dumpf(all, out, JSON_INDENT(2) | JSON_ENSURE_ASCII) == 0;
+    (void)fputc('\n', out);
+    json_decref(all);
+    return ok ? count : -1;
+}
+
+int64_t rb_diagnose_print(const json_t *answers, bool as_json, FILE *out)
 {
     struct merged_findings merged = { json_object(), json_object(), json_object(), json_object() };
     int64_t count = -1;
     if (merged.by_key != NULL && merged.seen != NULL && merged.unheard != NULL) {
         for (size_t i = 0; i < json_array_size(answers); i++) {
             const json_t *const servers = json_object_get(json_array_get(answers, i), "servers");
-            print_server(json_array_get(answers, i), out);
             merged.other_user = json_object_get(json_array_get(answers, i), "other_user");
             for (size_t k = 0; k < json_array_size(servers); k++) {
                 merge_server(&merged, json_array_get(servers, k));
             }
         }
-        count = 0;
-        for (enum rb_finding_kind cause = 0; cause <= RB_FINDING_KINDS; cause++) {
-            count += (int64_t)print_kind(&merged, cause, RB_FINDING_KINDS, out);
-            for (enum rb_finding_kind kind = 0;
-                 kind <= RB_FINDING_KINDS && cause < RB_FINDING_KINDS; kind++) {
-                (void)print_kind(&merged, kind, cause, out);
-            }
-        }
-        count += (int64_t)print_unheard(&merged, out);
-        if (count == 0) {
-            (void)fputs("No findings.\n", out);
-        } else {
-            (void)fprintf(out, "\n%lld finding%s.\n", (long long)count, count == 1 ? "" : "s");
-        }
+        count = as_json ? print_json(&merged, out) : print_text(&merged, answers, out);
     }
     json_decref(merged.by_key);
     json_decref(merged.seen);

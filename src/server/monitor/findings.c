@@ -6,12 +6,14 @@
 #include <string.h>
 
 #include "base/number.h"
+#include "core/held_users.h"
 #include "js/js.h"
 #include "proto/protocol.h"
 #include "server/text/text.h"
 
 /* Tools that renew certificates do so 30 days before their end. */
 #define CERTIFICATE_NEAR_S (21 * 86400)
+#define THROTTLED_NS (5 * RB_SECOND_NS) /* a burst passes sooner */
 #define REPLICA_GAP 4u
 #define BUCKET_FAILING_NS UINT64_C(2000000000) /* a few retries are normal */
 #define NEAR_TENTHS 9                          /* of a disk or a limit */
@@ -98,9 +100,15 @@ static const struct {
                                        "with $JS.API.META.UPGRADE (upgrading.md)." },
     [RB_FINDING_FEW_REPLICAS] = { "few_replicas",
                                   "It can lead only streams of which it has a replica. As a user "
-                                  "of "
-                                  "the system account: nats request '$JS.API.META.REBALANCE' '' "
+                                  "of the system account: nats request '$JS.API.META.REBALANCE' '' "
                                   "(jetstream-cluster.md)." },
+    [RB_FINDING_JOBS_GIVEN_UP] = { "jobs_given_up",
+                                   "No worker gets them again. Publish them anew and delete them, "
+                                   "or give the consumer a stream for dead letters "
+                                   "(jetstream.md)." },
+    [RB_FINDING_ACCOUNT_THROTTLED] = { "account_throttled",
+                                       "Raise the limit, or let the publisher send less. Its "
+                                       "messages are delayed, and none is lost." },
 };
 
 const char *rb_finding_name(enum rb_finding_kind kind)
@@ -377,6 +385,32 @@ static void find_near_limits(const struct rb_monitor_view *view, const struct rb
     }
 }
 
+/* One finding for each account, about the first of its users. */
+static void find_throttled_accounts(const struct rb_monitor_view *view,
+                                    const struct rb_finding_sink *sink)
+{
+    uint32_t told[RB_HELD_USERS_MAX], told_count = 0;
+    struct rb_held_user user;
+    for (uint32_t at = 0; view->held_users != nullptr &&
+                          rb_held_users_next(view->held_users, view->now_ns, &at, &user);) {
+        bool is_news = view->now_ns >= user.since_ns + THROTTLED_NS;
+        for (uint32_t i = 0; i < told_count; i++) {
+            is_news &= told[i] != user.account_id;
+        }
+        if (is_news) {
+            told[told_count++] = user.account_id;
+            rb_finding_give(sink,
+                            (struct rb_finding){ .kind = RB_FINDING_ACCOUNT_THROTTLED,
+                                                 .account = rb_slice_text(user.account),
+                                                 .label = rb_slice_text(user.label) },
+                            "the %s's %s of %llu a second holds its publishers back%s%s",
+                            rb_limit_scope(user.limit), rb_rate_name(rb_limit_unit(user.limit)),
+                            (unsigned long long)user.rate, user.user[0] == '\0' ? "" : ": user ",
+                            user.user);
+        }
+    }
+}
+
 struct disk_users {
     struct rb_report_js_item largest;
     uint64_t unused_bytes; /* of max_bytes */
@@ -615,6 +649,7 @@ void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sin
     find_ending_certificates(view, sink);
     find_shortages(view, sink);
     find_near_limits(view, sink);
+    find_throttled_accounts(view, sink);
     find_bad_storage(view, sink);
     if (view->jetstream.bucket.failing_ns >= BUCKET_FAILING_NS) {
         rb_finding_give(sink, about(RB_FINDING_BUCKET_FAILING, ""), "object storage fails: %s",

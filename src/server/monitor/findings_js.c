@@ -230,8 +230,13 @@ void rb_findings_of_consumer(const struct rb_monitor_view *view,
 {
     const struct rb_report_consumer *consumer = place->consumer;
     const struct rb_js_consumer_health *health = &consumer->health;
-    if (!place->stream->leads || consumer->direct) {
+    if (!place->stream->leads || consumer->direct || health->is_abandoned) {
         return;
+    }
+    if (health->spent_jobs > 0) {
+        rb_finding_give(sink, at(RB_FINDING_JOBS_GIVEN_UP, place),
+                        "%u of its jobs have used up max_deliver, and stay in the work queue",
+                        health->spent_jobs);
     }
     if (consumer->why.len > 0 && health->still_ns >= STUCK_NS) {
         char text[RB_UPTIME_TEXT_MAX];

@@ -150,14 +150,17 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
             *ret_code = 1;
         }
         return false;
-    case RB_ARGS_DIAGNOSE: {
+    case RB_ARGS_DIAGNOSE:
+    case RB_ARGS_DIAGNOSE_JSON: {
         const struct rb_config *const config = &program->config;
         const struct rb_diagnose_options options = { .name = config->server_name,
                                                      .config_file = config->config_file,
                                                      .pid_file = config->pid_file,
                                                      .port = config->port,
                                                      .http_port = config->http_port,
-                                                     .report_file = output };
+                                                     .report_file = output,
+                                                     .prints_json =
+                                                         action == RB_ARGS_DIAGNOSE_JSON };
         *ret_code = (int)rb_diagnose(&options, stdout, stderr);
         return false;
     }

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/tutorial.md and docs/users.md. Where a reader would take a moment, the tests wait for what the page describes."""
+"""Runs the commands of docs/tutorial.md, docs/users.md and docs/jetstream.md. Where a reader would take a moment, the tests wait for what the page describes."""
 
 import json
 import shutil
@@ -75,3 +75,20 @@ def test_users(binary):
         reader.wait_log(servers.READY, 2)
         reader.run(publish, "Published")
         assert not reader.attempt(publish.replace("--tlscert till.pem --tlskey till-key.pem", ""))[0], "a client without a certificate is admitted"
+
+
+def test_jetstream(binary):
+    with Reader(binary, "jetstream.md", "nats") as reader:
+        def commands(word):
+            return next(block for block in reader.blocks("sh") if word in block)
+
+        account, mappings = (next(line for line in reader.page.splitlines() if line.startswith(word)) for word in ("accounts { SHOP", "mappings {"))
+        (reader.folder / "server.conf").write_text(account.replace("users:", mappings + ", users:"))
+        reader.start("ringbus -c server.conf -a 127.0.0.1 -p 4222 -js -sd store &\n")
+        reader.wait_log(servers.READY)
+        reader.run("nats context add shop --server 127.0.0.1:4222 --user till --password secret --select")
+        reader.run(commands("ringbus.sticky"), "ringbus.sticky: true")
+        reader.run(commands("ringbus.last"), "\nline 31\n")
+        reader.run(commands("SALES"), 'Ringbus-Publisher: {"acc":"SHOP","user":"till"}')
+        reader.run(commands("EVENTS"), '{"stream":"EVENTS')
+        reader.run(commands("$JS.API.INFO"), '"why":"no pull request is waiting"')

@@ -144,8 +144,12 @@ func (p *proxy) connection() *nats.Conn {
 }
 
 func main() {
+	if len(os.Args) == 4 {
+		work(net.JoinHostPort(os.Args[1], os.Args[2]), os.Args[3])
+		return
+	}
 	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: interop HOST PORT")
+		fmt.Fprintln(os.Stderr, "usage: interop HOST PORT [WORKERS]")
 		os.Exit(2)
 	}
 	p := newProxy(net.JoinHostPort(os.Args[1], os.Args[2]))

@@ -176,6 +176,16 @@ static void compare_filters(struct index_rig *r)
     assert_int_equal(scan(r, RB_MSGSTORE_COUNT, slices, count, from), want_count);
     assert_int_equal(scan(r, RB_MSGSTORE_FIRST, slices, count, from), want_first);
     assert_int_equal(scan(r, RB_MSGSTORE_LAST, slices, count, from), want_last);
+    const uint64_t rank = 1 + from % 40;
+    uint64_t want_nth = 0;
+    for (size_t i = m->count, found = 0; i-- > 0 && found < rank;) {
+        if (m->messages[i].here &&
+            model_matches_any(texts, count, subject_at(m, &m->messages[i]))) {
+            want_nth = m->messages[i].seq;
+            found++;
+        }
+    }
+    assert_int_equal(scan(r, RB_MSGSTORE_NTH_LAST, slices, count, rank), want_nth);
     for (uint32_t i = 0; i < count; i++) {
         free(texts[i]);
     }
