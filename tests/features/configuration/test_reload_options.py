@@ -303,11 +303,14 @@ TABLES = {
         "max_index_mem": 1 << 20, "max_buffered_msgs": 5, "extension_hint": "no_extend",
         "request_queue_limit": Change(1, drops_requests("STREAM.CREATE.Q{}"), scene="system", alone=True),
         "info_queue_limit": Change(1, drops_requests("STREAM.LIST"), scene="system"),
-        "key": "k" * 32, "prev_key": "k" * 32, "cipher": Change("aes", scene="encrypted"),
+        "scrub_interval": "1h", "key": "k" * 32, "prev_key": "k" * 32, "cipher": Change("aes", scene="encrypted"),
         "object_storage": Change({**BUCKET, "endpoint": "https://<nobody>"}, refusal="object_storage")}),
     ("bucket", "bucket_options"): ("bucket", ("jetstream", "object_storage"), {
         "endpoint": "http://<nobody>", "bucket": "other", "prefix": "p", "region": "r", "ca_file": "<certs>/ca.pem", "key": "k",
-        "addressing": Change("virtual", scene="named_bucket"), "upload_interval": "1m",
+        "addressing": Change("virtual", scene="named_bucket"), "upload_interval": "1m", "keep_deleted": "1m", "proxy": "http://<nobody>",
+        "storage_class": "STANDARD_IA", "server_side_encryption": "AES256",
+        "kms_key_id": Change("other", scene="kms_bucket"),
+        "credential_process": ELSEWHERE, "instance_role": ELSEWHERE,  # objects/test_objects_credentials.py
         **dict.fromkeys(("access_key", "secret_key", "session_token"),
                         Change("new", shown_by="configuration/test_object_storage.py::test_renewed_credentials"))}),
     ("jetstream", "limit_options"): ("plain", ("jetstream", "limits"), {
@@ -414,6 +417,9 @@ def configuration(kind):
     if kind in ("bucket", "named_bucket"):
         endpoint = "https://<nobody>" if kind == "bucket" else "https://localhost:<nobody_port>"
         return {**common, "jetstream": {"store_dir": "<folder>/store", "object_storage": {**BUCKET, "endpoint": endpoint}}}
+    if kind == "kms_bucket":
+        block = {**BUCKET, "endpoint": "https://<nobody>", "server_side_encryption": "aws:kms", "kms_key_id": "k"}
+        return {**common, "jetstream": {"store_dir": "<folder>/store", "object_storage": block}}
     if kind == "encrypted":
         return {**common, "jetstream": {"store_dir": "<folder>/encrypted", "key": "k" * 32}}
     if kind == "narrow":

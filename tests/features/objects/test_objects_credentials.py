@@ -12,7 +12,7 @@ import pytest
 from harness.buckets import LOCAL, fill, server_of, wait_offloaded
 from harness.checks import until
 from harness.jetstream import Js
-from harness.server import try_config
+from harness.server import Server, try_config
 
 NO_KEYS = {"access_key": None, "secret_key": None}
 READY = "is ready; uploads"
@@ -93,6 +93,21 @@ def test_credentials_are_renewed(binary, folder, mock, service, monkeypatch, sou
         assert "-token" not in server.log() and mock.secret_key not in server.log()
     assert bool(service.paths) == (source in ("web_identity", "container", "instance"))
     assert any(path.startswith("/latest") for path in service.paths) == (source == "instance")
+
+
+@pytest.mark.parametrize("source", ["credential_process", "instance_role"])
+def test_a_reload_changes_the_source(binary, folder, mock, service, monkeypatch, source):
+    mock.session_token = "token"
+    (folder / "issued").write_text(json.dumps(issued(mock, "SessionToken")))
+    monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", service.url)
+
+    def config(**options):
+        return 'jetstream { store_dir: "%s/store", %s }' % (folder, mock.block(**options))
+    with Server(binary, config=config(secret_key="wrong")) as server:
+        server.wait_log("SignatureDoesNotMatch")
+        value = f"cat '{folder}/issued'" if source == "credential_process" else True
+        assert "Failed" not in server.reload(config(**NO_KEYS, session_token=None, **{source: value}))
+        server.wait_log(READY)
 
 
 @pytest.mark.parametrize(("command", "words"), [("exit 3", "it has exited with 3"), ("printf hidden", "its answer is no JSON object"),
