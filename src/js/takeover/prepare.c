@@ -185,6 +185,15 @@ void rb_js_takeover_log_giving_up(const struct rb_js_takeover *takeover)
     rb_out_deinit(&command);
 }
 
+static bool fail_written(const struct rb_js_takeover *takeover, const char *path, char *error)
+{
+    return RB_NATSSTORE_FAIL(
+        error,
+        "nats-server has written to \"%s/%s\" since ringbus took its store over, so "
+        "each may have data that the other lacks: remove the files of one of them",
+        takeover->store.directory, path);
+}
+
 /* Logs the commands that keep either store, and refuses the start. Always false. */
 static bool refuse_written(const struct rb_js_takeover *takeover, const char *path, char *error)
 {
@@ -198,11 +207,7 @@ static bool refuse_written(const struct rb_js_takeover *takeover, const char *pa
     rb_log_err(options->log, RB_JS_TAKEOVER_PREFIX "to take over anew what nats-server has%s: %.*s",
                options->clustered ? ", on each server" : "", RB_S_ARG(rb_out_slice(&command)));
     rb_out_deinit(&command);
-    return RB_NATSSTORE_FAIL(
-        error,
-        "nats-server has written to \"%s/%s\" since ringbus took its store over, so "
-        "each may have data that the other lacks: remove the files of one of them",
-        takeover->store.directory, path);
+    return fail_written(takeover, path, error);
 }
 
 /* ---- before a take-over ---- */
@@ -567,6 +572,19 @@ static bool assume_start(struct rb_js_takeover *takeover, const char *given, boo
     return true;
 }
 
+/* A start asks of a store that it has taken only that nats-server has not written since. */
+static bool survey_leftovers(struct rb_js_takeover *takeover, char *error)
+{
+    const struct rb_js_marker *const marker = &takeover->marker;
+    const bool is_own = marker->from == nullptr &&
+                        is_same_directory(takeover->store.directory, takeover->options.directory);
+    const char *const written = is_own && marker->compared && takeover->options.home_count > 0
+                                    ? written_since(takeover)
+                                    : nullptr;
+    return written == nullptr ? rb_natsstore_survey(&takeover->store, takeover->folders, error)
+                              : fail_written(takeover, written, error);
+}
+
 /* Reads the whole store as a start would, and logs what it finds. It writes nothing. */
 static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *error)
 {
@@ -582,7 +600,8 @@ static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *er
                                        store->directory));
         return RB_JS_CHECK_REFUSED;
     }
-    if (!survey(takeover, true, error)) {
+    if (!(was_taken(takeover) ? survey_leftovers(takeover, error)
+                              : survey(takeover, true, error))) {
         return RB_JS_CHECK_REFUSED;
     }
     json_t *streams = rb_natsstore_choose(store, NULL, takeover->id);

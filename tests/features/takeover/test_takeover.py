@@ -265,6 +265,8 @@ def test_written_since(binary):
         with store.node() as node:
             assert len(shown(node)["app ORDERS"]["messages"]) == len(store.expected["app ORDERS"]["messages"]) + 1, "it was taken over again"
         shutil.copy(store.streams / "ORDERS/obs/work/o.dat", store.streams / "ORDERS/obs/all/o.dat")
+        code, checked = store.check()
+        assert code == 1 and "nats-server has written to" in checked[-1], checked
         log = store.refused('nats-server has written to ".*/APP/streams/ORDERS" since')
         run_command(log, "to take over anew")
         with store.node() as node:
