@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 
 #include "base/varint.h"
 #include "js/natsstore/natsstore_inside.h"
@@ -68,6 +69,14 @@ void rb_natsstore_blocks_close(struct rb_natsstore_blocks *blocks)
     rb_free(NULL, blocks->numbers, blocks->cap * sizeof(*blocks->numbers));
     rb_out_deinit(&blocks->room);
     rb_out_deinit(&blocks->plain);
+}
+
+uint64_t rb_natsstore_block_size(const struct rb_natsstore_blocks *blocks, uint32_t index)
+{
+    char path[PATH_MAX];
+    struct stat found;
+    RB_NATSSTORE_PRINT(path, "%s/%u.blk", blocks->directory, blocks->numbers[index]);
+    return stat(path, &found) == 0 ? (uint64_t)found.st_size : 0;
 }
 
 /* ---- compression ---- */

@@ -92,9 +92,11 @@ struct rb_natsstore_blocks {
 int rb_natsstore_blocks_open(struct rb_natsstore_blocks *blocks, struct rb_natsstore *store,
                              const char *folder, const char *account, const char *name);
 void rb_natsstore_blocks_close(struct rb_natsstore_blocks *blocks);
+/** The size of a block's file; 0: it is not there. */
+uint64_t rb_natsstore_block_size(const struct rb_natsstore_blocks *blocks, uint32_t index);
 /** Reads the block with that index in `numbers`. False: store->goes_on() has ended the reading. */
 bool rb_natsstore_block_load(struct rb_natsstore_blocks *blocks, uint32_t index);
-/** The same from a record's offset on. */
+/** The same from an offset in its file on. */
 bool rb_natsstore_block_load_from(struct rb_natsstore_blocks *blocks, uint32_t index,
                                   uint64_t offset);
 /** The place of a record of the block that is being read. */

@@ -14,6 +14,7 @@
 
 #define ENTRY_OPERATION 0u
 #define ENTRY_SNAPSHOT 6u
+constexpr uint64_t TAIL_BYTES_MIN = 4096;
 
 static void note_damage(struct rb_natsstore_log *log, const char *file, const char *why)
 {
@@ -99,6 +100,37 @@ static bool on_raft_record(struct rb_natsstore_log *log, const struct rb_archive
     return true;
 }
 
+/* The offset of the first record in a part that may begin within one, if it is entry `index` or an earlier one; else 0.
+ * Records must fill the rest, since a message's body may look like one. */
+static uint64_t tail_offset(struct rb_natsstore_blocks *blocks, uint64_t index)
+{
+    struct rb_archive_record record;
+    if (!rb_natsstore_block_next(blocks, false, &record) || record.tombstone || record.erased ||
+        record.seq > index) {
+        return 0;
+    }
+    const uint64_t offset = rb_natsstore_block_place(blocks, &record).offset;
+    blocks->why[0] = '\0';
+    while (rb_natsstore_block_next(blocks, false, &record)) {
+    }
+    return blocks->why[0] == '\0' ? offset : 0;
+}
+
+/* After a snapshot the last block may keep megabytes of entries that it covers, for each of a thousand streams. Returns
+ * an offset in that block from which on it has all entries from `index` on; 0: none was found near its end. */
+static uint64_t find_tail(struct rb_natsstore_blocks *blocks, uint64_t index)
+{
+    const uint64_t size = rb_natsstore_block_size(blocks, blocks->count - 1);
+    uint64_t offset = 0;
+    for (uint64_t bytes = TAIL_BYTES_MIN;
+         offset == 0 && bytes <= size / 2 &&
+         rb_natsstore_block_load_from(blocks, blocks->count - 1, size - bytes);
+         bytes *= 4) {
+        offset = tail_offset(blocks, index);
+    }
+    return offset;
+}
+
 static bool read_entries(struct rb_natsstore *store, const char *folder,
                          struct rb_natsstore_log *log)
 {
@@ -110,10 +142,12 @@ static bool read_entries(struct rb_natsstore *store, const char *folder,
     if (result != 0) {
         note_damage(log, "msgs", strerror(result));
     }
-    for (uint32_t i = 0; goes_on && i < blocks.count; i++) {
+    const uint64_t offset =
+        log->index > 0 && blocks.count > 0 ? find_tail(&blocks, log->index + 1) : 0;
+    for (uint32_t i = offset > 0 ? blocks.count - 1 : 0; goes_on && i < blocks.count; i++) {
         char file[32];
         RB_NATSSTORE_PRINT(file, "msgs/%u.blk", blocks.numbers[i]);
-        goes_on = rb_natsstore_block_load(&blocks, i);
+        goes_on = rb_natsstore_block_load_from(&blocks, i, offset);
         while (goes_on && rb_natsstore_block_next(&blocks, false, &record)) {
             goes_on = on_raft_record(log, &record, file);
         }

@@ -1,6 +1,4 @@
 /* room.c - estimates how much of the disk the streams of a store take in ringbus. */
-#include <sys/stat.h>
-
 #include "js/natsstore/natsstore_inside.h"
 
 /* What a message takes in segment, index and checkpoints beyond its size in nats-server's blocks. */
@@ -20,17 +18,13 @@ static bool list_blocks_of(struct rb_natsstore *store, const json_t *stream,
 uint64_t rb_natsstore_bytes_after(struct rb_natsstore *store, const json_t *stream,
                                   const struct rb_natsstore_place *place)
 {
-    char path[PATH_MAX];
     struct rb_natsstore_blocks blocks;
-    struct stat found;
     uint64_t bytes = 0;
     (void)list_blocks_of(store, stream, &blocks);
     for (uint32_t i = blocks.count; i-- > 0 && blocks.numbers[i] >= place->block;) {
         const uint64_t offset = blocks.numbers[i] == place->block ? place->offset : 0;
-        RB_NATSSTORE_PRINT(path, "%s/%u.blk", blocks.directory, blocks.numbers[i]);
-        if (stat(path, &found) == 0) {
-            bytes += (uint64_t)found.st_size - ((uint64_t)found.st_size > offset ? offset : 0);
-        }
+        const uint64_t size = rb_natsstore_block_size(&blocks, i);
+        bytes += size > offset ? size - offset : size;
     }
     rb_natsstore_blocks_close(&blocks);
     return bytes;

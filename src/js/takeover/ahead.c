@@ -1,7 +1,7 @@
 /* ahead.c - --copy-ahead: copies the messages that a running nats-server has in its blocks.
  *
  * A copy has no consumers, nothing of a raft log and no limits, and nothing expires in it. So each of its checkpoints is
- * a valid copy, and a kill costs only the reading. The marker gets a stream's place when the copy is compared and durable.
+ * a valid copy, with which a run goes on after a kill. The marker gets a stream's place when the copy is compared and durable.
  */
 #include "js/takeover/takeover_inside.h"
 

@@ -284,6 +284,29 @@ def test_refusals_and_giving_up(binary, nats, store):
 
 
 @pytest.mark.fixed_leaders
+def test_cluster_reads_only_the_rest(binary, nats):
+    """Neither the blocks nor the entries that a raft log keeps although its snapshot covers them."""
+    with js_servers.started(nats, 3, KEYS["aes"]) as cluster:
+        until("three servers for a stream", lambda: cluster.add("S"))
+        with cluster.connect() as js:
+            for _ in range(600):
+                publish(js, "S", bytes(2000))
+        for name in cluster.names:
+            await_written(cluster.store(name))
+            copy_ahead(binary, cluster[name])
+        with cluster.connect() as js:
+            publish(js, "S", "new")
+        until("all replicas", lambda: list(cluster.holders("S").values()) == [601] * 3)
+        cluster.stop()
+        swap(cluster, binary)
+        cluster.settled("S", 3)
+        assert list(cluster.holders("S").values()) == [601] * 3
+        for one in cluster.nodes:
+            took, = re.findall(PREFIX + "took .*", one.log())
+            assert re.search(r"read \d\d?\.\d+ KB of message blocks and \d+\.\d+ KB of raft logs", took), took
+
+
+@pytest.mark.fixed_leaders
 @pytest.mark.parametrize("copying", [("n1", "n2", "n3"), ("n2",)])
 def test_cluster(binary, nats, copying):
     """No server needs a snapshot with files. A first swap is given up, because a server does not come."""
