@@ -17,7 +17,7 @@ from harness.checks import expect_same, until
 from harness.marks import each
 from harness.nats_stores import KEYS, client, files_of, publish, shown
 from harness.server import ServerError
-from harness.takeover import PREFIX, expect_cluster, go_on, report_of, run_command
+from harness.takeover import PREFIX, expect_cluster, go_on, read_whole, report_of, run_command
 
 pytestmark = pytest.mark.paired
 
@@ -397,6 +397,24 @@ def test_killed(binary):
         with store.node() as node:
             expect_same(store.expected, shown(node))
             until("the files of interrupted take-overs to go", lambda: stream_count(store.folder) == len(store.expected))
+
+
+@pytest.mark.parametrize("name, interrupted", [("2.12-chacha-term", False), ("2.10-aes-kill", False), (PLAIN, True)])
+def test_copied_ahead(binary, name, interrupted):
+    """`interrupted`: a first start imports all, and then cannot open a listener."""
+    with Store(binary, name) as store, socket.create_server(("127.0.0.1", 0)) as listener:
+        copy = store.node()
+        copy.args += ["--copy-ahead"]
+        assert copy.spawn().wait_exit() == 0 and "streams ahead" in copy.log(), copy.log()
+        copy.stop()
+        if interrupted:
+            first = store.node(more="shards: 2\nleafnodes { listen: \"127.0.0.1:%d\" }\n" % listener.getsockname()[1])
+            assert first.spawn().wait_exit() == 1 and report_of(first), first.log()
+            first.stop()
+        with store.node() as node:
+            assert ("reading the rest" in node.log()) != interrupted and bool(read_whole(node.log())) == name.endswith("kill"), node.log()
+            expect_same(store.expected, shown(node))
+            go_on(node, store.expected)
 
 
 # ---- a cluster
