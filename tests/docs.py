@@ -16,6 +16,9 @@ CODE = ('include', 'src', 'storage', 'transport', 'tests', 'bench', 'packaging',
 FILES = [path for folder in CODE for path in (ROOT / folder).rglob('*') if 'node_modules' not in path.parts]
 PAGES = {path: path.read_text() for path in [ROOT / 'README.md', ROOT / 'CHANGELOG.md', ROOT / 'CONTRIBUTING.md', *FILES]
          if path.suffix == '.md' and not re.match(r'\d{4}-\d\d-\d\d', path.name)}  # not the reports of bench/run.sh
+MANUAL = {page for page in PAGES if page.parent == ROOT / 'docs' and page.name != 'ARCHITECTURE.md'}
+MANUAL_WORDS, README_WORDS = 36_000, 900
+PREVIOUS_RELEASE = '0.5.0'
 SOURCES = {path: path.read_text() for path in FILES if path.suffix in ('.c', '.h')}
 CONFIG = ROOT / 'src/server/config'
 FOREIGN_FILES = {'dpdk-devbind.py'}
@@ -63,10 +66,11 @@ def link_fault(target: Path, anchor: str) -> bool:
 def check_links() -> Iterator[str]:
     for page in PAGES:
         yield from (f'{page}: no {target}#{anchor}' for target, anchor in links(page) if link_fault(target, anchor))
-    index = {target for target, _ in links(ROOT / 'README.md')}
-    for page in PAGES.keys() - index - {ROOT / 'README.md'}:
-        if page.parent.name != 'decisions' or page.parent not in index:
-            yield f'README.md does not link {page}'
+    manual, internals = ({target for target, _ in links(ROOT / name)} for name in ('README.md', 'docs/internals/README.md'))
+    yield from (f'README.md does not link {page}' for page in MANUAL - manual)
+    for page in PAGES.keys() - manual - internals - {ROOT / 'README.md'}:
+        if page.parent.name != 'decisions' or page.parent not in internals:
+            yield f'docs/internals/README.md does not link {page}'
     # Comments, log lines and manifests name pages, too. The headers of earlier releases stay as they were.
     for path in FILES:
         if (path in SOURCES or path.suffix in ('.py', '.sh', '.yaml', '.conf', '.build')) and '/compat/include-' not in str(path):
@@ -204,14 +208,22 @@ def check_error_texts() -> Iterator[str]:
 
 def check_releases() -> Iterator[str]:
     for page in PAGES:
-        if page.is_relative_to(ROOT / 'docs') and page.name not in ('upgrading.md', 'SECURITY.md'):
-            yield from (f'{page}: release {found} belongs in CHANGELOG.md or upgrading.md' for found in set(re.findall(r'(?<![\d.])0\.[1-4]\.0(?!\.?\d)', PAGES[page])))
+        if (page.is_relative_to(ROOT / 'docs') or page == ROOT / 'README.md') and page.name != 'SECURITY.md':
+            found = set(re.findall(r'(?<![\d.])0\.[1-6]\.0(?!\.?\d)', PAGES[page])) - ({PREVIOUS_RELEASE} if page.name == 'upgrading.md' else set())
+            yield from (f'{page}: release {release} belongs in CHANGELOG.md' for release in found)
+
+
+def check_lengths() -> Iterator[str]:
+    for name, pages, most in (('the manual', MANUAL, MANUAL_WORDS), ('README.md', {ROOT / 'README.md'}, README_WORDS)):
+        if (words := sum(len(PAGES[page].split()) for page in pages)) > most:
+            yield f'{name} has {words} words, and may have {most}: move rare cases to docs/internals'
 
 
 def main() -> int:
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
-        faults = [*check_links(), *check_names(), *check_options(), *check_flags(), *check_refusals(), *check_error_texts(), *check_releases()]
+        faults = [*check_links(), *check_names(), *check_options(), *check_flags(), *check_refusals(), *check_error_texts(), *check_releases(),
+                  *check_lengths()]
     print('\n'.join(faults).replace(f'{ROOT}/', '') or f'{len(PAGES)} pages agree with the tree and the program')
     return 1 if faults else 0
 

@@ -1,4 +1,4 @@
-# A tag vVERSION publishes the files of "./dev package" as a release (docs/platforms.md).
+# A tag vVERSION publishes the files of "./dev package" as a release (docs/internals/platforms.md).
 name: Release
 
 on:

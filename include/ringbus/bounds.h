@@ -1,4 +1,4 @@
-/* bounds.h - compile-time bounds and how they relate (docs/bounds.md). */
+/* bounds.h - compile-time bounds and how they relate (docs/internals/bounds.md). */
 #pragma once
 
 #define RB_SHARDS_MAX 64             /* core/sublist/dests.h */

@@ -1,4 +1,4 @@
-/* descriptors.h - the owner of a server's file descriptors (docs/sizing.md#descriptors).
+/* descriptors.h - the owner of a server's file descriptors (docs/internals/resources.md#descriptors).
  *
  *   | shards, listeners, a reload | files of each home | reserves | common to all sockets |
  *

@@ -1,5 +1,5 @@
 #!/bin/sh
-# hardened.sh FILE...: each program or library has the protections that docs/platforms.md lists.
+# hardened.sh FILE...: each program or library has the protections that docs/internals/platforms.md lists.
 status=0
 
 # has WHAT PATTERN TOOL...

@@ -1,4 +1,4 @@
-/* differences.c - see differences.h. Each text names a section of docs/differences.md, which has the rest. */
+/* differences.c - see differences.h. Each text names the section of the manual that has the rest. */
 #include "server/config/differences.h"
 
 #include <stdio.h>
@@ -8,7 +8,8 @@
 #include "js/js.h"
 #include "server/config/config_extension.h"
 
-#define STOPS "what-could-stop-a-swap"
+#define STOPS "docs/differences.md#what-could-stop-a-swap"
+#define SMALLER "docs/internals/differences.md#"
 
 static bool has_imports(const struct rb_policy *policy)
 {
@@ -62,40 +63,41 @@ size_t rb_config_differences(const struct rb_config *config, char *out, size_t c
         { config->no_fast_producer_stall, "no_fast_producer_stall",
           "a slow receiver gets every message until max_pending closes it", STOPS },
         { lists->tls.set || lists->websocket_tls.set || lists->mqtt.tls.set, "tls",
-          "TLS sessions are not resumed", "clients-accounts-permissions" },
+          "TLS sessions are not resumed", SMALLER "clients-accounts-permissions" },
         { config->proxy_protocol, "proxy_protocol",
-          "a connection without a header is served sooner", "clients-accounts-permissions" },
+          "a connection without a header is served sooner",
+          SMALLER "clients-accounts-permissions" },
         { has_imports(config->policy), "accounts", "imports and mappings differ at their edges",
-          "clients-accounts-permissions" },
+          SMALLER "clients-accounts-permissions" },
         { config->policy->trust != NULL, "operator",
           "an unusable push is refused, and resolvers catch up sooner",
-          "operator-mode-and-auth-callout" },
+          SMALLER "operator-mode-and-auth-callout" },
         { config->policy->callout != NULL, "auth_callout",
           "a login waits for the service, and a reload keeps its users",
-          "operator-mode-and-auth-callout" },
+          SMALLER "operator-mode-and-auth-callout" },
         { ocsp || lists->tls.ocsp_peer.verify, "ocsp",
-          "staples and responses are checked more strictly", "ocsp" },
+          "staples and responses are checked more strictly", SMALLER "ocsp" },
         { lists->leaf != NULL, "leafnodes",
-          "a reload closes a link whose login or permissions it changes", "leaf-nodes" },
+          "a reload closes a link whose login or permissions it changes", SMALLER "leaf-nodes" },
         { gateway && js->enabled, "gateway", "JetStream begins when all clusters have been reached",
-          "gateways" },
-        { config->ws_port != 0, "websocket", "odd upgrade requests are refused", "websocket" },
+          SMALLER "gateways" },
+        { config->ws_port != 0, "websocket", "odd upgrade requests are refused",
+          SMALLER "websocket" },
         { lists->mqtt.port != 0, "mqtt",
           "a client whose id is taken over leaves its will; blanks and wildcards in topics are "
           "escaped",
-          "mqtt" },
+          SMALLER "mqtt" },
         { js->batch_msgs > RB_JS_BATCH_MSGS_MAX, "max_msgs",
-          "an atomic batch has at most 1000 messages", "jetstream" },
+          "an atomic batch has at most 1000 messages", SMALLER "jetstream" },
         { js->key[0] != '\0' || js->prev_key[0] != '\0', "key",
-          "a wrong key stops the start, and a new one rewrites the store", "jetstream" },
+          "a wrong key stops the start, and a new one rewrites the store", SMALLER "jetstream" },
     };
     size_t len = 0;
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
         const size_t more =
             !all[i].concerns
                 ? 0
-                : (size_t)snprintf(out + len, cap - len,
-                                   "differs from nats-server: %s: %s (docs/differences.md#%s)\n",
+                : (size_t)snprintf(out + len, cap - len, "differs from nats-server: %s: %s (%s)\n",
                                    all[i].option, all[i].text, all[i].section);
         len += more < cap - len ? more : 0;
         out[len] = '\0';

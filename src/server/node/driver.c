@@ -34,7 +34,7 @@
 #define RING_ENTRIES_MAX 4096u
 #define RING_ENTRIES_MIN 512u
 #define NODE_RING_ENTRIES 16384u
-#define NODE_RING_WORKERS (4u * RB_SHARDS_MAX) /* docs/sizing.md#threads */
+#define NODE_RING_WORKERS (4u * RB_SHARDS_MAX) /* docs/internals/resources.md#threads */
 #define PROBE_ENTRIES 8
 #define PROBE_BUFFERS 2
 /* Kinds of completions that are left for disks; further ones have helper threads. */

@@ -1,15 +1,15 @@
 """`ringbus -t` names the differences from nats-server that concern a file, and where the manual has them."""
 
-import pathlib
 import re
 
 import pytest
 
+from harness import ROOT
 from harness import server as servers
 from harness.tokens import Key, Operator
 
-PAGE = (pathlib.Path(__file__).parents[3] / "docs/differences.md").read_text(encoding="utf-8")
-SECTIONS = {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in re.findall(r"^## (.*)", PAGE, re.MULTILINE)}
+SECTIONS = {page + "#" + re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for page in ("docs/differences.md", "docs/internals/differences.md")
+            for title in re.findall(r"^## (.*)", (ROOT / page).read_text(encoding="utf-8"), re.MULTILINE)}
 CLUSTER = "server_name: a\ncluster { name: C, port: 6222, routes: ['nats://b:6222'] }\n"
 FILES = {
     "plain": ("port: 4222\nhttp: '127.0.0.1:8222'", []),
@@ -36,6 +36,6 @@ def test_file(binary, tmp_path, name):
     text, wanted = FILES[name]
     (tmp_path / "t.conf").write_text((text() if callable(text) else text) + "\n")
     code, output = servers.try_config(binary, "t.conf", tmp_path)
-    found = re.findall(r"^differs from nats-server: (\S+ \S+ \S+) .*\(docs/differences.md#(.*)\)$", output, re.MULTILINE)
+    found = re.findall(r"^differs from nats-server: (\S+ \S+ \S+) .*\((docs/.*)\)$", output, re.MULTILINE)
     assert (code, [begin for begin, _ in found]) == (0, wanted)
     assert {section for _, section in found} - SECTIONS == set()

@@ -1,4 +1,4 @@
-"""A link's binding decides the account, whatever its name (docs/leafnodes.md#names-of-accounts). test_withdrawals.py has events and limits."""
+"""A link's binding decides the account, whatever its name (docs/internals/leafnodes.md#names-of-accounts). test_withdrawals.py has events and limits."""
 
 import json
 import pathlib

@@ -1,4 +1,4 @@
-"""A server with few file descriptors, or without the right to a file (docs/sizing.md#descriptors)."""
+"""A server with few file descriptors, or without the right to a file (docs/internals/resources.md#descriptors)."""
 
 import contextlib
 import re

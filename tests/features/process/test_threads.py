@@ -1,4 +1,4 @@
-"""The number of threads has a bound, and a server goes on when the system refuses one (docs/sizing.md#threads)."""
+"""The number of threads has a bound, and a server goes on when the system refuses one (docs/internals/resources.md#threads)."""
 
 import re
 

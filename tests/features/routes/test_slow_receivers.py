@@ -1,4 +1,4 @@
-"""A slow receiver behind a link holds only its feeders (docs/operations.md). tests/sim/neighbours has the times, and all kinds of link."""
+"""A slow receiver behind a link holds only its feeders (docs/limits.md). tests/sim/neighbours has the times, and all kinds of link."""
 
 from harness import timing
 from harness.leaves import block, cluster, raw_leaf, remote

@@ -1,4 +1,4 @@
-/* An operation costs the same with 2, 8 and 64 shards. docs/sizing.md has these counts. */
+/* An operation costs the same with 2, 8 and 64 shards. docs/internals/shards.md has these counts. */
 #include <stdio.h>
 #include <string.h>
 
