@@ -194,10 +194,9 @@ static bool has_met_foreign(struct rb_js_meta *meta)
     if (name[0] == '\0' && options->foreign != NULL && options->foreign(options->ctx, name)) {
         rb_log_err(meta->js->text_log,
                    "JetStream does not start: \"%s\" in this cluster or behind a gateway is a "
-                   "nats-server with "
-                   "JetStream, and replicas cannot be shared with it. Messages are routed. To move "
-                   "streams, set up a cluster of its own and use \"nats backup account\" and "
-                   "\"nats backup restore account\" (docs/operations.md). Behind a gateway, "
+                   "nats-server with JetStream, and replicas cannot be shared with it. Messages "
+                   "are routed. Stop all nats-servers and swap them at once, or move the streams "
+                   "to a cluster of their own (docs/migration.md). Behind a gateway, "
                    "jetstream.domain keeps the two apart",
                    name);
     }
