@@ -145,3 +145,11 @@ groups:
         expr: max by (job, severity, account) (ringbus_finding{kind="account_throttled"})
         for: 5m
         annotations: {summary: "a publish rate holds {{ $labels.account }} back"}
+      - alert: RingbusConnectionsRefused
+        expr: max by (job, severity, instance, account, about) (ringbus_finding{kind="connections_refused"})
+        for: 1m
+        annotations: {summary: "{{ $labels.instance }} refuses connections at {{ $labels.about }} {{ $labels.account }}"}
+      - alert: RingbusMessagesGivenUp
+        expr: max by (job, severity, account, stream_name, consumer_name) (ringbus_finding{kind="messages_given_up"})
+        for: 10m
+        annotations: {summary: "messages of consumer {{ $labels.consumer_name }} of stream {{ $labels.stream_name }} of {{ $labels.account }} keep reaching max_deliver"}

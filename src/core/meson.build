@@ -12,7 +12,7 @@ libraries += {'src/core': {
     'deliver': ['deliver.c', 'delivery.c', 'extension.c', 'handover.c', 'internal.c', 'latency.c', 'latency_remote.c', 'leafs.c',
       'letter_guard.c', 'own.c', 'pass_on.c', 'peers.c', 'publisher.c', 'repeats.c', 'request.c', 'request_info.c', 'response.c', 'service.c', 'trace.c', 'trace_remote.c',
       'way.c'],
-    'client': ['about.c', 'callout.c', 'client.c', 'login.c', 'login_jwt.c', 'migrate.c', 'ops.c', 'orders.c', 'pending.c',
+    'client': ['about.c', 'callout.c', 'client.c', 'login.c', 'login_jwt.c', 'migrate.c', 'ops.c', 'orders.c', 'pending.c', 'reached_limits.c',
       'revalidate.c', 'rights.c', 'settle.c', 'setup.c', 'update.c', 'write_msg.c'],
   },
 }}

@@ -12,6 +12,7 @@
 
 #include "base/duration.h"
 #include "core/client/identity.h"
+#include "core/client/reached_limits.h"
 #include "core/conn/admit.h"
 #include "core/conn/codec.h"
 #include "proto/encode.h"
@@ -227,6 +228,7 @@ static bool take_seat(struct rb_leaf *leaf, struct rb_account *account)
     int64_t limit = account->policy->limits.leafnodes;
     int64_t count = atomic_fetch_add(&account->record->leafnodes, 1) + (joined != RB_LEAF_REPLACES);
     if (limit >= 0 && count + atomic_load(&account->record->far_leafnodes) > limit) {
+        rb_reached_limits_note(conn->core, account, RB_REFUSES_LEAF_NODES, limit);
         rb_leaf_refuse(leaf, RB_CLOSE_ACCOUNT_CONNS, "maximum account active connections exceeded");
     } else if (rb_map_insert(&leaf->leafs->conns, rb_map_hash_of(&leaf->leafs->conns, conn),
                              conn) != RB_OK) {

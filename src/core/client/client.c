@@ -4,6 +4,7 @@
 
 #include "base/number.h"
 #include "base/steps.h"
+#include "core/client/reached_limits.h"
 #include "core/client/state.h"
 #include "core/conn/admit.h"
 #include "core/conn/buffers.h"
@@ -157,8 +158,12 @@ void rb_client_accept(struct rb_core *core, const struct rb_event *event)
     if (no_room) {
         rb_client_report_no_room(conn);
     }
-    conn->client.excess =
-        no_room || (core->options.max_connections != 0 && open > core->options.max_connections);
+    const int64_t max = core->options.max_connections;
+    const bool over_limit = max != 0 && open > max;
+    if (over_limit) {
+        rb_reached_limits_note(core, nullptr, RB_REFUSES_CLIENTS, max < 0 ? 0 : max);
+    }
+    conn->client.excess = no_room || over_limit;
     conn->client.excess = conn->client.excess || !rb_admit_client(conn);
     /* A WebSocket client is told after the upgrade, unless others need its descriptor. */
     if (conn->client.excess && conn->client.type != RB_TYPE_WEBSOCKET) {

@@ -17,6 +17,7 @@
 #include "base/number.h"
 #include "base/steps.h"
 #include "core/client/pending.h"
+#include "core/client/reached_limits.h"
 #include "core/conn/codec.h"
 #include "core/account/perms.h"
 #include "core/client/settle.h"
@@ -64,6 +65,7 @@ static bool join_account(struct rb_conn *conn, struct rb_account *account)
         atomic_fetch_sub_explicit(&account->record->conns, 1, memory_order_relaxed);
         rb_conn_send_err(conn, "maximum account active connections exceeded");
         rb_conn_log(conn, RB_LOG_ERR, "maximum account active connections exceeded");
+        rb_reached_limits_note(conn->core, account, RB_REFUSES_CLIENTS, limit);
         rb_conn_want_end(conn, RB_CLOSE_ACCOUNT_CONNS, false);
         return false;
     }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/zone.h"
+#include "core/client/reached_limits.h"
 #include "core/core.h"
 
 /** Updates of single accounts, in slices (update.c). They use the reload's `settling`. */
@@ -23,6 +24,7 @@ struct rb_client_room {
     struct rb_core *core;
     struct rb_map perms_map; /* compiled permissions by their source (rights.c) */
     struct rb_updates updates;
+    struct rb_reached_limits refusals;
     /* logins that take several steps */
     struct rb_list due_logins; /* struct rb_pending_login: those that can take their next one */
     struct rb_chore login_chore;

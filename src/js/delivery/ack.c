@@ -354,6 +354,10 @@ bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_un
         return false;
     }
     mark_acking(consumer, rb_js_unacked_find(&consumer->applied.unacked, seq));
+    struct rb_js_consumer_leader *const leader = consumer->leader;
+    const uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns;
+    leader->lately_spent = now_ns < leader->spent_until_ns ? leader->lately_spent + 1 : 1;
+    leader->spent_until_ns = now_ns + 300 * RB_SECOND_NS;
     return true;
 }
 

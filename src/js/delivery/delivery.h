@@ -22,6 +22,8 @@ struct rb_js_consumer_health {
     uint64_t repeated_count;   /* unacked messages that were delivered more than once */
     uint64_t worst_seq;        /* an unacked one with three deliveries or more; 0: none */
     uint32_t worst_deliveries;
+    /* Messages that have used up max_deliver on this leader, with less than five minutes between them and since. */
+    uint32_t lately_spent;
     uint32_t spent_jobs; /* of a work queue: they have used up max_deliver, and stay */
     bool is_abandoned;   /* it has no client, and will delete itself */
     bool rests;          /* it is paused, or of an MQTT session: its backlog may grow by design */

@@ -60,6 +60,8 @@ struct rb_js_consumer_leader {
     uint64_t sending; /* sequence in rb_js_send, 0: none. Its ack may come before that returns */
     /* All redeliveries; the message that it has last delivered for a third time or more. */
     uint64_t redelivery_count, repeated_seq;
+    uint64_t spent_until_ns; /* when `lately_spent` of its health ends */
+    uint32_t lately_spent;
 
     /* what is on its way to the log */
     struct rb_js_ranges deliveries;

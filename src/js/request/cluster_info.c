@@ -53,7 +53,7 @@ static struct rb_js_member_state look_at(const struct rb_js_stream *stream, stru
         return replica;
     }
     if (!rb_js_group_find(&stream->group, rb_js_server_number(name), &member)) {
-        replica.pending = true;
+        replica.pending = replica.unconfirmed = true;
         return replica;
     }
     uint64_t heard_ns = member.heard_ns;
@@ -63,6 +63,7 @@ static struct rb_js_member_state look_at(const struct rb_js_stream *stream, stru
     replica.active_ns = since(js, heard_ns);
     if (status.leads && member.match_index < status.commit_index) {
         replica.lag = status.commit_index - member.match_index;
+        replica.unconfirmed = member.match_index == 0;
         replica.late = member.match_index < rb_js_replica_earlier_commit(&stream->group);
     }
     const bool has_all = status.leads ? replica.lag == 0

@@ -26,6 +26,7 @@ struct rb_js_member_state {
     bool current, offline;
     bool pending;       /* the group does not have it yet */
     bool late;          /* it lacks entries that were committed a second ago */
+    bool unconfirmed;   /* it has confirmed nothing to this leader, so `lag` is the whole log */
     uint64_t lag;       /* committed entries that it lacks */
     uint64_t active_ns; /* since it was last heard; 0: never */
 };

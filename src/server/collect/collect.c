@@ -339,6 +339,22 @@ static void copy_urls(struct rb_report *report, const struct rb_info *info,
     }
 }
 
+static void copy_refusals(struct rb_report *report, const struct rb_core *core)
+{
+    const struct rb_reached_limits *const own = rb_reached_limits_of(core);
+    for (uint32_t i = 0; i < RB_REACHED_LIMITS_MAX; i++) {
+        if (own->notes[i].until_ns <= core->now_ns) {
+            continue;
+        }
+        if (report->refusals == nullptr) {
+            report->refusals = rb_report_take(report, sizeof(*report->refusals));
+        }
+        if (report->refusals != nullptr) {
+            rb_reached_limits_add(report->refusals, &own->notes[i]);
+        }
+    }
+}
+
 /* Collects until `steps` are used up or all is done. */
 static void go_on(void *shard, struct rb_report *report, struct rb_collect *collect, uint32_t steps)
 {
@@ -401,6 +417,9 @@ bool rb_shard_report(void *shard, void *arg, uint32_t steps)
         if (report->request.urls) {
             copy_urls(report, &core->options.info, &report->urls);
             copy_urls(report, &core->options.ws_info, &report->ws_urls);
+        }
+        if (report->request.refusals) {
+            copy_refusals(report, core);
         }
         begin_stage(core, collect, OPEN);
     }

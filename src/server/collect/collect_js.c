@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/number.h"
 #include "base/steps.h"
 #include "js/leader/leader.h"
 #include "js/meta/assignment.h"
@@ -53,6 +54,33 @@ static int64_t ago(const struct rb_js *js, const struct rb_js_consumer_position 
     return position->last_ns == 0 ? -1 : (int64_t)js->wall_ns - position->last_ns;
 }
 
+static uint64_t young_ns(const struct rb_js *js, uint64_t created_ns)
+{
+    const uint64_t age_ns = js->wall_ns - rb_min(created_ns, js->wall_ns);
+    return age_ns < RB_REPORT_YOUNG_NS ? rb_max(age_ns, 1) : 0;
+}
+
+/* The messages from the consumer's position on. A filter, or a gap among them, makes that an upper bound. */
+static void tell_follower_pending(const struct rb_js_consumer *consumer,
+                                  struct rb_report_consumer *to)
+{
+    const struct rb_js_consumer_applied *const applied = &consumer->applied;
+    struct rb_msgstore_state state;
+    if (applied->held != nullptr || applied->listing != nullptr || applied->seeks ||
+        applied->starts.left > 0) {
+        return; /* it has messages to deliver before its position, or seeks that position */
+    }
+    rb_msgstore_state(consumer->stream->store, &state);
+    const uint64_t end = state.last_seq + 1;
+    const uint64_t from = rb_min(rb_max(applied->next_seq, state.first_seq), end);
+    const bool counts_all = from == state.first_seq || state.messages == end - state.first_seq;
+    to->follower_pending = rb_min(end - from, state.messages);
+    to->follower_pending_is =
+        to->follower_pending == 0 || (consumer->filter_count == 0 && counts_all)
+            ? RB_REPORT_EXACT
+            : RB_REPORT_AT_MOST;
+}
+
 static void copy_consumer(struct rb_report *report, struct rb_js *js,
                           struct rb_js_consumer *consumer, struct rb_report_consumer *to)
 {
@@ -62,6 +90,7 @@ static void copy_consumer(struct rb_report *report, struct rb_js *js,
     *to = (struct rb_report_consumer){
         .description = rb_report_text(report, consumer->config->description),
         .created_ns = consumer->created_ns,
+        .young_ns = young_ns(js, consumer->created_ns),
         .direct = consumer->config->direct,
         .delivered_consumer_seq = consumer->delivered.consumer_seq,
         .delivered_stream_seq = consumer->delivered.stream_seq,
@@ -76,6 +105,9 @@ static void copy_consumer(struct rb_report *report, struct rb_js *js,
         .why = rb_report_text(report, rb_js_consumer_why(consumer, why, sizeof(why))),
         .health = rb_js_consumer_health(consumer),
     };
+    if (!rb_js_stream_leads(consumer->stream)) {
+        tell_follower_pending(consumer, to);
+    }
     const bool documents =
         wants_documents(&report->request, consumer->stream->name, &consumer->name);
     if (documents) {
@@ -128,6 +160,7 @@ static void copy_servers(struct rb_report *report, const struct rb_js_stream *st
             .current = states[i].current,
             .offline = states[i].offline,
             .late = states[i].late,
+            .unconfirmed = states[i].unconfirmed,
             .lag = states[i].lag,
         };
     }
@@ -189,6 +222,26 @@ static void copy_bucket_use(struct rb_report *report, const struct rb_js_stream 
     }
 }
 
+static struct rb_slice copy_subjects(struct rb_report *report, const struct rb_js *js,
+                                     const struct rb_js_stream_config *config)
+{
+    struct rb_out out;
+    rb_out_init(&out, js->budget);
+    for (uint32_t i = 0; report->request.js_subjects && i < config->subjects.count; i++) {
+        rb_out_put(&out, config->subjects.items[i]);
+        rb_out_puts(&out, " ");
+    }
+    return keep(report, &out);
+}
+
+static int64_t consumer_limit(const struct rb_js_stream *stream)
+{
+    const int64_t own = stream->config->max_consumers;
+    const int64_t of_account =
+        rb_js_limits_of(stream->account, stream->config->num_replicas)->max_consumers;
+    return own > 0 && (of_account < 1 || own < of_account) ? own : of_account;
+}
+
 static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
                         struct rb_report_stream *to)
 {
@@ -204,6 +257,10 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
         .consumer_count = stream->consumers.count,
         .max_messages = stream->config->max_msgs,
         .max_bytes = stream->config->max_bytes,
+        .max_consumers = consumer_limit(stream),
+        .young_ns = young_ns(js, stream->created_ns),
+        .starts_late = stream->config->mirror != NULL || stream->config->first_seq > 1,
+        .subjects = copy_subjects(report, js, stream->config),
         .max_local_bytes = stream->usage.reserved_bytes,
         .discards_new = stream->config->discard == RB_JS_DISCARD_NEW && !stream->config->sealed,
         .in_memory = stream->config->storage == RB_JS_MEMORY,
@@ -397,7 +454,7 @@ static bool is_troubled(struct rb_js_consumer *consumer)
     char why[256];
     const struct rb_js_consumer_health health = rb_js_consumer_health(consumer);
     return health.worst_seq != 0 || health.repeated_count > 0 || health.spent_jobs > 0 ||
-           rb_js_consumer_why(consumer, why, sizeof(why)).len > 0;
+           health.lately_spent > 0 || rb_js_consumer_why(consumer, why, sizeof(why)).len > 0;
 }
 
 /* NULL: no memory. */
@@ -500,6 +557,7 @@ static void copy_absent(struct rb_report *report, const struct rb_js_assignment 
                                                  .in_memory = doc->config.storage == RB_JS_MEMORY,
                                                  .replicas = replicas,
                                                  .replica_count = count } };
+    to->stream.subjects = copy_subjects(report, account->js, &doc->config);
     if (wants_documents(&report->request, doc->config.name, NULL)) {
         to->stream.config = copy_config(report, account->js, &doc->config);
     }

@@ -11,6 +11,7 @@
 
 #include "auth/policy.h"
 #include "core/account/account.h"
+#include "core/client/reached_limits.h"
 #include "js/consumer/consumer.h"
 #include "ringbus/errors.h"
 #include "ringbus/mem.h"
@@ -73,6 +74,8 @@ struct rb_report_account {
     uint64_t fanout_sum, fanout_count; /* over cached results */
 };
 
+enum rb_report_certainty : uint8_t { RB_REPORT_UNKNOWN, RB_REPORT_AT_MOST, RB_REPORT_EXACT };
+
 /**
  * One consumer; `info` is its members as JSON, as the API shows them; `why` the reason why it delivers
  * nothing though it could, else empty.
@@ -80,10 +83,13 @@ struct rb_report_account {
 struct rb_report_consumer {
     struct rb_slice name, description, info, why;
     struct rb_slice group; /* in a cluster, with documents or groups: the name of its group */
-    uint64_t created_ns;
+    uint64_t created_ns, young_ns; /* as those of a stream */
     bool direct;
     uint64_t delivered_consumer_seq, delivered_stream_seq, floor_consumer_seq, floor_stream_seq;
     uint64_t ack_pending, redelivered, waiting, pending;
+    /* Only a leader counts `pending`. A follower tells this from the sequences: */
+    uint64_t follower_pending;
+    enum rb_report_certainty follower_pending_is;
     int64_t delivered_ago_ns, acked_ago_ns; /* -1: never */
     struct rb_js_consumer_health health;
 };
@@ -99,10 +105,12 @@ struct rb_report_origin {
 struct rb_report_replica {
     struct rb_slice server;
     bool current, offline;
-    bool late;    /* it lacks entries that were committed a second ago */
-    uint64_t lag; /* committed entries that it lacks */
+    bool late;        /* it lacks entries that were committed a second ago */
+    bool unconfirmed; /* it has confirmed nothing to this leader: `lag` is only a bound */
+    uint64_t lag;     /* committed entries that it lacks */
 };
 #define RB_REPORT_TROUBLES 8
+#define RB_REPORT_YOUNG_NS UINT64_C(120000000000)
 /**
  * One stream; `config` and `state` are JSON objects, `origins` members of one; empty when they were
  * not requested.
@@ -123,6 +131,10 @@ struct rb_report_stream {
     struct rb_slice backup_gaps; /* what its last backup left out, in words */
     uint64_t created_ns, messages, bytes, first_seq, last_seq, consumer_count, subject_count;
     int64_t max_messages, max_bytes; /* -1: no limit */
+    int64_t max_consumers;           /* its own or its account's; below 1: neither has one */
+    uint64_t young_ns;               /* its age in its first RB_REPORT_YOUNG_NS; else 0 */
+    bool starts_late;                /* its sequences need not begin with 1 */
+    struct rb_slice subjects;        /* with js_subjects; a blank follows each */
     bool discards_new; /* at those limits it refuses messages; false if it is sealed */
     bool in_memory;
     /* As in struct rb_js_remote_status; all streams have the local figures. */
@@ -176,6 +188,7 @@ struct rb_report_request {
     bool for_probe;       /* no budget refuses it */
     uint64_t cid;         /* only this one; 0: all */
     int64_t conn_account; /* id; -1: all */
+    bool refusals;
     bool accounts;
     bool subs; /* every subscription of `sub_account` (-1: of all) */
     int64_t sub_account;
@@ -189,6 +202,7 @@ struct rb_report_request {
     bool js_streams, js_consumers;        /* their streams, and the consumers of these */
     bool js_troubled;                     /* only the consumers that stall or redeliver */
     bool js_replicas;                     /* the servers of these streams */
+    bool js_subjects;                     /* their subjects */
     bool js_documents;                    /* config, state and info of streams and consumers */
     bool js_raft;                         /* the groups of these streams, and the meta group */
     char js_account[RB_ACCOUNT_NAME_MAX]; /* only this one; empty: all */
@@ -226,6 +240,7 @@ struct rb_report {
     uint32_t leaf_count, leaf_cap, gateway_count, gateway_cap, interest_count, interest_cap;
     struct rb_report_js_account *js_accounts;
     struct rb_report_absent *absents;
+    struct rb_reached_limits *refusals; /* of all shards; NULL: there are none */
     uint32_t js_account_count, js_account_cap, absent_count, absent_cap;
     /** Reason: the log has stopped, or the disk is full; empty: all is well. */
     struct rb_slice js_failure;

@@ -4,6 +4,7 @@
  * 2. All series have the same share of the memory. A full one drops the sample that matters least for its age, so it keeps
  *    the whole hour, and is finest at its newest end.
  * 3. Items beyond those that have room for SAMPLES_MIN get no series.
+ * 4. The series of a new item begins at its creation, so that its rates include what came before the first report.
  */
 #include "server/collect/trends.h"
 
@@ -19,10 +20,12 @@
 #define SERIES_BYTES 112u /* a series, its slots in the map, and the allocator's headers */
 #define FINE_MS 30000u    /* invariant 2: samples of about this age all count as new */
 #define UNKNOWN UINT64_MAX
+#define AT_MOST (UINT64_C(1) << 63) /* marks a number of pending messages as an upper bound */
 #define FIGURES 4
 #define RISE_MIN 10u /* messages in each third of a span */
 
 enum { PENDING, ACK_PENDING }; /* of consumer_figures */
+enum { LAST_SEQ = 2 };         /* of stream_figures */
 
 /* As the columns of the dashboard's rows. */
 static const char *const stream_figures[FIGURES] = { "messages", "bytes", "last_seq", "delivered" };
@@ -162,7 +165,7 @@ static void append_sample(struct series *series, const struct trend_sample *samp
 
 static uint64_t backlog_of(const struct trend_sample *sample)
 {
-    return sample->values[PENDING] == UNKNOWN
+    return sample->values[PENDING] >= AT_MOST
                ? UNKNOWN
                : sample->values[PENDING] + sample->values[ACK_PENDING];
 }
@@ -243,6 +246,25 @@ static struct series *need_series(struct rb_trends *trends, uint64_t key)
     return series;
 }
 
+/* Invariant 4 */
+static void begin_series(const struct rb_trends *trends, const struct rb_report_js_item *item,
+                         struct series *series)
+{
+    const struct rb_report_stream *const stream = item->stream;
+    const uint64_t young_ns = item->consumer != NULL ? item->consumer->young_ns : stream->young_ns;
+    const uint64_t age_ms = young_ns / 1000000 + 1;
+    if (young_ns == 0 || age_ms > trends->now_ms || !stream->served) {
+        return;
+    }
+    struct trend_sample first = { .at_ms = trends->now_ms - age_ms };
+    if (item->consumer != NULL) {
+        first.values[PENDING] = UNKNOWN;
+    } else if (stream->starts_late) {
+        first.values[LAST_SEQ] = stream->last_seq - stream->messages;
+    }
+    append_sample(series, &first, trends->sample_max);
+}
+
 static void sample_item(struct rb_trends *trends, const struct rb_report_js_item *item,
                         const struct trend_sample *sample)
 {
@@ -251,12 +273,27 @@ static void sample_item(struct rb_trends *trends, const struct rb_report_js_item
     struct series *const series = need_series(trends, key);
     if (series != NULL) {
         series->round = trends->round;
+        if (series->count == 0) {
+            begin_series(trends, item, series);
+        }
         append_sample(series, sample, trends->sample_max);
         if (item->consumer != NULL && series->count > 0) {
             series->growth = measure_growth(series);
         }
     }
     pthread_mutex_unlock(&trends->lock);
+}
+
+static uint64_t pending_of(const struct rb_report_js_item *item)
+{
+    const struct rb_report_consumer *const consumer = item->consumer;
+    if (item->stream->leads) {
+        return consumer->pending;
+    }
+    return consumer->follower_pending_is == RB_REPORT_EXACT ? consumer->follower_pending
+           : consumer->follower_pending_is == RB_REPORT_AT_MOST
+               ? consumer->follower_pending | AT_MOST
+               : UNKNOWN;
 }
 
 static void sample_stream(void *ctx, const struct rb_report_js_item *of_stream)
@@ -277,12 +314,12 @@ static void sample_stream(void *ctx, const struct rb_report_js_item *of_stream)
     for (uint32_t i = 0; i < stream->listed_count; i++) {
         const struct rb_report_consumer *const consumer = item.consumer = &stream->consumers[i];
         if (!consumer->direct) {
-            sample_item(trends, &item,
-                        &(struct trend_sample){
-                            trends->now_ms,
-                            { stream->leads ? consumer->pending : UNKNOWN, consumer->ack_pending,
-                              consumer->delivered_consumer_seq,
-                              stream->leads ? consumer->health.redelivery_count : UNKNOWN } });
+            sample_item(
+                trends, &item,
+                &(struct trend_sample){
+                    trends->now_ms,
+                    { pending_of(&item), consumer->ack_pending, consumer->delivered_consumer_seq,
+                      stream->leads ? consumer->health.redelivery_count : UNKNOWN } });
         }
     }
 }
@@ -309,27 +346,40 @@ void rb_trends_add(struct rb_trends *trends, const struct rb_report *report, uin
 
 /* Readers */
 
+/* `mark`: AT_MOST for the upper bounds, 0 for the exact values. */
+static void write_figure(const struct series *series, const char *key, uint32_t figure,
+                         uint64_t mark, struct rb_out *json)
+{
+    rb_json_set_array(json, key);
+    for (uint32_t i = 0; i < series->count; i++) {
+        const uint64_t value = series->samples[i].values[figure];
+        if (value == UNKNOWN || (value & AT_MOST) != mark) {
+            rb_json_null(json);
+        } else {
+            rb_json_uint(json, value & ~AT_MOST);
+        }
+    }
+    rb_json_array_end(json);
+}
+
 static void write_series(const struct series *series, const char *const figures[FIGURES],
                          uint64_t now_ms, struct rb_out *json)
 {
+    bool has_bounds = false;
     const struct trend_sample *const end = series->samples + series->count;
     rb_json_set_object(json, "history");
     rb_json_set_uint(json, "span_ms", RB_TRENDS_SPAN_MS);
     rb_json_set_array(json, "age_ms");
     for (const struct trend_sample *sample = series->samples; sample < end; sample++) {
         rb_json_uint(json, now_ms - rb_min(sample->at_ms, now_ms));
+        has_bounds |= sample->values[PENDING] >= AT_MOST && sample->values[PENDING] != UNKNOWN;
     }
     rb_json_array_end(json);
     for (uint32_t figure = 0; figure < FIGURES; figure++) {
-        rb_json_set_array(json, figures[figure]);
-        for (const struct trend_sample *sample = series->samples; sample < end; sample++) {
-            if (sample->values[figure] == UNKNOWN) {
-                rb_json_null(json);
-            } else {
-                rb_json_uint(json, sample->values[figure]);
-            }
-        }
-        rb_json_array_end(json);
+        write_figure(series, figures[figure], figure, 0, json);
+    }
+    if (has_bounds) {
+        write_figure(series, "pending_at_most", PENDING, AT_MOST, json);
     }
     rb_json_object_end(json);
 }

@@ -20,6 +20,7 @@ void rb_trends_add(struct rb_trends *trends, const struct rb_report *report, uin
 
 /**
  * Writes the member "history": "age_ms" and an array for each figure, the oldest value first; null: it was not known here.
+ * Where a follower knew only an upper bound of "pending", "pending_at_most" has it.
  * Writes nothing for an item without samples, or if `trends` is NULL.
  */
 void rb_trends_write(struct rb_trends *trends, const struct rb_report_js_item *item,

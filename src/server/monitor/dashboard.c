@@ -267,6 +267,7 @@ enum {
     NEEDS_CID = 16,
     NEEDS_STREAM = 32,
     NEEDS_ACCOUNTS = 64,
+    SEARCHES_SUBJECTS = 128,
 };
 
 static const struct dashboard_view {
@@ -276,7 +277,7 @@ static const struct dashboard_view {
 } views[] = {
     { "", write_overview, 0 },
     { "server", write_server, OF_ONE_SERVER | NEEDS_OPEN | NEEDS_CLOSED | NEEDS_ROUTES },
-    { "streams", rb_dashboard_streams, 0 },
+    { "streams", rb_dashboard_streams, SEARCHES_SUBJECTS },
     { "stream", rb_dashboard_stream, NEEDS_STREAM },
     { "consumers", rb_dashboard_consumers, 0 },
     { "consumer", rb_dashboard_consumer, NEEDS_STREAM },
@@ -339,6 +340,7 @@ void rb_dashboard_plan(const struct rb_monitor_view *view, const struct rb_doc_o
     request->routes = (flags & NEEDS_ROUTES) != 0 && view->cluster_name[0] != '\0';
     request->conn_subs = (flags & NEEDS_CID) != 0;
     request->cid = request->conn_subs ? options->cid : 0;
+    request->js_subjects = (flags & SEARCHES_SUBJECTS) != 0 && options->search[0] != '\0';
     request->js_documents = (flags & NEEDS_STREAM) != 0;
     memcpy(request->js_stream, options->stream, sizeof(request->js_stream));
     memcpy(request->js_consumer, options->consumer, sizeof(request->js_consumer));

@@ -4,9 +4,18 @@
  */
 #include <stdlib.h>
 
+#include "core/held_users.h"
 #include "jwt/account.h"
 #include "server/monitor/dashboard_inside.h"
 #include "server/text/text.h"
+
+constexpr uint32_t USERS_NAMED = 4;
+
+/* The users of an account that have rates in the configuration. */
+struct rb_account_users {
+    const struct rb_policy_user *first[USERS_NAMED];
+    uint32_t count;
+};
 
 static int by_account_name(const void *name, const void *account)
 {
@@ -35,15 +44,39 @@ static void name_limit(struct rb_out *text, const char *name, int64_t limit, boo
     if (limit > 0) {
         rb_out_printf(text, "%s%s ", text->len > 0 ? ", " : "", name);
         if (is_bytes) {
-            rb_out_puts(text, rb_text_bytes(limit, bytes));
+            rb_out_puts(text, rb_text_binary_bytes(limit, bytes));
         } else {
             rb_out_decimal(text, (uint64_t)limit);
         }
     }
 }
 
+static void name_rates(struct rb_out *text, const struct rb_rates *rates, struct rb_slice user)
+{
+    for (enum rb_rate_unit unit = 0; unit < RB_RATE_UNITS; unit++) {
+        name_limit(text, rb_rate_name(unit), (int64_t)rates->per_second[unit],
+                   unit == RB_RATE_BYTES);
+        if (rates->per_second[unit] > 0 && user.len > 0) {
+            rb_out_printf(text, " for user %.*s", RB_S_ARG(user));
+        }
+    }
+}
+
+static void name_user_rates(struct rb_out *text, const struct rb_account_users *users)
+{
+    for (uint32_t i = 0; i < users->count && i < USERS_NAMED; i++) {
+        const struct rb_policy_user *const user = users->first[i];
+        name_rates(text, &user->rates, user->name.len > 0 ? user->name : user->nkey);
+    }
+    if (users->count > USERS_NAMED) {
+        rb_out_printf(text, ", more users with rates: %u", users->count - USERS_NAMED);
+    }
+}
+
 static void name_stream_limits(struct rb_out *text, const struct rb_policy_jetstream *limits)
 {
+    name_limit(text, "max_consumers", limits->max_consumers, false);
+    rb_out_puts(text, limits->max_consumers > 0 ? " for each stream" : "");
     name_limit(text, "max_ack_pending", limits->max_ack_pending, false);
     name_limit(text, "disk_max_stream_bytes", limits->storage_max_stream_bytes, true);
     name_limit(text, "mem_max_stream_bytes", limits->memory_max_stream_bytes, true);
@@ -60,27 +93,24 @@ static void name_tier(struct rb_out *text, const struct rb_report_quota *quota,
     for (uint32_t memory = 0; memory < 2; memory++) {
         if (quota->max_bytes[memory] >= 0) {
             rb_out_printf(text, ", %s %s of %s", memory ? "memory" : "disk",
-                          rb_text_bytes(quota->bytes[memory], used),
-                          rb_text_bytes(quota->max_bytes[memory], max));
+                          rb_text_binary_bytes(quota->bytes[memory], used),
+                          rb_text_binary_bytes(quota->max_bytes[memory], max));
         }
     }
     name_limit(text, "max_streams", limits->max_streams, false);
-    name_limit(text, "max_consumers", limits->max_consumers, false);
     name_stream_limits(text, limits);
 }
 
 /* Those that have no column. `js` may be NULL. */
 static struct rb_slice name_other_limits(const struct rb_policy_account *account,
+                                         const struct rb_account_users *users,
                                          const struct rb_report_js_account *js, struct rb_row *row)
 {
     struct rb_out text = rb_out_over(row->text, sizeof(row->text));
     const struct rb_policy_jetstream *const limits = account->jetstream;
     name_limit(&text, "max_subscriptions", account->limits.subscriptions, false);
     name_limit(&text, "max_payload", account->limits.payload, true);
-    for (enum rb_rate_unit unit = 0; unit < RB_RATE_UNITS; unit++) {
-        name_limit(&text, rb_rate_name(unit), (int64_t)account->limits.rates.per_second[unit],
-                   unit == RB_RATE_BYTES);
-    }
+    name_rates(&text, &account->limits.rates, RB_S(""));
     if (limits != NULL) {
         name_limit(&text, "max_remote", limits->max_remote, true);
     }
@@ -91,7 +121,24 @@ static struct rb_slice name_other_limits(const struct rb_policy_account *account
          limits != NULL && limits->tiers != NULL && js != NULL && i < js->quota_count; i++) {
         name_tier(&text, &js->quotas[i], &limits->tiers[js->quotas[i].replicas - 1]);
     }
+    name_user_rates(&text, users);
     return rb_slice_of(row->text, text.len);
+}
+
+/* Those whom a rate holds back on this server. */
+static struct rb_slice name_held_users(const struct rb_monitor_view *view, uint32_t account_id,
+                                       struct rb_row *row)
+{
+    struct rb_out text = rb_out_over(row->fault.cause, sizeof(row->fault.cause));
+    struct rb_held_user user;
+    for (uint32_t at = 0; view->held_users != nullptr &&
+                          rb_held_users_next(view->held_users, view->now_ns, &at, &user);) {
+        if (user.account_id == account_id) {
+            rb_out_printf(&text, "%s%s", text.len > 0 ? ", " : "",
+                          user.user[0] != '\0' ? user.user : "a client");
+        }
+    }
+    return rb_slice_of(row->fault.cause, text.len);
 }
 
 struct listed_streams {
@@ -130,7 +177,6 @@ static void add_jetstream_use(const struct rb_monitor_view *view,
     rb_row_number(row, "unserved_streams", listed.unserved + js->absent_count);
     add_limit(row, "max_streams", limits->max_streams > 0 ? limits->max_streams : -1);
     rb_row_figure(row, "consumers", enabled, listed.consumers);
-    add_limit(row, "max_consumers", limits->max_consumers > 0 ? limits->max_consumers : -1);
     rb_row_figure(row, "storage", enabled, (uint64_t)js->storage);
     rb_row_figure(row, "counted_storage", quota != NULL, quota ? (uint64_t)quota->bytes[false] : 0);
     add_limit(row, "max_storage", limits->max_storage);
@@ -155,19 +201,41 @@ static void fill_account(const struct rb_monitor_view *view, const union rb_tabl
     rb_row_number(row, "in_msgs", stats->in_msgs - stats->routes.in_msgs);
     rb_row_number(row, "out_msgs", stats->out_msgs - stats->routes.out_msgs);
     add_jetstream_use(view, account, js, row);
-    rb_row_text(row, "limits", name_other_limits(account, js, row));
+    rb_row_text(row, "limits", name_other_limits(account, item->users, js, row));
+    rb_row_text(row, "held_users", name_held_users(view, account->id, row));
+}
+
+/* One for each account; the caller frees them. NULL: no memory. */
+static struct rb_account_users *list_users_with_rates(const struct rb_policy *policy)
+{
+    struct rb_account_users *const all = calloc(policy->account_count, sizeof(*all));
+    for (uint32_t i = 0; all != nullptr && i < policy->user_count; i++) {
+        const struct rb_policy_user *const user = &policy->users[i];
+        struct rb_account_users *const users = &all[user->account];
+        if (user->rates.per_second[RB_RATE_MSGS] > 0 || user->rates.per_second[RB_RATE_BYTES] > 0) {
+            if (users->count < USERS_NAMED) {
+                users->first[users->count] = user;
+            }
+            users->count++;
+        }
+    }
+    return all;
 }
 
 bool rb_dashboard_accounts(const struct rb_dashboard *page)
 {
     const struct rb_policy *const policy = rb_view_accounts(page->view);
     struct rb_report_account *const sums = rb_doc_account_sums(page->view);
-    struct rb_table table = { page->view, page->options, fill_account, .failed = sums == NULL };
-    for (uint32_t i = 0; sums != NULL && i < policy->account_count; i++) {
-        rb_table_offer(&table,
-                       (union rb_table_item){ .account = &policy->accounts[i], .use = &sums[i] });
+    struct rb_account_users *const users = list_users_with_rates(policy);
+    const bool has_memory = sums != nullptr && users != nullptr;
+    struct rb_table table = { page->view, page->options, fill_account, .failed = !has_memory };
+    for (uint32_t i = 0; has_memory && i < policy->account_count; i++) {
+        rb_table_offer(&table, (union rb_table_item){ .account = &policy->accounts[i],
+                                                      .use = &sums[i],
+                                                      .users = &users[i] });
     }
     const bool written = rb_table_finish(&table, "table", page->json, page->error);
+    free(users);
     free(sums);
     return written;
 }

@@ -96,7 +96,7 @@ void rb_dashboard_replicas(const struct rb_report_stream *stream, struct rb_out 
         rb_json_opt_bool(json, "offline", replica->offline);
         if (stream->leads) {
             rb_json_set_bool(json, "current", replica->current);
-            rb_json_set_uint(json, "lag", replica->lag);
+            rb_json_set_figure(json, "lag", !replica->unconfirmed, replica->lag);
         }
         rb_json_object_end(json);
     }

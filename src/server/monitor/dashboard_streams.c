@@ -29,7 +29,7 @@ static void add_place(const struct rb_monitor_view *view, const struct rb_report
     rb_row_text(row, "leader", place->stream->leader);
     rb_row_identify(row, place->account);
     rb_row_identify(row, place->stream->name);
-    rb_fault_of(view, place, &row->fault);
+    (place->consumer != NULL ? rb_fault_of : rb_fault_around)(view, place, &row->fault);
     rb_row_text(row, "fault", rb_slice_text(row->fault.cause));
 }
 
@@ -66,8 +66,10 @@ static void fill_stream(const struct rb_monitor_view *view, const union rb_table
     rb_row_figure(row, "remote_bytes", known, stream->remote_bytes);
     rb_row_figure(row, "upload_lag", known, stream->upload_lag_messages);
     rb_row_figure(row, "consumers", known, stream->consumer_count);
+    rb_row_figure(row, "max_consumers", stream->max_consumers > 0, (uint64_t)stream->max_consumers);
     rb_row_figure(row, "last_seq", known, stream->last_seq);
     rb_row_figure(row, "delivered", known, rb_report_deliveries(stream));
+    row->subjects = stream->subjects;
 }
 
 static void fill_consumer(const struct rb_monitor_view *view, const union rb_table_item *item,

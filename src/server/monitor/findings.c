@@ -28,35 +28,34 @@ static const struct {
     [RB_FINDING_SERVER_TOO_OLD] = { "server_too_old", RB_JS_TOO_OLD_REMEDY },
     [RB_FINDING_META_LEADERLESS] = { "meta_leaderless",
                                      "Bring a majority of the servers back. If they are lost for "
-                                     "good, read operations.md and run: nats server cluster "
-                                     "rescue" },
-    [RB_FINDING_SERVER_OFFLINE] = { "server_offline",
-                                    "Start the server, or repair its network. If it is gone for "
-                                    "good, run: nats server cluster peer-remove" },
+                                     "good, read operations.md and run as a user of the system "
+                                     "account: nats server cluster rescue" },
+    [RB_FINDING_SERVER_OFFLINE] = { "server_offline", NULL },
     [RB_FINDING_STREAM_OFFLINE] = { "stream_offline", "Remove the cause and restart the server; "
                                                       "operations.md says how for each cause." },
     [RB_FINDING_STREAM_LEADERLESS] = { "stream_leaderless",
                                        "Bring a majority of its servers back. If they are lost for "
                                        "good, rescue the stream as operations.md says." },
     [RB_FINDING_STREAM_DAMAGED] = { "stream_damaged",
-                                    "Put the files back while the server is stopped, purge those "
-                                    "messages, or restore the stream." },
+                                    "Stop the server and put the missing files back; or purge the "
+                                    "lost messages; or restore the stream from a backup." },
     [RB_FINDING_STREAM_FULL] = { "stream_full", "Raise the limit, let consumers or a purge remove "
                                                 "messages, or set discard to old." },
     [RB_FINDING_BUCKET_FAILING] = { "bucket_failing",
                                     "Check the endpoint, the bucket and the credentials. Meanwhile "
                                     "readers of old messages wait, and the disk fills." },
     [RB_FINDING_OBJECTS_UNREADABLE] = { "objects_unreadable", NULL },
-    [RB_FINDING_STORE_COPIED] = { "store_copied", "Stop the copy, or give it a prefix of its own. "
-                                                  "Meanwhile the bucket grows." },
+    [RB_FINDING_STORE_COPIED] = { "store_copied",
+                                  "Stop the server that runs on the copy, or give it another "
+                                  "prefix. Meanwhile the bucket grows." },
     [RB_FINDING_BACKUP_OVERDUE] = { "backup_overdue", NULL },
     [RB_FINDING_OBJECTS_HELD_UP] = { "objects_held_up", NULL },
     [RB_FINDING_BACKUP_INCOMPLETE] = { "backup_incomplete",
                                        "Keep an earlier backup that has those messages. Repair the "
-                                       "disk, or delete them; then make another backup." },
+                                       "disk or delete the damaged messages, and back up again." },
     [RB_FINDING_ORIGIN_DEAD] = { "origin_dead",
-                                 "Check that the origin exists and has a leader, and the links, "
-                                 "imports and permissions on the way to it." },
+                                 "Check that the origin stream exists and has a leader. Then check "
+                                 "the links, imports and permissions between the two streams." },
     [RB_FINDING_CERTIFICATE_EXPIRED] = { "certificate_expired",
                                          "New connections fail: renew the certificate, and reload "
                                          "the server." },
@@ -68,8 +67,9 @@ static const struct {
                                      "and certificates. The log has the last error." },
     [RB_FINDING_REMOTE_MISSING] = { "remote_missing", "Check the hub, the remote's URLs, and its "
                                                       "login and certificates." },
-    [RB_FINDING_NOT_ACCEPTING] = { "not_accepting", "Wait until its start has ended; after the "
-                                                    "lame duck mode, start it again." },
+    [RB_FINDING_NOT_ACCEPTING] = { "not_accepting",
+                                   "If the server is starting, wait. If it is in lame duck mode, "
+                                   "start it again after it has stopped." },
     [RB_FINDING_DISK_LOW] = { "disk_low", "Free space, enlarge the disk, or lower the limits of "
                                           "streams. A full disk refuses publishes." },
     [RB_FINDING_DISK_OVERBOOKED] = { "disk_overbooked",
@@ -83,32 +83,35 @@ static const struct {
                                      "If the lag does not shrink, check that server's disk and its "
                                      "link to the leader." },
     [RB_FINDING_CONSUMER_REDELIVERING] = { "consumer_redelivering",
-                                           "Look for the failure in the worker, or raise ack_wait. "
-                                           "max_deliver ends the deliveries of one message." },
+                                           "Find out why the worker fails, or raise ack_wait. Set "
+                                           "max_deliver to limit the attempts for each message." },
     [RB_FINDING_CONSUMER_STUCK] = { "consumer_stuck",
                                     "Start its workers, or find out why they take no messages. "
                                     "Delete it if nobody needs it." },
     [RB_FINDING_CONSUMER_FALLING_BEHIND] = { "consumer_falling_behind",
-                                             "Add workers, make them faster, or raise "
-                                             "max_ack_pending. "
-                                             "The stream's limits may remove messages before the "
-                                             "consumer gets them." },
-    [RB_FINDING_VERSION_HELD_BACK] = { "version_held_back",
-                                       "Upgrade and start that server, or remove it: nats server "
-                                       "cluster "
-                                       "peer-remove. The version rises a day later, or at once "
-                                       "with $JS.API.META.UPGRADE (upgrading.md)." },
+                                             "Add workers, or make them faster. The stream's "
+                                             "limits may "
+                                             "remove messages before the consumer gets them." },
+    [RB_FINDING_VERSION_HELD_BACK] = { "version_held_back", NULL },
     [RB_FINDING_FEW_REPLICAS] = { "few_replicas",
-                                  "It can lead only streams of which it has a replica. As a user "
+                                  "To spread the replicas evenly, run as a user "
                                   "of the system account: nats request '$JS.API.META.REBALANCE' '' "
                                   "(jetstream-cluster.md)." },
     [RB_FINDING_JOBS_GIVEN_UP] = { "jobs_given_up",
-                                   "No worker gets them again. Publish them anew and delete them, "
-                                   "or give the consumer a stream for dead letters "
+                                   "No worker gets these messages again. Publish them again and "
+                                   "delete the old ones, or give the consumer a dead-letter stream "
                                    "(jetstream.md)." },
     [RB_FINDING_ACCOUNT_THROTTLED] = { "account_throttled",
                                        "Raise the limit, or let the publisher send less. Its "
                                        "messages are delayed, and none is lost." },
+    [RB_FINDING_CONNECTIONS_REFUSED] = { "connections_refused", "Raise the limit, or close "
+                                                                "connections that nobody needs." },
+    [RB_FINDING_MESSAGES_GIVEN_UP] = { "messages_given_up", "The consumer does not deliver these "
+                                                            "messages again. Find out "
+                                                            "why its workers do not acknowledge "
+                                                            "them; raise max_deliver or "
+                                                            "ack_wait, or give it a dead-letter "
+                                                            "stream (jetstream.md)." },
 };
 
 const char *rb_finding_name(enum rb_finding_kind kind)
@@ -237,6 +240,7 @@ bool rb_findings_have(const struct rb_monitor_view *view, enum rb_finding_kind k
     bool found[RB_FINDING_KINDS] = {
         [RB_FINDING_STORAGE_FAILED] =
             rb_view_disk_full(view) || (view->report != NULL && view->report->js_failure.len > 0),
+        [RB_FINDING_BUCKET_FAILING] = view->jetstream.bucket.failing_ns >= BUCKET_FAILING_NS,
     };
     for (uint32_t i = 0; i < meta->other_count; i++) {
         found[RB_FINDING_SERVER_OFFLINE] |= !meta->others[i].online;
@@ -293,7 +297,7 @@ static const char *list_refusals(const struct rb_monitor_view *view, enum rb_res
     for (enum rb_growth growth = 0; growth < RB_GROWTHS; growth++) {
         const size_t len = strlen(text);
         if (rb_shortage_lasts(view->shortages, view->now_ns, resource, growth, user)) {
-            (void)snprintf(text + len, RB_FINDING_CAUSE_MAX - len, "; none for %s: %s",
+            (void)snprintf(text + len, RB_FINDING_CAUSE_MAX - len, "; not enough for %s: %s",
                            rb_growth_name(growth), user);
         }
     }
@@ -311,8 +315,8 @@ static bool lacks(const struct rb_monitor_view *view, enum rb_resource resource,
 static void find_shortages(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
 {
     static const char *const advice[RB_RESOURCES] = {
-        [RB_RESOURCE_MEMORY] = "Delete or disconnect what has grown, or give the server more "
-                               "memory (memory_budget, MemoryMax).",
+        [RB_RESOURCE_MEMORY] = "Remove streams, consumers or clients that use the memory, or give "
+                               "the server more (memory_budget, MemoryMax).",
         [RB_RESOURCE_DESCRIPTORS] =
             "Disconnect clients, or raise the limit of open files (LimitNOFILE, ulimit -n).",
         [RB_RESOURCE_THREADS] = "Raise the limit of threads (TasksMax, ulimit -u).",
@@ -336,8 +340,9 @@ static void find_near_limit(const struct rb_finding_sink *sink, struct rb_findin
 {
     char used[RB_BYTES_TEXT_MAX], max[RB_BYTES_TEXT_MAX];
     if (max_bytes > 0 && used_bytes >= max_bytes - max_bytes / 10 * (10 - NEAR_TENTHS)) {
-        rb_finding_give(sink, finding, "%s of %s are used (%.*s)", rb_text_bytes(used_bytes, used),
-                        rb_text_bytes(max_bytes, max), RB_S_ARG(finding.about));
+        rb_finding_give(sink, finding, "%s of %s are used (%.*s)",
+                        rb_text_binary_bytes(used_bytes, used),
+                        rb_text_binary_bytes(max_bytes, max), RB_S_ARG(finding.about));
     }
 }
 
@@ -411,6 +416,26 @@ static void find_throttled_accounts(const struct rb_monitor_view *view,
     }
 }
 
+static void find_refusals(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
+{
+    const struct rb_reached_limits *const refusals =
+        view->report != nullptr ? view->report->refusals : nullptr;
+    for (uint32_t i = 0; refusals != nullptr && i < RB_REACHED_LIMITS_MAX; i++) {
+        const struct rb_reached_limit *const note = &refusals->notes[i];
+        const bool of_clients = note->limit == RB_REFUSES_CLIENTS;
+        const char *const option = of_clients ? "max_connections" : "max_leafnodes";
+        struct rb_finding finding = about(RB_FINDING_CONNECTIONS_REFUSED, option);
+        finding.account = rb_slice_text(note->account);
+        finding.label = rb_slice_text(note->label);
+        if (note->until_ns != 0) {
+            rb_finding_give(
+                sink, finding, "new %s are refused, because the %s's %s of %lld is reached",
+                of_clients ? "clients" : "leaf nodes",
+                note->account[0] != '\0' ? "account" : "server", option, (long long)note->max);
+        }
+    }
+}
+
 struct disk_users {
     struct rb_report_js_item largest;
     uint64_t unused_bytes; /* of max_bytes */
@@ -442,7 +467,7 @@ static void give_full_disk(const struct rb_monitor_view *view,
     if (largest->stream != NULL) {
         (void)snprintf(user, sizeof(user), "; the largest stream is %.*s of account %.*s, with %s",
                        RB_S_ARG(largest->stream->name), RB_S_ARG(largest->account),
-                       rb_text_bytes((int64_t)largest->stream->local_bytes, bytes));
+                       rb_text_binary_bytes((int64_t)largest->stream->local_bytes, bytes));
     }
     finding.advice = "Purge or delete streams, or enlarge the disk. The server resumes by itself.";
     rb_finding_give(sink, finding, "no space left on the disk%s%s%s",
@@ -463,17 +488,17 @@ static void find_short_disk(const struct rb_monitor_view *view, const struct rb_
     const uint64_t needed_bytes =
         users.unused_bytes / 100 *
         (js->storage < SAMPLE_BYTES ? RB_JETSTREAM_FILE_PERCENT : percent);
-    (void)rb_text_bytes((int64_t)js->disk_free_bytes, left);
+    (void)rb_text_binary_bytes((int64_t)js->disk_free_bytes, left);
     if (rb_view_disk_full(view)) {
         give_full_disk(view, &users.largest, sink);
     } else if (js->disk_free_bytes < disk_bytes / 10 * (10 - NEAR_TENTHS)) {
         rb_finding_give(sink, about(RB_FINDING_DISK_LOW, ""), "the disk of %s has %s of %s left",
-                        js->directory, left, rb_text_bytes((int64_t)disk_bytes, all));
+                        js->directory, left, rb_text_binary_bytes((int64_t)disk_bytes, all));
     } else if (disk_bytes != 0 && needed_bytes > js->disk_free_bytes) {
         rb_finding_give(
             sink, about(RB_FINDING_DISK_OVERBOOKED, ""),
             "streams need about %s more to reach their max_bytes, and the disk of %s has %s left",
-            rb_text_bytes((int64_t)needed_bytes, all), js->directory, left);
+            rb_text_binary_bytes((int64_t)needed_bytes, all), js->directory, left);
     }
 }
 
@@ -503,6 +528,25 @@ static void find_bad_storage(const struct rb_monitor_view *view, const struct rb
     }
 }
 
+/* Ends `advice` with the command that removes a server, as a shell takes it. */
+static const char *advise_removal(const char *advice, const char *server,
+                                  char text[RB_FINDING_CAUSE_MAX])
+{
+    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-";
+    const char *const quote = server[strspn(server, plain)] == '\0' ? "" : "'";
+    struct rb_out out = rb_out_over(text, RB_FINDING_CAUSE_MAX - 1);
+    rb_out_printf(&out,
+                  "%s If it is gone for good, run as a user of the system account: "
+                  "nats server cluster peer-remove %s",
+                  advice, quote);
+    for (const char *at = server; *at != '\0'; at++) {
+        rb_out_put(&out, *at == '\'' ? RB_S("'\\''") : rb_slice_of(at, 1));
+    }
+    rb_out_puts(&out, quote);
+    text[out.len] = '\0';
+    return text;
+}
+
 static void find_lost_servers(const struct rb_monitor_view *view,
                               const struct rb_finding_sink *sink)
 {
@@ -516,7 +560,7 @@ static void find_lost_servers(const struct rb_monitor_view *view,
         struct rb_finding aside = about(RB_FINDING_META_LEADERLESS, "set aside");
         aside.advice = "Copy its store if you need it, empty the store, and start the server again "
                        "(operations.md).";
-        rb_finding_give(sink, aside, "the cluster went on without this server");
+        rb_finding_give(sink, aside, "the cluster went on without this server after a rescue");
     } else if (meta->cluster != NULL && meta->leader[0] == '\0') {
         rb_finding_give(sink, leaderless,
                         "the meta group has no leader, so streams cannot be made or changed%s%s",
@@ -530,8 +574,12 @@ static void find_lost_servers(const struct rb_monitor_view *view,
             (void)snprintf(details, sizeof(details), "; route %s: %s", route->place, route->why);
         }
         if (!meta->others[i].online) {
-            rb_finding_give(sink, about(RB_FINDING_SERVER_OFFLINE, name),
-                            "%s is down, and streams lack their replicas there%s", name, details);
+            char advice[RB_FINDING_CAUSE_MAX];
+            struct rb_finding finding = about(RB_FINDING_SERVER_OFFLINE, name);
+            finding.advice =
+                advise_removal("Start the server, or repair its network.", name, advice);
+            rb_finding_give(sink, finding, "%s is down, and its replicas are offline%s", name,
+                            details);
         }
     }
 }
@@ -550,12 +598,17 @@ static void find_old_servers(const struct rb_jetstream_meta *meta,
         if (old->protocol != 0) {
             (void)snprintf(why, sizeof(why), "runs release 0.%u.0", old->protocol);
         }
-        rb_finding_give(sink,
-                        rb_finding_effect(about(RB_FINDING_VERSION_HELD_BACK, old->name),
-                                          old->protocol == 0 && is_offline(meta, old->name),
-                                          RB_FINDING_SERVER_OFFLINE),
-                        "%s %s, and holds the cluster at version %u", old->name, why,
-                        meta->version);
+        char advice[RB_FINDING_CAUSE_MAX];
+        struct rb_finding finding = about(RB_FINDING_VERSION_HELD_BACK, old->name);
+        finding.advice =
+            advise_removal("Upgrade and start that server. The cluster's version rises a day "
+                           "later, or at once with $JS.API.META.UPGRADE (upgrading.md).",
+                           old->name, advice);
+        rb_finding_give(
+            sink,
+            rb_finding_effect(finding, old->protocol == 0 && is_offline(meta, old->name),
+                              RB_FINDING_SERVER_OFFLINE),
+            "%s %s, and holds the cluster at version %u", old->name, why, meta->version);
     }
     if (meta->mean_ha_assets >= 2 * meta->ha_assets + REPLICA_GAP) {
         rb_finding_give(sink, about(RB_FINDING_FEW_REPLICAS, ""),
@@ -608,6 +661,7 @@ void rb_findings_plan(const struct rb_monitor_view *view, bool absent,
     request->js = request->js_streams = request->js_consumers = request->js_replicas =
         view->jetstream.enabled;
     request->js_absent = absent;
+    request->refusals = true;
     request->gateways = view->config->lists->gateway != NULL;
 }
 
@@ -650,8 +704,9 @@ void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sin
     find_shortages(view, sink);
     find_near_limits(view, sink);
     find_throttled_accounts(view, sink);
+    find_refusals(view, sink);
     find_bad_storage(view, sink);
-    if (view->jetstream.bucket.failing_ns >= BUCKET_FAILING_NS) {
+    if (rb_findings_have(view, RB_FINDING_BUCKET_FAILING)) {
         rb_finding_give(sink, about(RB_FINDING_BUCKET_FAILING, ""), "object storage fails: %s",
                         view->jetstream.bucket.why);
     }

@@ -49,6 +49,8 @@ enum rb_finding_kind {
     RB_FINDING_BACKUP_OVERDUE,
     RB_FINDING_JOBS_GIVEN_UP,
     RB_FINDING_ACCOUNT_THROTTLED,
+    RB_FINDING_CONNECTIONS_REFUSED,
+    RB_FINDING_MESSAGES_GIVEN_UP,
     RB_FINDING_KINDS
 };
 
@@ -107,6 +109,9 @@ struct rb_fault {
 };
 void rb_fault_of(const struct rb_monitor_view *view, const struct rb_report_js_item *place,
                  struct rb_fault *ret_fault);
+/** For the row of a stream: its own fault, or else one of a replica's server, its bucket or a consumer. */
+void rb_fault_around(const struct rb_monitor_view *view, const struct rb_report_js_item *place,
+                     struct rb_fault *ret_fault);
 
 /** For the files of findings: sets the cause, and the kind's advice unless there is one, and gives the finding. */
 __attribute__((format(printf, 3, 4))) void rb_finding_give(const struct rb_finding_sink *sink,
@@ -122,5 +127,6 @@ static inline struct rb_finding rb_finding_effect(struct rb_finding finding, boo
     }
     return finding;
 }
-/** True if the view has a finding of that kind: server_offline, gateway_missing, remote_missing or storage_failed. */
+/** True if the view has a finding of that kind: server_offline, gateway_missing, remote_missing, storage_failed or
+ * bucket_failing. */
 bool rb_findings_have(const struct rb_monitor_view *view, enum rb_finding_kind kind);

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "js/stream/metadata.h"
 #include "server/text/text.h"
 
 #define STUCK_NS (10 * RB_SECOND_NS)
@@ -89,7 +90,7 @@ static void find_full(const struct rb_report_js_item *place, const struct rb_fin
         rb_finding_give(sink, at(RB_FINDING_STREAM_FULL, place),
                         "it is full and refuses new messages: max_bytes of %s has no room for one "
                         "of average size",
-                        rb_text_bytes(stream->max_bytes, text));
+                        rb_text_binary_bytes(stream->max_bytes, text));
     }
 }
 
@@ -130,7 +131,14 @@ static void find_late_followers(const struct rb_report_js_item *place,
         const struct rb_report_replica *replica = &place->stream->replicas[i];
         struct rb_finding finding = at(RB_FINDING_REPLICA_LAGGING, place);
         finding.about = replica->server;
-        if (replica->late && !replica->offline) {
+        if (!replica->late || replica->offline) {
+            continue;
+        }
+        if (replica->unconfirmed) {
+            rb_finding_give(sink, finding,
+                            "the replica on %.*s has not confirmed any entry to the leader yet",
+                            RB_S_ARG(replica->server));
+        } else {
             rb_finding_give(sink, finding,
                             "the replica on %.*s is more than a second behind, by %llu entries",
                             RB_S_ARG(replica->server), (unsigned long long)replica->lag);
@@ -146,7 +154,8 @@ static void find_bucket_troubles(const struct rb_report_js_item *place,
         const char *about, *advice;
     } troubles[RB_JS_TROUBLES] = {
         [RB_JS_TROUBLE_NO_BUCKET] = { RB_FINDING_OBJECTS_UNREADABLE, "object_storage",
-                                      "Add the block to this server's configuration, and restart "
+                                      "Add object_storage to this server's configuration, and "
+                                      "restart "
                                       "it." },
         [RB_JS_TROUBLE_OBJECT] = { RB_FINDING_OBJECTS_UNREADABLE, "object",
                                    "Check the bucket's name and the key, put the object back, or "
@@ -160,12 +169,13 @@ static void find_bucket_troubles(const struct rb_report_js_item *place,
                                      "Give all servers the same bucket and key, and copy the "
                                      "object there; or remove those messages from the stream." },
         [RB_JS_TROUBLE_RECALL] = { RB_FINDING_OBJECTS_HELD_UP, "recall",
-                                   "Remove the cause, or give the stream a local limit again." },
+                                   "Remove the cause, or set ringbus.local_bytes on the stream "
+                                   "again." },
         [RB_JS_TROUBLE_FOREIGN] = { RB_FINDING_OBJECTS_HELD_UP, "manifest",
                                     "Export that manifest if you need its messages, and then "
                                     "remove it (object-storage.md)." },
         [RB_JS_TROUBLE_OVERDUE] = { RB_FINDING_BACKUP_OVERDUE, "manifest",
-                                    "Check the bucket, the line to it, and the account's "
+                                    "Check the bucket, the network to it, and the account's "
                                     "max_remote. A recovery would lack those changes." },
     };
     for (uint32_t i = 0; i < RB_JS_TROUBLES; i++) {
@@ -203,6 +213,31 @@ void rb_findings_of_stream(const struct rb_monitor_view *view,
 
 /* Consumers */
 
+/* The remedy for a consumer that one of its own settings holds back. NULL: none does. */
+static const char *advice_for_setting(const struct rb_report_consumer *consumer)
+{
+    static const struct {
+        const char *why, *advice; /* as rb_js_consumer_why() begins */
+    } settings[] = {
+        { "max_ack_pending",
+          "Find out why its workers acknowledge late or never, or raise max_ack_pending." },
+        { RB_JS_MAX_DELIVER_RATE,
+          "Raise " RB_JS_MAX_DELIVER_RATE
+          " in the consumer's metadata, or publish less. More workers do not help." },
+        { "waiting for the rate limit", "Raise the consumer's rate_limit_bps, or publish less." },
+        { "waiting as long as between", "Use a consumer whose replay_policy is instant." },
+        { "each pending message waits",
+          "Make its workers acknowledge sooner, or spread the messages over more keys." },
+        { "dead letters wait", "Make the dead-letter stream take messages again." },
+    };
+    for (size_t i = 0; i < _Countof(settings); i++) {
+        if (rb_slice_starts(consumer->why, rb_slice_text(settings[i].why))) {
+            return settings[i].advice;
+        }
+    }
+    return nullptr;
+}
+
 /* For a consumer that has no other finding. */
 static void find_growing_backlog(const struct rb_monitor_view *view,
                                  const struct rb_report_js_item *place,
@@ -215,12 +250,15 @@ static void find_growing_backlog(const struct rb_monitor_view *view,
     }
     const struct rb_backlog_growth growth = rb_trends_growth(view->trends, place);
     if (growth.messages > 0) {
-        rb_finding_give(sink, at(RB_FINDING_CONSUMER_FALLING_BEHIND, place),
-                        "it falls ever further behind, by %llu messages in the last %s, and has "
-                        "%llu to deliver",
-                        (unsigned long long)growth.messages,
-                        rb_uptime_text(growth.span_ms * 1000000, span),
-                        (unsigned long long)consumer->pending);
+        struct rb_finding finding = at(RB_FINDING_CONSUMER_FALLING_BEHIND, place);
+        finding.advice = advice_for_setting(consumer);
+        const struct rb_slice why = finding.advice != nullptr ? consumer->why : RB_S("");
+        rb_finding_give(
+            sink, finding,
+            "it falls ever further behind, by %llu messages in the last %s, and has "
+            "%llu to deliver%s%.*s",
+            (unsigned long long)growth.messages, rb_uptime_text(growth.span_ms * 1000000, span),
+            (unsigned long long)consumer->pending, why.len > 0 ? ": " : "", RB_S_ARG(why));
     }
 }
 
@@ -237,14 +275,16 @@ void rb_findings_of_consumer(const struct rb_monitor_view *view,
         rb_finding_give(sink, at(RB_FINDING_JOBS_GIVEN_UP, place),
                         "%u of its jobs have used up max_deliver, and stay in the work queue",
                         health->spent_jobs);
+    } else if (health->lately_spent > 0) {
+        rb_finding_give(
+            sink, at(RB_FINDING_MESSAGES_GIVEN_UP, place),
+            "%u of its messages recently reached max_deliver without an acknowledgement",
+            health->lately_spent);
     }
     if (consumer->why.len > 0 && health->still_ns >= STUCK_NS) {
         char text[RB_UPTIME_TEXT_MAX];
         struct rb_finding finding = at(RB_FINDING_CONSUMER_STUCK, place);
-        if (rb_slice_starts(consumer->why, RB_S("max_ack_pending"))) {
-            finding.advice =
-                "Find out why its workers do not acknowledge, or raise max_ack_pending.";
-        }
+        finding.advice = advice_for_setting(consumer);
         rb_finding_give(
             sink, finding, "it has stood still for %s with %llu messages to deliver: %.*s",
             rb_uptime_text(health->still_ns, text),
@@ -252,7 +292,7 @@ void rb_findings_of_consumer(const struct rb_monitor_view *view,
             RB_S_ARG(consumer->why));
     } else if (health->worst_seq != 0) {
         rb_finding_give(sink, at(RB_FINDING_CONSUMER_REDELIVERING, place),
-                        "it has delivered message %llu %u times without an acknowledgement",
+                        "message %llu is still unacknowledged after %u deliveries",
                         (unsigned long long)health->worst_seq, health->worst_deliveries);
     } else if (health->repeated_count >= REPEATED_MANY) {
         rb_finding_give(sink, at(RB_FINDING_CONSUMER_REDELIVERING, place),
@@ -284,4 +324,42 @@ void rb_fault_of(const struct rb_monitor_view *view, const struct rb_report_js_i
     } else {
         rb_findings_of_stream(view, place, &sink);
     }
+}
+
+/* Names the most urgent fault among the stream's consumers. */
+static void find_consumers_fault(const struct rb_monitor_view *view, struct rb_report_js_item place,
+                                 struct rb_fault *fault)
+{
+    for (uint32_t i = 0; i < place.stream->listed_count; i++) {
+        struct rb_fault own;
+        place.consumer = &place.stream->consumers[i];
+        rb_fault_of(view, &place, &own);
+        if (own.kind < fault->kind) {
+            rb_finding_give(&(struct rb_finding_sink){ keep_most_urgent, fault },
+                            at(own.kind, &place), "consumer %.*s: %s",
+                            RB_S_ARG(place.consumer->name), own.cause);
+        }
+    }
+}
+
+void rb_fault_around(const struct rb_monitor_view *view, const struct rb_report_js_item *place,
+                     struct rb_fault *ret_fault)
+{
+    const struct rb_report_stream *const stream = place->stream;
+    const struct rb_finding_sink sink = { keep_most_urgent, ret_fault };
+    rb_fault_of(view, place, ret_fault);
+    if (ret_fault->kind != RB_FINDING_KINDS) {
+        return;
+    }
+    for (uint32_t i = 0; i < stream->replica_count; i++) {
+        if (stream->replicas[i].offline) {
+            rb_finding_give(&sink, at(RB_FINDING_SERVER_OFFLINE, place),
+                            "its replica on %.*s is down", RB_S_ARG(stream->replicas[i].server));
+        }
+    }
+    if (stream->uses_bucket && rb_findings_have(view, RB_FINDING_BUCKET_FAILING)) {
+        rb_finding_give(&sink, at(RB_FINDING_BUCKET_FAILING, place), "its object storage fails: %s",
+                        view->jetstream.bucket.why);
+    }
+    find_consumers_fault(view, *place, ret_fault);
 }

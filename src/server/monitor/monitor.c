@@ -123,6 +123,9 @@ static enum rb_monitor_page find_page(const struct rb_monitor *monitor, const ch
     if (strcmp(rest, "/subscriptionsz") == 0) {
         return RB_PAGE_SUBSZ;
     }
+    if (strcmp(rest, "/dashboard/") == 0) { /* the page corrects its address */
+        return RB_PAGE_DASHBOARD;
+    }
     for (enum rb_monitor_page page = RB_PAGE_ROOT + 1; page < RB_PAGE_COUNT; page++) {
         if (strcmp(rest, page_table[page].path) == 0) {
             return page;

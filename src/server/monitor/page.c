@@ -1,4 +1,7 @@
-/* page.c - the dashboard as one page, so that a browser needs no further request for it. */
+/* page.c - the dashboard as one page, so that a browser needs no further request for it.
+ *
+ * Debian's ccache overlooks changes of embedded files, unless it has to preprocess. This word makes it do so: __TIME__
+ */
 #include "server/monitor/docs.h"
 
 static const uint8_t dashboard_page[] = {
@@ -6,6 +9,7 @@ static const uint8_t dashboard_page[] = {
 #embed "page/style.css" suffix(, )
 #embed "page/body.html" suffix(, )
 #embed "page/widgets.js" suffix(, )
+#embed "page/patch.js" suffix(, )
 #embed "page/cluster.js" suffix(, )
 #embed "page/charts.js" suffix(, )
 #embed "page/findings.js" suffix(, )

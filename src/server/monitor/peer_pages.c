@@ -14,7 +14,7 @@ static const struct problem {
 } problems[] = {
     [RB_PEER_ASKED] = { "has a route, but gives no answer in time",
                         "Check whether it is paused or overloaded, and its link." },
-    [RB_PEER_ANSWERED] = { "gives an answer that is no JSON",
+    [RB_PEER_ANSWERED] = { "gives an answer that is not valid JSON",
                            "Check who else subscribes to $SYS.REQ.SERVER.> in the system "
                            "account." },
     [RB_PEER_DEAF] = { "does not listen for the dashboard's request",

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/subject.h"
 #include "ringbus/check.h"
 
 /* An order has the sorted cell, the name and the identity. Texts that are equal this far are ordered by what follows them. */
@@ -63,6 +64,7 @@ static void fill_row(const struct rb_monitor_view *view, rb_row_fill *fill,
 {
     row->count = 0;
     row->identity = 0;
+    row->subjects = RB_S("");
     fill(view, item, row);
     rb_assert(row->count > 0 && row->cells[0].is_text);
 }
@@ -94,14 +96,38 @@ void rb_row_write(const struct rb_monitor_view *view, rb_row_fill *fill, union r
 
 /* The search */
 
-/* Each word of the search must be in some text of the row. */
+/* The word is a part of one of the subjects, or a subject that one of them takes. */
+static bool is_among_subjects(struct rb_slice subjects, struct rb_slice word)
+{
+    bool found = rb_slice_contains_fold(subjects, word);
+    const bool has_tokens = memchr(word.ptr, '.', word.len) != NULL; /* "*" takes any one word */
+    for (size_t from = 0, at = 0; has_tokens && !found && at < subjects.len; at++) {
+        if (subjects.ptr[at] == ' ') {
+            found = rb_subject_match(rb_slice_of(subjects.ptr + from, at - from), word);
+            from = at + 1;
+        }
+    }
+    return found;
+}
+
+static bool is_of_account(const struct rb_row *row, const char *account)
+{
+    for (uint32_t i = 0; account[0] != '\0' && i < row->count; i++) {
+        if (strcmp(row->cells[i].column, "account") == 0) {
+            return rb_slice_equal(row->cells[i].text, rb_slice_text(account));
+        }
+    }
+    return true;
+}
+
+/* Each word of the search must be in some text of the row, or among its subjects. */
 static bool matches(const struct rb_row *row, const char *search)
 {
     bool found = true;
     for (search += strspn(search, " "); found && *search != '\0'; search += strspn(search, " ")) {
         const struct rb_slice word = rb_slice_of(search, strcspn(search, " "));
         search += word.len;
-        found = false;
+        found = is_among_subjects(row->subjects, word);
         for (uint32_t i = 0; i < row->count && !found; i++) {
             found = rb_slice_contains_fold(row->cells[i].text, word);
         }
@@ -199,6 +225,9 @@ void rb_table_offer(struct rb_table *table, union rb_table_item item)
     struct rb_table_entry entry = { .item = item };
     struct rb_row row;
     fill_row(table->view, table->fill, &item, &row);
+    if (!is_of_account(&row, options->account)) {
+        return;
+    }
     table->total++;
     if (!matches(&row, options->search)) {
         return;

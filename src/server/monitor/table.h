@@ -25,6 +25,7 @@ struct rb_row {
     uint32_t count;
     /* Tells the row from all others of the cluster, as long as its object lives. */
     uint64_t identity;
+    struct rb_slice subjects; /* only for the search; a blank follows each */
     /* Room for texts that the report does not have. */
     struct rb_fault fault;
     char text[1024];
@@ -38,6 +39,8 @@ void rb_json_set_figure(struct rb_out *json, const char *key, bool known, uint64
 /** Mixes `part` into the identity. */
 void rb_row_identify(struct rb_row *row, struct rb_slice part);
 
+struct rb_account_users;
+
 /** What a row is made from. It points into the report. */
 union rb_table_item {
     struct rb_report_js_item place;
@@ -49,6 +52,7 @@ union rb_table_item {
     struct {
         const struct rb_policy_account *account;
         const struct rb_report_account *use;
+        const struct rb_account_users *users;
     };
 };
 typedef void rb_row_fill(const struct rb_monitor_view *view, const union rb_table_item *item,
@@ -57,7 +61,7 @@ typedef void rb_row_fill(const struct rb_monitor_view *view, const union rb_tabl
 struct rb_table_entry;
 struct rb_table {
     const struct rb_monitor_view *view;
-    const struct rb_doc_options *options; /* search, column, descending, after, limit */
+    const struct rb_doc_options *options; /* account, search, column, descending, after, limit */
     rb_row_fill *fill;
     /* Zeroed at first: */
     struct rb_table_entry **entries; /* the page, in order */

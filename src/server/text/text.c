@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-const char *rb_text_bytes(int64_t bytes, char out[RB_BYTES_TEXT_MAX])
+static const char *format_bytes(int64_t bytes, const char *suffix, char out[RB_BYTES_TEXT_MAX])
 {
     static const char units[] = "KMGTPE";
     double rest = (double)bytes;
@@ -15,9 +15,19 @@ const char *rb_text_bytes(int64_t bytes, char out[RB_BYTES_TEXT_MAX])
     if (unit < 0) {
         (void)snprintf(out, RB_BYTES_TEXT_MAX, "%lld B", (long long)bytes);
     } else {
-        (void)snprintf(out, RB_BYTES_TEXT_MAX, "%.2f %cB", rest, units[unit]);
+        (void)snprintf(out, RB_BYTES_TEXT_MAX, "%.2f %c%s", rest, units[unit], suffix);
     }
     return out;
+}
+
+const char *rb_text_bytes(int64_t bytes, char out[RB_BYTES_TEXT_MAX])
+{
+    return format_bytes(bytes, "B", out);
+}
+
+const char *rb_text_binary_bytes(int64_t bytes, char out[RB_BYTES_TEXT_MAX])
+{
+    return format_bytes(bytes, "iB", out);
 }
 
 const char *rb_uptime_text(uint64_t ns, char out[RB_UPTIME_TEXT_MAX])

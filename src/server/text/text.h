@@ -8,6 +8,8 @@
 #define RB_BYTES_TEXT_MAX 32
 /** "512 B", "1.50 KB", "10.00 GB": steps of 1024. */
 const char *rb_text_bytes(int64_t bytes, char out[RB_BYTES_TEXT_MAX]);
+/** The same with the dashboard's units: "1.50 KiB". */
+const char *rb_text_binary_bytes(int64_t bytes, char out[RB_BYTES_TEXT_MAX]);
 
 #define RB_UPTIME_TEXT_MAX 48
 /** "1y2d3h4m5s": smaller units always follow larger ones. */

@@ -16,12 +16,13 @@ import urllib.parse
 import pytest
 
 from harness import browser, natsclient, timing
+from harness.dashboard_page import (DESKTOP, PHONE, click, expect_column, expect_fact, expect_reading, expect_row, expect_text, expect_tiles,
+                                    search, show)
 from harness.sites import Site
-from harness.watched import Names, Watched, monitor_of
+from harness.watched import Names, Watched
 
 pytestmark = pytest.mark.part("clients")
 
-DESKTOP, PHONE = 1024, 360
 MARKUP = Names(servers=("<u>one</u>", "<u>two</u>", "<u>three</u>"), account="<s>A</s>", user="<em>a</em>",
                client='<img src=x onerror="alert(1)">' + "-long" * 12, stream='<b&amp;"S"', consumer="<script&lt;C",
                subject="<marquee>" + "long" * 15 + "</marquee>.new", queue="<q>w</q>")
@@ -29,56 +30,6 @@ INJECTED = "document.querySelectorAll('u, s, em, img, marquee, q, td b, h2 b, a 
 # Whatever reaches beyond the screen, or has more text than it shows.
 CUT_OFF = """[...document.querySelectorAll('header *, main *')].filter(e => !e.closest('svg') &&
   (e.getBoundingClientRect().right > %d || e.clientWidth && e.scrollWidth > e.clientWidth + 1)).map(e => e.outerHTML.slice(0, 120))"""
-
-
-def rows(tab, table):
-    """The rows of a table, each by the names of its columns."""
-    return tab.value("[...document.querySelectorAll('#%s tbody tr')].map(row => "
-                     "Object.fromEntries([...row.cells].map(cell => [cell.dataset.label, cell.textContent])))" % table)
-
-
-def expect_row(tab, table, wanted):
-    """Waits for a row with these cells, and returns it."""
-    found = timing.until(lambda: [row for row in rows(tab, table) if wanted.items() <= row.items()])
-    assert found, "%s has no row with %s: %s" % (table, wanted, rows(tab, table))
-    return found[0]
-
-
-def expect_tiles(tab, wanted):
-    def tiles():
-        return tab.value("Object.fromEntries([...document.querySelectorAll('.tile')].map(tile => [tile.lastChild.textContent, tile.firstChild.textContent]))")
-    assert timing.until(lambda: wanted.items() <= tiles().items() and "–" not in tiles().values()), "tiles are %s, wanted %s" % (tiles(), wanted)
-
-
-def expect_text(tab, selector, *parts):
-    for part in parts:
-        tab.wait("[...document.querySelectorAll(%s)].some(one => one.textContent.includes(%s))" % (json.dumps(selector), json.dumps(part)))
-
-
-def expect_fact(tab, section, name, value):
-    tab.wait("[...document.querySelectorAll('#%s dt')].some(one => one.textContent == %s && one.nextSibling.textContent == %s)"
-             % (section, json.dumps(name), json.dumps(value)))
-
-
-def click(tab, selector, text):
-    tab.wait("(one => one && !one.click())([...document.querySelectorAll('%s a')].find(one => one.textContent == %s))" % (selector, json.dumps(text)))
-
-
-def search(tab, text):
-    tab.value("(field => { field.focus(); field.select(); })(document.getElementById('search'))")
-    tab.call("Input.insertText", text=text)
-
-
-def expect_column(tab, column, wanted):
-    """The column begins with these cells."""
-    def cells():
-        return [row.get(column) for row in rows(tab, "rows")][:len(wanted)]
-    assert timing.until(lambda: cells() == wanted), "%s begins with %s, wanted %s" % (column, cells(), wanted)
-
-
-def show(tab, node, width, address=""):
-    tab.open(monitor_of(node) + "/dashboard" + address, width, dark=width == PHONE)
-    expect_text(tab, "#state", "fault")
 
 
 def look(tab, name, width):
@@ -91,17 +42,6 @@ def look(tab, name, width):
     assert tab.value("document.documentElement.scrollWidth") <= width, "the page is wider than the screen"
     cut_off = tab.value(CUT_OFF % width)
     assert not cut_off, "cut off at %d px: %s" % (width, cut_off[:5])
-
-
-def expect_reading(tab, graph, share, text):
-    """Moves the pointer to that share of a graph's width."""
-    def reads():
-        x, y = tab.value("(plot => (plot.scrollIntoView(), (box => [box.left + box.width * %s, box.top + 20])(plot.getBoundingClientRect())))"
-                         "(document.querySelector('#%s .plot'))" % (share, graph))
-        tab.call("Input.dispatchMouseEvent", type="mouseMoved", x=x, y=y)
-        return text in (tab.value("document.querySelector('#%s output')?.textContent" % graph) or "")
-    assert timing.until(reads), "graph %s does not read %r" % (graph, text)
-    tab.call("Input.dispatchMouseEvent", type="mouseMoved", x=0, y=0)
 
 
 def expect_past(tab):
@@ -129,7 +69,8 @@ def follow_the_fault(tab, name, width):
     expect_row(tab, "rows", {"Consumer": MARKUP.consumer, "To deliver": "15", "To ack": "5"})
     look(tab, name + "-stream", width)
     click(tab, "nav", "Streams")
-    expect_row(tab, "rows", {"Stream": MARKUP.stream, "Account": MARKUP.account, "Messages": "20", "What is wrong": ""})
+    row = expect_row(tab, "rows", {"Stream": MARKUP.stream, "Account": MARKUP.account, "Messages": "20"})
+    assert row["What is wrong"].startswith("consumer %s: it has stood still" % MARKUP.consumer), row
     look(tab, name + "-streams", width)
     click(tab, "nav", "Accounts")
     expect_row(tab, "rows", {"Account": MARKUP.account, "Connections": "1", "Streams": "3", "Consumers": "2"})

@@ -6,12 +6,13 @@ import subprocess
 
 import pytest
 
-from harness import prom, timing
+from harness import natsclient, prom, timing
 from harness.configs import cluster_block
 from harness.dashboards import OF_THIS_MACHINE, expect_findings, findings, whole
 from harness.jetstream import Js
 from harness.ports import free_ports
 from harness.server import Server
+from harness.sites import Site
 from harness.watched import Watched
 
 pytestmark = pytest.mark.waits
@@ -65,7 +66,7 @@ def test_consumers(binary):
             js.publish(message.reply, "-NAK")
         again = js.collect(haste, 20)
         expect_findings(node, {**STUCK, ("consumer_stuck", "ORDERS", "forgotten", ""): "20 messages to deliver: no pull request is waiting",
-                               ("consumer_redelivering", "ORDERS", "poisoned", ""): "message 20 4 times",
+                               ("consumer_redelivering", "ORDERS", "poisoned", ""): "message 20 is still unacknowledged after 4 deliveries",
                                ("consumer_redelivering", "ORDERS", "hasty", ""): "20 of its 20 unacknowledged"})
         assert "raise max_ack_pending" in findings(node)[next(iter(STUCK))]["advice"], "no advice"
         for message in (last, *again, *js.fetch("ORDERS", "forgotten", {"batch": 20}, until=20)):
@@ -78,12 +79,45 @@ def test_limits(binary, folder):
     with Server(binary, name="one", config=config) as node, Js(node, user="a") as js:
         js.stream("DISK")
         js.stream("MEMORY", storage="memory")
-        for count, wanted in ((85, {}), (10, {("limit_near", "", "", "max_file_store"): "of 976.56 KB are used",
-                                              ("limit_near", "", "", "the account's max_mem"): "of 97.66 KB are used"})):
+        for count, wanted in ((85, {}), (10, {("limit_near", "", "", "max_file_store"): "of 976.56 KiB are used",
+                                              ("limit_near", "", "", "the account's max_mem"): "of 97.66 KiB are used"})):
             for _ in range(count):
                 js.store("disk.a", "x" * 10000)
                 js.store("memory.a", "x" * 1000)
             expect_findings(node, wanted)
+
+
+def test_refused_connections(binary):
+    """A limit that is only reached is no fault."""
+    accounts = "accounts { A { limits { max_connections: 1, max_leafnodes: 0 }, users: [{user: a, password: a}] }, B { users: [{user: b, password: b}] } }\n"
+    with Site() as site:
+        node = site.node(binary, "one", 'max_connections: 2, leafnodes { listen: "127.0.0.1:%d" }' % site.ports[0], accounts)
+
+        def expect_refusals(*wanted):
+            def causes():
+                return {(one["account"], one["cause"]) for one in node.page("/dashboardz")["findings"] if one["kind"] == "connections_refused"}
+            assert timing.until(lambda: wanted[-1] in causes()) and causes() <= set(wanted), causes()
+
+        site.client(node)
+        assert not findings(node)
+        site.try_login(node, "a")
+        of_account = ("A", "new clients are refused, because the account's max_connections of 1 is reached")
+        expect_refusals(of_account)
+        assert timing.until(lambda: node.page("/varz")["connections"] == 1)
+        site.client(node, "b")
+        site.enter_context(natsclient.Client(node.address))
+        of_server = ("", "new clients are refused, because the server's max_connections of 2 is reached")
+        expect_refusals(of_account, of_server)
+        site.node(binary, "edge", 'leafnodes { remotes: [{ url: "nats://a:a@127.0.0.1:%d" }] }' % site.ports[0], "")
+        expect_refusals(of_account, of_server, ("A", "new leaf nodes are refused, because the account's max_leafnodes of 0 is reached"))
+
+
+def test_messages_that_use_up_max_deliver(binary):
+    with Watched([binary]) as watched:
+        js = watched.js
+        js.consumer("ORDERS", "once", max_deliver=1, ack_wait=10**6)
+        js.fetch("ORDERS", "once", {"batch": 20}, until=20)
+        expect_findings(watched.nodes[0], {("messages_given_up", "ORDERS", "once", ""): "20 of its messages recently reached max_deliver"}, BESIDE)
 
 
 def test_certificates_and_links(binary, folder, certs):
@@ -174,7 +208,7 @@ def test_account_limit_counts_the_cluster(binary):
         expect_findings(watched.nodes[0], {("limit_near", "", "", "the account's max_mem"): "are used"}, BESIDE)
         parts = [next(row for row in data["table"]["rows"] if row["name"] == "A") for data in whole(watched.nodes[1], view="accounts").values()]
         assert [sum(row[column] for row in parts) for column in ("connections", "streams", "consumers")] == [1, 4, 2]
-        assert all((row["max_connections"], row["max_streams"], row["max_memory"], row["max_storage"], row["limits"]) == (7, 9, 300000, None, "max_payload 4.00 KB")
+        assert all((row["max_connections"], row["max_streams"], row["max_memory"], row["max_storage"], row["limits"]) == (7, 9, 300000, None, "max_payload 4.00 KiB")
                    and row["counted_memory"] > 200000 for row in parts), parts
 
 

@@ -2,10 +2,10 @@
 
 const SPAN_MS = 300000, LONG_SPAN_MS = 3600000; // a graph shows the first span, or as much of the second as it has
 const LIVE_MS = 60000; // so much of a stream's or consumer's graph is what the page has seen itself
-const COLOURS = ["var(--in)", "var(--out)"];
+const COLOURS = ["var(--in)", "var(--out)", "var(--soft)"];
 
 /** @type {(past: Past | undefined, key: string) => Point[]} */
-const levels = (past, key) => (past?.age_ms || []).flatMap((ms, at) => past?.[key][at] === null ? [] : [/** @type {Point} */ ([ms, past?.[key][at]])]);
+const levels = (past, key) => (past?.[key] ? past.age_ms : []).flatMap((ms, at) => past?.[key][at] === null ? [] : [/** @type {Point} */ ([ms, past?.[key][at]])]);
 
 /**
  * A counter's growth per second. Each rate holds for the whole time between its two samples.
@@ -37,6 +37,16 @@ function lastHour({ servers }, lead, column, isRate) {
 }
 
 /**
+ * A follower does not count the messages that a filter takes, and knows only an upper bound. It fills the time before the exact curve.
+ * @type {(cluster: Cluster, lead: Listed) => Record<string, Point[]>}
+ */
+function backlogCurves(cluster, lead) {
+  const pending = lastHour(cluster, lead, "pending", false);
+  const bound = lastHour(cluster, lead, "pending_at_most", false).filter(([ms]) => ms > (pending[0]?.[0] ?? -1));
+  return { "to deliver": pending, "to acknowledge": lastHour(cluster, lead, "ack_pending", false), ...bound.length ? { "to deliver, at most": bound } : {} };
+}
+
+/**
  * The value at that age, between the two nearest points; undefined before the first.
  * @type {(curve: Point[], ms: number) => number | undefined}
  */
@@ -48,18 +58,18 @@ function valueAt(curve, ms) {
   return from + (to - from) * (fromMs - ms) / (fromMs - toMs);
 }
 
-/** @type {WeakMap<Element, (share: number) => string>} of each plot: the text for a place, as a share of its width */
-const readings = new WeakMap();
+/** @type {Map<string, (share: number) => string>} by the id of each graph: the text for a place, as a share of its width */
+const readings = new Map();
 let pointer = { x: -1, y: -1 };
 
-/** Call also after a refresh, which replaces the plots under a pointer that rests. */
+/** Call also after a refresh, which changes the plots under a pointer that rests. */
 function showReading() {
   for (const old of document.querySelectorAll(".reading")) old.remove();
   const plot = document.elementFromPoint(pointer.x, pointer.y)?.closest(".plot");
   if (!plot) return;
   const { left, width } = plot.getBoundingClientRect(), share = Math.min(1, Math.max(0, (pointer.x - left) / width));
   plot.append(element("div", { class: share < 0.5 ? "reading" : "reading leftwards", style: `left:${100 * share}%` },
-    element("output", {}, readings.get(plot)?.(share) || "")));
+    element("output", {}, readings.get(plot.closest("section")?.id || "")?.(share) || "")));
 }
 for (const type of /** @type {const} */ (["pointermove", "pointerdown"])) {
   addEventListener(type, event => {
@@ -82,7 +92,7 @@ function chart(id, heading, all, format) {
   }));
   const plot = element("div", { class: "plot" }, element("svg", { viewBox: "0 0 1000 100", preserveAspectRatio: "none", role: "img", "aria-label": heading }, ...lines));
   const made = Date.now();
-  readings.set(plot, share => [new Date(made - span * (1 - share)).toLocaleTimeString(), ...Object.keys(all).map((name, at) => {
+  readings.set(id, share => [new Date(made - span * (1 - share)).toLocaleTimeString(), ...Object.keys(all).map((name, at) => {
     const value = valueAt(curves[at], span * (1 - share));
     return `${name}: ${value === undefined ? "no data" : format(value)}`;
   })].join("\n"));

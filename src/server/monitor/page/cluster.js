@@ -4,21 +4,33 @@ const PAGE_ROWS = 100, PERIOD_MS = 2000;
 const RATE_MS = 1000; // a rate over a shorter time would jump
 const GAP_MS = 10000;
 
+/** The server has understood the request, and refuses it. */
+class BadAddress extends Error {}
+
+/** @type {Set<string>} */
+const seenServers = new Set();
+
 /** @type {(query: URLSearchParams, signal: AbortSignal) => Promise<Cluster>} */
 async function askCluster(query, signal) {
   const response = await fetch(location.pathname + "z?" + query, { cache: "no-store", signal });
+  if (response.status === 400) throw new BadAddress(await response.text());
   if (!response.ok) throw new Error(response.status + " " + await response.text());
   /** @type {Answer[]} */
   const answers = (await response.json()).servers;
-  return {
-    servers: answers.flatMap(({ answer }) => answer?.data ? [answer.data] : []),
-    silent: answers.filter(({ answer }) => !answer?.data).map(({ name, answer, problem, advice }) =>
-      ({ name, cause: problem || "answers with an error: " + answer?.error?.description, advice: advice || "Its log may say more." })),
-  };
+  const servers = answers.flatMap(({ answer }) => answer?.data ? [answer.data] : []);
+  const silent = answers.filter(({ answer }) => !answer?.data).map(({ name, answer, problem, advice }) =>
+    ({ name, cause: problem || "answers with an error: " + answer?.error?.description, advice: advice || "Its log may say more." }));
+  const gone = servers[0].cluster ? [...seenServers].filter(seen => !answers.some(({ name }) => name === seen)) : [];
+  for (const { name } of answers) seenServers.add(name);
+  const isCut = servers.some(({ finding_counts }) => finding_counts.server_offline || finding_counts.route_missing);
+  return { servers, silent, gone, partial: isCut || silent.length + gone.length > 0 };
 }
 
 /** @type {<T>(items: T[], of: (item: T) => number | undefined) => number} */
 const sum = (items, of) => items.reduce((total, item) => total + (of(item) || 0), 0);
+
+/** @type {(cluster: Cluster) => boolean} */
+const hasUnservedStreams = ({ servers }) => servers.some(from => from.jetstream?.unserved_streams);
 
 /**
  * Each server has sent the first rows of its part, so the first rows of the whole are among them (table.h).

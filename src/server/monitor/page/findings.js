@@ -1,17 +1,20 @@
 // findings.js - "What is wrong": the findings of all servers as one list, the most urgent first.
 
 const LINES_OF_A_KIND = 10; // so that one kind does not bury the others
+const MISSING_SERVERS = ["silent", "server_offline", "route_missing"]; // kinds that explain why a view lacks figures
 
 /** @type {(of: {account: string}, stream: string) => Element} */
 const streamLink = ({ account }, stream) => link(stream, { view: "stream", acc: account, stream });
 /** @type {(of: {account: string, stream: string}, consumer: string) => Element} */
 const consumerLink = ({ account, stream }, consumer) => link(consumer, { view: "consumer", acc: account, stream, consumer });
+/** @type {(of: {account: string}, text: string) => Element} to the account's connections that a rate holds back */
+const heldLink = ({ account }, text) => link(text, { view: "connections", acc: account, search: "max_publish" });
 
 /**
  * Several servers may report one fault.
  * @type {(cluster: Cluster) => {finding: Finding, servers: string[]}[]}
  */
-function mergeFindings({ servers, silent }) {
+function mergeFindings({ servers, silent, gone }) {
   /** @type {Map<string, {finding: Finding, servers: string[]}>} */
   const merged = new Map();
   for (const { findings, server_name } of servers) {
@@ -23,10 +26,12 @@ function mergeFindings({ servers, silent }) {
     }
   }
   const all = [...merged.values()];
-  for (const { name, cause, advice } of silent) {
+  const lost = servers.some(from => from.finding_counts.route_missing) ? [] : gone.map(name =>
+    ({ name, cause: "has left the cluster", advice: "Start it, or repair its network. If you have removed it, reload this page." }));
+  for (const { name, cause, advice } of [...silent, ...lost]) {
     if (!all.some(({ finding }) => finding.kind === "server_offline" && finding.about === name)) {
       const finding = { kind: "silent", severity: "warning", rank: Infinity, account: "", label: "", stream: "", consumer: "", about: name, advice };
-      all.push({ finding: { ...finding, cause: `it ${cause}, so this page lacks its part` }, servers: [name] });
+      all.push({ finding: { ...finding, cause: `it ${cause}, so its figures are missing from this page` }, servers: [name] });
     }
   }
   /** @type {(finding: Finding) => string} */
@@ -47,12 +52,13 @@ function subjectOf(finding, servers, alone) {
   if (finding.consumer) return ["Consumer ", consumerLink(finding, finding.consumer), " of ", streamLink(finding, finding.stream), account];
   if (finding.stream) return ["Stream ", streamLink(finding, finding.stream), account];
   if (finding.kind === "server_offline" || finding.kind === "meta_leaderless") return ["Cluster"];
+  if (finding.kind === "account_throttled") return ["Account ", heldLink(finding, finding.label), alone ? "" : " on " + servers.join(", ")];
   return finding.kind === "limit_near" && finding.account ? ["Account " + finding.label] : [where || "This server", account];
 }
 
 /** @type {(kind: string, more: number) => Element} */
 function furtherLine(kind, more) {
-  const view = kind.startsWith("consumer") ? "consumers" : /^(stream|origin|replica)/.test(kind) ? "streams" : "";
+  const view = /^consumer|given_up$/.test(kind) ? "consumers" : /^(stream|origin|replica)/.test(kind) ? "streams" : "";
   const text = `${exact(more)} more of the kind "${kind.replaceAll("_", " ")}"`;
   return element("li", {}, view ? link(text, { view, sort: "fault", desc: "1" }) : text);
 }
@@ -80,11 +86,12 @@ function showFindings(cluster, asked) {
   /** @type {(some: typeof all, kind: string, effects: boolean) => Element[]} */
   const linesOf = (some, kind, effects) => {
     const own = some.filter(({ finding }) => finding.kind === kind), more = Math.max(0, own.length - LINES_OF_A_KIND) + (whole ? unsent(cluster, kind, effects) : 0);
-    return [...own.slice(0, LINES_OF_A_KIND).map(({ finding, servers }) => element("li", { class: effects ? "effect" : finding.severity, "data-kind": kind },
+    return [...own.slice(0, LINES_OF_A_KIND).map(({ finding, servers }) => element("li", { class: effects ? "effect" : finding.severity, "data-kind": kind,
+      "data-key": [kind, finding.account, finding.stream, finding.consumer, finding.about].join(" ") },
       effects ? "" : element("b", {}, finding.severity + " "), ...subjectOf(finding, servers, alone), ": " + finding.cause + ".", effects ? "" : element("p", {}, finding.advice))),
     ...more ? [furtherLine(kind, more)] : []];
   };
-  const shown = whole ? faults : all.filter(({ finding }) => finding.kind === "silent" || finding.kind === "server_offline" ||
+  const shown = whole ? faults : all.filter(({ finding }) => MISSING_SERVERS.includes(finding.kind) && !finding.caused_by ||
     finding.stream === asked.get("stream") && finding.account === asked.get("acc") && [null, finding.consumer].includes(asked.get("consumer")));
   const lines = kindsOf(shown).flatMap(kind => {
     const own = linesOf(shown, kind, false), effects = whole ? all.filter(({ finding }) => finding.caused_by === kind) : [];
@@ -92,14 +99,14 @@ function showFindings(cluster, asked) {
     return own;
   });
   byId("findings").hidden = !whole && !lines.length;
-  byId("findings").replaceChildren(element("h2", {}, "What is wrong"), lines.length ? element("ul", {}, ...lines) : nothing("Nothing."));
+  patch(byId("findings"), element("h2", {}, "What is wrong"), lines.length ? element("ul", {}, ...lines) : nothing("Nothing."));
   const total = faults.length + sum(kindsOf(faults), kind => unsent(cluster, kind, false));
-  showState(total ? exact(total) + (total === 1 ? " fault" : " faults") : "no faults", total > 0);
+  showState(total ? exact(total) + (total === 1 ? " fault" : " faults") : "no faults", total ? "bad" : "good");
 }
 
-/** @type {(text: string, bad: boolean) => void} */
-function showState(text, bad) {
+/** @type {(text: string, mood: "good" | "bad" | "") => void} */
+function showState(text, mood) {
   if (byId("state").textContent !== text) byId("state").textContent = text; // a screen reader says each change
-  byId("state").className = bad ? "bad" : "";
-  document.title = bad ? text + " · ringbus" : "ringbus";
+  byId("state").className = mood;
+  document.title = mood === "good" ? "ringbus" : text + " · ringbus";
 }

@@ -2,14 +2,17 @@
 
 const TYPING_MS = 200;
 const searchField = /** @type {HTMLInputElement} */ (byId("search")), sortField = /** @type {HTMLSelectElement} */ (byId("sort"));
-let timer = 0, someSilent = false, underWay = new AbortController();
+const ANSWER_MS = 5000; // the server itself waits 3 s for the others
+const GIVE_UP_MS = 30000; // a slow answer is still shown
+let timer = 0, lateTimer = 0, someSilent = false, underWay = new AbortController();
+let shownPlace = "";
 
 /** @type {() => {asked: URLSearchParams, view: View}} */
 function readAddress() {
   const asked = new URLSearchParams(location.hash.slice(1));
   if (!views.has(asked.get("view") || "")) asked.set("view", asked.has("cid") ? "connection" : "server");
   const view = /** @type {View} */ (views.get(asked.get("view") || ""));
-  if (view.list && !asked.has("sort")) {
+  if (view.list && !view.list.columns.some(({ sort }) => sort === asked.get("sort"))) {
     asked.set("sort", view.list.sort || "name");
     asked.set("desc", view.list.sort ? "1" : "0");
   }
@@ -24,6 +27,9 @@ function changed(asked, changes) {
   return new URLSearchParams(Object.entries({ ...Object.fromEntries(asked), after: "", ...changes }).filter(([, value]) => value));
 }
 
+/** @type {(asked: URLSearchParams) => string} what an address shows, apart from search, order and page */
+const placeIn = asked => JSON.stringify(["view", "server", "acc", "stream", "consumer", "cid"].map(key => asked.get(key)));
+
 /** @type {(cluster: Cluster, asked: URLSearchParams, list: NonNullable<View["list"]>) => void} */
 function showList(cluster, asked, list) {
   const descending = asked.get("desc") === "1", { total, matched, before, rows } = (list.merge || mergeTables)(cluster, descending);
@@ -34,28 +40,61 @@ function showList(cluster, asked, list) {
       sort ? link(title, changed(asked, { sort, desc: down ? "1" : "0" })) : title);
   };
   const alone = !cluster.servers[0].cluster, columns = list.columns.filter(({ sort }) => !alone || !["leader", "replicas", "server"].includes(sort || ""));
-  byId("listed").textContent = list.title;
-  byId("rows").replaceChildren(table(columns, rows, total ? "None matches." : "There are none.", head));
-  byId("pages").replaceChildren(
-    (rows.length < matched ? `${exact(before + 1)} to ${exact(before + rows.length)} of ` : "") + exact(matched) + (matched < total ? ` found among ${exact(total)}` : rows.length < matched ? "" : " in all"),
+  const isOfOne = asked.has("stream") || asked.has("cid"), account = isOfOne ? null : asked.get("acc");
+  const lacks = list.lacksRows?.(cluster) ? "a stream is offline or has no leader" : cluster.partial && !isOfOne ? "a server gives no answer" : "";
+  patch(byId("listed"), list.title);
+  patch(byId("rows"), table(columns, rows, lacks ? `Unknown, because ${lacks}.` : total ? "None matches." : "There are none.", head));
+  patch(byId("account"), ...account ? ["of account " + (rows[0]?.row.label || account), link("all accounts", changed(asked, { acc: "" }))] : []);
+  patch(byId("pages"),
+    (rows.length < matched ? `${exact(before + 1)} to ${exact(before + rows.length)} of ` : "") + exact(matched) + (matched < total ? ` found among ${exact(total)}` : rows.length < matched || lacks ? "" : " in all") +
+      (lacks && `; more may exist, because ${lacks}`),
     ...asked.has("after") ? [link("first page", changed(asked, {}))] : [],
     ...rows.length && before + rows.length < matched ? [link("next page", changed(asked, { after: rows[rows.length - 1].row.order }))] : []);
 }
 
 /** @type {(cluster: Cluster, asked: URLSearchParams, view: View) => void} */
 function show(cluster, asked, view) {
-  const own = cluster.servers[0], focused = document.activeElement?.closest("main a")?.getAttribute("href");
-  byId("name").textContent = own.cluster ? "Cluster " + own.cluster : own.server_name === own.server_id ? "ringbus" : own.server_name;
-  byId("about").textContent = `ringbus ${own.ringbus_version}` + (own.cluster ? ", asked at " + own.server_name : "");
+  const own = cluster.servers[0];
+  patch(byId("name"), own.cluster ? "Cluster " + own.cluster : own.server_name === own.server_id ? "ringbus" : own.server_name);
+  patch(byId("about"), `ringbus ${own.ringbus_version}` + (own.cluster ? ", asked at " + own.server_name : ""));
   document.body.classList.remove("stale");
   showFindings(cluster, asked);
-  byId("view").replaceChildren(...view.parts?.(cluster, asked) || []);
+  patch(byId("view"), ...view.parts?.(cluster, asked) || []);
   byId("list").hidden = !view.list || !cluster.servers.some(from => from.table);
   if (view.list) showList(cluster, asked, view.list);
-  if (focused) [...document.links].find(one => one.getAttribute("href") === focused)?.focus({ preventScroll: true });
+  if (shownPlace !== placeIn(asked)) scrollTo(0, 0);
+  shownPlace = placeIn(asked);
   fitTables();
   showReading();
   forgetOld();
+}
+
+/** @type {(heading: string, ...note: Content[]) => void} */
+function replaceView(heading, ...note) {
+  byId("findings").hidden = byId("list").hidden = true;
+  patch(byId("view"), title(heading, ...note));
+  shownPlace = "";
+}
+
+/**
+ * The last figures stay, dimmed, unless the address has gone on to another view.
+ * @type {(why: string) => void}
+ */
+function showNoAnswer(why) {
+  document.body.classList.add("stale");
+  showState(`no answer (${why})`, "bad");
+  if (shownPlace !== placeIn(readAddress().asked)) replaceView("The server gives no answer");
+}
+
+/** @type {(error: unknown) => void} */
+function showFailure(error) {
+  if (error instanceof BadAddress) {
+    document.body.classList.remove("stale");
+    showState("bad address", "bad");
+    replaceView("This address is not valid", error.message + " ", link("Show the servers", { view: "server" }));
+  } else {
+    showNoAnswer(error instanceof Error ? error.message : String(error));
+  }
 }
 
 /**
@@ -67,16 +106,31 @@ async function refresh(wanted) {
   clearTimeout(timer);
   underWay.abort();
   const { signal } = underWay = new AbortController();
+  if (document.hidden && !wanted) {
+    document.body.classList.add("stale");
+    showState("paused", "");
+    return;
+  }
+  // It runs from the first request without an answer, also if clicks make further ones.
+  lateTimer ||= setTimeout(() => {
+    lateTimer = 0;
+    showNoAnswer(`for over ${ANSWER_MS / 1000} s`);
+  }, ANSWER_MS);
+  const answered = () => {
+    clearTimeout(lateTimer);
+    lateTimer = 0;
+  };
   try {
-    if (wanted || (!document.hidden && !getSelection()?.toString())) {
-      const cluster = await askCluster(query, signal);
-      someSilent = cluster.silent.length > 0;
-      show(cluster, asked, view);
-    }
+    const cluster = await askCluster(query, AbortSignal.any([signal, AbortSignal.timeout(GIVE_UP_MS)]));
+    answered();
+    await untilReleased();
+    if (signal.aborted) return;
+    someSilent = cluster.silent.length > 0;
+    show(cluster, asked, view);
   } catch (error) {
     if (signal.aborted) return;
-    document.body.classList.add("stale");
-    showState(`no answer (${error instanceof Error ? error.message : error})`, true);
+    answered();
+    showFailure(error);
   }
   timer = setTimeout(() => refresh(false), PERIOD_MS);
 }
@@ -91,6 +145,7 @@ function followAddress() {
   sortField.replaceChildren(...(view.list?.columns || []).flatMap(({ title, sort }) =>
     sort ? [new Option(title + " ▲", sort + " 0"), new Option(title + " ▼", sort + " 1")] : []));
   sortField.value = asked.get("sort") + " " + asked.get("desc");
+  if (document.body.classList.contains("stale") && shownPlace !== placeIn(asked)) replaceView("Waiting for the server's answer");
   refresh(true);
 }
 
@@ -106,4 +161,6 @@ sortField.addEventListener("change", () => {
 });
 addEventListener("resize", fitTables);
 addEventListener("hashchange", followAddress);
+document.addEventListener("visibilitychange", () => document.hidden || refresh(true));
+if (location.pathname.endsWith("/")) history.replaceState(null, "", location.pathname.slice(0, -1) + location.search + location.hash);
 followAddress();

@@ -4,35 +4,38 @@
 const traffic = (from, key) => rate(from, key, from[key]);
 
 /** @type {(cluster: Cluster) => Element} */
-function clusterTiles({ servers, silent }) {
+function clusterTiles(cluster) {
+  const { servers, partial } = cluster;
+  /** @type {(value: number, format?: (value: number) => string) => string} */
+  const added = (value, format = count) => partial ? atLeast(value, format) : format(value);
   /** @type {(key: Parameters<typeof traffic>[1], format: (value: number) => string) => string} */
-  const all = (key, format) => traffic(servers[0], key) === undefined ? "–" : format(sum(servers, from => traffic(from, key)));
+  const all = (key, format) => servers.map(from => traffic(from, key)).includes(undefined) ? "–" : added(sum(servers, from => traffic(from, key)), format);
   const slow = sum(servers, from => from.slow_consumers), homes = servers.flatMap(from => from.jetstream || []);
-  const incomplete = silent.length > 0 || homes.some(js => js.unserved_streams);
+  const incomplete = partial || hasUnservedStreams(cluster);
   /** @type {(key: "led_consumers" | "led_messages" | "storage" | "pending" | "ack_pending", format?: (value: number) => string) => string} */
   const total = (key, format = count) => incomplete ? atLeast(sum(homes, js => js[key]), format) : format(sum(homes, js => js[key]));
   /** @type {[string, string][]} */
   const jetstream = [
-    [count(sum(homes, js => js.led_streams)), "streams served"], [total("led_consumers"), "consumers"], [total("led_messages"), "messages stored"],
+    [added(sum(homes, js => js.led_streams)), "streams served"], [total("led_consumers"), "consumers"], [total("led_messages"), "messages stored"],
     [total("storage", size), "on disk"], [total("pending"), "to deliver"], [total("ack_pending"), "to acknowledge"],
   ];
   return tiles([
     [all("in_msgs", count), "messages in / s"], [all("out_msgs", count), "messages out / s"], [all("in_bytes", size), "in / s"], [all("out_bytes", size), "out / s"],
-    [count(sum(servers, from => from.connections)), "connections"], [count(sum(servers, from => from.subscriptions)), "subscriptions"],
-    [count(slow), "slow consumers", slow > 0], ...homes.length ? jetstream : [],
+    [added(sum(servers, from => from.connections)), "connections"], [added(sum(servers, from => from.subscriptions)), "subscriptions"],
+    [added(slow), "slow consumers", slow > 0], ...homes.length ? jetstream : [],
   ]);
 }
 
 /** @type {(cluster: Cluster) => Element} */
-function serversSection({ servers, silent }) {
+function serversSection({ servers, silent, gone }) {
   const meta = servers.flatMap(from => from.jetstream?.meta || [])[0], members = meta?.replicas || [];
-  const names = [...new Set([...servers.map(from => from.server_name), ...silent.map(({ name }) => name), ...members.map(({ name }) => name)])];
+  const names = [...new Set([...servers.map(from => from.server_name), ...silent.map(({ name }) => name), ...gone, ...members.map(({ name }) => name)])];
   const items = names.sort().map(name => ({ name, from: servers.find(from => from.server_name === name), member: members.find(one => one.name === name) }));
   /** @type {(title: string, cell: (from: Data) => string) => Column<typeof items[0]>} */
   const figure = (title, cell) => ({ title, kind: "n", cell: ({ from }) => from ? cell(from) : "" });
   return section("servers", "Servers", table([
     { title: "Server", cell: ({ name, from }) => from ? link(name, { view: "server", server: name }) : name },
-    { title: "State", cell: ({ name, from, member }) => !from ? (member?.offline ? wrong("offline") : silent.some(one => one.name === name) ? wrong("no answer") : "in another cluster")
+    { title: "State", cell: ({ name, from, member }) => !from ? (member?.offline ? wrong("offline") : silent.some(one => one.name === name) || gone.includes(name) ? wrong("no answer") : "in another cluster")
       : !from.accepting ? wrong("takes no clients") : name === meta?.leader ? "meta leader" : member && !member.current ? "behind" : "running" },
     figure("Version", from => from.ringbus_version), figure("Up", from => age(Date.parse(from.now) - Date.parse(from.start))),
     figure("CPU", from => Math.round(from.cpu) + " %"), figure("Memory", from => size(from.mem)), figure("Conns", from => count(from.connections)),

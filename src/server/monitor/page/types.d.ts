@@ -17,7 +17,7 @@ interface Finding {
 }
 /** Samples, the oldest first: "age_ms", and an array for each figure with null where it was not known. */
 type Past = { span_ms: number; age_ms: number[] } & Record<string, any>;
-interface Replica { name: string; offline?: boolean; current?: boolean; lag?: number; active?: number }
+interface Replica { name: string; offline?: boolean; current?: boolean; lag?: number | null; active?: number }
 interface Origin { name: string; lag: number; active: number; filter_subject?: string; error?: { description: string } }
 interface Quantiles { p50: number; p99: number; count: number }
 /** A connection as /routez and /gatewayz have it. */
@@ -53,8 +53,15 @@ interface Data {
 }
 interface Answer { name: string; answer?: { data?: Data; error?: { description: string } }; problem?: string; advice?: string }
 
-/** The servers that have answered, the asked one first; and the others. */
-interface Cluster { servers: Data[]; silent: { name: string; cause: string; advice: string }[] }
+interface Cluster {
+  /** Those that have answered, the asked one first. */
+  servers: Data[];
+  silent: { name: string; cause: string; advice: string }[];
+  /** Those that have answered this page before, and that the asked server has lost. */
+  gone: string[];
+  /** Some server's part is missing, so sums are lower bounds. */
+  partial: boolean;
+}
 /** A row with the server that has sent it. */
 interface Listed { row: Row; from: Data }
 /** The tables of all servers as one. */
@@ -76,5 +83,10 @@ interface View {
   tab: string;
   /** What stands above its list. */
   parts?: (cluster: Cluster, asked: URLSearchParams) => Element[];
-  list?: { title: string; columns: Column<Listed>[]; sort?: string; merge?: (cluster: Cluster, descending: boolean) => Merged };
+  list?: {
+    title: string; columns: Column<Listed>[]; sort?: string;
+    merge?: (cluster: Cluster, descending: boolean) => Merged;
+    /** True if rows may be missing although all servers answer. */
+    lacksRows?: (cluster: Cluster) => boolean;
+  };
 }

@@ -8,6 +8,8 @@ const numberColumn = (title, sort, format = count) => ({ title, sort, kind: "n",
 const rateColumn = (title, column) => ({ title, kind: "n", cell: listed => perSecond(rateOf(listed, column)) });
 /** @type {Column<Listed>} */
 const faultColumn = { title: "What is wrong", sort: "fault", kind: "w", cell: ({ row }) => wrong(row.fault) };
+/** @type {(row: Row) => Content} */
+const consumersOf = row => row.consumers !== null && row.max_consumers ? ofLimit(count(row.consumers), row.consumers, row.max_consumers, count) : known(row.consumers);
 /** @type {(row: Row) => {account: string, stream: string}} */
 const placeOf = row => ({ account: row.account, stream: row.stream });
 
@@ -39,14 +41,14 @@ function replicasSection(cluster, figures) {
   return section("replicas", "Replicas", table([
     { title: "Server", cell: ({ name }) => link(name, { view: "server", server: name }) },
     { title: "State", cell: replica => replica.offline ? wrong("offline") : replica.name === lead?.row.leader ? "leader" : lead?.row.leader ? "follower" : wrong("without a leader") },
-    { title: "Entries behind", kind: "n", cell: ({ lag }) => lag === undefined ? "" : exact(lag) }, ...columns,
+    { title: "Entries behind", kind: "n", cell: ({ lag }) => known(lag ?? (lead?.detail.replicas ? null : 0), exact) }, ...columns,
   ], replicas, ""));
 }
 
 /** @type {(cluster: Cluster, asked: URLSearchParams) => Element[]} */
 function streamParts(cluster, asked) {
   const lead = leading(cluster);
-  if (!lead) return [title(`No server has a stream ${asked.get("stream")}`, "in account " + asked.get("acc"))];
+  if (!lead) return [title(`No server ${cluster.partial ? "that answers " : ""}has a stream ${asked.get("stream")}`, "in account " + asked.get("acc"))];
   const { row, detail } = lead, stored = rateOf(lead, "last_seq"), delivered = rateOf(lead, "delivered"), origins = detail.mirror ? [detail.mirror] : detail.sources || [];
   /** @type {[string, string][]} */
   const inBucket = row.remote_bytes || row.upload_lag ? [[size(row.remote_bytes), "in the bucket"], [count(row.upload_lag), "messages to upload"]] : [];
@@ -70,7 +72,7 @@ function streamParts(cluster, asked) {
 /** @type {(cluster: Cluster, asked: URLSearchParams) => Element[]} */
 function consumerParts(cluster, asked) {
   const lead = leading(cluster);
-  if (!lead) return [title(`No server serves a consumer ${asked.get("consumer")}`, "of ", streamLink({ account: asked.get("acc") || "" }, asked.get("stream") || ""))];
+  if (!lead) return [title(`No server ${cluster.partial ? "that answers " : ""}serves a consumer ${asked.get("consumer")}`, "of ", streamLink({ account: asked.get("acc") || "" }, asked.get("stream") || ""))];
   const { row } = lead, { config, cluster: _, name: __, stream_name: ___, ...state } = lead.detail.info || {};
   const delivered = rateOf(lead, "delivered"), again = rateOf(lead, "redeliveries");
   return [
@@ -78,7 +80,7 @@ function consumerParts(cluster, asked) {
     tiles([[perSecond(delivered), "delivered / s"], [perSecond(again), "redelivered / s", Boolean(again)], [perSecond(rateOf(lead, "ack_floor")), "ack floor's advance / s"],
       [known(row.pending), "to deliver"], [count(row.ack_pending), "to acknowledge"], [known(row.waiting), "pulls waiting"]]),
     chart("rates", "Messages per second", { delivered: lastHour(cluster, lead, "delivered", true), redelivered: lastHour(cluster, lead, "redeliveries", true) }, count),
-    chart("level", "Backlog", { "to deliver": lastHour(cluster, lead, "pending", false), "to acknowledge": lastHour(cluster, lead, "ack_pending", false) }, count),
+    chart("level", "Backlog", backlogCurves(cluster, lead), count),
     replicasSection(cluster, [["Deliveries", "delivered"], ["Ack floor", "ack_floor"]]),
     section("config", "Configuration", facts(flattened(config || {})), { half: true }),
     section("progress", "State", facts(flattened(lead.detail.leads ? state : { ...state, num_pending: "unknown", num_waiting: "unknown" })), { half: true }),
@@ -91,6 +93,8 @@ const clientOf = row => [row.protocol === "nats" ? "" : row.protocol, row.client
 /** @type {(cluster: Cluster, asked: URLSearchParams) => Element[]} */
 function connectionParts({ servers }, asked) {
   const from = servers.find(one => one.connection), row = from?.connection;
+  const server = asked.get("server");
+  if (server && !servers.some(one => one.server_name === server)) return [title(`Server ${server} gives no answer`, `so nothing is known of its connection ${asked.get("cid")}`)];
   if (!from || !row) return [title(`The server does not remember the connection ${asked.get("cid")}`)];
   const incoming = rateOf({ row, from }, "in_msgs"), outgoing = rateOf({ row, from }, "out_msgs");
   return [
@@ -112,10 +116,11 @@ const views = new Map(Object.entries({
   streams: { tab: "streams", list: { title: "Streams", columns: [
     textColumn("Stream", "name", row => streamLink(placeOf(row), row.name)), textColumn("Account", "label"), textColumn("Leader", "leader"),
     textColumn("Replicas", "replicas"), textColumn("Storage", "storage"), numberColumn("Messages", "messages"), numberColumn("Size", "bytes", size),
-    numberColumn("Consumers", "consumers"), rateColumn("In/s", "last_seq"), rateColumn("Out/s", "delivered"), faultColumn,
+    { ...numberColumn("Consumers", "consumers"), cell: (/** @type {Listed} */ { row }) => consumersOf(row) }, rateColumn("In/s", "last_seq"), rateColumn("Out/s", "delivered"), faultColumn,
   ] } },
-  stream: { tab: "streams", parts: streamParts, list: { title: "Consumers", columns: consumerColumns.filter(({ sort }) => sort !== "stream" && sort !== "label") } },
-  consumers: { tab: "consumers", list: { title: "Consumers", columns: consumerColumns } },
+  stream: { tab: "streams", parts: streamParts, list: { title: "Consumers", columns: consumerColumns.filter(({ sort }) => sort !== "stream" && sort !== "label"),
+    lacksRows: cluster => leading(cluster)?.row.consumers === null } },
+  consumers: { tab: "consumers", list: { title: "Consumers", columns: consumerColumns, lacksRows: hasUnservedStreams } },
   consumer: { tab: "consumers", parts: consumerParts },
   accounts: accountsView,
   connections: { tab: "connections", list: { title: "Connections", sort: "in_msgs", columns: [

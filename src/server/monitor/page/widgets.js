@@ -32,6 +32,9 @@ const known = (value, format = count) => value === null ? "unknown" : format(val
 /** @type {(value: number, format: (value: number) => string) => string} for a sum that lacks parts */
 const atLeast = (value, format) => value ? "≥ " + format(value) : "unknown";
 
+/** @type {(text: string, used: number, limit: number, format: (value: number) => string) => Content} "3 of 10", in red from nine tenths on */
+const ofLimit = (text, used, limit, format) => (used > 0 && used >= 0.9 * limit ? wrong : String)(`${text} of ${format(limit)}`);
+
 /** @type {(id: string) => HTMLElement} */
 const byId = id => /** @type {HTMLElement} */ (document.getElementById(id));
 
@@ -88,6 +91,7 @@ function table(columns, items, empty, head) {
     if (!column.kind && (cell.textContent || "").length > SHORT_CHARS) cell.classList.add("long");
     return cell;
   })));
+  for (const row of rows) row.setAttribute("data-key", row.firstElementChild?.querySelector("a")?.getAttribute("href") || row.firstChild?.textContent || "");
   return element("table", {}, element("thead", {}, element("tr", {}, ...heads)), element("tbody", {}, ...rows));
 }
 
