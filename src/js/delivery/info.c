@@ -179,7 +179,8 @@ struct rb_js_consumer_health rb_js_consumer_health(const struct rb_js_consumer *
         rb_js_unacked_find(&consumer->applied.unacked, consumer->leader->repeated_seq);
     const bool repeats = worst != NULL && worst->count > 2; /* a reset begins the counts anew */
     const bool is_queue = consumer->stream->config->retention == RB_JS_WORKQUEUE;
-    const bool spends = rb_js_consumer_js(consumer)->now_ns < consumer->leader->spent_until_ns;
+    const bool spends =
+        !is_queue && rb_js_consumer_js(consumer)->now_ns < consumer->leader->spent_until_ns;
     return (struct rb_js_consumer_health){ .still_ns = still_ns(consumer),
                                            .lately_spent =
                                                spends ? consumer->leader->lately_spent : 0,

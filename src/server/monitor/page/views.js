@@ -119,7 +119,7 @@ const views = new Map(Object.entries({
     { ...numberColumn("Consumers", "consumers"), cell: (/** @type {Listed} */ { row }) => consumersOf(row) }, rateColumn("In/s", "last_seq"), rateColumn("Out/s", "delivered"), faultColumn,
   ] } },
   stream: { tab: "streams", parts: streamParts, list: { title: "Consumers", columns: consumerColumns.filter(({ sort }) => sort !== "stream" && sort !== "label"),
-    lacksRows: cluster => leading(cluster)?.row.consumers === null } },
+    lacksRows: cluster => leading(cluster)?.row.consumers === null || cluster.partial && !leading(cluster)?.detail.leads } },
   consumers: { tab: "consumers", list: { title: "Consumers", columns: consumerColumns, lacksRows: hasUnservedStreams } },
   consumer: { tab: "consumers", parts: consumerParts },
   accounts: accountsView,
