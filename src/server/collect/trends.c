@@ -248,7 +248,7 @@ static struct series *need_series(struct rb_trends *trends, uint64_t key)
 
 /* Invariant 4 */
 static void begin_series(const struct rb_trends *trends, const struct rb_report_js_item *item,
-                         struct series *series)
+                         const struct trend_sample *sample, struct series *series)
 {
     const struct rb_report_stream *const stream = item->stream;
     const uint64_t young_ns = item->consumer != NULL ? item->consumer->young_ns : stream->young_ns;
@@ -258,7 +258,7 @@ static void begin_series(const struct rb_trends *trends, const struct rb_report_
     }
     struct trend_sample first = { .at_ms = trends->now_ms - age_ms };
     if (item->consumer != NULL) {
-        first.values[PENDING] = UNKNOWN;
+        first.values[PENDING] = sample->values[PENDING]; /* 0 would look like growth */
     } else if (stream->starts_late) {
         first.values[LAST_SEQ] = stream->last_seq - stream->messages;
     }
@@ -274,7 +274,7 @@ static void sample_item(struct rb_trends *trends, const struct rb_report_js_item
     if (series != NULL) {
         series->round = trends->round;
         if (series->count == 0) {
-            begin_series(trends, item, series);
+            begin_series(trends, item, sample, series);
         }
         append_sample(series, sample, trends->sample_max);
         if (item->consumer != NULL && series->count > 0) {

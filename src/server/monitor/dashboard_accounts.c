@@ -177,6 +177,7 @@ static void add_jetstream_use(const struct rb_monitor_view *view,
     rb_row_number(row, "unserved_streams", listed.unserved + js->absent_count);
     add_limit(row, "max_streams", limits->max_streams > 0 ? limits->max_streams : -1);
     rb_row_figure(row, "consumers", enabled, listed.consumers);
+    add_limit(row, "max_consumers", limits->max_consumers > 0 ? limits->max_consumers : -1);
     rb_row_figure(row, "storage", enabled, (uint64_t)js->storage);
     rb_row_figure(row, "counted_storage", quota != NULL, quota ? (uint64_t)quota->bytes[false] : 0);
     add_limit(row, "max_storage", limits->max_storage);
