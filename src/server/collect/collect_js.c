@@ -54,7 +54,7 @@ static int64_t ago(const struct rb_js *js, const struct rb_js_consumer_position 
     return position->last_ns == 0 ? -1 : (int64_t)js->wall_ns - position->last_ns;
 }
 
-static uint64_t young_ns(const struct rb_js *js, uint64_t created_ns)
+static uint64_t age_if_young(const struct rb_js *js, uint64_t created_ns)
 {
     const uint64_t age_ns = js->wall_ns - rb_min(created_ns, js->wall_ns);
     return age_ns < RB_REPORT_YOUNG_NS ? rb_max(age_ns, 1) : 0;
@@ -90,7 +90,7 @@ static void copy_consumer(struct rb_report *report, struct rb_js *js,
     *to = (struct rb_report_consumer){
         .description = rb_report_text(report, consumer->config->description),
         .created_ns = consumer->created_ns,
-        .young_ns = young_ns(js, consumer->created_ns),
+        .young_ns = age_if_young(js, consumer->created_ns),
         .direct = consumer->config->direct,
         .delivered_consumer_seq = consumer->delivered.consumer_seq,
         .delivered_stream_seq = consumer->delivered.stream_seq,
@@ -258,7 +258,7 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
         .max_messages = stream->config->max_msgs,
         .max_bytes = stream->config->max_bytes,
         .max_consumers = consumer_limit(stream),
-        .young_ns = young_ns(js, stream->created_ns),
+        .young_ns = age_if_young(js, stream->created_ns),
         .starts_late = stream->config->mirror != NULL || stream->config->first_seq > 1,
         .subjects = copy_subjects(report, js, stream->config),
         .max_local_bytes = stream->usage.reserved_bytes,
