@@ -116,6 +116,18 @@ static void empty(struct world *world, struct server *server)
     }
 }
 
+/* An emptied server takes no replica until it restarts, or the operator asks for that. */
+static void readmit_all(struct world *world)
+{
+    struct server *const leader = servers_leader(&world->servers);
+    for (uint32_t i = 0; i < world->servers.count && leader != nullptr; i++) {
+        server_wake(leader);
+        js_rig_begin(&leader->rig);
+        (void)rb_js_meta_readmit(leader->rig.js,
+                                 world->servers.server[i].node); /* it is repeated */
+    }
+}
+
 static void break_servers(struct world *world)
 {
     struct seed *seed = &world->seed;
@@ -196,6 +208,9 @@ static void run_faults(struct world *world, uint64_t seed)
     run_for(world, HEAL_MS, false);
     world->silent = true;
     for (uint32_t i = 0; i < REST_MS && !check_rest(world) && !world->seed.failed; i++) {
+        if (i % 1000 == 0) {
+            readmit_all(world);
+        }
         run_for(world, 1, false);
     }
     if (!world->seed.failed) {
