@@ -3,7 +3,7 @@ libraries += {'src/core': {
   'rooms': {
     'sublist': ['heap.c', 'interest.c', 'interest_match.c', 'interest_memory.c', 'interest_slots.c', 'match.c', 'nodes.c', 'result.c',
       'sublist.c', 'walk.c'],
-    '.': ['token_buckets.c', 'core.c', 'gates.c', 'held_users.c', 'loads.c', 'survey.c', 'top.c'],
+    '.': ['token_buckets.c', 'core.c', 'gates.c', 'loads.c', 'survey.c', 'throttled_users.c', 'top.c'],
     'account': ['account.c', 'bindings.c', 'copy.c', 'domain.c', 'exempt.c', 'imports.c', 'leaf_interest.c',
       'mapping.c', 'perms.c', 'records.c', 'replies.c', 'share.c', 'subscribe.c'],
     'conn': ['admit.c', 'buffers.c', 'client_info.c', 'codec.c', 'codec_out.c', 'codec_s2.c', 'codec_tls.c', 'codec_ws.c', 'conn.c',

@@ -23,7 +23,7 @@ void rb_account_table_init(struct rb_account_table *table)
     *table = (struct rb_account_table){ .lock = PTHREAD_MUTEX_INITIALIZER };
     rb_map_init(&table->names, &table->budget, 0, RB_MAP_SLICE(struct rb_account_record, name));
     rb_token_bucket_table_init(&table->buckets);
-    rb_held_users_init(&table->held_users);
+    rb_throttled_users_init(&table->throttled_users);
 }
 
 void rb_account_table_deinit(struct rb_account_table *table)
@@ -38,7 +38,7 @@ void rb_account_table_deinit(struct rb_account_table *table)
     }
     rb_map_deinit(&table->names);
     rb_token_bucket_table_deinit(&table->buckets);
-    rb_held_users_deinit(&table->held_users);
+    rb_throttled_users_deinit(&table->throttled_users);
     rb_bindings_release(table->bindings);
     (void)pthread_mutex_destroy(&table->lock);
 }

@@ -14,7 +14,7 @@
 
 #include "auth/policy.h"
 #include "base/map.h"
-#include "core/held_users.h"
+#include "core/throttled_users.h"
 #include "core/token_buckets.h"
 #include "core/sublist/interest.h"
 
@@ -49,8 +49,8 @@ struct rb_account_table {
     struct rb_bindings *bindings; /* bindings.h; holds a count */
     _Atomic uint32_t binding_changes;
     _Atomic bool own_jetstream;
-    struct rb_token_bucket_table buckets; /* of accounts and their users; has its own lock */
-    struct rb_held_users held_users;      /* likewise */
+    struct rb_token_bucket_table buckets;      /* of accounts and their users; has its own lock */
+    struct rb_throttled_users throttled_users; /* likewise */
     /* Of all accounts' interest, without the lock: */
     struct rb_interest_common interest;
     _Atomic bool beyond_cluster; /* as in each core, from its next turn on */

@@ -169,16 +169,16 @@ static void note_held_user(const struct rb_conn *conn)
         return;
     }
     throttle->noted_ns = now_ns + RB_SECOND_NS;
-    struct rb_held_user user = { .account_id = conn->account->id,
-                                 .limit = throttle->limit,
-                                 .rate = throttle->limit_rate,
-                                 .since_ns = now_ns,
-                                 .until_ns = now_ns + 2 * RB_SECOND_NS };
+    struct rb_throttled_user user = { .account_id = conn->account->id,
+                                      .limit = throttle->limit,
+                                      .rate = throttle->limit_rate,
+                                      .since_ns = now_ns,
+                                      .until_ns = now_ns + 2 * RB_SECOND_NS };
     (void)snprintf(user.account, sizeof(user.account), "%.*s", RB_S_ARG(conn->account->name));
     const struct rb_slice label = rb_account_label(conn->account), name = rb_conn_user_name(conn);
     (void)snprintf(user.label, sizeof(user.label), "%.*s", RB_S_ARG(label));
     (void)snprintf(user.user, sizeof(user.user), "%.*s", RB_S_ARG(name));
-    rb_held_users_note(&conn->core->account_table->held_users, &user);
+    rb_throttled_users_note(&conn->core->account_table->throttled_users, &user);
 }
 
 bool rb_throttle_waits(struct rb_conn *conn)

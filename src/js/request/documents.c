@@ -288,9 +288,9 @@ void rb_js_write_account_info(struct rb_out *out, struct rb_js_account *account)
 void rb_js_write_held_back(struct rb_out *out, const struct rb_js_account *account)
 {
     const struct rb_js *const js = account->js;
-    struct rb_held_user user;
-    for (uint32_t at = 0;
-         rb_held_users_next(&js->core->account_table->held_users, js->now_ns, &at, &user);) {
+    struct rb_throttled_user user;
+    for (uint32_t at = 0; rb_throttled_users_next(&js->core->account_table->throttled_users,
+                                                  js->now_ns, &at, &user);) {
         if (user.account_id == account->account->id) {
             rb_json_object(out);
             rb_json_set_string(out, "server", js->settings->server_name);

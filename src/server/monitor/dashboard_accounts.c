@@ -4,7 +4,7 @@
  */
 #include <stdlib.h>
 
-#include "core/held_users.h"
+#include "core/throttled_users.h"
 #include "jwt/account.h"
 #include "server/monitor/dashboard_inside.h"
 #include "server/text/text.h"
@@ -130,9 +130,10 @@ static struct rb_slice name_held_users(const struct rb_monitor_view *view, uint3
                                        struct rb_row *row)
 {
     struct rb_out text = rb_out_over(row->fault.cause, sizeof(row->fault.cause));
-    struct rb_held_user user;
-    for (uint32_t at = 0; view->held_users != nullptr &&
-                          rb_held_users_next(view->held_users, view->now_ns, &at, &user);) {
+    struct rb_throttled_user user;
+    for (uint32_t at = 0;
+         view->throttled_users != nullptr &&
+         rb_throttled_users_next(view->throttled_users, view->now_ns, &at, &user);) {
         if (user.account_id == account_id) {
             rb_out_printf(&text, "%s%s", text.len > 0 ? ", " : "",
                           user.user[0] != '\0' ? user.user : "a client");

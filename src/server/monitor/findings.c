@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/number.h"
-#include "core/held_users.h"
+#include "core/throttled_users.h"
 #include "js/js.h"
 #include "proto/protocol.h"
 #include "server/text/text.h"
@@ -394,10 +394,11 @@ static void find_near_limits(const struct rb_monitor_view *view, const struct rb
 static void find_throttled_accounts(const struct rb_monitor_view *view,
                                     const struct rb_finding_sink *sink)
 {
-    uint32_t told[RB_HELD_USERS_MAX], told_count = 0;
-    struct rb_held_user user;
-    for (uint32_t at = 0; view->held_users != nullptr &&
-                          rb_held_users_next(view->held_users, view->now_ns, &at, &user);) {
+    uint32_t told[RB_THROTTLED_USERS_MAX], told_count = 0;
+    struct rb_throttled_user user;
+    for (uint32_t at = 0;
+         view->throttled_users != nullptr &&
+         rb_throttled_users_next(view->throttled_users, view->now_ns, &at, &user);) {
         bool is_news = view->now_ns >= user.since_ns + THROTTLED_NS;
         for (uint32_t i = 0; i < told_count; i++) {
             is_news &= told[i] != user.account_id;

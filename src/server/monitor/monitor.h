@@ -135,7 +135,7 @@ struct rb_monitor_view {
     const struct rb_monitor_remote *remotes; /* one for each of the configuration's */
     bool accepting; /* the client listener accepts connections (false: starting, lame duck) */
     int64_t tls_not_after_s, ws_tls_not_after_s, mqtt_tls_not_after_s; /* 0: no certificate */
-    struct rb_held_users *held_users;                                  /* NULL: unknown */
+    struct rb_throttled_users *throttled_users;                        /* NULL: unknown */
     /* The process */
     double cpu_percent;
     uint64_t rss_bytes;

@@ -328,7 +328,7 @@ static enum rb_err source_open(void *ctx, struct rb_monitor_view *view)
         .config_load_wall_ns = load_wall_ns,
         .port = info->port,
         .accepting = rb_node_accepting(node),
-        .held_users = &rb_node_shared(node)->accounts->held_users,
+        .throttled_users = &rb_node_shared(node)->accounts->throttled_users,
         .tls_not_after_s = not_after(source->settings->tls),
         .ws_tls_not_after_s = not_after(source->settings->ws_tls),
         .ocsp_cache = rb_ocsp_cache_stats(rb_node_ocsp(node)),
