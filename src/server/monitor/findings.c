@@ -90,13 +90,13 @@ static const struct {
                                     "Delete it if nobody needs it." },
     [RB_FINDING_CONSUMER_FALLING_BEHIND] = { "consumer_falling_behind",
                                              "Add workers, or make them faster. The stream's "
-                                             "limits may "
-                                             "remove messages before the consumer gets them." },
+                                             "limits may remove messages before the consumer "
+                                             "gets them." },
     [RB_FINDING_VERSION_HELD_BACK] = { "version_held_back", NULL },
     [RB_FINDING_FEW_REPLICAS] = { "few_replicas",
                                   "To spread the replicas evenly, run as a user "
                                   "of the system account: nats request '$JS.API.META.REBALANCE' '' "
-                                  "(jetstream-cluster.md)." },
+                                  "(maintenance.md)." },
     [RB_FINDING_JOBS_GIVEN_UP] = { "jobs_given_up",
                                    "No worker gets these messages again. Publish them again and "
                                    "delete the old ones, or give the consumer a dead-letter stream "
@@ -106,12 +106,12 @@ static const struct {
                                        "messages are delayed, and none is lost." },
     [RB_FINDING_CONNECTIONS_REFUSED] = { "connections_refused", "Raise the limit, or close "
                                                                 "connections that nobody needs." },
-    [RB_FINDING_MESSAGES_GIVEN_UP] = { "messages_given_up", "The consumer does not deliver these "
-                                                            "messages again. Find out "
-                                                            "why its workers do not acknowledge "
-                                                            "them; raise max_deliver or "
-                                                            "ack_wait, or give it a dead-letter "
-                                                            "stream (jetstream.md)." },
+    [RB_FINDING_MESSAGES_GIVEN_UP] = { "messages_given_up",
+                                       "The consumer does not deliver these messages again. Find "
+                                       "out "
+                                       "why its workers do not acknowledge them. Raise max_deliver "
+                                       "or ack_wait, or give it a dead-letter stream "
+                                       "(jetstream.md)." },
 };
 
 const char *rb_finding_name(enum rb_finding_kind kind)
@@ -552,7 +552,7 @@ static void find_lost_servers(const struct rb_monitor_view *view,
                               const struct rb_finding_sink *sink)
 {
     const struct rb_jetstream_meta *const meta = &view->jetstream.meta;
-    const struct rb_finding leaderless =
+    struct rb_finding leaderless =
         rb_finding_effect(rb_finding_effect(about(RB_FINDING_META_LEADERLESS, ""),
                                             rb_findings_have(view, RB_FINDING_SERVER_OFFLINE),
                                             RB_FINDING_SERVER_OFFLINE),
@@ -563,6 +563,10 @@ static void find_lost_servers(const struct rb_monitor_view *view,
                        "(operations.md).";
         rb_finding_give(sink, aside, "the cluster went on without this server after a rescue");
     } else if (meta->cluster != NULL && meta->leader[0] == '\0') {
+        leaderless.advice = meta->may_rescue
+                                ? nullptr
+                                : "Start all servers, and check the routes between them. None may "
+                                  "be a nats-server with JetStream (migration.md).";
         rb_finding_give(sink, leaderless,
                         "the meta group has no leader, so streams cannot be made or changed%s%s",
                         meta->lacking[0] == '\0' ? "" : ": ", meta->lacking);

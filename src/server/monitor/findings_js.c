@@ -155,8 +155,7 @@ static void find_bucket_troubles(const struct rb_report_js_item *place,
     } troubles[RB_JS_TROUBLES] = {
         [RB_JS_TROUBLE_NO_BUCKET] = { RB_FINDING_OBJECTS_UNREADABLE, "object_storage",
                                       "Add object_storage to this server's configuration, and "
-                                      "restart "
-                                      "it." },
+                                      "restart it." },
         [RB_JS_TROUBLE_OBJECT] = { RB_FINDING_OBJECTS_UNREADABLE, "object",
                                    "Check the bucket's name and the key, put the object back, or "
                                    "remove those messages from the stream." },

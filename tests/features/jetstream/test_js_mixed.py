@@ -120,6 +120,8 @@ def test_among_nats_servers(binary, other_kind):
         with joined(c, binary) as new:
             new.wait_log("JetStream does not start")
             until("a finding", lambda: re.search(r'"n\d" is a nats-server with JetStream', c["new"].ailment() or ""))
+            advice = [one["advice"] for one in new.page("/dashboardz")["findings"] if one["kind"] == "meta_leaderless"]
+            assert len(advice) == 1 and "migration.md" in advice[0] and "rescue" not in advice[0]
             with c.connect(name="n1") as js, c.connect(name="new") as unserved:
                 requests = {"STREAM.CREATE.T": json.dumps({"name": "T"}), "STREAM.INFO.S": ""}
                 assert names_in_answers(js, requests, 6) == ["S", "T"]
