@@ -30,6 +30,7 @@ type part struct {
 func withDashboard(pages *http.ServeMux, c *cluster) *http.ServeMux {
 	pages.Handle("GET /{$}", http.RedirectHandler("dashboard", http.StatusFound))
 	pages.HandleFunc("GET /dashboard", c.serveDashboard)
+	pages.HandleFunc("GET /dashboard/{$}", c.serveDashboard)
 	pages.HandleFunc("GET /dashboardz", c.serveDashboardData)
 	return pages
 }

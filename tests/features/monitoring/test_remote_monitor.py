@@ -132,7 +132,7 @@ def test_cluster(binary):
         until("three targets", lambda: relay.targets() == sorted(NAMES))
         for node in cluster.nodes:
             until("the same series", lambda node=node: series(relay.metrics(node.name)[1]) == series(node.page("/metrics")))
-        assert relay.fetch("/dashboard") == cluster[2].fetch("/dashboard")
+        assert relay.fetch("/dashboard") == relay.fetch("/dashboard/") == cluster[2].fetch("/dashboard")
         found = whole(relay, view="server")
         assert list(found) == ["n2", "n/1?&%", "n0"] and ["shards" in data for data in found.values()] == [True, False, False]
         assert relay.page("/dashboardz")["server_name"] == "n2"
