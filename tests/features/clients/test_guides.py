@@ -21,7 +21,8 @@ def test_tutorial(binary):
     """The set-up of the suite stands for the first step, which installs."""
     with Reader(binary, "tutorial.md", "nats", "jq") as reader:
         _, single, subscribe, publish, stop, three, context, jobs, worker, kill, look, diagnose, count, restart, end = reader.blocks("sh")
-        shutil.copy(ROOT / "docs/examples/worker.py", reader.folder)
+        for name in ("worker.py", "system-user.conf"):
+            shutil.copy(ROOT / "docs/examples" / name, reader.folder)
         reader.start(single)
         reader.wait_log(servers.READY)
         reader.start(subscribe)
@@ -33,6 +34,7 @@ def test_tutorial(binary):
         reader.start(three)
         reader.wait_log("metadata leader", 3)
         reader.run(context + jobs)
+        reader.run("nats --user admin --password admin server list 3", "n3")
         reader.run("""python3 -c "import urllib.request as r; print(r.urlopen('http://127.0.0.1:8221/dashboard').status)" """, "200\n")
         reader.start(worker)
         assert servers.wait_for(reader.folder / "done.txt", lambda text: "job 10\n" in text), "the worker does nothing:\n" + reader.log()
