@@ -48,7 +48,7 @@ def masked(value, key=""):
     """A document without what differs by nature."""
     value = replicas.masked(offloading.masked(value))
     if isinstance(value, dict):
-        return {name: masked(one, name) for name, one in value.items() if name != "why"}  # only ringbus tells that
+        return {name: masked(one, name) for name, one in value.items()}
     if isinstance(value, (list, tuple)):
         return [masked(one, key) for one in value]
     if key in VARYING and value not in (0, "", None, ZERO_TIME, -1):

@@ -383,11 +383,16 @@ void rb_js_api_consumer_info(struct rb_js_request *request)
     struct rb_out out;
     rb_js_answer_begin(request, &out);
     rb_js_write_consumer_info(&out, consumer, true);
-    rb_js_write_consumer_why(&out, consumer);
+    if (rb_js_consumer_has_settings(consumer)) { /* others have only the members of nats-server */
+        rb_js_write_consumer_why(&out, consumer);
+    }
     if (rb_js_mqtt_fences(consumer->stream, request->reply)) {
         rb_json_set_bool(&out, RB_MQTT_FENCED, true);
     }
-    rb_js_answer_send(request, &out, RB_S(""));
+    struct rb_out headers = { .budget = request->js->budget };
+    rb_js_write_why_header(&headers, consumer);
+    rb_js_answer_send(request, &out, headers.failed ? RB_S("") : rb_out_slice(&headers));
+    rb_out_deinit(&headers);
 }
 
 void rb_js_api_consumer_delete(struct rb_js_request *request)

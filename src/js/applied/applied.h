@@ -163,6 +163,8 @@ bool rb_js_stream_wanted(struct rb_js_stream *stream, struct rb_slice subject);
 bool rb_js_stream_clear(struct rb_js_stream *stream, uint64_t keep, uint64_t *removed);
 
 /* The state as bytes */
+/** True if it has a setting in its metadata, or had dead letters. */
+bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer);
 /** Writes the applied state, or (`own`) also what the leader has sent since. */
 void rb_js_consumer_put_view(const struct rb_js_consumer *consumer, struct rb_out *out, bool own);
 struct rb_js_consumer_position rb_js_consumer_read_position(struct rb_reader *reader);

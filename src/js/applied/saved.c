@@ -111,6 +111,13 @@ static void put_letters(struct rb_out *out, const struct rb_js_letters *letters)
     }
 }
 
+bool rb_js_consumer_has_settings(const struct rb_js_consumer *consumer)
+{
+    return consumer->applied.held != NULL || consumer->dead_letter_stream.len > 0 ||
+           consumer->max_deliver_rate > 0 ||
+           (consumer->applied.letters != NULL && consumer->applied.letters->last_number != 0);
+}
+
 void rb_js_consumer_put_view(const struct rb_js_consumer *consumer, struct rb_out *out, bool own)
 {
     const struct rb_js_consumer_applied *applied = &consumer->applied;

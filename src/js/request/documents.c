@@ -247,16 +247,37 @@ void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consum
     write_groups(out, consumer, &info);
 }
 
-void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consumer)
+static constexpr size_t WHY_BYTES = 512;
+
+static struct rb_slice why_of(struct rb_js_consumer *consumer, char text[WHY_BYTES])
 {
-    char text[512];
-    struct rb_slice why = rb_js_consumer_why(consumer, text, sizeof(text));
+    const struct rb_slice why = rb_js_consumer_why(consumer, text, WHY_BYTES);
     const uint32_t spent_count = rb_js_consumer_health(consumer).spent_jobs;
     if (why.len == 0 && spent_count > 0) {
-        (void)snprintf(text, sizeof(text), "%u of its jobs have used up max_deliver", spent_count);
-        why = rb_slice_text(text);
+        (void)snprintf(text, WHY_BYTES, "%u of its jobs have used up max_deliver", spent_count);
+        return rb_slice_text(text);
     }
-    rb_json_opt_string(out, "why", why);
+    return why;
+}
+
+void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consumer)
+{
+    char text[WHY_BYTES];
+    rb_json_opt_string(out, "why", why_of(consumer, text));
+}
+
+void rb_js_write_why_header(struct rb_out *headers, struct rb_js_consumer *consumer)
+{
+    char text[WHY_BYTES];
+    const struct rb_slice why = why_of(consumer, text);
+    if (why.len == 0) {
+        return;
+    }
+    rb_out_puts(headers, "NATS/1.0\r\nRingbus-Why: ");
+    for (size_t i = 0; i < why.len; i++) { /* it may quote names */
+        rb_out_put(headers, why.ptr[i] < ' ' ? RB_S(" ") : rb_slice_of(why.ptr + i, 1));
+    }
+    rb_out_puts(headers, "\r\n\r\n");
 }
 
 /* ---- accounts ---- */

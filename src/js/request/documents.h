@@ -45,11 +45,10 @@ void rb_js_write_raft_group(struct rb_out *out, const struct rb_js_stream *strea
 void rb_js_write_origins(struct rb_out *out, const struct rb_js_stream *stream);
 void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consumer,
                                bool dynamic_metadata);
-/**
- * Writes `"why":...` while the consumer has something to deliver and does not. For the monitor
- * only: strict clients refuse unknown keys.
- */
+/** Writes `"why":...` while the consumer has something to deliver and does not. */
 void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consumer);
+/** Writes the same as a block of headers, or nothing. Strict clients refuse an unknown member, but no header. */
+void rb_js_write_why_header(struct rb_out *headers, struct rb_js_consumer *consumer);
 void rb_js_write_account_info(struct rb_out *out, struct rb_js_account *account);
 
 struct rb_js_info_options {

@@ -93,4 +93,4 @@ def test_jetstream(binary):
         reader.run(commands("ringbus.last"), "\nline 31\n")
         reader.run(commands("SALES"), 'Ringbus-Publisher: {"acc":"SHOP","user":"till"}')
         reader.run(commands("EVENTS"), '{"stream":"EVENTS')
-        reader.run(commands("$JS.API.INFO"), '"why":"no pull request is waiting"')
+        reader.run(commands("$JS.API.INFO"), "Ringbus-Why: no pull request is waiting")

@@ -16,12 +16,14 @@ def test_consumers(binary, folder):
         js.store("log.1")
         js.consumer("LOG", "reader", durable_name=None, inactive_threshold=LONG)
         js.consumer("LOG", "kept")
-        assert js.raw("CONSUMER.INFO.LOG.kept")["why"] == "no pull request is waiting"
+        answer = js.request("$JS.API.CONSUMER.INFO.LOG.kept")
+        assert answer.header("Ringbus-Why") == "no pull request is waiting"
+        assert "why" not in json.loads(answer.body), "strict clients refuse a member that nats-server lacks"
         js.stream("JOBS", retention="workqueue")
         js.consumer("JOBS", "W", max_deliver=1)
         js.store("jobs.1")
         js.publish(js.fetch("JOBS", "W", {"batch": 1}, 1)[0].reply, "-NAK")
-        until("the reason", lambda: js.raw("CONSUMER.INFO.JOBS.W").get("why") == "1 of its jobs have used up max_deliver")
+        until("the reason", lambda: js.request("$JS.API.CONSUMER.INFO.JOBS.W").header("Ringbus-Why") == "1 of its jobs have used up max_deliver")
 
         def told():
             done = diagnose(binary, server, folder, "--json")
