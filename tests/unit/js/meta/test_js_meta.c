@@ -274,8 +274,8 @@ TEST_WITH(facts, NULL, NULL)
                     read.server.home_count <= RB_SHARDS_MAX);
         bytes[1 + i] ^= 0xff;
     }
-    bytes[1 + len - 36] = 2;               /* what both 0.3.0 and 0.4.0 tell */
-    const size_t lacks[] = { 40, 29, 20 }; /* in releases 0.2.0, 0.3.0 and 0.4.0 */
+    bytes[1 + len - 37] = 2;               /* what both 0.3.0 and 0.4.0 tell */
+    const size_t lacks[] = { 41, 30, 21 }; /* in releases 0.2.0, 0.3.0 and 0.4.0 */
     for (size_t i = 0; i < _Countof(lacks); i++) {
         assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len - lacks[i]), &read), RB_OK);
         assert_int_equal(read.server.protocol, 0);
