@@ -28,8 +28,8 @@ from collections.abc import Iterator
 from typing import Any, Self
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-sys.path.append(str(ROOT / "tests/support"))
-import s3
+sys.path.append(str(ROOT / "tests"))
+from support import s3
 
 DELAY_S = 0.03
 MIB = 1 << 20
