@@ -146,8 +146,10 @@ def from_hub(at, ports, login):
 
 
 @pytest.mark.parametrize("links, login, far, user", [
-    *((links, "link", far, user) for links in (routes, gateways, from_hub) for far, user in (("true", "a"), ("false", None), ("nats", None))),
-    *((from_leaf, "link", far, "link") for far in ("true", "false", "nats")),
+    *((links, "link", far, user) for links in (routes, gateways, from_hub) for far, user in (("true", "a"), ("false", None))),
+    *((from_leaf, "link", far, "link") for far in ("true", "false")),
+    *(pytest.param(links, "link", "nats", "link" if links is from_leaf else None, marks=pytest.mark.part("migration"))
+      for links in (routes, gateways, from_hub, from_leaf)),
     (from_leaf, "trusted", "true", "a"), (from_leaf, "trusted", "false", "trusted")])
 def test_links(request, binary, links, login, far, user):
     """`far`: the option of the publisher's server, or that it is a nats-server."""
