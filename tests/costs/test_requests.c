@@ -113,7 +113,8 @@ static const struct request {
     { API "SERVER.REMOVE", "{'peer':'none'}", REFUSED, 0, CLUSTER | SYSTEM },
     { API "SERVER.EVACUATE", "{'peer':'none'}", REFUSED, 0, CLUSTER | SYSTEM },
     { API "SERVER.CANCEL_EVACUATE", "{'peer':'none'}", REFUSED, 0, CLUSTER | SYSTEM },
-    { API "META.REBALANCE", "{'dry_run':true}", "\"planned\"", 0, CLUSTER | SYSTEM },
+    { API "META.REBALANCE", "{'dry_run':true}", "\"planned\"", 12000,
+      CLUSTER | SYSTEM }, /* plans for each of them, in pages */
     { API "META.RECOVER", "", REFUSED, 0, SYSTEM },
     { API "META.RESCUE", "{}", REFUSED, 0, CLUSTER | SYSTEM },
     { API "META.UPGRADE", "", "meta_upgrade", 0, CLUSTER | SYSTEM },
