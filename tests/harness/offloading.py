@@ -35,11 +35,11 @@ def start(binary, config, **options):
 
 
 def asked(subject, body):
-    """A request that makes or changes a stream, with the limit."""
-    if (_bucket and isinstance(body, dict) and re.match(r"STREAM\.(CREATE|UPDATE)\.", subject) and body.get("storage", "file") == "file"
-            and body.get("retention", "limits") == "limits" and isinstance(body.get("metadata") or {}, dict)):
-        return {**body, "metadata": {**(body.get("metadata") or {}), KEY: "0"}}
-    return body
+    """A request that makes or changes a stream, with the limit. An update that the limit does not fit removes it."""
+    if not (_bucket and isinstance(body, dict) and re.match(r"STREAM\.(CREATE|UPDATE)\.", subject) and isinstance(body.get("metadata") or {}, dict)):
+        return body
+    fits = body.get("storage", "file") == "file" and body.get("retention", "limits") == "limits"
+    return {**body, "metadata": {**(body.get("metadata") or {}), KEY: "0" if fits else ""}} if fits or subject.startswith("STREAM.UPDATE") else body
 
 
 def masked(value):
