@@ -35,6 +35,10 @@ append "A server for each test" "Each cell has the ratio, then the times of ring
     bench/embedded.py -r 21
 append "Object storage" "Ratios are to the same stream without a bucket, since nats-server has none." \
     bench/objects.py -r 3 --mib 128
+append "The pause of a swap" "Three servers have 10 streams. Each way is measured once, and ratios are to a restart of all nats-servers." \
+    bench/takeover.py pause build/ringbus build-tools/bin/nats-server --megabytes 2000 --rounds 1
+append "The pause of a swap with 1,000 streams" "Ratios are as above." \
+    bench/takeover.py pause build/ringbus build-tools/bin/nats-server --streams 1000 --ways restart,ahead --rounds 1
 append "Recovery from a bucket" "Three new servers have volumes of 512 MiB." \
     bench/recovery.py
 append "Long streams in a bucket" "The restart is a median, and the rest is measured once." \

@@ -5,7 +5,7 @@
 
 fills a cluster of nats-servers in $TMPDIR, with a consumer on each stream. Each way then stops all servers and starts all: nats-server
 again, ringbus after --copy-ahead, or ringbus without it. A pause lasts from the signal until a stream acknowledges a publish, or its
-consumer delivers. The report has that of the median stream and of the last one.
+consumer delivers. The table has that of the last stream, and standard error also that of the median one.
 
   takeover.py speed RINGBUS STORE_DIR [--rounds N] [--flags "FLAG..."]
 
@@ -133,6 +133,12 @@ def pause_of(way: str, cluster: Any, streams: list[str], options: argparse.Names
     return pauses, said
 
 
+def pause_cell(last: dict[tuple[str, str], list[float]], who: str, way: str) -> str:
+    """The median, and its ratio to that of a restart."""
+    seconds, restarts = statistics.median(last[who, way]), last.get((who, "restart"))
+    return f"{seconds:.1f}" + (f" ({seconds / statistics.median(restarts):.2f})" if restarts and way != "restart" else "")
+
+
 def measure_pause(options: argparse.Namespace) -> None:
     servers.stop_servers_at_exit()
     servers.START_SECONDS = servers.STOP_SECONDS = PATIENCE
@@ -149,11 +155,10 @@ def measure_pause(options: argparse.Namespace) -> None:
             for who, seconds in pauses.items():
                 last.setdefault((who, way), []).append(max(seconds))
             print("%-8s" % way, *("%s %.1f s, the last %.1f s;" % (who, statistics.median(seconds), max(seconds))
-                                  for who, seconds in pauses.items()), said, flush=True)
-    print(f"{options.servers} servers, {options.streams} streams, {options.megabytes} MiB; the last stream, median of {options.rounds} rounds:")
-    for (who, way), seconds in sorted(last.items()):
-        ratio = statistics.median(seconds) / statistics.median(last[who, "restart"]) if (who, "restart") in last else float("nan")
-        print(f"{who:<10} {way:<8} {statistics.median(seconds):6.1f} s, {ratio:.2f} of a restart")
+                                  for who, seconds in pauses.items()), said, file=sys.stderr)
+    print("| way | publishers, s | workers, s |\n|---|---:|---:|")
+    for way in options.ways.split(","):
+        print(f"| {way} |", *(pause_cell(last, who, way) + " |" for who in ("publishers", "workers")))
 
 
 # ---- the speed
