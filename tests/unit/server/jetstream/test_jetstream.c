@@ -102,6 +102,10 @@ static const char *ask(struct wire_client *c, const char *subject, const char *b
     wire_client_expect(c, inbox, NULL);
     wire_client_expect(c, "\r\n", NULL);
     wire_client_expect(c, "\r\n", answer);
+    if (strcmp(answer, "NATS/1.0\r\n") == 0) { /* headers without a status */
+        wire_client_expect(c, "\r\n\r\n", nullptr);
+        wire_client_expect(c, "\r\n", answer);
+    }
     return answer;
 }
 
