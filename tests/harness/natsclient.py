@@ -343,6 +343,8 @@ class Client:
     def ask(self, subject, body="", seconds=timing.LIMIT):
         """The answer as a document; without one, an error with the code 503."""
         answer = (self.gather(subject, body, len, seconds) or [""])[0]
+        if answer.startswith("NATS/1.0\r\n"):  # headers without a status
+            answer = answer.partition("\r\n\r\n")[2]
         return json.loads(answer) if answer.startswith("{") else {"error": {"code": 503, "err_code": 503}}
 
     def bodies(self, sid):

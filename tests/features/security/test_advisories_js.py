@@ -39,6 +39,8 @@ def ask(client, subject, body="", silent=False):
         return marker in answers
     assert timing.until(is_answered), "no answer to " + subject
     text = answers.get(inbox)
+    if text and text.startswith(b"NATS/1.0\r\nRingbus-Why:"):
+        text = text.partition(b"\r\n\r\n")[2]
     return json.loads(text) if text and text.startswith(b"{") else text
 
 
