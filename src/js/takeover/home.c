@@ -192,7 +192,21 @@ static bool take_items(struct rb_js *js, struct rb_pass *pass)
     return false;
 }
 
-/* True: all streams of the home are durable. */
+/* A spare copy has neither consumers nor limits. Only the marker's list keeps a start from serving it, and the commit
+ * ends that list. So the copy stops being a stream before. */
+static void keep_saved(struct rb_js_taking *taking, struct rb_js_import *import)
+{
+    if (import->take->kind != RB_JS_TAKE_SPARE) {
+        rb_list_append(&taking->saved, &import->link);
+        return;
+    }
+    if (import->stream != nullptr) {
+        rb_js_spare_make(import->stream);
+    }
+    rb_js_import_free(import);
+}
+
+/* True: all streams of the home are durable, and so is the end of its spare copies as streams. */
 static bool import_streams(struct rb_js *js)
 {
     struct rb_js_taking *taking = js->taking;
@@ -211,12 +225,12 @@ static bool import_streams(struct rb_js *js)
         taking->due_ns = due_ns < taking->due_ns ? due_ns : taking->due_ns;
         if (import->stage == RB_JS_IMPORT_SAVED) {
             rb_list_remove(&import->link);
-            rb_list_append(&taking->saved, &import->link);
+            keep_saved(taking, import);
             taking->finishing_count--;
         }
     }
     rb_js_reserve_open(js, false);
-    return ended && taking->finishing_count == 0;
+    return ended && taking->finishing_count == 0 && has_dropped(js);
 }
 
 /* ---- OPENS ---- */
@@ -224,10 +238,7 @@ static bool import_streams(struct rb_js *js)
 static void open_taken(struct rb_js_stream *stream, const struct rb_js_take *take)
 {
     const json_t *const holders = json_object_get(take->stream, "holders");
-    if (take->kind == RB_JS_TAKE_SPARE) {
-        rb_js_spare_make(stream);
-        return;
-    }
+    rb_assert(take->kind != RB_JS_TAKE_SPARE);
     for (size_t i = 0; i < json_array_size(holders); i++) {
         rb_js_spare_name_holder(stream,
                                 rb_slice_text(json_string_value(json_array_get(holders, i))));
