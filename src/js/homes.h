@@ -63,8 +63,8 @@ struct rb_js_homes {
     _Atomic bool told_of_loss;           /* home/siblings.c */
     struct rb_js_takeover *takeover;     /* NULL: there is no store of nats-server */
     _Atomic bool takes_over;             /* the meta group may lack streams of that store */
-    _Atomic bool imports;                /* it may still make spare copies (lifecycle/spare.h) */
-    bool has_copies; /* made ahead: each move at the start would lengthen the pause */
+    _Atomic bool imports; /* it may still make streams, or spare copies (lifecycle/spare.h) */
+    bool has_copies;      /* made ahead: each move at the start would lengthen the pause */
     struct rb_js_server_logs logs;
     struct rb_js_relay *relay;
 };

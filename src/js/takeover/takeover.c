@@ -256,7 +256,6 @@ static void take_over(struct rb_js_takeover *takeover)
         rb_js_takeover_fail(takeover, "%s", takeover->refusal);
         return;
     }
-    takeover->homes->imports = takeover->exchanges && takeover->marker.state != RB_JS_MARKER_TAKEN;
     bool opened = take_streams(takeover);
     if (opened) {
         rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_OPENS);
@@ -288,7 +287,7 @@ static void decline(struct rb_js_takeover *takeover)
                    takeover->store.directory, rb_js_takeover_size(takeover->bytes, size),
                    takeover->store.directory);
     }
-    takeover->homes->takes_over = false;
+    takeover->homes->imports = takeover->homes->takes_over = false;
     rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_DECLINED);
 }
 
@@ -325,6 +324,8 @@ bool rb_js_takeover_start(struct rb_js_takeover *takeover, struct rb_js_homes *h
     homes->takeover = takeover;
     homes->has_copies = takeover->left_copies;
     homes->takes_over = true;
+    /* After a restart, too: an empty replica would take the name of a stream in memory that is imported again. */
+    homes->imports = !done && takeover->exchanges;
     if (done) {
         end(takeover);
     }
