@@ -46,6 +46,7 @@ static bool list_servers(struct rb_js_rebalance *run)
     const struct rb_slice prefix = run->js->settings->unique_tag;
     const struct rb_js_server *listed[RB_JS_SERVERS_MAX];
     struct rebalance_head *const head = &run->cursor.head;
+    head->server_count = 0;
     for (uint32_t i = 0; i < servers->count; i++) {
         const struct rb_js_server *const server = &servers->items[i];
         const struct rb_slice zone = rb_js_tag_with_prefix(server->tags, prefix);
