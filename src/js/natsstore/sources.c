@@ -6,13 +6,15 @@
  * 1. A position is exact if the files have the headers of all later messages. Each one that they lack may be a copy.
  * 2. A source copies in order, and only what the origin has stored before. So with n such messages, at most the origin's
  *    next n are in doubt, and none that is newer than the last of them.
- * 3. The source copies the messages in doubt again, but not those that the count shows as copied if the stream has no
- *    other input. It skips none if the origin's files show that it would then remove them.
- * 4. The report names each doubt as a difference, because the stream may have had other inputs before.
+ * 3. If the stream has never had another input, all n are copies, and their count moves the position. It does not move
+ *    if the source's confirmation would then remove messages from the origin.
+ * 4. The source copies each message that is still in doubt, and the report names them as a difference.
  */
 #include <inttypes.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 
+#include "base/duration.h"
 #include "base/number.h"
 #include "js/natsstore/natsstore_inside.h"
 #include "js/source/source.h"
@@ -23,6 +25,8 @@
 
 #define IDENTITY_MAX 64u
 #define SKEW_NS INT64_C(2000000000) /* between the clocks of two servers */
+/* nats-server takes a new stream's time just before it writes meta.inf. */
+static constexpr uint64_t CREATION_NS = 50'000'000;
 
 struct rb_natsstore_position {
     const char *key; /* in `indexes`; NULL: an earlier source has the same */
@@ -185,9 +189,10 @@ struct doubt {
     uint64_t after_seq; /* the origin's messages up to here are copied */
     uint64_t count;     /* n of invariant 2 */
     int64_t until_ns;   /* INT64_MAX: not known */
+    bool counts;        /* invariant 3 */
     /* from the origin's files */
     uint64_t first_seq, last_seq; /* 0: no message is in doubt */
-    uint64_t counted_seq;         /* the last of them that is copied if all n are copies */
+    uint64_t counted_seq;         /* the last message that the count shows as copied */
     uint64_t found_count, unwanted_count;
     bool ended;
 };
@@ -215,11 +220,13 @@ static bool take_of_origin(void *ctx, const struct rb_natsstore_item *item)
     } else if (!is_wanted(doubt->source, message)) {
         doubt->unwanted_count++;
     } else {
-        if (message->seq - doubt->after_seq - doubt->unwanted_count <= doubt->count) {
+        if (doubt->counts &&
+            message->seq - doubt->after_seq - doubt->unwanted_count <= doubt->count) {
             doubt->counted_seq = message->seq;
+        } else {
+            doubt->first_seq = doubt->first_seq == 0 ? message->seq : doubt->first_seq;
+            doubt->last_seq = message->seq;
         }
-        doubt->first_seq = doubt->first_seq == 0 ? message->seq : doubt->first_seq;
-        doubt->last_seq = message->seq;
         doubt->ended = ++doubt->found_count == doubt->count;
     }
     return !doubt->ended;
@@ -271,9 +278,28 @@ static uint64_t confirmed_seq(const struct rb_natsstore_reading *reading,
     return lowest;
 }
 
-/* Invariant 4. The source skips the messages in doubt up to `skipped_seq`. */
-static void say_doubt(const struct rb_natsstore_reading *reading, const struct doubt *doubt,
-                      uint64_t skipped_seq)
+/* Invariant 3. Each update of a stream writes its meta.inf again, so the time of that file shows whether it had one. A
+ * replica of a cluster may have missed an update. */
+static bool has_only_copies(const struct rb_natsstore_reading *reading)
+{
+    char path[PATH_MAX];
+    struct stat file;
+    RB_NATSSTORE_PRINT(path, "%s/meta.inf", reading->folder);
+    if (!rb_js_has_one_input(reading->config) || reading->config->subject_delete_marker_ttl > 0 ||
+        rb_natsstore_of_cluster(reading->store) || stat(path, &file) != 0) {
+        return false;
+    }
+    uint64_t latest_ns = rb_natsstore_number(reading->stream, "created") + CREATION_NS;
+    const json_t *consumer;
+    RB_NATSSTORE_EACH (name, consumer, json_object_get(reading->stream, "consumers")) {
+        latest_ns = rb_min(latest_ns, rb_natsstore_number(consumer, "created"));
+    }
+    return (uint64_t)file.st_mtim.tv_sec * RB_SECOND_NS + (uint64_t)file.st_mtim.tv_nsec <=
+           latest_ns;
+}
+
+/* Invariant 4. */
+static void say_doubt(const struct rb_natsstore_reading *reading, const struct doubt *doubt)
 {
     const struct rb_js_source_config *source = doubt->source;
     const struct rb_slice filter = nth_filter(source, 0);
@@ -295,16 +321,7 @@ static void say_doubt(const struct rb_natsstore_reading *reading, const struct d
             rb_out_time(&text, doubt->until_ns);
         }
     }
-    if (doubt->last_seq > 0 && skipped_seq == doubt->last_seq) {
-        rb_out_put(&text, RB_S(". It skips them: publish again any that the stream never had"));
-    } else if (skipped_seq > doubt->after_seq) {
-        rb_out_printf(&text,
-                      ". It skips those up to %" PRIu64 " and copies the rest: publish again any "
-                      "that the stream never had, and delete any that it gets twice",
-                      skipped_seq);
-    } else {
-        rb_out_put(&text, RB_S(". It copies them: delete any that the stream gets twice"));
-    }
+    rb_out_put(&text, RB_S(". It copies them: delete any that the stream gets twice"));
     rb_natsstore_say(reading->store, RB_NATSSTORE_DIFFERS, reading->about, "%.*s",
                      RB_S_ARG(rb_out_slice(&text)));
     rb_out_deinit(&text);
@@ -337,28 +354,34 @@ static bool settle_with_origin(struct rb_natsstore_reading *reading,
     if (rb_natsstore_of_cluster(reading->store) && doubt->until_ns < INT64_MAX - SKEW_NS) {
         doubt->until_ns += SKEW_NS;
     }
+    /* An origin that is younger than the stream may have replaced the one that the copies came from. */
+    doubt->counts =
+        confirmed == UINT64_MAX && has_only_copies(reading) &&
+        !rb_natsstore_configured(origin, "retention", "workqueue") &&
+        rb_natsstore_number(origin, "created") <= rb_natsstore_number(reading->stream, "created");
     if (!rb_natsstore_read(reading->store, origin, &sink, &totals) && !doubt->ended) {
         return false;
     }
-    if (doubt->first_seq == 0) {
-        return true;
+    if (doubt->first_seq > 0) {
+        say_doubt(reading, doubt);
     }
-    const bool counts = confirmed == UINT64_MAX && rb_js_has_one_input(reading->config) &&
-                        !rb_natsstore_configured(origin, "retention", "workqueue");
-    const uint64_t skipped_seq = counts ? doubt->counted_seq : 0;
-    say_doubt(reading, doubt, skipped_seq);
-    return move_to(reading, position, skipped_seq);
+    return move_to(reading, position, doubt->counted_seq);
 }
 
-/* Invariant 3. Without an identity, a count may lead past the messages of an origin that was made anew. */
+/* Invariant 3. Without an identity, a count may lead past the messages of an origin that was made anew. The source may
+ * have passed messages that it did not want, so those behind the count stay in doubt. */
 static bool settle_without_origin(struct rb_natsstore_reading *reading,
-                                  struct rb_natsstore_position *position, const struct doubt *doubt)
+                                  struct rb_natsstore_position *position, struct doubt *doubt)
 {
-    const bool counts = doubt->source->consumer == NULL && /* else its ack floor decides */
-                        position->identity_len > 0 && rb_js_has_one_input(reading->config);
-    const uint64_t skipped_seq = counts ? position->seq + doubt->count : 0;
-    say_doubt(reading, doubt, skipped_seq);
-    return move_to(reading, position, skipped_seq);
+    if (doubt->source->consumer == NULL && /* else its ack floor decides */
+        position->identity_len > 0 && has_only_copies(reading)) {
+        doubt->after_seq = position->seq + doubt->count;
+        if (!move_to(reading, position, doubt->after_seq)) {
+            return false;
+        }
+    }
+    say_doubt(reading, doubt);
+    return true;
 }
 
 /* Invariant 1. */

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import pathlib
 import random
 import re
@@ -25,7 +26,6 @@ from harness.takeover import PREFIX, differences_of, expect_cluster, go_on, repo
 pytestmark = [pytest.mark.part("migration"), pytest.mark.paired]
 
 SHARDS = "shards: 4\n"
-SKIPS, COPIES = "It skips them: publish again any that the stream never had", "It copies them: delete any that the stream gets twice"
 
 
 def folder():
@@ -130,9 +130,15 @@ def add_far(other):
     other.stream("FAR", subjects=None, retention="workqueue", sources=[{"name": "ORIGIN", "external": {"api": "app", "deliver": "far"}}])
 
 
-def doubt(stream, source, seqs, action, account="APP"):
-    return "stream '%s > %s': source %s: the files do not show whether it has copied the origin's messages %s. %s" % (
-        account, stream, source, seqs, action)
+def doubt(stream, source, seqs, account="APP"):
+    return ("stream '%s > %s': source %s: the files do not show whether it has copied the origin's messages %s. "
+            "It copies them: delete any that the stream gets twice" % (account, stream, source, seqs))
+
+
+def never_updated(store, *streams):
+    """On a busy machine nats-server may write a new stream's meta.inf so late that it looks like an update."""
+    for stream in streams:
+        os.utime("%s/jetstream/%s/streams/%s/meta.inf" % (store, *stream.split()), (1, 1))
 
 
 def doubts_of(running):
@@ -185,6 +191,7 @@ def test_lagging_sources(binary, nats):
             empty(js, "QUIET", 1)
             kill_quiet(old, store)
         put_back(store + "/saved", origin)
+        never_updated(store, "APP JOBS", "APP EMPTIED", "APP LATE", "APP MAPPED")
         with exporting(binary, store, SHARDS) as new, client(new) as js, client(new, "other") as other:
             until("the copies", lambda: js.state("KEPT")["last_seq"] == 6)
             publish(js, "origin.a", "new")
@@ -192,10 +199,8 @@ def test_lagging_sources(binary, nats):
                                  ("MAPPED", (6, 8, 10))):
                 expect_copies(js, name, bodies)
             expect_copies(other, "FAR", range(1, 11))
-            expect_same([doubt("EMPTIED", "'ORIGIN'", "1 to 5", SKIPS), doubt("JOBS", "'ORIGIN'", "1 to 5", SKIPS),
-                         doubt("LATE", "'ORIGIN'", "3 to 5", SKIPS),
-                         doubt("MAPPED", "'ORIGIN' for 'origin.a'", "2 to 4", SKIPS), doubt("MIXED", "'ORIGIN'", "1 to 5", COPIES),
-                         doubt("FAR", "'ORIGIN' at 'app'", "from 1 on with a time up to TIME", COPIES, "OTHER")], doubts_of(new))
+            expect_same([doubt("MIXED", "'ORIGIN'", "1 to 5"), doubt("FAR", "'ORIGIN' at 'app'", "from 1 on with a time up to TIME", "OTHER")],
+                        doubts_of(new))
             assert "rm -r" not in new.log(), new.log()
 
 
@@ -228,15 +233,45 @@ def test_old_positions(binary, nats):
             kill_quiet(old, store)
         put_back(store + "/saved", consumers)
         pathlib.Path(store, "jetstream/APP/streams/HELD/sources.db").unlink()
+        never_updated(store, "APP JOBS", "OTHER FAR")
         with exporting(binary, store, SHARDS) as new, client(new) as js, client(new, "other") as other:
             for subject in ("origin.a", "news.a"):
                 publish(js, subject, "new")
             expect_copies(js, "JOBS", ())
             expect_copies(js, "HELD", (3, 4))
             expect_copies(other, "FAR", ())
-            both = "It skips those up to 4 and copies the rest: publish again any that the stream never had, and delete any that it gets twice"
-            expect_same([doubt("HELD", "'NEWS'", "3 to 4", COPIES), doubt("JOBS", "'ORIGIN'", "3 to 4", SKIPS),
-                         doubt("FAR", "'ORIGIN' at 'app'", "from 3 on with a time up to TIME", both, "OTHER")], doubts_of(new))
+            expect_same([doubt("HELD", "'NEWS'", "3 to 4"), doubt("FAR", "'ORIGIN' at 'app'", "from 5 on with a time up to TIME", "OTHER")],
+                        doubts_of(new))
+
+
+@pytest.mark.parametrize(("seconds", "consumer"), [(0.1, False), (0.01, True)], ids=["later", "at once"])
+def test_earlier_inputs(binary, nats, seconds, consumer):
+    """A queue has had three messages of its own. Then it has got a source in place of its subject, and copied one of four jobs."""
+    with folder() as store:
+        origin = store + "/jetstream/APP/streams/ORIGIN"
+        with node(nats, store) as old, client(old) as js:
+            js.stream("ORIGIN")
+            js.stream("JOBS", retention="workqueue")
+            if consumer:
+                js.consumer("JOBS", "worker")
+            for _ in range(3):
+                publish(js, "jobs.a")
+            empty(js, "JOBS", 3)
+            for seq in range(1, 5):
+                publish(js, "origin.a", str(seq))
+            shutil.copytree(origin, store + "/saved")
+            for seq in range(2, 5):
+                nats_stores.done(js, "STREAM.MSG.DELETE.ORIGIN", {"seq": seq})
+            timing.pause(seconds)
+            nats_stores.done(js, "STREAM.UPDATE.JOBS", {"name": "JOBS", "retention": "workqueue", "sources": [{"name": "ORIGIN"}]})
+            empty(js, "JOBS", 4)
+            kill_quiet(old, store)
+        put_back(store + "/saved", origin)
+        pathlib.Path(store, "jetstream/APP/streams/JOBS/sources.db").unlink(missing_ok=True)
+        with node(binary, store, more=SHARDS) as new, client(new) as js:
+            publish(js, "origin.a", "new")
+            expect_copies(js, "JOBS", range(1, 5))
+            expect_same([doubt("JOBS", "'ORIGIN'", "1 to 4")], doubts_of(new))
 
 
 def test_logged_position(binary, nats):
@@ -338,7 +373,7 @@ def test_places(binary, nats):
             until("a confirmed copy", lambda: js.state("QUEUE")["messages"] == 0)
             kill_quiet(old, store)
         with node(binary, store, more=SHARDS) as new, client(new) as js:
-            expect_same([doubt("COPIED", "'ORIGIN'", "1 to 2", COPIES)], differences_of(new))
+            expect_same([doubt("COPIED", "'ORIGIN'", "1 to 2")], differences_of(new))
             again = [ack(js, [one]) or one.subject for _ in range(2) for one in pull(js, "COPIED", "worker", 1)]
             assert again == ["origin.a"] * 2, "a job in doubt is skipped"
             assert js.state("JOBS")["messages"] == 1, "a job that was never delivered is gone"
