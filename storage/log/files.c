@@ -260,6 +260,15 @@ static void start_again(struct wal *w)
     }
 }
 
+void rb_wal_end_refusal(struct wal *w)
+{
+    if (w->refused && w->next_ready && w->spare_count > 0 && w->stuck_count == 0 &&
+        w->long_bytes == 0) {
+        w->refused = false;
+        w->tell_room = true;
+    }
+}
+
 void rb_wal_files_step(struct wal *w)
 {
     if (w->stopped || (w->close_wanted && w->phase == WAL_OPEN)) {
@@ -285,11 +294,7 @@ void rb_wal_files_step(struct wal *w)
         return;
     }
     rb_wal_supply_step(w);
-    if (w->refused && w->next_ready && w->spare_count > 0 && w->stuck_count == 0 &&
-        w->long_bytes == 0) {
-        w->refused = false;
-        w->tell_room = true;
-    }
+    rb_wal_end_refusal(w);
 }
 
 /* Invariant 12: goes on with the zeroes behind `offset`, or names the file. */

@@ -476,6 +476,7 @@ static bool switch_when_idle(struct wal *w)
     if (!may_switch(w) || w->open != NULL || w->flying_count > 0) {
         return false;
     }
+    rb_wal_end_refusal(w); /* or the writer would wait for one more file, which gets no zeroes */
     rb_wal_rotate(w);
     return rb_wal_submit_mark(w, WAL_FLAG_SEAL);
 }

@@ -331,6 +331,8 @@ uint64_t rb_wal_oldest_serial(const struct wal *w);
 void rb_wal_forget_damage(struct wal *w);
 /** Makes `next`, which is ready, the current file. */
 void rb_wal_rotate(struct wal *w);
+/** Lets refused writers go on if there is room for them. */
+void rb_wal_end_refusal(struct wal *w);
 /** Starts the next operation on files, if one is due; called by every poll. */
 void rb_wal_files_step(struct wal *w);
 void rb_wal_files_complete(struct wal *w);

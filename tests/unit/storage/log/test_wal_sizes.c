@@ -198,6 +198,34 @@ TEST(a_waiting_writer_gets_a_file_without_zeroes)
     assert_in_range(f->rig.now_ns - begin_ns, 6 * delay_ns, 15 * delay_ns);
 }
 
+/* The name of a file of a new size takes three operations, and one more file would take six. */
+TEST(a_change_of_size_holds_a_writer_for_one_file_only)
+{
+    struct fixture *const f = *state;
+    const uint64_t delay_ns = 100'000;
+    uint64_t longest_ns = 0;
+    put_state(f, 1, 5, 100);
+    put_state(f, 2, 5, 100);
+    rest(f);
+    rb_sim_disk_set(f->rig.disk, &(struct rb_sim_disk_options){ .delay_min_ns = delay_ns,
+                                                                .delay_max_ns = delay_ns });
+    for (uint64_t index = 1; index <= 200; index++) {
+        const uint64_t begin_ns = f->rig.now_ns;
+        f->write_count = 0;
+        f->rig.room = false;
+        if (append(f, 1, 1, index, 100) == RB_ERR_FULL) {
+            while (!f->rig.room) {
+                assert_true(rig_turn(&f->rig));
+            }
+            append_some(f, 1, index, index, 100);
+        }
+        rig_settle(&f->rig);
+        longest_ns = f->rig.now_ns - begin_ns > longest_ns ? f->rig.now_ns - begin_ns : longest_ns;
+    }
+    assert_int_equal(largest_file(f), LARGE);
+    assert_in_range(longest_ns, delay_ns, 4 * delay_ns);
+}
+
 TEST(a_disk_without_room_for_larger_files_keeps_the_small_ones)
 {
     struct fixture *const f = *state;
