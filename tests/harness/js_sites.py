@@ -3,6 +3,7 @@
 import json
 
 from harness import timing
+from harness.natsclient import past_headers
 from harness.superclusters import request, settle
 
 
@@ -19,7 +20,7 @@ class Api:
                           b"" if body is None else json.dumps(body).encode())
         self.answers.append((subject, answers))
         text = answers[0][2]
-        return {"error": {"code": 503, "description": "no responders"}} if text.startswith("NATS/1.0 503") else json.loads(text.rpartition("\r\n\r\n")[2])
+        return {"error": {"code": 503, "description": "no responders"}} if text.startswith("NATS/1.0 503") else json.loads(past_headers(text))
 
     def until(self, subject, body=None, good=lambda answer: True):
         """Asks until the answer is no error, and `good`."""

@@ -342,9 +342,7 @@ class Client:
 
     def ask(self, subject, body="", seconds=timing.LIMIT):
         """The answer as a document; without one, an error with the code 503."""
-        answer = (self.gather(subject, body, len, seconds) or [""])[0]
-        if answer.startswith("NATS/1.0\r\n"):  # headers without a status
-            answer = answer.partition("\r\n\r\n")[2]
+        answer = past_headers((self.gather(subject, body, len, seconds) or [""])[0])
         return json.loads(answer) if answer.startswith("{") else {"error": {"code": 503, "err_code": 503}}
 
     def bodies(self, sid):
@@ -352,6 +350,11 @@ class Client:
 
     def subjects(self, sid):
         return [subject for subject, _, _ in self.got.get(sid, ())]
+
+
+def past_headers(answer):
+    """The body of an answer that begins with headers. One with a status stays whole."""
+    return answer.partition("\r\n\r\n")[2] if answer.startswith("NATS/1.0\r\n") else answer
 
 
 def connected(address, options='{"verbose":false}', **how):
