@@ -192,8 +192,8 @@ static bool take_items(struct rb_js *js, struct rb_pass *pass)
     return false;
 }
 
-/* A spare copy has neither consumers nor limits. Only the marker's list keeps a start from serving it, and the commit
- * ends that list. So the copy stops being a stream before. */
+/* A spare copy has neither consumers nor limits, so no start may serve it. A start drops the streams that the marker
+ * lists, but the commit empties that list. So the home drops the copy's stream before the commit, and keeps its files. */
 static void keep_saved(struct rb_js_taking *taking, struct rb_js_import *import)
 {
     if (import->take->kind != RB_JS_TAKE_SPARE) {
@@ -206,7 +206,7 @@ static void keep_saved(struct rb_js_taking *taking, struct rb_js_import *import)
     rb_js_import_free(import);
 }
 
-/* True: all streams of the home are durable, and so is the end of its spare copies as streams. */
+/* True: all streams of the home are durable, and the log has recorded that those of its spare copies are dropped. */
 static bool import_streams(struct rb_js *js)
 {
     struct rb_js_taking *taking = js->taking;

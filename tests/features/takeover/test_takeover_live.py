@@ -254,6 +254,7 @@ def test_earlier_inputs(binary, nats, seconds, consumer):
             js.stream("JOBS", retention="workqueue")
             if consumer:
                 js.consumer("JOBS", "worker")
+            made = time.monotonic()
             for _ in range(3):
                 publish(js, "jobs.a")
             empty(js, "JOBS", 3)
@@ -262,7 +263,7 @@ def test_earlier_inputs(binary, nats, seconds, consumer):
             shutil.copytree(origin, store + "/saved")
             for seq in range(2, 5):
                 nats_stores.done(js, "STREAM.MSG.DELETE.ORIGIN", {"seq": seq})
-            timing.pause(seconds)
+            until("a later time for meta.inf", lambda: time.monotonic() > made + seconds)
             nats_stores.done(js, "STREAM.UPDATE.JOBS", {"name": "JOBS", "retention": "workqueue", "sources": [{"name": "ORIGIN"}]})
             empty(js, "JOBS", 4)
             kill_quiet(old, store)
