@@ -80,7 +80,7 @@ WITH_KEYS = {"wal": (20, 300, 3000), "store": (4, 60, 600), "system": (0, 8, 80)
 BALANCED = {"system": (2, 60), "cluster": (2, 30), "limits": (2, 72), "wide": (1, 20)}
 # The seeds that these keep take four times as long under the sanitizers. So the gate runs them optimised, and the system suite sanitized.
 LONG_LISTS = ("system", "streams")
-PLATFORMS = "debian12 debian13 package dpdk newest glibc2.34 musl arm64 linux6.1".split()
+PLATFORMS = "debian12 debian13 package standalone dpdk newest glibc2.34 musl arm64 linux6.1".split()
 
 
 def pytest(name, part, server, *words, env=None, workers=0, wrapper=(), may_be_empty=False):

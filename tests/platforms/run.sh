@@ -129,6 +129,19 @@ package)
     inside apt-get purge -y -q ringbus
     smoke /tmp/ringbus-static
     ;;
+standalone) # as in the hosted workflow
+    command -v micromamba >/dev/null || skip micromamba
+    command -v go >/dev/null || skip Go
+    debian trixie
+    cp "$(command -v micromamba)" "$system/usr/bin/"
+    [ -d "$system/usr/local/go" ] || cp -RL "$(go env GOROOT)" "$system/usr/local/go"
+    ln -sf ../local/go/bin/go "$system/usr/bin/go"
+    inside env GOPROXY="$(go env GOPROXY)" GOSUMDB="$(go env GOSUMDB)" ./dev package standalone
+    (cd "$system/ringbus/build/package" && sha256sum --strict -c SHA256SUMS && cp ringbus-[0-9]*-linux-amd64 "$system/tmp/ringbus-static")
+    smoke /tmp/ringbus-static
+    PATH=$PWD/build-tools/bin:$PATH env -C tests pytest -p no:cacheprovider --server="$system/tmp/ringbus-static" \
+        -k 'not openssl_of_the_system' features/operator_mode/test_ml_dsa.py
+    ;;
 dpdk)
     debian trixie
     inside ./dev build dpdk-tests
@@ -168,7 +181,7 @@ linux6.1)
     boot "$system/ringbus/build/ringbus" ttyS0 qemu-system-x86_64
     ;;
 *)
-    echo "usage: run.sh debian12|debian13|package|dpdk|newest|glibc2.34|musl|arm64|linux6.1" >&2
+    echo "usage: run.sh debian12|debian13|package|standalone|dpdk|newest|glibc2.34|musl|arm64|linux6.1" >&2
     exit 2
     ;;
 esac
