@@ -178,6 +178,9 @@ struct rb_transport_ops {
 /** Drivers embed this first in their own struct. */
 struct rb_transport {
     const struct rb_transport_ops *ops;
+    /* The last poll() has ended for its events alone: nobody has woken it, and nothing else on its ring has completed.
+     * A driver that does not know leaves it false. */
+    bool told_all;
 };
 
 /**

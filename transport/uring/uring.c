@@ -191,7 +191,9 @@ static uint32_t uring_poll(struct rb_transport *base, int64_t timeout_ns,
         timeout_ns = 0;
     }
     t->woken = false;
-    rb_ring_wait(t->ring, timeout_ns, RB_EVENTS_MAX - t->event_count); /* invariant 2 */
+    const uint32_t completion_count =
+        rb_ring_wait(t->ring, timeout_ns, RB_EVENTS_MAX - t->event_count); /* invariant 2 */
+    base->told_all = timeout_ns != 0 && completion_count == t->event_count;
     rb_uring_accept_ready(t);
     rb_uring_deliver_due(t);
     *ret_events = t->events;

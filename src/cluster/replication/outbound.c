@@ -41,6 +41,9 @@ void rb_sender_report_room(struct rb_sender *sender)
 {
     uint64_t waiting = sender->waiting;
     sender->waiting = 0; /* the user may be refused again at once */
+    if (waiting != 0) {  /* the end of a send begins no turn by itself */
+        rb_transport_wake(sender->home->core->transport, sender->home->core->options.shard_index);
+    }
     for (; waiting != 0 && !sender->dialer.ended; waiting &= waiting - 1) {
         struct rb_home_id to = { sender->peer->node, (uint32_t)__builtin_ctzll(waiting) };
         sender->home->user.room(sender->home->user.ctx, to, sender->channel);

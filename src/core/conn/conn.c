@@ -266,6 +266,13 @@ static void finish_send(struct rb_conn *conn, enum rb_err err)
     }
 }
 
+bool rb_conn_only_sent(const struct rb_event *event)
+{
+    const struct rb_conn *const conn = event->kind == RB_EVENT_SENT ? event->user : nullptr;
+    return conn != nullptr && conn->stall.gate.ticket == 0 &&
+           conn->stall.window_gate.since_ns == 0 && !rb_buffers_are_watched(conn->core);
+}
+
 void rb_conn_event(struct rb_core *core, const struct rb_event *event)
 {
     struct rb_conn *conn = event->user;

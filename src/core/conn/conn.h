@@ -301,6 +301,8 @@ struct rb_conn {
 void rb_conns_init(struct rb_core *core);
 /** Handles a transport event for a connection of this core. */
 void rb_conn_event(struct rb_core *core, const struct rb_event *event);
+/** True if the event ends a send, and can lead to no other work than effects and background tasks. */
+bool rb_conn_only_sent(const struct rb_event *event);
 /** Takes plain protocol bytes, from the transport or from the connection's codec. */
 void rb_conn_receive(struct rb_conn *conn, struct rb_slice bytes);
 /** Takes a RECEIVED event. */

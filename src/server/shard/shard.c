@@ -22,6 +22,8 @@
  *    that wait for the disk are still acknowledged, to clients of other shards, too. Connections
  *    end a turn after the last part was closed, when its mail has been taken. Only MQTT clients end
  *    before JetStream, in which their sessions and wills are stored.
+ * 7. Most sends end at once. If a poll brings nothing else, the shard frees their output and waits on without a turn. To
+ *    other shards it sleeps all that time.
  */
 #include "server/shard/shard_inside.h"
 
@@ -143,6 +145,38 @@ int64_t rb_shard_wait_ns(struct rb_shard *shard, int64_t max_ns)
     return earlier(wait, max_ns);
 }
 
+static bool only_ends_sends(const struct rb_shard *shard, const struct rb_event *events,
+                            uint32_t count)
+{
+    bool only = count > 0 && shard->core.transport->told_all;
+    for (uint32_t i = 0; only && i < count; i++) {
+        only = rb_conn_only_sent(&events[i]);
+    }
+    return only && !shard->stopping && !rb_conn_moves_involve(shard);
+}
+
+/* Invariant 7. */
+static uint32_t await_events(struct rb_shard *shard, int64_t wait_ns, struct rb_event **ret_events)
+{
+    struct rb_core *const core = &shard->core;
+    const uint64_t due_ns = wait_ns <= 0 ? UINT64_MAX : rb_env_now(core->env) + (uint64_t)wait_ns;
+    for (;;) {
+        const uint32_t count = rb_transport_poll(core->transport, wait_ns, ret_events);
+        if (!only_ends_sends(shard, *ret_events, count)) {
+            return count;
+        }
+        core->now_ns = rb_env_now(core->env);
+        for (uint32_t i = 0; i < count; i++) {
+            rb_conn_event(core, &(*ret_events)[i]);
+        }
+        if (rb_effects_wait(&core->effects) || rb_chores_wait(&core->chores)) {
+            return 0;
+        }
+        rb_budget_settle(core->budget, core->now_ns);
+        wait_ns = until_ns(due_ns, core->now_ns);
+    }
+}
+
 /* Blocks in the transport unless mail is there; see the sleep protocol in mailbox.c. */
 static uint32_t poll_events(struct rb_shard *shard, int64_t timeout_max_ns,
                             struct rb_event **ret_events)
@@ -150,7 +184,7 @@ static uint32_t poll_events(struct rb_shard *shard, int64_t timeout_max_ns,
     struct rb_core *core = &shard->core;
     int64_t wait = timeout_max_ns == 0 ? 0 : rb_shard_wait_ns(shard, timeout_max_ns);
     if (wait == 0 || shard->count == 1) {
-        return rb_transport_poll(core->transport, wait, ret_events);
+        return await_events(shard, wait, ret_events);
     }
     struct rb_mail *mail = shard->options.shared->mail;
     if (core->mail_tight || core->interest_behind != 0) {
@@ -159,7 +193,7 @@ static uint32_t poll_events(struct rb_shard *shard, int64_t timeout_max_ns,
     if (!rb_mail_sleep(mail, shard->index) || rb_shard_has_mail_room(shard)) {
         wait = 0;
     }
-    uint32_t count = rb_transport_poll(core->transport, wait, ret_events);
+    uint32_t count = await_events(shard, wait, ret_events);
     rb_mail_awake(mail, shard->index);
     return count;
 }

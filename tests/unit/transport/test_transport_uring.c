@@ -4,7 +4,9 @@
 #include <string.h>
 
 #include <liburing.h>
+#include <netinet/in.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -263,6 +265,56 @@ TEST(a_strange_number_of_buffers_is_refused)
     assert_int_equal(rb_uring_transport_create(&options, &t), RB_ERR_INVALID);
     rb_ring_destroy(options.ring);
     rb_uring_group_destroy(group);
+}
+
+/* ---- told_all ---- */
+
+static struct rb_event await_event(struct rb_transport *t)
+{
+    struct rb_event *events;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < LIMIT_MS && count == 0; i++) {
+        count = rb_transport_poll(t, MS, &events);
+    }
+    assert_int_equal(count, 1);
+    return events[0];
+}
+
+static bool send_tells_all(struct rb_transport *t, struct rb_conn_id conn)
+{
+    const struct rb_slice bytes = RB_S("x");
+    assert_int_equal(rb_transport_send(t, conn, &bytes, 1), RB_OK);
+    assert_int_equal(await_event(t).kind, RB_EVENT_SENT);
+    return t->told_all;
+}
+
+TEST(a_poll_says_whether_its_events_tell_all)
+{
+    struct socket_member member;
+    struct rb_addr bound;
+    uint32_t listener;
+    void *const group = create_group(1);
+    open_member(&member, group, 0, 0);
+    const struct rb_listen_options options = { .addr = { .family = 4, .ip = { 127, 0, 0, 1 } },
+                                               .backlog = 1 };
+    assert_int_equal(rb_transport_listen(member.t, &options, &listener, &bound), RB_OK);
+    const struct sockaddr_in address = { .sin_family = AF_INET,
+                                         .sin_port = htons(bound.port),
+                                         .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    const int peer = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    assert_int_equal(connect(peer, (const struct sockaddr *)&address, sizeof(address)), 0);
+    const struct rb_conn_id conn = await_event(member.t).conn;
+
+    assert_true(send_tells_all(member.t, conn));
+    rb_transport_wake(member.t, 0);
+    assert_false(send_tells_all(member.t, conn));
+    rb_ring_sqe(member.ring, 15, 0)->opcode = IORING_OP_NOP; /* as an operation of the disk */
+    assert_false(send_tells_all(member.t, conn));
+    assert_true(send_tells_all(member.t, conn));
+
+    close(peer);
+    shut_member(&member);
+    destroy_group(group);
 }
 
 TEST_STEP(uring_allowed);
