@@ -198,6 +198,24 @@ def test_limits_and_purges_free_the_bucket(js, mock):
     until("an empty bucket", lambda: not names(mock))
 
 
+def test_the_mark_of_a_server_goes_with_its_last_stream(js, mock):
+    js.stream("S", metadata=NONE_LOCAL)
+    until("the only manifest", lambda: usage(js).get("manifest"))
+    until("a mark", lambda: mock.names("prod/owners/"))
+    assert js.raw("STREAM.DELETE.S")["success"]
+    until("an empty bucket", lambda: not mock.names())
+
+
+def test_the_mark_of_a_server_stays_while_a_write_may_arrive(js, mock):
+    mock.fail("hold", verb="PUT", name="/manifests/")
+    js.stream("S", metadata=NONE_LOCAL)
+    name = until("an upload", lambda: next((one.name for one in list(mock.requests) if one.verb == "PUT" and "/manifests/" in one.name), None))
+    assert js.raw("STREAM.DELETE.S")["success"]
+    until("the deletion of that name", lambda: any(one.verb == "DELETE" and one.name == name for one in list(mock.requests)))
+    mock.reset_counts()
+    until("further marks", lambda: sum(one.verb == "PUT" and "/owners/" in one.name for one in list(mock.requests)) >= 4)
+
+
 def test_sparse_objects_are_rewritten(js, mock):
     offloaded(js, 1400)
     for subject in range(1, 7):

@@ -33,7 +33,8 @@ def test_the_life_of_a_stream(binary, folder, package):
             expect_messages(js, range(1, 1001), 16000)
             assert bucket.names("prod/objects/")
             assert js.raw("STREAM.DELETE.S")["success"]
-            until("an empty bucket", lambda: not bucket.names())
+            # The kill or the deletion may have ended an upload. The server then keeps its mark until no late write can arrive.
+            until("a bucket without the stream", lambda: not bucket.names("prod/objects/") + bucket.names("prod/manifests/"))
 
 
 @pytest.mark.part("crash")
