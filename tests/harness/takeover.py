@@ -14,9 +14,9 @@ def report_of(node):
     return [line.split(PREFIX)[1] for line in node.log().splitlines() if re.search(PREFIX + r"(taken|damaged|left out|\d+ stream)", line)]
 
 
-def differences_of(node):
+def differences_of(node, verdict="differs"):
     assert node.wait_line(lambda line: "remove them" in line or "Keep them:" in line), node.log()  # the end of the report
-    return [line.split(PREFIX + "differs: ")[1] for line in node.log().splitlines() if PREFIX + "differs: " in line]
+    return [rest for line in node.log().splitlines() if (rest := line.partition(PREFIX + verdict + ": ")[2])]
 
 
 def run_command(log, words):

@@ -252,6 +252,7 @@ bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,
 enum rb_natsstore_verdict {
     RB_NATSSTORE_TAKEN,
     RB_NATSSTORE_ELSEWHERE, /* another server takes the stream */
+    RB_NATSSTORE_INFERRED,  /* the files do not say it, but it follows from them */
     RB_NATSSTORE_DAMAGED,
     RB_NATSSTORE_LEFT_OUT,
     RB_NATSSTORE_DIFFERS,

@@ -8,8 +8,8 @@
 
 #define LINE_BYTES 2048
 
-static const char *const verdicts[RB_NATSSTORE_VERDICTS] = { "taken", "elsewhere", "damaged",
-                                                             "left out", "differs" };
+static const char *const verdicts[RB_NATSSTORE_VERDICTS] = { "taken",   "elsewhere", "inferred",
+                                                             "damaged", "left out",  "differs" };
 
 static const char *plural(uint64_t count)
 {
@@ -19,7 +19,7 @@ static const char *plural(uint64_t count)
 void rb_natsstore_init(struct rb_natsstore *store)
 {
     (void)pthread_mutex_init(&store->lock, NULL);
-    store->report = json_pack("[{}{}{}{}{}]");
+    store->report = json_pack("[{}{}{}{}{}{}]");
 }
 
 void rb_natsstore_deinit(struct rb_natsstore *store)

@@ -6,8 +6,8 @@
  * 1. A position is exact if the files have the headers of all later messages. Each one that they lack may be a copy.
  * 2. A source copies in order, and only what the origin has stored before. So with n such messages, at most the origin's
  *    next n are in doubt, and none that is newer than the last of them.
- * 3. If the stream has never had another input, all n are copies, and their count moves the position. It does not move
- *    if the source's confirmation would then remove messages from the origin.
+ * 3. If the stream has never had another input, all n are copies. The reader then moves the position on by n, and names
+ *    those messages in the report. It does not if the source's confirmation would then remove messages from the origin.
  * 4. The source copies each message that is still in doubt, and the report names them as a difference.
  */
 #include <inttypes.h>
@@ -186,13 +186,13 @@ bool rb_natsstore_sources_list(struct rb_natsstore_reading *reading, uint64_t as
 
 struct doubt {
     const struct rb_js_source_config *source;
-    uint64_t after_seq; /* the origin's messages up to here are copied */
-    uint64_t count;     /* n of invariant 2 */
-    int64_t until_ns;   /* INT64_MAX: not known */
-    bool counts;        /* invariant 3 */
+    uint64_t after_seq;   /* the origin's messages up to here are copied */
+    uint64_t count;       /* n of invariant 2 */
+    int64_t until_ns;     /* INT64_MAX: not known */
+    bool counts;          /* invariant 3 */
+    uint64_t counted_seq; /* the last message that the count shows as copied; 0: none */
     /* from the origin's files */
     uint64_t first_seq, last_seq; /* 0: no message is in doubt */
-    uint64_t counted_seq;         /* the last message that the count shows as copied */
     uint64_t found_count, unwanted_count;
     bool ended;
 };
@@ -298,10 +298,9 @@ static bool has_only_copies(const struct rb_natsstore_reading *reading)
            latest_ns;
 }
 
-/* Invariant 4. */
-static void say_doubt(const struct rb_natsstore_reading *reading, const struct doubt *doubt)
+/* The beginning of a line of the report. */
+static struct rb_out name_source(const struct rb_js_source_config *source)
 {
-    const struct rb_js_source_config *source = doubt->source;
     const struct rb_slice filter = nth_filter(source, 0);
     struct rb_out text = { .budget = NULL };
     rb_out_printf(&text, "source '%.*s'", RB_S_ARG(source->name));
@@ -311,6 +310,13 @@ static void say_doubt(const struct rb_natsstore_reading *reading, const struct d
     if (!rb_slice_equal(filter, RB_S(">"))) {
         rb_out_printf(&text, " for '%.*s'", RB_S_ARG(filter));
     }
+    return text;
+}
+
+/* Invariant 4. */
+static void say_doubt(const struct rb_natsstore_reading *reading, const struct doubt *doubt)
+{
+    struct rb_out text = name_source(doubt->source);
     rb_out_put(&text, RB_S(": the files do not show whether it has copied the origin's messages "));
     if (doubt->first_seq > 0) {
         rb_out_printf(&text, "%" PRIu64 " to %" PRIu64, doubt->first_seq, doubt->last_seq);
@@ -335,6 +341,23 @@ static bool move_to(struct rb_natsstore_reading *reading, struct rb_natsstore_po
     }
     position->seq = seq;
     return emit_position(reading, position);
+}
+
+/* Invariant 3. */
+static bool pass_counted(struct rb_natsstore_reading *reading,
+                         struct rb_natsstore_position *position, struct doubt *doubt)
+{
+    if (doubt->counted_seq == 0) {
+        return true;
+    }
+    struct rb_out text = name_source(doubt->source);
+    rb_natsstore_say(reading->store, RB_NATSSTORE_INFERRED, reading->about,
+                     "%.*s: it has copied the origin's messages %" PRIu64 " to %" PRIu64
+                     ", by the count of the stream's removed messages. It does not copy them again",
+                     RB_S_ARG(rb_out_slice(&text)), doubt->after_seq + 1, doubt->counted_seq);
+    rb_out_deinit(&text);
+    doubt->after_seq = doubt->counted_seq;
+    return move_to(reading, position, doubt->counted_seq);
 }
 
 /* Invariant 3. */
@@ -365,7 +388,7 @@ static bool settle_with_origin(struct rb_natsstore_reading *reading,
     if (doubt->first_seq > 0) {
         say_doubt(reading, doubt);
     }
-    return move_to(reading, position, doubt->counted_seq);
+    return pass_counted(reading, position, doubt);
 }
 
 /* Invariant 3. Without an identity, a count may lead past the messages of an origin that was made anew. The source may
@@ -375,13 +398,11 @@ static bool settle_without_origin(struct rb_natsstore_reading *reading,
 {
     if (doubt->source->consumer == NULL && /* else its ack floor decides */
         position->identity_len > 0 && has_only_copies(reading)) {
-        doubt->after_seq = position->seq + doubt->count;
-        if (!move_to(reading, position, doubt->after_seq)) {
-            return false;
-        }
+        doubt->counted_seq = position->seq + doubt->count;
     }
+    const bool goes_on = pass_counted(reading, position, doubt);
     say_doubt(reading, doubt);
-    return true;
+    return goes_on;
 }
 
 /* Invariant 1. */

@@ -135,6 +135,11 @@ def doubt(stream, source, seqs, account="APP"):
             "It copies them: delete any that the stream gets twice" % (account, stream, source, seqs))
 
 
+def counted(stream, source, seqs, account="APP"):
+    return ("stream '%s > %s': source %s: it has copied the origin's messages %s, by the count of the stream's removed messages. "
+            "It does not copy them again" % (account, stream, source, seqs))
+
+
 def never_updated(store, *streams):
     """On a busy machine nats-server may write a new stream's meta.inf so late that it looks like an update."""
     for stream in streams:
@@ -201,6 +206,8 @@ def test_lagging_sources(binary, nats):
             expect_copies(other, "FAR", range(1, 11))
             expect_same([doubt("MIXED", "'ORIGIN'", "1 to 5"), doubt("FAR", "'ORIGIN' at 'app'", "from 1 on with a time up to TIME", "OTHER")],
                         doubts_of(new))
+            expect_same([counted("EMPTIED", "'ORIGIN'", "1 to 5"), counted("JOBS", "'ORIGIN'", "1 to 5"), counted("LATE", "'ORIGIN'", "3 to 5"),
+                         counted("MAPPED", "'ORIGIN' for 'origin.a'", "1 to 4")], differences_of(new, "inferred"))
             assert "rm -r" not in new.log(), new.log()
 
 
@@ -242,6 +249,7 @@ def test_old_positions(binary, nats):
             expect_copies(other, "FAR", ())
             expect_same([doubt("HELD", "'NEWS'", "3 to 4"), doubt("FAR", "'ORIGIN' at 'app'", "from 5 on with a time up to TIME", "OTHER")],
                         doubts_of(new))
+            expect_same([counted("JOBS", "'ORIGIN'", "3 to 4"), counted("FAR", "'ORIGIN' at 'app'", "3 to 4", "OTHER")], differences_of(new, "inferred"))
 
 
 @pytest.mark.parametrize(("seconds", "consumer"), [(0.1, False), (0.01, True)], ids=["later", "at once"])
@@ -273,6 +281,7 @@ def test_earlier_inputs(binary, nats, seconds, consumer):
             publish(js, "origin.a", "new")
             expect_copies(js, "JOBS", range(1, 5))
             expect_same([doubt("JOBS", "'ORIGIN'", "1 to 4")], doubts_of(new))
+            assert not differences_of(new, "inferred")
 
 
 def test_logged_position(binary, nats):
