@@ -31,17 +31,16 @@ def js(server):
 
 
 def offloaded(js, count=1000, size=1000, **config):
-    js.stream("S", metadata=NONE_LOCAL, **config)
+    """The limit comes last. Otherwise a slow publisher leaves small objects, and their merge fills the cache and takes requests."""
+    js.stream("S", **config)
     fill(js, range(1, count + 1), size)
+    assert not error_of(update(js, metadata=NONE_LOCAL))
     return wait_offloaded(js)
 
 
 def one_object(js, mock, count):
     """The name of the object that has all messages."""
-    js.stream("S")
-    fill(js, range(1, count + 1))
-    assert not error_of(update(js, metadata=NONE_LOCAL))
-    wait_offloaded(js)
+    offloaded(js, count)
     name, = names(mock, "objects")
     return name
 
@@ -173,8 +172,8 @@ def test_on_and_off(server, js, mock):
 
 def test_off_is_refused_without_space(binary, folder, mock):
     with server_of(binary, folder, mock, "max_file_store: 2M") as server, Js(server) as js:
-        offloaded(js, max_bytes=1 << 30)
-        for first in range(1001, 5001, 1000):
+        js.stream("S", metadata=NONE_LOCAL, max_bytes=1 << 30)
+        for first in range(1, 5001, 1000):
             fill(js, range(first, first + 1000))
             wait_offloaded(js)
         assert "insufficient storage resources to bring back" in update(js, metadata={LOCAL: ""}, max_bytes=-1)["error"]["description"]
@@ -392,11 +391,12 @@ def test_damage_costs_one_block(server, js, mock):
 
 def test_a_missing_object_is_uploaded_again_from_the_disk(server, mock):
     with Js(server) as js:
-        js.stream("S", metadata={LOCAL: "1GB"})
+        js.stream("S")
         fill(js, range(1, 101))
+        assert not error_of(update(js, metadata={LOCAL: "1GB"}))
         buckets.wait_manifest(mock, js)
     server.stop()
-    lost, *_ = names(mock, "objects")
+    lost, = names(mock, "objects")
     del mock.objects[lost]
     server.start()
     with Js(server) as js:
