@@ -33,6 +33,11 @@ void rb_js_leader_release(struct rb_js_stream *stream);
 void rb_js_leader_carry_out(struct rb_js_stream *stream, uint8_t effects);
 /** Makes stream->ack_head. False: memory refused. */
 bool rb_js_puback_prepare(struct rb_js_stream *stream);
+/**
+ * The stream's epochs. The last is that of this server's latest lead, also before its first message. A former leader
+ * answers with them, too: it applies its own commands before any of its successor's.
+ */
+struct rb_js_epochs rb_js_stream_epochs(const struct rb_js_stream *stream);
 
 /* Only for a stream that leads */
 
@@ -40,8 +45,6 @@ bool rb_js_puback_prepare(struct rb_js_stream *stream);
 void rb_js_schedules_open(struct rb_js_stream *stream);
 /** A stream that is being restored expires no message, fires no schedule and republishes nothing. */
 void rb_js_leader_restoring(struct rb_js_stream *stream, bool restoring);
-/** The epochs of a stream that leads. The last is its own, also before its first message. */
-struct rb_js_epochs rb_js_stream_epochs(const struct rb_js_stream *stream);
 /** Call when a chunk of the object is loaded. */
 void rb_js_upload_resume(struct rb_js_upload *upload);
 

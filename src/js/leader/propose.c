@@ -49,7 +49,6 @@ void rb_js_epoch_begin(struct rb_js_stream *stream)
 
 struct rb_js_epochs rb_js_stream_epochs(const struct rb_js_stream *stream)
 {
-    rb_assert(stream->leader != nullptr);
     return stream->config->mirror != NULL ? (struct rb_js_epochs){ 0 }
                                           : rb_js_epochs_with(stream, stream->lead.epoch);
 }
