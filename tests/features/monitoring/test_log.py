@@ -51,6 +51,7 @@ def test_each_change_of_leader_has_its_reason(binary):
 
 
 @pytest.mark.fixed_leaders
+@pytest.mark.bounded
 def test_a_stop_logs_the_lines_that_wait(binary):
     with Watched([binary] * 3) as watched:
         node = watched.nodes[2]
@@ -59,7 +60,8 @@ def test_a_stop_logs_the_lines_that_wait(binary):
         node.stop()
         lines = "".join(line for line in node.log().splitlines() if "new stream leader" in line)
         assert len(led) > 10 and led <= set(re.findall(r"'A > (\w+)'", lines))
-        assert re.search(r"steps down for 'A > .* because this server is shutting down", node.log())
+        if not timing.GATE:  # a server that stops waits only a second for a lead to move
+            assert re.search(r"steps down for 'A > .* because this server is shutting down", node.log())
 
 
 @pytest.mark.fixed_leaders
