@@ -105,7 +105,8 @@ def allowed_responses(server, crowd):
 def pulls(server, crowd):
     config = {"durable_name": "idle", "filter_subject": "w.none", "max_waiting": 1_000_000}
     js_servers.ask(crowd.enter_context(Js(server, user="app")), "CONSUMER.CREATE.W.idle", {"stream_name": "W", "config": config})
-    assert unanswered(server, crowd, "$JS.API.CONSUMER.MSG.NEXT.W.idle") <= {"409 Exceeded MaxWaiting"}  # a follower refuses none
+    # A follower refuses none. After the test's kill of a leader it ends those that the next leader may have missed.
+    assert unanswered(server, crowd, "$JS.API.CONSUMER.MSG.NEXT.W.idle") <= {"409 Exceeded MaxWaiting", "409 Leadership Change"}
 
 
 def pages(server, crowd):
